@@ -4,9 +4,10 @@
 //! The state machine gives blocks out as it places, and by the same rule; what is placed in this
 //! pass is counted here as it will be there.
 
-use crate::board::Room;
+use crate::board::NodeIndex;
 use crate::choose::Refusals;
 use crate::filter::Reason;
+use crate::ledger::Carried;
 use jaco_model::entity::{Block, Scope};
 use jaco_model::{Fault, NodeId, ReplicaId, WallMs};
 use jaco_state::{Space, State};
@@ -23,7 +24,7 @@ pub(crate) struct Addresses<'a> {
     /// Whether there is a plan; before that nothing is given out and nothing is refused.
     planned: bool,
     free: Space,
-    new: BTreeSet<(Scope, NodeId)>,
+    new: BTreeMap<Scope, BTreeSet<NodeIndex>>,
 }
 
 /// What the replicas of a service ask of any node, while nothing is placed.
@@ -38,8 +39,8 @@ pub(crate) struct Demand<'a> {
 struct Network<'a> {
     scope: &'a Scope,
     prefix: u8,
-    /// The nodes that have a block of it.
-    holders: BTreeSet<&'a NodeId>,
+    /// By node, whether it has a block of it.
+    holds: Vec<bool>,
 }
 
 impl<'a> Addresses<'a> {
@@ -47,21 +48,22 @@ impl<'a> Addresses<'a> {
     pub(crate) fn look(state: &'a State, at: WallMs) -> Addresses<'a> {
         let planned = state.cluster.as_ref().is_some_and(|cluster| cluster.ipam.is_some());
         let free = state.free_space(at);
-        Addresses { state, at, planned, free, new: BTreeSet::new() }
-    }
-
-    fn has_block(&self, scope: &Scope, node: &NodeId) -> bool {
-        self.state.block(scope, node).is_some() || self.new.contains(&(scope.clone(), node.clone()))
+        Addresses { state, at, planned, free, new: BTreeMap::new() }
     }
 
     /// Looks up once what is the same for all nodes.
-    pub(crate) fn demand<'b>(&'b self, scopes: &'b [Scope]) -> Demand<'b> {
+    pub(crate) fn demand<'b>(
+        &'b self,
+        scopes: &'b [Scope],
+        n_nodes: usize,
+        index_of: impl Fn(&NodeId) -> Option<NodeIndex>,
+    ) -> Demand<'b> {
         let network = |scope: &'b Scope| {
-            let first = (scope.clone(), NodeId::new(""));
-            let new = self.new.range(first..).take_while(|(of, _)| of == scope);
-            let old = self.state.blocks_of(scope).map(|(node, _)| node);
-            let holders = old.chain(new.map(|(_, node)| node)).collect();
-            Network { scope, prefix: self.state.block_prefix(scope), holders }
+            let mut holds = vec![false; n_nodes];
+            let old = self.state.blocks_of(scope).filter_map(|(node, _)| index_of(node));
+            let new = self.new.get(scope).into_iter().flatten().copied();
+            old.chain(new).for_each(|node| holds[node] = true);
+            Network { scope, prefix: self.state.block_prefix(scope), holds }
         };
         let networks = scopes.iter().filter(|_| self.planned).map(network).collect();
         Demand { networks, short: BTreeMap::new() }
@@ -71,44 +73,49 @@ impl<'a> Addresses<'a> {
     pub(crate) fn refusal(
         &self,
         demand: &mut Demand<'_>,
-        room: &Room<'_>,
+        node: NodeIndex,
+        carried: &Carried,
         own: Option<&ReplicaId>,
     ) -> Option<Reason> {
         let Demand { networks, short } = demand;
         let mut lacking = Vec::new();
-        for (index, Network { scope, prefix, holders }) in networks.iter().enumerate() {
-            if !holders.contains(&room.node.id) {
+        for (index, Network { scope, prefix, holds }) in networks.iter().enumerate() {
+            if !holds[node] {
                 lacking.push(index);
                 continue;
             }
             let capacity = Block::capacity(*prefix);
-            if room.n_attached(scope, own) >= usize::try_from(capacity).unwrap_or(usize::MAX) {
+            if carried.n_attached(scope, own) >= usize::try_from(capacity).unwrap_or(usize::MAX) {
                 let detail = format!("{scope} has {capacity} addresses here");
                 return Some(Reason::with("network_block_full", detail));
             }
         }
-        let short = short.entry(lacking).or_insert_with_key(|lacking| {
+        let known = short.get(&lacking).copied();
+        let missing = known.unwrap_or_else(|| {
             let mut free = self.free.clone();
             let mut gets_none = |index: &usize| {
                 let lowest = free.lowest(networks[*index].prefix);
                 !lowest.is_some_and(|net| free.take(net))
             };
-            lacking.iter().copied().find(|index| gets_none(index))
+            let missing = lacking.iter().copied().find(|index| gets_none(index));
+            short.insert(lacking, missing);
+            missing
         });
-        let Network { scope, prefix, .. } = &networks[(*short)?];
+        let Network { scope, prefix, .. } = &networks[missing?];
         let reason = Reason::with(POOL_EXHAUSTED, format!("{scope} wants a /{prefix}"));
         Some(Reason { block: Some(*prefix), ..reason })
     }
 
     /// Gives out the blocks that a replica of these scopes lacks on a node.
-    pub(crate) fn place(&mut self, scopes: &[Scope], node: &NodeId) {
+    pub(crate) fn place(&mut self, scopes: &[Scope], index: NodeIndex, node: &NodeId) {
         for scope in scopes {
-            if !self.planned || self.has_block(scope, node) {
+            let is_new = self.new.get(scope).is_some_and(|nodes| nodes.contains(&index));
+            if !self.planned || is_new || self.state.block(scope, node).is_some() {
                 continue;
             }
             if let Some(net) = self.free.lowest(self.state.block_prefix(scope)) {
                 self.free.take(net);
-                self.new.insert((scope.clone(), node.clone()));
+                self.new.entry(scope.clone()).or_default().insert(index);
             }
         }
     }

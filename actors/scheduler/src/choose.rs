@@ -1,35 +1,36 @@
 //! The choice of a node for one slot: filters, then a lexicographic score, lower wins.
 
 use crate::addresses::Demand;
-use crate::board::{Board, NodeIndex};
+use crate::board::{Board, NodeIndex, Room, lot, mix};
 use crate::filter::{self, Freed, Reason};
-use crate::need::{Amounts, PortClaim, Weight};
+use crate::ledger::Claims;
+use crate::need::{Amounts, Weight};
 use crate::pin::{Pin, pin};
-use jaco_model::entity::{Instance, Scope, Slot};
+use jaco_model::entity::{Instance, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// Failures of one slot on one node that count against the node, and how long they do.
 const FAILURES_TO_AVOID: u32 = 3;
 const FAILURE_WINDOW_MS: u64 = 600_000;
 
+/// Begins the draw between equals. Any number is as good; by another one, other nodes win, and the
+/// stories in the tests have to be told anew.
+const DRAW: u64 = 0x2980_4fa0;
+
 /// What the replicas of one service have in common when a node is chosen for one of them.
 #[derive(Debug)]
 pub(crate) struct Site<'a> {
     deployment: &'a DeploymentName,
+    pub(crate) claims: Claims,
     pub(crate) spec: &'a ServiceSpec,
     /// Whether there is to be one replica.
     pub(crate) is_alone: bool,
-    amounts: Amounts,
-    ports: Vec<PortClaim>,
     pub(crate) volumes: Vec<&'a VolumeSpec>,
-    scopes: Vec<Scope>,
-    /// Filters 1 to 6, as far as they look at the node alone.
+    /// Filters 3 to 6, as far as they do not look at what a node carries; empty for a service that
+    /// takes any node.
     refused: Vec<Option<Reason>>,
-    /// Filter 11.
-    engine: Vec<Option<Reason>>,
     /// The service's instances that are meant to stay, by node.
     load: Vec<u32>,
     /// Nodes of the service's slots, to give each slot a volume of its own.
@@ -60,19 +61,19 @@ pub(crate) type Refusals<'a> = Vec<(&'a NodeName, Reason)>;
 impl<'a> Site<'a> {
     pub(crate) fn new(board: &Board<'a>, weight: Weight<'a>, n_wanted: u32) -> Site<'a> {
         let drivers = weight.volume_drivers();
-        let refuse = |node| {
-            filter::of_node(node, weight.spec).or_else(|| filter::of_drivers(node, &drivers))
+        let refuse = |room: &Room<'_>| {
+            filter::fits_for_good(room.node, weight.spec)
+                .or_else(|| filter::of_drivers(room.node, &drivers))
         };
+        let takes_any = filter::takes_any(weight.spec, &drivers);
+        let choosy = board.rooms().iter().filter(|_| !takes_any);
         Site {
             deployment: &weight.deployment.name,
             spec: weight.spec,
             is_alone: n_wanted <= 1,
-            amounts: weight.amounts(),
-            ports: weight.ports(),
+            claims: Claims::of(&weight),
             volumes: weight.local_volumes(),
-            scopes: weight.scopes(),
-            refused: board.rooms().iter().map(|room| refuse(room.node)).collect(),
-            engine: board.rooms().iter().map(|room| filter::of_engine(room.node)).collect(),
+            refused: choosy.map(refuse).collect(),
             load: vec![0; board.rooms().len()],
             homes: BTreeMap::new(),
         }
@@ -89,7 +90,8 @@ impl<'a> Site<'a> {
         self.homes.entry(slot.clone()).or_insert(node);
     }
 
-    /// The best node, or why none fits.
+    /// The best node, or why none fits. A node is asked whether it fits only if it would be the best
+    /// so far: of many that are alike, that are few.
     pub(crate) fn choose(
         &self,
         board: &Board<'a>,
@@ -100,19 +102,27 @@ impl<'a> Site<'a> {
             None => 0..board.rooms().len(),
         };
         let pin = pin(self, board, seeker);
-        let mut demand = board.addresses.demand(&self.scopes);
-        let mut refusals = Vec::new();
-        let mut fitting = Vec::new();
-        for node in nodes {
-            match self.refusal(board, seeker, &pin, &mut demand, node) {
-                Some(reason) => refusals.push((&board.rooms()[node].node.name, reason)),
-                None if seeker.prefer == Some(node) && !self.failed_here(board, seeker, node) => {
-                    return Ok(node);
-                }
-                None => fitting.push(node),
+        let mut demand = board.demand(&self.claims.scopes);
+        let mut refusal = |node| self.refusal(board, seeker, &pin, &mut demand, node);
+        let last = seeker.prefer.filter(|node| nodes.contains(node));
+        if let Some(last) = last.filter(|node| !self.failed_here(board, seeker, *node))
+            && refusal(last).is_none()
+        {
+            return Ok(last);
+        }
+        let zones = self.zones(board, seeker);
+        let lot = self.lot(seeker.slot);
+        let mut best = None;
+        for node in nodes.clone() {
+            let score = self.score(board, seeker, &zones, node);
+            let rank = (score, mix(DRAW ^ lot ^ board.rooms()[node].lot));
+            let is_better = best.as_ref().is_none_or(|(known, _)| rank < *known);
+            if is_better && refusal(node).is_none() {
+                best = Some((rank, node));
             }
         }
-        self.best(board, seeker, fitting).ok_or(refusals)
+        let refused = |node: NodeIndex| Some((&board.rooms()[node].node.name, refusal(node)?));
+        best.map(|(_, node)| node).ok_or_else(|| nodes.filter_map(refused).collect())
     }
 
     /// Why one node does not fit, by the order of the filters.
@@ -124,23 +134,29 @@ impl<'a> Site<'a> {
         demand: &mut Demand<'_>,
         node: NodeIndex,
     ) -> Option<Reason> {
-        if let Some(reason) = &self.refused[node] {
+        let room = &board.rooms()[node];
+        if let Some(reason) = room.refusal.as_ref().or_else(|| self.refused.get(node)?.as_ref()) {
             return Some(reason.clone());
         }
         if let Some(pin) = pin.as_ref().filter(|pin| !pin.nodes.contains(&node)) {
             return Some(pin.reason.clone());
         }
-        let room = &board.rooms()[node];
         let freed = if seeker.freed.node == Some(node) { Some(&seeker.freed) } else { None };
         let nothing = Amounts::default();
-        filter::of_amounts(room, &self.amounts, freed.map_or(&nothing, |freed| &freed.amounts))
-            .or_else(|| filter::of_ports(room, &self.ports, freed.and_then(|freed| freed.replica)))
-            .or_else(|| self.too_many(seeker, node))
-            .or_else(|| {
-                let own = freed.and_then(|freed| freed.replica);
-                board.addresses.refusal(demand, room, own)
-            })
-            .or_else(|| self.engine[node].clone())
+        filter::of_amounts(
+            room,
+            &self.claims.amounts,
+            freed.map_or(&nothing, |freed| &freed.amounts),
+        )
+        .or_else(|| {
+            filter::of_ports(room, &self.claims.ports, freed.and_then(|freed| freed.replica))
+        })
+        .or_else(|| self.too_many(seeker, node))
+        .or_else(|| {
+            let own = freed.and_then(|freed| freed.replica);
+            board.addresses.refusal(demand, node, &room.carried, own)
+        })
+        .or_else(|| room.engine.clone())
     }
 
     /// Filter 9; the slot's own instances do not count against it.
@@ -155,36 +171,20 @@ impl<'a> Site<'a> {
         self.load[node].saturating_sub(u32::try_from(own).unwrap_or(u32::MAX))
     }
 
-    fn best(
+    /// Lower is better.
+    fn score(
         &self,
         board: &Board<'a>,
         seeker: &Seeker<'_>,
-        fitting: Vec<NodeIndex>,
-    ) -> Option<NodeIndex> {
-        let zones = self.zones(board, seeker);
-        let key = |node: NodeIndex| {
-            let room = &board.rooms()[node];
-            let zone: Vec<u32> = self
-                .spec
-                .placement
-                .preferences
-                .iter()
-                .zip(&zones)
-                .map(|(by, counts)| counts.get(room.node.label(&by.label)).copied())
-                .map(Option::unwrap_or_default)
-                .collect();
-            let is_unsteady = room.node.steadiness.spared_until(seeker.at).is_some();
-            let avoided = self.failed_here(board, seeker, node) || is_unsteady;
-            (avoided, zone, self.mode_key(board, seeker, node))
-        };
-        let keyed: Vec<_> = fitting.into_iter().map(|node| (key(node), node)).collect();
-        let lowest = keyed.iter().map(|(key, _)| key).min()?.clone();
-        let tied = keyed.into_iter().filter(|(key, _)| *key == lowest).map(|(_, node)| node);
-        let hash = self.hash(seeker.slot);
-        tied.min_by_key(|node| {
-            let id = board.rooms()[*node].node.id.as_str();
-            hash.clone().chain_update(id).finalize()
-        })
+        zones: &[BTreeMap<&'a str, u32>],
+        node: NodeIndex,
+    ) -> (bool, Vec<u32>, ModeScore<'a>) {
+        let room = &board.rooms()[node];
+        let preferences = self.spec.placement.preferences.iter().zip(zones);
+        let zone = preferences.map(|(by, counts)| counts.get(room.node.label(&by.label)).copied());
+        let avoided = room.is_unsteady || self.failed_here(board, seeker, node);
+        let zone = zone.map(Option::unwrap_or_default).collect();
+        (avoided, zone, self.mode_score(board, seeker, node))
     }
 
     /// Replicas of the service by value of each preferred label, without the slot's own.
@@ -200,14 +200,16 @@ impl<'a> Site<'a> {
         self.spec.placement.preferences.iter().map(|by| count(&by.label)).collect()
     }
 
-    fn mode_key(&self, board: &Board<'a>, seeker: &Seeker<'_>, node: NodeIndex) -> ModeKey<'a> {
+    fn mode_score(&self, board: &Board<'a>, seeker: &Seeker<'_>, node: NodeIndex) -> ModeScore<'a> {
         let room = &board.rooms()[node];
         let all = i64::from(room.n_instances);
         match self.spec.placement.policy {
             PlacementPolicy::Spread | PlacementPolicy::Hosts | PlacementPolicy::Global => {
-                ModeKey(i64::from(self.others_on(seeker, node)), all, "")
+                ModeScore(i64::from(self.others_on(seeker, node)), all, "")
             }
-            PlacementPolicy::Pack => ModeKey(-reserved_share(room), -all, room.node.name.as_str()),
+            PlacementPolicy::Pack => {
+                ModeScore(-reserved_share(room), -all, room.node.name.as_str())
+            }
         }
     }
 
@@ -225,28 +227,27 @@ impl<'a> Site<'a> {
         count >= FAILURES_TO_AVOID
     }
 
-    /// What decides between equals: another node for each slot, the same on every leader.
-    fn hash(&self, slot: &Slot) -> Sha256 {
+    /// Decides between equals: another node for each slot, the same on every leader.
+    fn lot(&self, slot: &Slot) -> u64 {
         let index = match slot {
             Slot::Index(index) => index.to_string(),
             Slot::Node(name) => name.to_string(),
         };
-        let parts = [self.deployment.as_str(), self.spec.name.as_str(), &index, ""];
-        Sha256::new_with_prefix(parts.join("\0"))
+        lot(&[self.deployment.as_str(), self.spec.name.as_str(), &index])
     }
 }
 
 /// The part of the score that depends on the placement mode.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ModeKey<'a>(i64, i64, &'a str);
+struct ModeScore<'a>(i64, i64, &'a str);
 
 /// The larger reserved share of cpu and memory, in parts per million.
-fn reserved_share(room: &crate::board::Room<'_>) -> i64 {
+fn reserved_share(room: &Room<'_>) -> i64 {
     let (capacity, kept) = (&room.node.facts.capacity, &room.node.facts.reserved);
     let share = |used: u64, total: u64, kept: u64| {
         let usable = u128::from(total.saturating_sub(kept).max(1));
         i64::try_from(u128::from(used) * 1_000_000 / usable).unwrap_or(i64::MAX)
     };
-    let cpu = share(room.used.cpu_milli, capacity.cpu_milli, kept.cpu_milli);
-    cpu.max(share(room.used.memory, capacity.memory, kept.memory))
+    let cpu = share(room.carried.used.cpu_milli, capacity.cpu_milli, kept.cpu_milli);
+    cpu.max(share(room.carried.used.memory, capacity.memory, kept.memory))
 }

@@ -28,11 +28,12 @@ impl<'a> Pass<'a> {
     /// One slot on each node that may run the service. A cordoned or lost node keeps what it has.
     fn fit_nodes(&mut self, service: &mut Service<'a>) {
         let spec = service.spec;
+        let nodes = self.state.nodes.values().map(|node| (Slot::Node(node.name.clone()), node));
+        let nodes: BTreeMap<Slot, &Arc<Node>> = nodes.collect();
         let mut taken = BTreeSet::new();
         let mut kept = Vec::new();
         for slot in std::mem::take(&mut service.slots) {
-            let node =
-                self.state.nodes.values().find(|node| slot.slot == Slot::Node(node.name.clone()));
+            let node = nodes.get(&slot.slot).copied();
             let stays = |node: &Arc<Node>| {
                 filter::fits_for_good(node, spec).is_none() && !self.is_emptied(node)
             };
@@ -43,8 +44,7 @@ impl<'a> Pass<'a> {
                 self.remove_slot(&slot);
             }
         }
-        for node in self.state.nodes.values() {
-            let slot = Slot::Node(node.name.clone());
+        for (slot, node) in nodes {
             if !taken.contains(&slot) && filter::of_node(node, spec).is_none() {
                 let (deployment, name) = &service.key;
                 let id = name::global_replica_id(deployment, name, &node.name);

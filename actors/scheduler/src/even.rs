@@ -34,6 +34,9 @@ impl<'a> Pass<'a> {
             *loads.entry(&instance.node).or_default() += 1;
         }
         let Some((fullest, most)) = loads.iter().max_by_key(|(_, load)| **load) else { return };
+        if *most < 2 {
+            return;
+        }
         let (fullest, most) = ((*fullest).clone(), *most);
         let at = self.stamp();
         let load = |node: &Node| loads.get(&node.id).copied().unwrap_or(0);

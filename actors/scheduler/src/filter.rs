@@ -1,7 +1,7 @@
 //! The filters of placement, in their fixed order; the first that fails is the node's reason.
 //!
-//! Those that look at the node and the service alone are asked once per service, those that look
-//! at what a node carries once per slot.
+//! Those that look at the node alone are asked once per pass, those that look at the node and the
+//! service once per service, those that look at what a node carries once per slot.
 
 use crate::board::{NodeIndex, Room};
 use crate::need::{Amounts, PortClaim};
@@ -37,12 +37,24 @@ impl Reason {
     }
 }
 
-/// Filters 1 to 5: the node's health, cordon, pinned hosts, platform and constraints.
+/// Filters 1 to 5: all that looks at the node and the service alone, but for volume drivers.
 pub(crate) fn of_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
+    of_member(node).or_else(|| fits_for_good(node, spec))
+}
+
+/// Filters 1 and 2: the node's health, drain and cordon.
+pub(crate) fn of_member(node: &Node) -> Option<Reason> {
     alive(node)
         .or_else(|| node.drain.map(|_| Reason::new("draining")))
         .or_else(|| (!node.schedulable).then(|| Reason::new("cordoned")))
-        .or_else(|| fits_for_good(node, spec))
+}
+
+/// Whether a service looks at nothing that the filters 3 to 6 could refuse.
+pub(crate) fn takes_any(spec: &ServiceSpec, drivers: &BTreeSet<&str>) -> bool {
+    spec.placement.policy != PlacementPolicy::Hosts
+        && spec.placement.constraints.is_empty()
+        && spec.container.platform.is_none()
+        && drivers.iter().all(|driver| *driver == "local")
 }
 
 /// Filters 3 to 5: what no wait can change. A node that fails them loses its global replica.
@@ -129,12 +141,13 @@ pub(crate) fn of_amounts(room: &Room<'_>, wanted: &Amounts, freed: &Amounts) -> 
     let left = |total: u64, kept: u64, used: u64, freed: u64| {
         total.saturating_sub(kept).saturating_sub(used.saturating_sub(freed))
     };
-    let cpu = left(capacity.cpu_milli, reserved.cpu_milli, room.used.cpu_milli, freed.cpu_milli);
+    let cpu =
+        left(capacity.cpu_milli, reserved.cpu_milli, room.carried.used.cpu_milli, freed.cpu_milli);
     if wanted.cpu_milli > cpu {
         let detail = format!("want {}m, free {cpu}m", wanted.cpu_milli);
         return Some(Reason::with("insufficient_cpu", detail));
     }
-    let memory = left(capacity.memory, reserved.memory, room.used.memory, freed.memory);
+    let memory = left(capacity.memory, reserved.memory, room.carried.used.memory, freed.memory);
     if wanted.memory > memory {
         let detail = format!("want {}, free {}", mebibytes(wanted.memory), mebibytes(memory));
         return Some(Reason::with("insufficient_memory", detail));
@@ -142,7 +155,7 @@ pub(crate) fn of_amounts(room: &Room<'_>, wanted: &Amounts, freed: &Amounts) -> 
     for (kind, amount) in &wanted.generic {
         let total = capacity.generic.get(kind).copied().unwrap_or(0);
         let kept = reserved.generic.get(kind).copied().unwrap_or(0);
-        let free = left(total, kept, room.used.generic_of(kind), freed.generic_of(kind));
+        let free = left(total, kept, room.carried.used.generic_of(kind), freed.generic_of(kind));
         if *amount > free {
             let detail = format!("want {amount} {kind}, free {free}");
             return Some(Reason::with("insufficient_generic", detail));
@@ -164,6 +177,6 @@ pub(crate) fn of_ports(
     wanted: &[PortClaim],
     own: Option<&ReplicaId>,
 ) -> Option<Reason> {
-    let taken = wanted.iter().find(|claim| room.port_taken(claim, own));
+    let taken = wanted.iter().find(|claim| room.carried.port_taken(claim, own));
     taken.map(|claim| Reason::with("port_in_use", claim.text()))
 }

@@ -1,5 +1,6 @@
 //! Everything that can happen to the scheduler.
 
+use crate::Settings;
 use jaco_kit_core::OpId;
 use jaco_model::{DeploymentName, Fault};
 use jaco_state::State;
@@ -18,6 +19,8 @@ pub enum Input {
     },
     /// This member became the leader, or no longer is.
     Leadership(bool),
+    /// The cluster goes by other settings.
+    Settings(Settings),
     /// A proposal was applied or refused.
     Proposed {
         /// The effect's id.

@@ -33,6 +33,7 @@ mod addresses;
 mod board;
 mod choose;
 mod filter;
+mod ledger;
 mod need;
 mod pin;
 

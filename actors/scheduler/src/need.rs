@@ -36,6 +36,15 @@ impl Amounts {
         }
     }
 
+    pub(crate) fn subtract(&mut self, other: &Amounts) {
+        self.cpu_milli = self.cpu_milli.saturating_sub(other.cpu_milli);
+        self.memory = self.memory.saturating_sub(other.memory);
+        for (kind, amount) in &other.generic {
+            let used = self.generic.entry(kind.clone()).or_default();
+            *used = used.saturating_sub(*amount);
+        }
+    }
+
     pub(crate) fn generic_of(&self, kind: &str) -> u64 {
         self.generic.get(kind).copied().unwrap_or(0)
     }

@@ -7,6 +7,7 @@
 use crate::Settings;
 use crate::board::Board;
 use crate::depends;
+use crate::ledger::Ledger;
 use crate::memory::{Memory, Timers};
 use crate::releases;
 use crate::service::shared;
@@ -33,12 +34,13 @@ pub(crate) struct Plan {
 pub(crate) fn plan(
     state: &State,
     settings: &Settings,
+    ledger: &Ledger,
     memory: &mut Memory,
     now: Now,
     names: &[DeploymentName],
     steps_max: usize,
 ) -> Plan {
-    let mut pass = Pass::new(state, settings, memory, now);
+    let mut pass = Pass::new(state, settings, ledger, memory, now);
     let mut unsettled = BTreeMap::new();
     let mut n_visited = 0;
     for name in names {
@@ -73,10 +75,17 @@ pub(crate) struct Pass<'a> {
     steps: Vec<Step>,
     rollouts: BTreeMap<ServiceKey, Rollout>,
     board: Option<Board<'a>>,
+    ledger: &'a Ledger,
 }
 
 impl<'a> Pass<'a> {
-    fn new(state: &'a State, settings: &'a Settings, memory: &'a mut Memory, now: Now) -> Pass<'a> {
+    fn new(
+        state: &'a State,
+        settings: &'a Settings,
+        ledger: &'a Ledger,
+        memory: &'a mut Memory,
+        now: Now,
+    ) -> Pass<'a> {
         Pass {
             state,
             memory,
@@ -91,6 +100,7 @@ impl<'a> Pass<'a> {
             steps: Vec::new(),
             rollouts: BTreeMap::new(),
             board: None,
+            ledger,
         }
     }
 
@@ -169,8 +179,8 @@ impl<'a> Pass<'a> {
     }
 
     pub(crate) fn board(&mut self) -> &mut Board<'a> {
-        let (state, at) = (self.state, self.stamp());
-        self.board.get_or_insert_with(|| Board::build(state, at))
+        let (state, ledger, at) = (self.state, self.ledger, self.stamp());
+        self.board.get_or_insert_with(|| Board::build(state, ledger, at))
     }
 
     pub(crate) fn push(&mut self, step: Step) {

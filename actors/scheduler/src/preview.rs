@@ -5,6 +5,7 @@
 
 use crate::Settings;
 use crate::difference;
+use crate::ledger::Ledger;
 use crate::memory::Memory;
 use crate::pass::plan;
 use jaco_kit_core::{Mono, Now, Wall};
@@ -95,12 +96,13 @@ impl Future {
 
     fn run(&mut self) {
         self.ending = self.ending_services();
-        let mut memory = Memory::default();
+        let (mut ledger, mut memory) = (Ledger::default(), Memory::default());
         let names = [self.name.clone()];
         for _ in 0..PASSES_MAX {
             let now = Now { mono: Mono(self.now), wall: Wall(self.now) };
             let settings = Settings::default();
-            let plan = plan(&self.state, &settings, &mut memory, now, &names, usize::MAX);
+            ledger.follow(&self.state);
+            let plan = plan(&self.state, &settings, &ledger, &mut memory, now, &names, usize::MAX);
             let wake = plan.unsettled.values().flatten().min().copied();
             let decided = !plan.steps.is_empty();
             if decided {

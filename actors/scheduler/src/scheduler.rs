@@ -5,6 +5,7 @@
 //! anything unsettled there is no timer but that of addresses that nobody uses any more: an idle
 //! cluster neither wakes nor writes.
 
+use crate::ledger::Ledger;
 use crate::levels::Levels;
 use crate::memory::Memory;
 use crate::pass::{Plan, plan};
@@ -42,6 +43,7 @@ pub struct Scheduler {
     settings: Settings,
     leader: bool,
     state: Arc<State>,
+    ledger: Ledger,
     memory: Memory,
     dirty: Dirty,
     /// Deployments that the last pass had no room for; they come first in the next.
@@ -83,6 +85,7 @@ impl Scheduler {
             settings,
             leader: false,
             state: Arc::new(State::default()),
+            ledger: Ledger::default(),
             memory: Memory::default(),
             dirty: Dirty::All,
             left: BTreeSet::new(),
@@ -164,7 +167,9 @@ impl Scheduler {
         self.trigger = None;
         self.looked_at = now.mono;
         self.dirty = Dirty::Deployments(BTreeSet::new());
-        let plan = plan(&state, &self.settings, &mut self.memory, now, &names, STEPS_MAX);
+        self.ledger.follow(&state);
+        let Scheduler { settings, ledger, memory, .. } = self;
+        let plan = plan(&state, settings, ledger, memory, now, &names, STEPS_MAX);
         let Plan { mut steps, rollbacks, unsettled, n_visited } = plan;
         let (visited, left) = names.split_at(n_visited);
         for name in visited {
@@ -261,6 +266,15 @@ impl Core for Scheduler {
                 }
             }
             Input::Leadership(leader) => self.lead(now, leader),
+            Input::Settings(settings) => {
+                self.levels = settings.raises_level.then(Levels::default);
+                self.settings = settings;
+                self.look(now);
+                if self.leader {
+                    self.mark(Dirty::All);
+                    self.trigger(now);
+                }
+            }
             Input::Proposed { op, result } => self.proposed(now, op, result),
         }
         if self.is_due(now) { self.pass(now) } else { Vec::new() }

@@ -127,19 +127,17 @@ impl<'a> Pass<'a> {
 
     /// Gives a slot its next generation on a node.
     pub(crate) fn place(&mut self, service: &mut Service<'a>, slot: usize, node: NodeIndex) {
-        let weight = service.weight();
         let revision = self.revision_for(service, &service.slots[slot]);
         let view = &mut service.slots[slot];
         view.placed = true;
         let generation = jaco_model::Generation(view.generation.0.saturating_add(1));
+        let (replica, slot) = (view.id.clone(), view.slot.clone());
+        let site = service.site(self);
+        site.count(&slot, node);
         let board = self.board();
-        board.place(node, &weight, &view.id, &view.slot);
-        let id = board.rooms()[node].node.id.clone();
-        let step = Step::Place { replica: view.id.clone(), generation, node: id, revision };
-        if let Some(site) = &mut service.site {
-            site.count(&view.slot, node);
-        }
-        self.push(step);
+        board.place(node, &site.claims, &replica, &slot);
+        let node = board.rooms()[node].node.id.clone();
+        self.push(Step::Place { replica, generation, node, revision });
     }
 
     /// The current revision, but for what was lost while its change is paused: that goes on as it

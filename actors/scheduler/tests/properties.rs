@@ -232,7 +232,7 @@ fn the_feature_level_rises_a_day_after_the_last_member_is_new() {
     for (name, hours) in [("a", 30), ("b", 23)] {
         let node = world.node_id(name);
         let mut facts = Box::new(world.state.nodes[&node].facts.clone());
-        facts.version = "v0.2.0".to_owned();
+        facts.version = "v9.9.9".to_owned();
         let status = NodeStatus::Ready;
         told = world.moment().mono;
         world.send(Command::ReportNode { node, status, facts }).unwrap();

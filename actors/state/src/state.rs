@@ -3,6 +3,7 @@
 use crate::digest::Sum;
 use crate::record::{AuditLine, RequestRecord};
 use crate::space::Space;
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
@@ -193,6 +194,28 @@ impl State {
             .range(first..)
             .take_while(move |(id, _)| id.replica == replica)
             .map(|(_, instance)| instance)
+    }
+
+    /// The instances that differ from those of an earlier state, each as it was and as it is. What
+    /// both states share costs nothing.
+    pub fn instances_since<'a>(
+        &'a self,
+        before: &'a State,
+    ) -> impl Iterator<Item = (Option<&'a Arc<Instance>>, Option<&'a Arc<Instance>>)> + use<'a>
+    {
+        before.instances.diff(&self.instances).map(|item| match item {
+            DiffItem::Add(_, new) => (None, Some(new)),
+            DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
+            DiffItem::Remove(_, old) => (Some(old), None),
+        })
+    }
+
+    /// Whether members and their addresses are those of another state. Quick: where it says no, they
+    /// may be equal all the same.
+    pub fn has_same_addresses(&self, other: &State) -> bool {
+        self.nodes.ptr_eq(&other.nodes)
+            && self.blocks.ptr_eq(&other.blocks)
+            && self.ipam() == other.ipam()
     }
 
     /// The instances of one node, by id.

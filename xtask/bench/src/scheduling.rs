@@ -51,6 +51,8 @@ const SIZES: [(usize, Goal, Goal); 3] = [
 const PER_NODE: usize = 20;
 const SERVICES: usize = 10;
 const REPLICAS: usize = 10;
+/// Single changes, of which the middle one counts.
+const CHANGES: usize = 9;
 
 impl Scheduling {
     pub(crate) fn run(self) -> Result<ExitCode> {
@@ -77,9 +79,16 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> 
     ensure!(placed == n_replicas, "{placed} of {n_replicas} replicas were placed");
     let cold = std::mem::take(&mut cluster.decided);
     let used = rss_mb(std::process::id())? - memory;
-    cluster.scale("d0", REPLICAS + 1)?;
-    cluster.settle(Dirty::Deployments(BTreeSet::from([DeploymentName::new("d0")])))?;
-    ensure!(cluster.state.instances.len() == n_replicas + 1, "the new replica was not placed");
+    let mut single = Vec::new();
+    for number in 0..CHANGES {
+        let name = format!("d{number}");
+        cluster.scale(&name, REPLICAS + 1)?;
+        cluster.settle(Dirty::Deployments(BTreeSet::from([DeploymentName::new(name)])))?;
+        single.push(std::mem::take(&mut cluster.decided));
+    }
+    single.sort();
+    let placed = cluster.state.instances.len();
+    ensure!(placed == n_replicas + CHANGES, "{placed} replicas after {CHANGES} more");
     let place = format!("of {n_replicas} replicas on {n_nodes} nodes");
     let figure = |name: String, value, unit, goal| Figure {
         name: name.into(),
@@ -89,7 +98,7 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> 
         goal,
     };
     sink.put(&figure(format!("placement {place}"), ms(cold), "ms", all))?;
-    sink.put(&figure(format!("one replica more {place}"), ms(cluster.decided), "ms", one))?;
+    sink.put(&figure(format!("one replica more {place}"), ms(single[CHANGES / 2]), "ms", one))?;
     sink.put(&figure(format!("memory for the state {place}"), used, "MB", Goal::None))
 }
 
@@ -190,7 +199,11 @@ impl Cluster {
                 self.scheduler.step(self.now(), done);
             }
             if !self.obey()? && is_idle {
-                return Ok(());
+                // New replicas are watched for a while.
+                match self.scheduler.deadline() {
+                    Some(deadline) => self.now = self.now.max(deadline.0),
+                    None => return Ok(()),
+                }
             }
         }
     }
@@ -249,7 +262,7 @@ fn node(number: usize) -> Node {
         status: NodeStatus::Ready,
         voter: number < 5,
         facts: NodeFacts {
-            version: "v0.2.0".to_owned(),
+            version: "v9.9.9".to_owned(),
             platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },
             capacity: Capacity { cpu_milli: 16_000, memory: 64 << 30, generic: BTreeMap::new() },
             ..NodeFacts::default()

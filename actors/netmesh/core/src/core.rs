@@ -25,6 +25,7 @@ use crate::{
 use ipnet::Ipv4Net;
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
 use jaco_model::NodeId;
+use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct NetmeshCore {
     settings: Settings,
+    state: Arc<State>,
     ops: OpIds,
     wanted: Option<Mesh>,
     sizes: Sizes,
@@ -75,6 +77,7 @@ impl NetmeshCore {
         let backoff = Backoff::new(RETRY.0, RETRY.1, settings.seed);
         NetmeshCore {
             settings,
+            state: Arc::default(),
             ops: OpIds::default(),
             wanted: None,
             sizes: Sizes::default(),
@@ -356,8 +359,12 @@ impl Core for NetmeshCore {
         let mut effects = Vec::new();
         match input {
             Input::StateChanged(state) => {
-                let wanted = desired(&state, &self.settings);
-                self.take(now.mono, wanted);
+                // Most changes are about containers alone.
+                if !self.state.has_same_addresses(&state) {
+                    let wanted = desired(&state, &self.settings);
+                    self.take(now.mono, wanted);
+                }
+                self.state = state;
             }
             Input::Doubted(is_doubted) => {
                 self.is_doubted = is_doubted;

@@ -2,7 +2,7 @@
 
 use crate::PublicKey;
 use crate::mesh::{Mesh, Peer};
-use crate::prefixes::{aggregated, overlap};
+use crate::prefixes::{Owned, aggregated};
 use crate::settings::{MTU_CAP, MTU_FLOOR, Settings};
 use ipnet::Ipv4Net;
 use jaco_model::entity::Node;
@@ -19,8 +19,11 @@ pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
     let address = state.nodes.get(&settings.me)?.mesh_address?;
     let mut mtu = MTU_CAP;
     let mut peers: BTreeMap<PublicKey, Peer> = BTreeMap::new();
-    let mut given: Vec<Ipv4Net> = vec![Ipv4Net::from(address)];
-    given.extend(state.blocks_on(&settings.me).map(|(_, block)| block.net));
+    let mut owned = Owned::default();
+    owned.take(Ipv4Net::from(address));
+    for (_, block) in state.blocks_on(&settings.me) {
+        owned.take(block.net);
+    }
     for node in state.nodes.values().filter(|node| node.id != settings.me) {
         let (Some(facts), Some(address)) = (&node.facts.mesh, node.mesh_address) else { continue };
         let Ok(key) = facts.public_key.parse::<PublicKey>() else { continue };
@@ -29,12 +32,9 @@ pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
         }
         let own = std::iter::once(Ipv4Net::from(address));
         let nets = own.chain(state.blocks_on(&node.id).map(|(_, block)| block.net));
-        let allowed: Vec<Ipv4Net> =
-            nets.filter(|net| !given.iter().any(|other| overlap(other, net))).collect();
-        given.extend(&allowed);
+        let allowed: BTreeSet<Ipv4Net> = aggregated(nets.filter(|net| owned.take(*net)));
         mtu = mtu.min(facts.mtu);
         let endpoints = endpoints(node, facts.port);
-        let allowed: BTreeSet<Ipv4Net> = aggregated(allowed);
         peers.insert(key, Peer { node: node.id.clone(), address, endpoints, allowed });
     }
     let mtu = settings.mtu.unwrap_or(mtu.max(MTU_FLOOR));

@@ -269,7 +269,7 @@ pub(crate) fn node(index: usize) -> Node {
         status: NodeStatus::Ready,
         voter: true,
         facts: NodeFacts {
-            version: "v0.2.0".to_owned(),
+            version: "v9.9.9".to_owned(),
             platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },
             capacity: Capacity { cpu_milli: 4_000, memory: 4 << 30, generic: BTreeMap::new() },
             ..NodeFacts::default()
