@@ -1,6 +1,6 @@
 //! What the API asks of the daemon, answered from other threads.
 
-use crate::daemon::config::Config;
+use crate::daemon::config::{self, Config};
 use crate::daemon::hub::{Boards, overloaded};
 use crate::daemon::join::Joined;
 use crate::daemon::overlay::forwarders;
@@ -14,13 +14,15 @@ use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, VersionView, WhyQuestion, WhyView,
+    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
+    WhyQuestion, WhyView,
 };
 use jaco_model::{ErrorCode, Fault, InstanceId, NodeId, NodeName, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
 use jaco_why::{Case, Facts, Known, Look};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -61,6 +63,8 @@ pub(crate) struct DaemonBackend {
     /// Whether what is counted is shown.
     counts: bool,
     raises_level: bool,
+    /// The configuration's file.
+    file: Option<PathBuf>,
 }
 
 impl DaemonBackend {
@@ -71,6 +75,7 @@ impl DaemonBackend {
         engine: Arc<OnceLock<DriverHandle>>,
         clock: Clock,
         config: &Config,
+        file: Option<PathBuf>,
     ) -> DaemonBackend {
         let (bind_paths, counts) = (config.admission.bind_paths.clone(), config.metrics.enabled);
         let dns_providers = config.acme_dns.keys().cloned().collect();
@@ -85,6 +90,7 @@ impl DaemonBackend {
             resolvers,
             counts,
             raises_level: config.auto_feature_level,
+            file,
         }
     }
 
@@ -262,7 +268,17 @@ impl Backend for DaemonBackend {
         self.bind_paths.clone()
     }
 
+    fn settings(&self, shared: &config::Settings) -> Result<SettingsView, Fault> {
+        config::view(self.file.as_deref(), shared)
+    }
+
+    fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {
+        config::check_setting(key, value)
+    }
+
     fn raises_level(&self) -> bool {
-        self.raises_level
+        let state = self.boards.state.borrow();
+        let shared = state.cluster.as_ref().and_then(|it| it.settings.get("auto_feature_level"));
+        shared.map_or(self.raises_level, |value| value == "true")
     }
 }

@@ -291,13 +291,18 @@ pub(crate) fn keep<C, P>(
     supervisor.supervise(name, rebuild);
 }
 
-fn start_scheduler(hub: &Hub, supervisor: &Supervisor, seed: u64, config: &Config) {
-    let driver = hub.clone();
-    let settings = jaco_scheduler::Settings {
+/// What the scheduler goes by.
+pub(crate) fn scheduling(config: &Config) -> jaco_scheduler::Settings {
+    jaco_scheduler::Settings {
         raises_level: config.auto_feature_level,
         reschedule_grace: Millis(config.reschedule_grace),
-    };
-    let make = move || (Scheduler::new(settings, seed), SchedulerDriver(driver.clone()));
+    }
+}
+
+fn start_scheduler(hub: &Hub, supervisor: &Supervisor, seed: u64, config: &Config) {
+    let driver = hub.clone();
+    hub.set_scheduling(scheduling(config));
+    let make = move || (Scheduler::new(driver.scheduling(), seed), SchedulerDriver(driver.clone()));
     keep(hub, supervisor, "scheduler", make, |links, at| links.scheduler = Some(at));
 }
 

@@ -7,9 +7,11 @@
 mod check;
 mod keys;
 mod providers;
+mod shared;
 mod sources;
 
-pub(crate) use sources::{Effective, Loaded, load};
+pub(crate) use shared::{Settings, SettingsFile, check_setting, load, view};
+pub(crate) use sources::{Effective, Loaded};
 
 use ipnet::Ipv4Net;
 use jaco_model::spec::DnsProvider;

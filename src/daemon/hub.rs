@@ -120,6 +120,7 @@ struct Inner {
     disk: Disk,
     engine: DriverHandle,
     overlay: Overlay,
+    scheduling: jaco_scheduler::Settings,
     boards: Boards,
     waiting: BTreeMap<Ticket, oneshot::Sender<Written>>,
     reading: BTreeMap<Ticket, oneshot::Sender<Result<u64, Fault>>>,
@@ -267,6 +268,7 @@ impl Hub {
             disk,
             engine,
             overlay: Overlay::default(),
+            scheduling: jaco_scheduler::Settings::default(),
             boards,
             waiting: BTreeMap::new(),
             reading: BTreeMap::new(),
@@ -358,6 +360,18 @@ impl Hub {
     /// The replicated state as of now.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::new(self.inner.borrow().member.state().clone())
+    }
+
+    /// What the scheduler goes by.
+    pub(crate) fn scheduling(&self) -> jaco_scheduler::Settings {
+        self.inner.borrow().scheduling
+    }
+
+    /// Has the scheduler, and those that take its place, go by these settings.
+    pub(crate) fn set_scheduling(&self, settings: jaco_scheduler::Settings) {
+        let mut inner = self.inner.borrow_mut();
+        inner.scheduling = settings;
+        push_to(inner.links.scheduler.as_ref(), jaco_scheduler::Input::Settings(settings));
     }
 
     /// Whether this member leads.

@@ -6,7 +6,7 @@ use requests::EXIT_AGAIN;
 
 use crate::daemon::backend::{DaemonBackend, REQUESTS_MAX, Request};
 use crate::daemon::boot::{self, Frame, Running};
-use crate::daemon::config::{self, Config};
+use crate::daemon::config::{self, Config, SettingsFile};
 use crate::daemon::hub::{Boards, Hub};
 use crate::daemon::identity::{Fence, RosterFile};
 use crate::daemon::moved::{self, Moved};
@@ -87,6 +87,8 @@ struct Daemon {
     /// Where peers' requests go.
     peer_requests: mpsc::Sender<PeerRequest>,
     member: Option<Running>,
+    /// The cluster's settings that are in force.
+    settings: config::Settings,
     /// This host, once there is a member.
     claim: Option<Claim>,
     /// Sockets from before, until they are in use.
@@ -114,7 +116,9 @@ async fn serve(
         engine.clone(),
         supervisor.clock(),
         &config,
+        options.file.clone(),
     );
+    let settings = SettingsFile::of(&config.data_dir).read();
     let mut daemon = Daemon {
         config,
         options,
@@ -125,6 +129,7 @@ async fn serve(
         peer_requests,
         member: None,
         claim: None,
+        settings,
         passed: Passed::default(),
         is_joining: false,
         renewal: None,
@@ -408,10 +413,13 @@ impl Daemon {
                     self.leave().await;
                     return EXIT_AGAIN;
                 }
-                _ = look.tick() => if let Some(address) = self.has_moved(&mut moved) {
-                    tracing::warn!(address, "this host has another address: the daemon ends to start again");
-                    return EXIT_AGAIN;
-                },
+                _ = look.tick() => {
+                    self.follow_settings();
+                    if let Some(address) = self.has_moved(&mut moved) {
+                        tracing::warn!(address, "this host has another address: the daemon ends to start again");
+                        return EXIT_AGAIN;
+                    }
+                }
                 code = &mut broken => {
                     let dir = self.config.data_dir.clone();
                     let hub = self.member.as_ref().map(|member| &member.hub);
@@ -430,6 +438,27 @@ impl Daemon {
                 _ = signals.terminate.recv(), if listens => return 0,
                 _ = signals.interrupt.recv(), if listens => return 0,
                 _ = signals.hangup.recv(), if listens => self.reload(),
+            }
+        }
+    }
+
+    /// Takes over what the cluster decided meanwhile, as far as that needs no new start.
+    fn follow_settings(&mut self) {
+        let is_member = matches!(*self.boards.membership.borrow(), Membership::Member { .. });
+        let Some(member) = self.member.as_ref().filter(|_| is_member) else { return };
+        let Some(cluster) = member.hub.state().cluster.clone() else { return };
+        if cluster.settings == self.settings {
+            return;
+        }
+        self.settings.clone_from(&cluster.settings);
+        SettingsFile::of(&self.config.data_dir).write(&self.settings);
+        match config::load(self.options.file.as_deref(), &super::variables()) {
+            Ok(loaded) => {
+                member.hub.set_scheduling(boot::scheduling(&loaded.config));
+                tracing::info!(settings = ?self.settings, "settings of the cluster changed");
+            }
+            Err(faults) => {
+                tracing::error!(?faults, "settings of the cluster wait for a configuration")
             }
         }
     }

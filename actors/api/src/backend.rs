@@ -5,8 +5,8 @@ use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::{ImagePin, Instance};
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, LogLine, PlanView, VersionView, WhyQuestion,
-    WhyView,
+    InitView, JoinRequest, JoinTokenView, JoinView, LogLine, PlanView, SettingsView, VersionView,
+    WhyQuestion, WhyView,
 };
 use jaco_model::{Fault, Identity, InstanceId, NodeId, NodeName, WallMs};
 use jaco_state::State;
@@ -153,6 +153,13 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Host directories that a service may bind without the privileged gate.
     fn free_bind_paths(&self) -> Vec<String>;
+
+    /// The settings that a cluster can decide, as they hold on this node under the given ones of the
+    /// cluster.
+    fn settings(&self, shared: &BTreeMap<String, String>) -> Result<SettingsView, Fault>;
+
+    /// Refuses a setting that a cluster cannot decide, or a value that no node understands.
+    fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault>;
 
     /// Whether the feature level rises by itself.
     fn raises_level(&self) -> bool;

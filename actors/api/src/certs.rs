@@ -273,6 +273,7 @@ mod tests {
             history_limit: 10,
             trust: None,
             ipam: None,
+            settings: BTreeMap::new(),
         };
         let command = Command::Apply(Box::new(ApplyDeployment {
             spec,

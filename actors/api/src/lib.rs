@@ -29,6 +29,7 @@ mod openapi;
 mod route;
 mod rows;
 mod server;
+mod settings;
 mod stream;
 mod target;
 #[cfg(test)]

@@ -15,6 +15,8 @@ pub(crate) const CALLS: &[Call] = &[
     ("get", "/v1/cluster", "The cluster, its leader and members; answers before init as well"),
     ("post", "/v1/cluster/init", "Make this node the first member of a new cluster"),
     ("post", "/v1/cluster/features", "Raise the feature level to the newest that all members know"),
+    ("get", "/v1/cluster/settings", "Settings of the whole cluster"),
+    ("post", "/v1/cluster/settings", "Change settings of the whole cluster"),
     ("post", "/v1/cluster/join", "Join the cluster of a peer, by a join token"),
     ("post", "/v1/cluster/rejoin", "Begin again with an empty log under this node's identity"),
     (

@@ -4,7 +4,8 @@ use crate::answer::{Answer, Refusal};
 use crate::backend::{Backend, Membership};
 use crate::caller::Caller;
 use crate::leaves::Leaves;
-use crate::{apply, certs, change, logs, look, metrics, nodes, openapi, route, upkeep, wait, why};
+use crate::{apply, certs, change, logs, look, metrics, nodes, openapi, route};
+use crate::{settings, upkeep, wait, why};
 use actix_web::dev::{Payload, Server};
 use actix_web::web::{self, Data};
 use actix_web::{App, FromRequest, HttpRequest, HttpServer};
@@ -65,6 +66,8 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/cluster", get().to(look::cluster))
         .route("/v1/cluster/init", post().to(change::init))
         .route("/v1/cluster/features", post().to(nodes::raise_level))
+        .route("/v1/cluster/settings", get().to(settings::settings))
+        .route("/v1/cluster/settings", post().to(settings::change))
         .route("/v1/cluster/join", post().to(nodes::join))
         .route("/v1/cluster/rejoin", post().to(nodes::rejoin))
         .route("/v1/status", get().to(look::status))

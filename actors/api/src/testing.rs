@@ -7,10 +7,12 @@ use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, VersionView, WhyQuestion, WhyView,
+    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
+    WhyQuestion, WhyView,
 };
 use jaco_model::{ErrorCode, Fault, InstanceId, NodeName, WallMs};
 use jaco_state::State;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -112,6 +114,14 @@ impl Backend for Unborn {
 
     fn free_bind_paths(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    fn settings(&self, _: &BTreeMap<String, String>) -> Result<SettingsView, Fault> {
+        Ok(SettingsView::default())
+    }
+
+    fn check_setting(&self, _: &str, _: Option<&str>) -> Result<(), Fault> {
+        Ok(())
     }
 
     fn raises_level(&self) -> bool {

@@ -28,6 +28,7 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
         | Command::RemoveNode { .. }
         | Command::ManageNode { .. }
         | Command::RemoveVolume { .. }
+        | Command::ChangeSettings { .. }
         | Command::RaiseFeatureLevel { .. } => envelope.identity.as_str() == LOCAL,
         Command::InitCluster(_)
         | Command::JoinNode(_)

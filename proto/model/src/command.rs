@@ -148,6 +148,13 @@ pub enum Command {
         /// Only that of this node, which may be no member any more.
         node: Option<NodeId>,
     },
+    /// Keys of the configuration that hold for all nodes. Written from feature level 3 on.
+    ChangeSettings {
+        /// New values, as in a file.
+        set: BTreeMap<String, String>,
+        /// Keys that each node decides again.
+        remove: BTreeSet<String>,
+    },
     /// Cluster time ran ahead, as a majority of the voters' clocks says. Written from feature level
     /// 2 on.
     SetClockBack {
@@ -229,6 +236,7 @@ impl Command {
             Command::Acme(_) => "acme",
             Command::ManageNode { .. } => "manage_node",
             Command::RemoveVolume { .. } => "remove_volume",
+            Command::ChangeSettings { .. } => "change_settings",
             Command::SetClockBack { .. } => "set_clock_back",
             Command::Witness { .. } => "witness",
             Command::ReportNode { .. } => "report_node",

@@ -8,12 +8,13 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
+//! | 3 | 0.3.0 | settings of the whole cluster |
 
 use crate::command::Command;
 use crate::spec::RouteTimeouts;
 
 /// The newest level that this program knows.
-pub const NEWEST: u32 = 2;
+pub const NEWEST: u32 = 3;
 
 /// The first level at which every member knows [`Command::SetClockBack`].
 pub const CLOCK_STEPS_BACK: u32 = 2;
@@ -25,7 +26,7 @@ pub const LIVENESS_TIMES: u32 = 2;
 pub const INDEX_REUSE: u32 = 2;
 
 /// Programs by version: the first one that knows a level.
-const SINCE: [((u32, u32, u32), u32); 2] = [((0, 1, 0), 1), ((0, 2, 0), 2)];
+const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3)];
 
 /// The newest level that a program of this version knows, such as `v0.2.0`. Versions that are not
 /// out yet know at least all that is known here.
@@ -53,6 +54,7 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         }
         Command::ManageNode { .. } => return Some(("the care of a member", 2)),
         Command::RemoveVolume { .. } => return Some(("the removal of a volume", 2)),
+        Command::ChangeSettings { .. } => return Some(("settings of the cluster", 3)),
         _ => return None,
     };
     if apply.spec.volumes.values().any(|volume| volume.shared) {
@@ -70,7 +72,7 @@ mod tests {
     #[test]
     fn versions_have_levels() {
         for (version, level) in
-            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", 2), ("", 1)]
+            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", 3), ("", 1)]
         {
             assert_eq!(of_version(version), level, "{version}");
         }

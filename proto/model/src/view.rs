@@ -25,9 +25,10 @@ pub use look::{
     RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow, VolumeView,
 };
 pub use node::{
-    CapacityView, ClusterView, DrainNodeRequest, FeatureView, InitRequest, InitView, JoinRequest,
-    JoinTokenRequest, JoinTokenView, JoinView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
-    QuorumView, RaisedView, RemoveNodeRequest, RemovedNodeView, VersionView,
+    CapacityView, ChangeSettingsRequest, ClusterView, DrainNodeRequest, FeatureView, InitRequest,
+    InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, LabelNodeRequest,
+    MeshNodeView, NodeView, NodesView, QuorumView, RaisedView, RemoveNodeRequest, RemovedNodeView,
+    SettingView, SettingsView, VersionView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

@@ -1,10 +1,13 @@
 //! `jaco cluster`: begin a cluster, and how it is.
 
+mod settings;
+
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{print, show, upper};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView, RaisedView};
+use settings::{Get, Set};
 
 /// begin a cluster, and see how it is
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -19,6 +22,8 @@ pub(crate) struct Cluster {
 enum Verb {
     Init(Init),
     Status(Status),
+    Get(Get),
+    Set(Set),
     Feature(Feature),
 }
 
@@ -63,6 +68,8 @@ pub(crate) fn run(globals: &Globals, verb: Cluster) -> Outcome {
     match verb.verb {
         Verb::Init(init) => begin(globals, init),
         Verb::Status(Status {}) => status(globals),
+        Verb::Get(get) => settings::get(globals, get),
+        Verb::Set(set) => settings::set(globals, set),
         Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals),
     }
 }

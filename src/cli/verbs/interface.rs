@@ -141,6 +141,8 @@ fn list_commands(list: &mut List) {
     list.printed("audit", Fill::make::<Vec<audit::Row>>);
     list.read("cluster init", Fill::make::<InitView>);
     list.read("cluster status", Fill::make::<ClusterView>);
+    list.read("cluster get", Fill::make::<SettingsView>);
+    list.read("cluster set", Fill::make::<SettingsView>);
     list.read("cluster feature raise", Fill::make::<RaisedView>);
     for verb in ["cordon", "uncordon", "drain", "label", "inspect"] {
         list.read(&format!("node {verb}"), Fill::make::<NodeView>);

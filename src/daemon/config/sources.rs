@@ -4,6 +4,7 @@ use super::Config;
 use super::check;
 use super::keys::{self, KEYS, Key, Kind};
 use super::providers;
+use super::shared::{self, Settings};
 use figment::Figment;
 use figment::providers::Serialized;
 use figment::value::{Dict, Value};
@@ -32,7 +33,7 @@ pub(crate) struct Effective {
     pub(crate) key: &'static str,
     /// As it would be written.
     pub(crate) value: String,
-    /// `default`, `file:LINE` or `env:NAME`.
+    /// `default`, `file:LINE`, `env:NAME` or `cluster`.
     pub(crate) origin: String,
 }
 
@@ -44,17 +45,20 @@ struct Found {
     warnings: Vec<String>,
 }
 
-/// Reads the configuration. A file that is not named and does not exist means defaults.
+/// Reads the configuration. A file that is not named and does not exist means defaults. What the
+/// cluster decided wins over both.
 ///
 /// # Errors
 /// All faults, one line each: `file:line:column: path: message`.
-pub(crate) fn load(
+pub(crate) fn load_with(
     file: Option<&Path>,
     variables: &BTreeMap<String, String>,
+    settings: &Settings,
 ) -> Result<Loaded, Vec<String>> {
     let mut found = Found::default();
     found.read_file(file, variables)?;
     found.read_variables(variables)?;
+    found.read_settings(settings);
     let mut figment = Figment::new();
     let mut effective = Vec::new();
     for key in KEYS {
@@ -156,6 +160,25 @@ impl Found {
 
     fn fault(&mut self, node: &Node, path: &str, message: &str) {
         self.faults.push((node.at.line, node.at.column, format!("{path}: {message}")));
+    }
+
+    /// A value that only another version understands leaves this node's own.
+    fn read_settings(&mut self, settings: &Settings) {
+        for (path, text) in settings {
+            let Some(key) = shared::find(path) else { continue };
+            let Ok(value) = check::text(key.kind, text) else {
+                self.warnings
+                    .push(format!("{path}: the cluster's value is not understood: {text}"));
+                continue;
+            };
+            let shared = (text.clone(), "cluster".to_owned(), value);
+            if let Some((own, origin, _)) = self.values.insert(key.path, shared)
+                && own != *text
+            {
+                let warning = format!("{path}: the cluster's value holds, not that of {origin}");
+                self.warnings.push(warning);
+            }
+        }
     }
 
     fn read_variables(&mut self, variables: &BTreeMap<String, String>) -> Result<(), Vec<String>> {
@@ -283,7 +306,7 @@ mod tests {
         let file = dir.path().join("jacod.yaml");
         std::fs::write(&file, text).unwrap();
         let variables = variables.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        let loaded = load(Some(&file), &variables.collect());
+        let loaded = load_with(Some(&file), &variables.collect(), &Settings::new());
         loaded.map_err(|faults| {
             let dir = format!("{}/", dir.path().display());
             faults.iter().map(|fault| fault.replace(&dir, "")).collect()

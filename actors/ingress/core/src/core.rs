@@ -196,6 +196,7 @@ mod tests {
             history_limit: 10,
             trust,
             ipam: None,
+            settings: BTreeMap::new(),
         };
         let mut state = State::default();
         state.cluster = Some(Arc::new(cluster));

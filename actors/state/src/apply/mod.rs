@@ -99,6 +99,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::RemoveNode { node, leaving } => member::remove(tx, node, *leaving),
         Command::ManageNode { node, action } => upkeep::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),
+        Command::ChangeSettings { set, remove } => node::change_settings(tx, set, remove),
         Command::JoinNode(join) => member::join(tx, join),
         Command::RejoinNode { node, old_raft_id, raft_id } => {
             member::rejoin(tx, node, *old_raft_id, *raft_id)

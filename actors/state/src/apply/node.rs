@@ -5,7 +5,7 @@ use jaco_model::command::{InitCluster, Reply, Sight};
 use jaco_model::entity::{ClusterMeta, Node, NodeFacts, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Hex digits of the key of the spec hashes.
@@ -22,10 +22,7 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
         let message = format!("the hash key must be {HASH_KEY_DIGITS} hex digits");
         return Err(invalid(message, "hash_key", "format"));
     }
-    if !(1..=50).contains(&init.history_limit) {
-        let message = "the number of kept revisions must be between 1 and 50";
-        return Err(invalid(message, "history_limit", "range"));
-    }
+    check_history_limit(init.history_limit)?;
     init.ipam.map_or(Ok(()), |ipam| ipam.check())?;
     address::check_mesh_key(tx.state, &init.node.id, init.node.facts.mesh.as_ref())?;
     tx.state.put_cluster(ClusterMeta {
@@ -39,6 +36,7 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
         history_limit: init.history_limit,
         trust: init.trust.clone(),
         ipam: init.ipam,
+        settings: BTreeMap::new(),
     });
     let mesh_address = address::free_mesh_address(tx)?;
     tx.state.put(Node { mesh_address, ..init.node.clone() });
@@ -70,6 +68,56 @@ pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, 
         tx.events.push(Event::ClusterChanged);
         tx.audit("feature_level_raised", &[("level", level.to_string())]);
     }
+    Ok(Reply::Done)
+}
+
+fn check_history_limit(limit: u32) -> Result<(), Fault> {
+    if (1..=50).contains(&limit) {
+        return Ok(());
+    }
+    let message = "the number of kept revisions must be between 1 and 50";
+    Err(invalid(message, "history_limit", "range"))
+}
+
+/// Most settings, and the longest value in bytes.
+const SETTINGS_MAX: usize = 64;
+const SETTING_MAX: usize = 4_096;
+
+/// The one setting that the state itself goes by, and its value where nobody set another.
+const HISTORY_LIMIT: &str = "history_limit";
+const HISTORY_USUAL: u32 = 10;
+
+pub(super) fn change_settings(
+    tx: &mut Tx<'_>,
+    set: &BTreeMap<String, String>,
+    remove: &BTreeSet<String>,
+) -> Result<Reply, Fault> {
+    let Some(cluster) = tx.state.cluster.clone() else {
+        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
+    };
+    let mut next = cluster.as_ref().clone();
+    next.settings.retain(|key, _| !remove.contains(key));
+    next.settings.extend(set.clone());
+    let is_fine = |text: &String| text.len() <= SETTING_MAX && !text.chars().any(char::is_control);
+    if next.settings.len() > SETTINGS_MAX
+        || !next.settings.iter().flat_map(|it| [it.0, it.1]).all(is_fine)
+    {
+        let message = format!("a setting has at most {SETTING_MAX} bytes on one line");
+        return Err(invalid(message, "settings", "format"));
+    }
+    if set.contains_key(HISTORY_LIMIT) || remove.contains(HISTORY_LIMIT) {
+        let limit = set.get(HISTORY_LIMIT).map_or(Ok(HISTORY_USUAL), |limit| limit.parse());
+        next.history_limit = limit.unwrap_or_default();
+        check_history_limit(next.history_limit)?;
+    }
+    if next == *cluster {
+        return Ok(Reply::Done);
+    }
+    tx.state.put_cluster(next);
+    tx.events.push(Event::ClusterChanged);
+    let set = set.iter().map(|(key, value)| format!("{key}={value}"));
+    let changed = set.chain(remove.iter().map(|key| format!("{key}-")));
+    tx.audit("cluster_config_changed", &[("settings", changed.collect::<Vec<_>>().join(" "))]);
     Ok(Reply::Done)
 }
 

@@ -66,6 +66,7 @@ fn is_tracked(command: &Command) -> bool {
         | Command::RemoveNode { .. }
         | Command::ManageNode { .. }
         | Command::RemoveVolume { .. }
+        | Command::ChangeSettings { .. }
         | Command::RaiseFeatureLevel { .. } => true,
         // The token itself remembers who used it.
         Command::JoinNode(_)

@@ -34,6 +34,9 @@ pub struct ClusterMeta {
     /// has laid it down. Until then nothing is given out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipam: Option<Ipam>,
+    /// Keys of the configuration that hold for all nodes, with their values as in a file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
 }
 
 /// The cluster's own certificate authority.

@@ -181,6 +181,34 @@ pub struct RaisedView {
     pub level: u32,
 }
 
+/// Answer of `cluster get` and `cluster set`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsView {
+    /// Settings by key.
+    pub settings: BTreeMap<String, SettingView>,
+}
+
+/// One setting that a cluster can decide for all its nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingView {
+    /// As it would be written in a file.
+    pub value: String,
+    /// `cluster`, or the part of the answering node's own configuration that it is from.
+    pub source: String,
+    /// Whether daemons take a new value over at their next start only.
+    pub at_restart: bool,
+}
+
+/// Body of `cluster set`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeSettingsRequest {
+    /// New values by key.
+    pub set: BTreeMap<String, String>,
+    /// Keys that each node decides again.
+    pub remove: BTreeSet<String>,
+}
+
 /// The feature level of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureView {

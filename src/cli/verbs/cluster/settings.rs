@@ -1,0 +1,84 @@
+//! `jaco cluster get` and `jaco cluster set`: settings that hold for all nodes.
+
+use crate::cli::client::{Call, Client};
+use crate::cli::output::{Table, notice, show};
+use crate::cli::{Failure, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::view::{ChangeSettingsRequest, SettingsView};
+
+/// show settings that a cluster can decide for all its nodes
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "get")]
+pub(super) struct Get {
+    /// only this one
+    #[argh(positional, arg_name = "KEY")]
+    key: Option<String>,
+}
+
+/// decide settings for all nodes
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "set")]
+pub(super) struct Set {
+    /// KEY=VALUE, or KEY- to leave it to each node's jacod.yaml again
+    #[argh(positional, arg_name = "CHANGE")]
+    changes: Vec<String>,
+}
+
+pub(super) fn get(globals: &Globals, verb: Get) -> Outcome {
+    let client = Client::new(globals)?;
+    let mut view: SettingsView = client.call(&Call::get("/v1/cluster/settings"))?;
+    if let Some(key) = verb.key {
+        view.settings.retain(|known, _| *known == key);
+        if view.settings.is_empty() {
+            let message =
+                format!("{key}: no setting of the cluster; `jaco cluster get` lists them");
+            return Err(Failure::usage(message));
+        }
+    }
+    print(globals, &view);
+    Ok(0)
+}
+
+pub(super) fn set(globals: &Globals, verb: Set) -> Outcome {
+    let request = changes(&verb.changes)?;
+    let client = Client::new(globals)?;
+    let view: SettingsView = client.call(&Call::post("/v1/cluster/settings", &request))?;
+    print(globals, &view);
+    let late = view.settings.iter().filter(|(_, setting)| setting.at_restart);
+    let late: Vec<&str> = late.map(|(key, _)| key.as_str()).collect();
+    if !late.is_empty() {
+        let late = late.join(", ");
+        notice(
+            globals,
+            &format!("{late}: from the next start of each daemon on (systemctl restart jaco)"),
+        );
+    }
+    Ok(0)
+}
+
+fn changes(words: &[String]) -> Result<ChangeSettingsRequest, Failure> {
+    let mut request = ChangeSettingsRequest::default();
+    for word in words {
+        match (word.split_once('='), word.strip_suffix('-')) {
+            (Some((key, value)), _) => drop(request.set.insert(key.to_owned(), value.to_owned())),
+            (None, Some(key)) => drop(request.remove.insert(key.to_owned())),
+            (None, None) => {
+                return Err(Failure::usage(format!("{word}: expected KEY=VALUE or KEY-")));
+            }
+        }
+    }
+    if words.is_empty() {
+        return Err(Failure::usage("expected KEY=VALUE or KEY-"));
+    }
+    Ok(request)
+}
+
+fn print(globals: &Globals, view: &SettingsView) {
+    show(globals, view, || {
+        let mut table = Table::new(&["KEY", "VALUE", "SOURCE"]);
+        for (key, setting) in &view.settings {
+            table.row([key.clone(), setting.value.clone(), setting.source.clone()]);
+        }
+        table.text()
+    });
+}

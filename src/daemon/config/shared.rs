@@ -1,0 +1,159 @@
+//! Settings of the whole cluster: keys of the configuration that `jaco cluster set` decides for all
+//! nodes.
+//!
+//! They are in the replicated state. Each node keeps a copy beside its certificate, since it needs
+//! them before it has read its log.
+
+use super::keys::{self, KEYS, Key};
+use super::sources::load_with;
+use super::{Loaded, check};
+use crate::daemon::identity::{node_dir, write_whole};
+use jaco_model::suggest::closest;
+use jaco_model::view::{SettingView, SettingsView};
+use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Values by key, as they would be written in the file.
+pub(crate) type Settings = BTreeMap<String, String>;
+
+/// Keys that a cluster can decide, and whether a running daemon takes them over.
+const SHARED: [(&str, bool); 13] = [
+    ("acme_ca", false),
+    ("acme_email", false),
+    ("acme_enabled", false),
+    ("acme_skip_staging", false),
+    ("admission.bind_paths", false),
+    ("auto_feature_level", true),
+    ("history_limit", true),
+    ("ingress.access_log", false),
+    ("ingress.header_timeout", false),
+    ("ingress.proxy_protocol", false),
+    ("ingress.trusted_proxies", false),
+    ("raft_tick", false),
+    ("reschedule_grace", true),
+];
+
+/// A key that a cluster can decide.
+pub(super) fn find(path: &str) -> Option<&'static Key> {
+    SHARED.iter().find(|(key, _)| *key == path).and_then(|(key, _)| keys::find(key))
+}
+
+/// Refuses what no node could use. Without a value only the key is looked at.
+pub(crate) fn check_setting(path: &str, value: Option<&str>) -> Result<(), Fault> {
+    let refused = |message: String, reason| {
+        let fault = Fault::new(ErrorCode::ValidationFailed, message);
+        fault.with("field", path).with("reason", reason)
+    };
+    let Some(key) = find(path) else {
+        let is_known = KEYS.iter().any(|key| key.path == path);
+        let message = match is_known {
+            true => format!("{path}: each node has its own, in its jacod.yaml"),
+            false => format!("{path}: unknown key"),
+        };
+        let near = closest(path, SHARED.iter().map(|(key, _)| *key)).filter(|_| !is_known);
+        let fault = refused(message, "unknown");
+        return Err(match near {
+            Some(near) => fault.with("suggestion", near),
+            None => fault,
+        });
+    };
+    let checked = value.map_or(Ok(()), |value| check::text(key.kind, value).map(drop));
+    checked.map_err(|message| refused(format!("{path}: {message}"), "format"))
+}
+
+/// What holds on this node, with the cluster's settings over those of the file.
+pub(crate) fn view(file: Option<&Path>, settings: &Settings) -> Result<SettingsView, Fault> {
+    let loaded = load_with(file, &crate::daemon::variables(), settings);
+    let loaded = loaded.map_err(|faults| {
+        Fault::new(ErrorCode::ValidationFailed, faults.join("; ")).with("field", "jacod.yaml")
+    })?;
+    let shown = loaded.effective.into_iter().filter_map(|one| {
+        let (key, is_live) = SHARED.iter().find(|(key, _)| *key == one.key)?;
+        let view = SettingView { value: one.value, source: one.origin, at_restart: !is_live };
+        Some(((*key).to_owned(), view))
+    });
+    Ok(SettingsView { settings: shown.collect() })
+}
+
+/// This node's copy of the cluster's settings.
+pub(crate) struct SettingsFile(PathBuf);
+
+impl SettingsFile {
+    /// The copy in a data directory.
+    pub(crate) fn of(data_dir: &Path) -> SettingsFile {
+        SettingsFile(node_dir(data_dir).join("settings.json"))
+    }
+
+    /// The settings as they were last known.
+    pub(crate) fn read(&self) -> Settings {
+        let bytes = std::fs::read(&self.0).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    /// Keeps the settings for the next start.
+    pub(crate) fn write(&self, settings: &Settings) {
+        let bytes = serde_json::to_vec_pretty(settings).unwrap_or_default();
+        if let Err(error) = write_whole(&self.0, &bytes) {
+            tracing::warn!(path = %self.0.display(), %error, "cannot keep the cluster's settings");
+        }
+    }
+}
+
+/// Reads the configuration, with the settings of the cluster that the data directory belongs to.
+///
+/// # Errors
+/// All faults, one line each: `file:line:column: path: message`.
+pub(crate) fn load(
+    file: Option<&Path>,
+    variables: &BTreeMap<String, String>,
+) -> Result<Loaded, Vec<String>> {
+    let loaded = load_with(file, variables, &Settings::new())?;
+    let settings = SettingsFile::of(&loaded.config.data_dir).read();
+    if settings.is_empty() { Ok(loaded) } else { load_with(file, variables, &settings) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_shared_key_is_one_of_the_configuration() {
+        assert!(SHARED.iter().all(|(key, _)| keys::find(key).is_some_and(|key| key.used)));
+        assert!(SHARED.windows(2).all(|pair| pair[0].0 < pair[1].0));
+    }
+
+    #[test]
+    fn the_cluster_wins_over_the_file_and_says_so() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("jacod.yaml");
+        std::fs::write(&file, "acme_email: a@example.org\nreschedule_grace: 1m\n").unwrap();
+        let settings = [("acme_email", "b@example.org"), ("raft_tick", "an hour"), ("later", "1")];
+        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let loaded = load_with(Some(&file), &BTreeMap::new(), &settings).unwrap();
+        let Loaded { config, effective, warnings } = loaded;
+        assert_eq!(config.acme_email, "b@example.org");
+        assert_eq!((config.reschedule_grace, config.raft_tick), (60_000, 100));
+        let origin = |key| effective.iter().find(|one| one.key == key).unwrap().origin.clone();
+        assert_eq!(
+            (origin("acme_email"), origin("reschedule_grace")),
+            ("cluster".into(), "file:2".into())
+        );
+        let warnings = warnings.join("\n");
+        assert!(warnings.contains("acme_email: the cluster's value holds, not that of file:1"));
+        assert!(
+            warnings.contains("raft_tick: the cluster's value is not understood"),
+            "{warnings}"
+        );
+    }
+
+    #[test]
+    fn what_no_node_could_use_is_refused() {
+        check_setting("acme_email", Some("ops@example.org")).unwrap();
+        check_setting("acme_email", None).unwrap();
+        let refused = |key, value| check_setting(key, Some(value)).unwrap_err();
+        assert!(refused("raft_tick", "2h").message.starts_with("raft_tick: "));
+        assert!(refused("data_dir", "/x").message.contains("each node has its own"));
+        assert_eq!(refused("acme_emial", "x").detail("suggestion"), Some("acme_email"));
+    }
+}
