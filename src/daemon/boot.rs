@@ -24,7 +24,7 @@ use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
 use jaco_raft::{HostDisk, Loaded, Marker, Persister, Store};
 use jaco_raft_core::RaftCore;
-use jaco_runtime::{Driver, DriverHandle, EngineConfig};
+use jaco_runtime::{Driver, DriverHandle, EngineConfig, Watchdog};
 use jaco_runtime_core::{Host, RuntimeCore, Settings};
 use jaco_scheduler::Scheduler;
 use jaco_state::State;
@@ -190,14 +190,7 @@ pub(crate) fn start(
     let deliver = deliver_raft.clone();
     let persister = Persister::spawn(store, move |input| deliver(input))?;
     let disk = Disk::new(persister, deliver_raft)?;
-    let engine_config = EngineConfig {
-        docker_host: config.docker_host.clone(),
-        files: config.data_dir.join("files"),
-    };
-    let mailbox = runtime_mailbox.clone();
-    let engine = Driver::spawn(engine_config, &cluster, move |input| post(&mailbox, input));
-    // Set once: a daemon becomes a member once in its life.
-    let _ = engine_slot.set(engine.clone());
+    let engine = start_engine(frame, &cluster, runtime_mailbox.clone());
 
     boards.membership.send_replace(Membership::CatchingUp);
     let hub = Hub::new(Parts {
@@ -205,6 +198,7 @@ pub(crate) fn start(
         member: Member::new(supervisor.clock().now(), me, start),
         disk,
         engine,
+        watchdog: watchdog(config),
         boards: (*boards).clone(),
         clock: supervisor.clock(),
         roster_file: listens.then(|| RosterFile::of(&config.data_dir)),
@@ -229,6 +223,31 @@ pub(crate) fn start(
     start_raft(&hub, supervisor, raft, &raft_mailbox);
     hub.show_state();
     Ok(running)
+}
+
+fn start_engine(
+    frame: &Frame<'_>,
+    cluster: &ClusterId,
+    mailbox: Mailbox<jaco_runtime_core::Input>,
+) -> DriverHandle {
+    let config = EngineConfig {
+        docker_host: frame.config.docker_host.clone(),
+        files: frame.config.data_dir.join("files"),
+    };
+    let engine = Driver::spawn(config, cluster, move |input| post(&mailbox, input));
+    // Set once: a daemon becomes a member once in its life.
+    let _ = frame.engine.set(engine.clone());
+    engine
+}
+
+/// The lease watchdog, started again if it died together with the last daemon.
+fn watchdog(config: &Config) -> Watchdog {
+    let directory = config.unix_socket.parent().unwrap_or(&config.data_dir);
+    let watchdog = Watchdog::new(directory, &config.docker_host);
+    if let Err(error) = watchdog.resume() {
+        tracing::error!(%error, "cannot start the lease watchdog");
+    }
+    watchdog
 }
 
 /// The state to begin with; that of nobody for a newcomer.

@@ -5,6 +5,7 @@
 //! through channels and mailboxes.
 
 mod across;
+mod boards;
 mod broken;
 mod clocks;
 mod dismissed;
@@ -14,6 +15,7 @@ mod overlay;
 mod seek;
 
 pub(crate) use across::ForwardReply;
+pub(crate) use boards::Boards;
 use drivers::publish;
 pub(crate) use drivers::{LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDriver};
 use overlay::Overlay;
@@ -25,23 +27,20 @@ use crate::daemon::persist::Disk;
 use crate::daemon::sys::KernelClock;
 use actix::Recipient;
 use jaco_api::Membership;
-use jaco_ingress::{Meters, PortMeters};
-use jaco_ingress_core::{ListenKey, SocketFault};
 use jaco_kit::{Clock, Deliver};
 use jaco_kit_core::Mono;
 use jaco_liveness_core::Word;
 use jaco_model::command::{Envelope, Reply};
 use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_netmesh_core::MeshView;
 use jaco_peers::transport::Peers;
-use jaco_runtime::DriverHandle;
+use jaco_runtime::{DriverHandle, Watchdog};
 use jaco_state::State;
 use jaco_wiring::{Delivery, Io, Member, Peer, Step, Ticket};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 /// Where a command stands in the log (0 when nothing was written), and its answer.
 pub(crate) type Written = (u64, Result<Reply, Fault>);
@@ -69,44 +68,6 @@ pub(crate) struct Links {
     pub(crate) acme: Option<Recipient<Deliver<jaco_ingress_core::acme::Input>>>,
 }
 
-/// What everyone outside the main thread may watch.
-#[derive(Clone)]
-pub(crate) struct Boards {
-    /// The replicated state.
-    pub(crate) state: watch::Sender<Arc<State>>,
-    /// Whether this daemon is in a cluster, and who leads it.
-    pub(crate) membership: watch::Sender<Membership>,
-    /// Peers that routing should avoid.
-    pub(crate) suspects: watch::Sender<BTreeSet<NodeId>>,
-    /// How the mesh of this node is.
-    pub(crate) mesh: watch::Sender<MeshView>,
-    /// Sockets of the front door that could not be opened.
-    pub(crate) closed: watch::Sender<BTreeMap<ListenKey, SocketFault>>,
-    /// What reads the counters of the front door and of published ports, once there are any.
-    pub(crate) meters: watch::Sender<Option<(Option<Meters>, Option<PortMeters>)>>,
-    pub(crate) renewals: watch::Sender<crate::daemon::metrics::Renewals>,
-    /// The way to the other members, once there is one.
-    pub(crate) peers: watch::Sender<Option<Peers>>,
-    /// Whether this node has learned that it is no member any more.
-    pub(crate) removed: watch::Sender<bool>,
-}
-
-impl Default for Boards {
-    fn default() -> Boards {
-        Boards {
-            state: watch::Sender::new(Arc::new(State::default())),
-            membership: watch::Sender::new(Membership::Uninitialized),
-            suspects: watch::Sender::new(BTreeSet::new()),
-            mesh: watch::Sender::new(MeshView::default()),
-            closed: watch::Sender::new(BTreeMap::new()),
-            meters: watch::Sender::new(None),
-            renewals: watch::Sender::default(),
-            peers: watch::Sender::new(None),
-            removed: watch::Sender::new(false),
-        }
-    }
-}
-
 /// Shared by the performers of all shells; lives on the main thread.
 #[derive(Clone)]
 pub(crate) struct Hub {
@@ -119,6 +80,7 @@ struct Inner {
     links: Links,
     disk: Disk,
     engine: DriverHandle,
+    watchdog: Watchdog,
     overlay: Overlay,
     scheduling: jaco_scheduler::Settings,
     boards: Boards,
@@ -178,6 +140,7 @@ impl Inner {
             Io::EncodeSnapshot { at, members, state } => self.disk.encode(at, members, state),
             Io::LoadSnapshot(at) => self.disk.load(at),
             Io::Runtime(effect) => self.engine.run(effect),
+            Io::SetKillList(list) => self.set_kill_list(list),
             Io::Netmesh(effect) => self.netmesh(effect),
             Io::Firewall(effect) => self.firewall(effect),
             Io::Dns(effect) => self.dns(effect),
@@ -225,6 +188,14 @@ impl Inner {
         }
     }
 
+    fn set_kill_list(&self, list: BTreeMap<String, Mono>) {
+        let start = Clock::since_boot().saturating_sub(self.clock.mono().0);
+        let list = list.into_iter().map(|(container, at)| (container, start + at.0)).collect();
+        if let Err(error) = self.watchdog.set(&list) {
+            tracing::error!(%error, "no lease watchdog: only the daemon can stop singletons");
+        }
+    }
+
     fn show_roster(&mut self, roster: Vec<Peer>) {
         if roster == self.roster {
             return;
@@ -249,6 +220,8 @@ pub(crate) struct Parts {
     pub(crate) disk: Disk,
     /// The engine driver.
     pub(crate) engine: DriverHandle,
+    /// Kills singletons whose lease has expired.
+    pub(crate) watchdog: Watchdog,
     /// What others watch.
     pub(crate) boards: Boards,
     /// The one clock.
@@ -260,13 +233,14 @@ pub(crate) struct Parts {
 impl Hub {
     /// A hub whose shells are not linked yet.
     pub(crate) fn new(parts: Parts) -> Hub {
-        let Parts { me, member, disk, engine, boards, clock, roster_file } = parts;
+        let Parts { me, member, disk, engine, watchdog, boards, clock, roster_file } = parts;
         let inner = Inner {
             me,
             member,
             links: Links::default(),
             disk,
             engine,
+            watchdog,
             overlay: Overlay::default(),
             scheduling: jaco_scheduler::Settings::default(),
             boards,

@@ -35,6 +35,7 @@ pub(crate) use logging::start as log;
 pub(crate) use serve::{Options, run};
 
 use config::Loaded;
+use jaco_runtime::Watchdog;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
@@ -67,6 +68,10 @@ pub(crate) fn main(args: &[String]) -> ExitCode {
                     ExitCode::FAILURE
                 }
             }
+        }
+        [word, directory, docker_host] if word == Watchdog::VERB => {
+            actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());
+            ExitCode::SUCCESS
         }
         _ => {
             complain("Usage: jacod [--config PATH]");

@@ -27,6 +27,12 @@ impl Clock {
         Mono(millis(self.start.elapsed()))
     }
 
+    /// Milliseconds since the host booted, suspended time included; equal in all its processes.
+    pub fn since_boot() -> u64 {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        Duration::try_from(time).map_or(0, millis)
+    }
+
     /// Wall-clock milliseconds since the Unix epoch; zero for a clock set before 1970.
     #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     pub fn wall(&self) -> Wall {

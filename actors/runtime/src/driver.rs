@@ -65,8 +65,7 @@ impl Driver {
 impl DriverHandle {
     /// Carries out one order in the background. Its outcome arrives as exactly one input.
     ///
-    /// Proposals and seats are not for the engine: the ones are answered with an error, the others
-    /// not at all.
+    /// Orders that are not for the engine fail, if they have an outcome at all.
     pub fn run(&self, effect: Effect) {
         let hands = self.hands.clone();
         self.runtime.spawn(async move {
@@ -113,7 +112,8 @@ struct Hands {
 impl Hands {
     async fn execute(&self, effect: Effect) -> Option<Input> {
         Some(match effect {
-            Effect::Seated(_) => return None,
+            Effect::Seated(_) | Effect::SetKillList(_) => return None,
+            Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
             Effect::Propose { op, .. } => {
                 let fault = Fault::new(ErrorCode::Internal, "the engine takes no proposals");
                 Input::Proposed { op, result: Err(fault) }

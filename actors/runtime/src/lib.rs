@@ -23,6 +23,7 @@ mod logs;
 mod place;
 mod probe;
 mod watch;
+mod watchdog;
 
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use driver::{Driver, DriverHandle, EngineConfig};
@@ -30,3 +31,4 @@ pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use image::{PullProgress, PullTable, ResolvedImage};
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+pub use watchdog::Watchdog;

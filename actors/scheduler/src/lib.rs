@@ -28,6 +28,7 @@ mod loss;
 mod place;
 mod replace;
 mod rollout;
+mod singleton;
 
 mod addresses;
 mod board;

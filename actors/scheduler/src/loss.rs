@@ -5,7 +5,8 @@
 //! | of a global service | never; it returns with its node |
 //! | with a local volume there | once every such volume may be made anew (`recreate`) |
 //! | that writes to a folder of its host | if the file says `on_node_loss` with a grace |
-//! | of a singleton, or with `on_node_loss: wait` | never |
+//! | with `on_node_loss: wait` | never |
+//! | of a singleton | once its lease has expired; never without one |
 //! | pinned to hosts, at most one on each | while a listed host is free |
 //! | any other | after its grace |
 //!
@@ -31,15 +32,21 @@ impl<'a> Pass<'a> {
     /// Gives up the lost replicas that have a successor, and holds the slots that wait for a node.
     pub(crate) fn judge_losses(&mut self, service: &mut Service<'a>) {
         for index in 0..service.slots.len() {
-            if service.slots[index].lost.is_empty() {
-                service.slots[index].held = self.drained_data(service, &service.slots[index]);
-                continue;
-            }
             self.give_up(&mut service.slots[index]);
             let slot = &service.slots[index];
-            let last = slot.lost.last().copied().filter(|_| slot.staying().next().is_none());
-            let held = last.and_then(|last| self.reason_to_wait(service, slot, last));
-            service.slots[index].held = held;
+            if slot.staying().next().is_some() {
+                continue;
+            }
+            let lease = if service.spec.singleton { self.await_leases(slot) } else { None };
+            let held = match slot.lost.last() {
+                Some(lost) => self.reason_to_wait(service, slot, lost),
+                None => self.drained_data(service, slot),
+            };
+            let slot = &mut service.slots[index];
+            slot.held = held.or(lease);
+            if service.spec.singleton && slot.held.is_none() {
+                self.abandon(slot);
+            }
         }
     }
 
@@ -89,14 +96,9 @@ impl<'a> Pass<'a> {
             return Some(waits(ErrorCode::VolumeWaiting, message).with("volume", data));
         }
         let policy = &service.spec.on_node_loss;
-        let holder = match policy.action {
-            _ if service.spec.singleton => Some("singleton"),
-            NodeLossAction::Wait => Some("on_node_loss"),
-            NodeLossAction::Reschedule => None,
-        };
-        if let Some(holder) = holder {
-            let message = format!("{} is down, and {holder} keeps it there", node.name);
-            return Some(waits(ErrorCode::NodeLost, message).with("held_by", holder));
+        if policy.action == NodeLossAction::Wait {
+            let message = format!("{} is down, and on_node_loss keeps it there", node.name);
+            return Some(waits(ErrorCode::NodeLost, message).with("held_by", "on_node_loss"));
         }
         if self.is_pinned(service) {
             let message = format!("{} is down, and each other listed host has one", node.name);

@@ -6,7 +6,7 @@
 use crate::judge::Phase;
 use jaco_kit_core::Mono;
 use jaco_model::entity::Instance;
-use jaco_model::{DeploymentName, Fault, InstanceId, Revision, ServiceName};
+use jaco_model::{DeploymentName, Fault, InstanceId, NodeId, Revision, ServiceName};
 use std::collections::BTreeMap;
 
 /// Timers of all deployments.
@@ -21,6 +21,8 @@ pub(crate) struct Memory {
 pub(crate) struct Timers {
     watched: BTreeMap<InstanceId, Watch>,
     steps: BTreeMap<ServiceName, (u32, Mono)>,
+    /// Lost nodes of singletons, by liveness epoch; a removed node has none.
+    downs: BTreeMap<(NodeId, Option<u64>), Mono>,
 }
 
 /// Since when an instance is in the part of its start that it is in.
@@ -39,7 +41,7 @@ impl Memory {
 
     /// Puts back those that the visit used.
     pub(crate) fn put(&mut self, deployment: &DeploymentName, timers: Timers) {
-        if !timers.watched.is_empty() || !timers.steps.is_empty() {
+        if !timers.watched.is_empty() || !timers.steps.is_empty() || !timers.downs.is_empty() {
             self.of.insert(deployment.clone(), timers);
         }
     }
@@ -76,6 +78,20 @@ impl Timers {
         let watch = same.unwrap_or(Watch { phase, restarts, since: now });
         self.watched.insert(instance.id.clone(), watch);
         watch
+    }
+
+    /// The moment this leader first saw a node down in one liveness epoch.
+    pub(crate) fn down_since(
+        &mut self,
+        before: &Timers,
+        node: &NodeId,
+        epoch: Option<u64>,
+        now: Mono,
+    ) -> Mono {
+        let key = (node.clone(), epoch);
+        let since = before.downs.get(&key).copied().unwrap_or(now);
+        self.downs.insert(key, since);
+        since
     }
 
     /// When the number of finished steps of a service last changed.

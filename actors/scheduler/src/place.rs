@@ -178,7 +178,7 @@ fn freed_by<'v>(
 /// Replacements of what ended by itself do not wait: a crash must not cascade.
 pub(crate) fn is_gated(service: &Service<'_>, slot: &SlotView<'_>) -> bool {
     let nonce = slot.replica.map_or(0, |replica| replica.restart_nonce);
-    let lost = slot.lost.last().copied();
-    lost.or_else(|| slot.last_ended())
+    slot.last_lost()
+        .or_else(|| slot.last_ended())
         .is_none_or(|last| last.spec_hash != service.wanted.hash || last.restart_nonce < nonce)
 }

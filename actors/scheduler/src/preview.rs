@@ -334,5 +334,6 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         at: instance.created_at,
         started_at: None,
         last_health_at: None,
+        leased: instance.status.leased,
     }
 }

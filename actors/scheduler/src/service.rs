@@ -145,7 +145,7 @@ impl<'a> Pass<'a> {
     fn revision_for(&self, service: &Service<'a>, slot: &SlotView<'a>) -> Revision {
         let rollout = self.rollout(&service.key);
         let is_paused = rollout.is_some_and(|rollout| rollout.state == RolloutState::Paused);
-        let lost = slot.lost.last().filter(|_| is_paused);
+        let lost = slot.last_lost().filter(|_| is_paused);
         let kept = lost.map(|lost| lost.revision);
         let kept =
             kept.filter(|kept| self.state.revision(&service.deployment.name, *kept).is_some());

@@ -30,6 +30,8 @@ pub(crate) struct SlotView<'a> {
     /// Those on nodes that are down, oldest first. They stay until a successor serves, for the node
     /// may come back.
     pub(crate) lost: Vec<&'a Instance>,
+    /// Retired ones on nodes that are down. Only a singleton waits for them.
+    pub(crate) abandoned: Vec<&'a Instance>,
     /// Why nothing takes the place of the lost ones: the slot waits for their node.
     pub(crate) held: Option<Fault>,
     /// Those that are being drained and stopped.
@@ -57,8 +59,7 @@ impl<'a> SlotView<'a> {
             let alive = is_alive(state, &instance.node);
             match instance.desired {
                 Desired::Stop if alive => view.leaving.push(instance),
-                // Nothing can be learnt about it; waiting for it would hold the slot for ever.
-                Desired::Stop => {}
+                Desired::Stop => view.abandoned.push(instance),
                 Desired::Run if !alive => view.lost.push(instance),
                 Desired::Run
                     if is_as_wanted(instance, replica, wanted) && !must_move(state, instance) =>
@@ -82,6 +83,7 @@ impl<'a> SlotView<'a> {
             current: None,
             outdated: Vec::new(),
             lost: Vec::new(),
+            abandoned: Vec::new(),
             held: None,
             leaving: Vec::new(),
             verdict: Verdict::Proven,
@@ -145,6 +147,12 @@ impl<'a> SlotView<'a> {
             );
             ended || (!status.state.is_ready() && (status.restarts > 0 || status.fault.is_some()))
         })
+    }
+
+    /// The lost instance that the next one takes over from.
+    pub(crate) fn last_lost(&self) -> Option<&'a Instance> {
+        let abandoned = self.abandoned.last().filter(|last| last.id.generation == self.generation);
+        self.lost.last().or(abandoned).copied()
     }
 
     /// The newest instance that ended or is leaving.

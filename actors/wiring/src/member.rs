@@ -8,7 +8,7 @@ use crate::overlay::Overlay;
 use crate::propose::Origin;
 use crate::reads::{CatchUp, LEADER_WAIT, Reader};
 use crate::snapshot::decode_state;
-use crate::step::{Answer, Delivery, Error, Io, Step, Ticket};
+use crate::step::{Answer, Delivery, Error, Io, Step};
 use jaco_kit_core::{Mono, Now, OpId, OpIds};
 use jaco_model::NodeId;
 use jaco_model::event::Event;
@@ -57,7 +57,7 @@ pub struct Member {
     pub(crate) behind: BTreeMap<u64, Vec<(Origin, Answer)>>,
     pub(crate) reads: BTreeMap<OpId, Reader>,
     /// Reads that wait until as much is applied here, by index.
-    pub(crate) late_reads: BTreeMap<u64, Vec<Ticket>>,
+    pub(crate) late_reads: BTreeMap<u64, Vec<Reader>>,
     /// Upper half of the request ids of this process's own commands.
     pub(crate) session: u64,
     pub(crate) leads: bool,
@@ -182,6 +182,8 @@ impl Member {
                 self.propose_own(now, Origin::Runtime(op), command)
             }
             jaco_runtime_core::Effect::Seated(seats) => self.seated(seats),
+            jaco_runtime_core::Effect::RenewLease { op } => self.ask(now, Reader::Lease(op)),
+            jaco_runtime_core::Effect::SetKillList(list) => vec![Step::Io(Io::SetKillList(list))],
             other => vec![Step::Io(Io::Runtime(other))],
         }
     }

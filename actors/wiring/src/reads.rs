@@ -15,6 +15,22 @@ pub(crate) enum Reader {
     Call(Ticket),
     /// This member, which shows nothing old after a start.
     CatchUp,
+    /// The runtime, which renews the node's lease.
+    Lease(OpId),
+}
+
+impl Reader {
+    fn answer(self, result: Result<u64, Fault>) -> Option<Step> {
+        match self {
+            Reader::Call(ticket) => Some(Step::Io(Io::AnswerRead { ticket, result })),
+            Reader::Lease(op) => {
+                let input =
+                    jaco_runtime_core::Input::LeaseRenewed { op, is_current: result.is_ok() };
+                Some(deliver(Delivery::Runtime(input)))
+            }
+            Reader::CatchUp => None,
+        }
+    }
 }
 
 /// How much a member knows again of what it knew before it was restarted.
@@ -72,7 +88,7 @@ impl Member {
         }
     }
 
-    fn ask(&mut self, now: Now, reader: Reader) -> Vec<Step> {
+    pub(crate) fn ask(&mut self, now: Now, reader: Reader) -> Vec<Step> {
         if self.leads {
             return self.ask_raft(reader);
         }
@@ -101,12 +117,9 @@ impl Member {
     fn read_ready(&mut self, op: OpId, index: u64) -> Vec<Step> {
         match self.reads.remove(&op) {
             Some(Reader::CatchUp) => self.catch_up_until(index),
-            Some(Reader::Call(ticket)) if index > self.state.applied_index => {
-                self.late_reads.entry(index).or_default().push(ticket);
-                Vec::new()
-            }
-            Some(Reader::Call(ticket)) => {
-                vec![Step::Io(Io::AnswerRead { ticket, result: Ok(index) })]
+            Some(reader) => {
+                self.late_reads.entry(index).or_default().push(reader);
+                self.settle_reads()
             }
             None => Vec::new(),
         }
@@ -120,17 +133,10 @@ impl Member {
     }
 
     fn read_refused(&mut self, now: Now, reader: Reader, fault: Fault) -> Vec<Step> {
-        match reader {
-            Reader::Call(ticket) => {
-                vec![Step::Io(Io::AnswerRead { ticket, result: Err(fault) })]
-            }
-            Reader::CatchUp => {
-                if let CatchUp::Asking { asked, at } = &mut self.catch_up {
-                    (*asked, *at) = (false, now.mono.plus(ASK_AGAIN));
-                }
-                Vec::new()
-            }
+        if let (Reader::CatchUp, CatchUp::Asking { asked, at }) = (reader, &mut self.catch_up) {
+            (*asked, *at) = (false, now.mono.plus(ASK_AGAIN));
         }
+        reader.answer(Err(fault)).into_iter().collect()
     }
 
     /// Asks on behalf of the start, when there is somebody to ask.
@@ -201,8 +207,8 @@ impl Member {
         let later = self.late_reads.split_off(&self.state.applied_index.saturating_add(1));
         let due = std::mem::replace(&mut self.late_reads, later);
         due.into_iter()
-            .flat_map(|(index, tickets)| tickets.into_iter().map(move |ticket| (index, ticket)))
-            .map(|(index, ticket)| Step::Io(Io::AnswerRead { ticket, result: Ok(index) }))
+            .flat_map(|(index, readers)| readers.into_iter().map(move |reader| (index, reader)))
+            .filter_map(|(index, reader)| reader.answer(Ok(index)))
             .collect()
     }
 

@@ -1,12 +1,12 @@
 //! What the wiring asks of its host.
 
-use jaco_kit_core::OpId;
+use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Reply;
 use jaco_model::event::Event;
 use jaco_model::{Fault, NodeId, WallMs};
 use jaco_raft_core::{Batch, Members, Position, eraftpb};
 use jaco_state::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// One thing to do, in order.
@@ -85,6 +85,8 @@ pub enum Io {
     LoadSnapshot(Position),
     /// Carry out an order of the runtime core.
     Runtime(jaco_runtime_core::Effect),
+    /// Have the watchdog kill these containers at these times; in force before the next step.
+    SetKillList(BTreeMap<String, Mono>),
     /// Carry out an order of the mesh's core.
     Netmesh(jaco_netmesh_core::Effect),
     /// Carry out an order of the packet filter's core.

@@ -449,6 +449,9 @@ pub struct InstanceReport {
     pub started_at: Option<WallMs>,
     /// When it was last found healthy or ready.
     pub last_health_at: Option<WallMs>,
+    /// The node stops it when the node's [lease](crate::lease) expires.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leased: bool,
 }
 
 /// A volume made or removed on the reporting node.

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
-//! | 3 | 0.3.0 | settings of the whole cluster |
+//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer |
 
 use crate::command::Command;
 use crate::spec::RouteTimeouts;
@@ -24,6 +24,9 @@ pub const LIVENESS_TIMES: u32 = 2;
 
 /// The first level at which replicas take the lowest free index, and volumes know whose they are.
 pub const INDEX_REUSE: u32 = 2;
+
+/// The first level at which instances say whether they run under a lease.
+pub const LEASES: u32 = 3;
 
 /// Programs by version: the first one that knows a level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3)];
@@ -57,6 +60,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         Command::ChangeSettings { .. } => return Some(("settings of the cluster", 3)),
         _ => return None,
     };
+    if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
+        return Some(("partition: stop", LEASES));
+    }
     if apply.spec.volumes.values().any(|volume| volume.shared) {
         return Some(("shared of a volume", 2));
     }

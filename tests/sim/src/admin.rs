@@ -7,7 +7,7 @@ use crate::disk::Disk;
 use crate::event::HostId;
 use crate::host::Standing;
 use crate::world::World;
-use jaco_model::command::{Command, Reply};
+use jaco_model::command::{Command, NodeAction, Reply};
 use jaco_model::entity::Leaving;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,7 +150,21 @@ impl World {
     pub(crate) fn begin_removal(&mut self, host: HostId, leaving: Leaving) {
         if let Some(node) = self.host(host).node.clone() {
             let command = Command::RemoveNode { node, leaving };
-            self.ask(Owner::Removal, What::Command(command), None);
+            self.ask(Owner::Operator, What::Command(command), None);
+        }
+    }
+
+    /// An operator drains a node or gives it back.
+    pub(crate) fn manage(&mut self, node: NodeId, action: NodeAction) {
+        self.ask(Owner::Operator, What::Command(Command::ManageNode { node, action }), None);
+    }
+
+    /// Gives all drained nodes back, once no drain is on its way any more.
+    pub(crate) fn end_drains(&mut self) {
+        let drained = self.ledger.newest.nodes.values();
+        let drained = drained.filter(|node| node.drain.is_some() && node.leaving.is_none());
+        for node in drained.map(|node| node.id.clone()).collect::<Vec<_>>() {
+            self.manage(node, NodeAction::Uncordon);
         }
     }
 

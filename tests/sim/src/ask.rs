@@ -22,8 +22,8 @@ pub(crate) enum Owner {
     Joiner(HostId),
     /// An operator who wants a token for some hosts.
     Token(u64),
-    /// An operator who removes a node.
-    Removal,
+    /// An operator who removes, drains or uncordons a node.
+    Operator,
     /// Whether a write succeeds from this node.
     Probe(HostId),
 }
@@ -250,7 +250,7 @@ impl World {
                 let refused = |fault: Fault| self.violate(format!("a probing write: {fault}"));
                 answer.map_or_else(refused, |_| ());
             }
-            Owner::Removal => {}
+            Owner::Operator => {}
         }
     }
 

@@ -36,6 +36,9 @@ pub enum Bug {
     /// Now and then the responder goes on with its old tables.
     #[cfg(feature = "seeded-bugs")]
     LostTables,
+    /// Only the daemon stops a singleton whose lease has expired.
+    #[cfg(feature = "seeded-bugs")]
+    NoWatchdog,
 }
 
 /// Without the feature there is none.
@@ -43,7 +46,8 @@ pub enum Bug {
 const ALL: [(Bug, &str); 0] = [];
 
 #[cfg(feature = "seeded-bugs")]
-const ALL: [(Bug, &str); 10] = [
+const ALL: [(Bug, &str); 11] = [
+    (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
     (Bug::MessagesEarly, "messages-early"),

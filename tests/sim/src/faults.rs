@@ -7,7 +7,8 @@ use crate::phase::Phase;
 use crate::plan::{FAULTS, Fault};
 use crate::queue::{MILLI, SECOND};
 use crate::world::World;
-use jaco_model::entity::Leaving;
+use jaco_model::command::NodeAction;
+use jaco_model::entity::{Drain, Leaving};
 use jaco_raft_core::Input;
 use jaco_wiring::Delivery;
 
@@ -28,6 +29,11 @@ impl World {
         });
         if let Some(host) = victim {
             self.inflict(fault, host);
+        }
+        // Other faults of the network do not end an outage.
+        if let Some(lost) = self.outage {
+            let others = self.all().into_iter().filter(|other| *other != lost);
+            self.cuts.extend(others.flat_map(|other| [(lost, other), (other, lost)]));
         }
     }
 
@@ -90,7 +96,32 @@ impl World {
             Fault::ContainerEnds => self.end_container(host),
             Fault::FlushFilter => self.flush_filter(host),
             Fault::DropTunnel => self.drop_tunnel(host),
+            Fault::Outage => self.begin_outage(host),
+            Fault::Drain => self.toggle_drain(host),
+            Fault::CrashLoop => {
+                self.host_mut(host).crashes = 4;
+                self.end_container(host);
+            }
         }
+    }
+
+    /// Takes the singleton's host where there is one, until all faults end.
+    fn begin_outage(&mut self, victim: HostId) {
+        if self.outage.is_none() && self.plan.level > 1 {
+            self.outage = Some(self.singleton_hosts().first().copied().unwrap_or(victim));
+            self.chaos_ends = self.chaos_ends.max(self.now + self.random.between(12, 30) * SECOND);
+        }
+    }
+
+    fn toggle_drain(&mut self, host: HostId) {
+        let node = self.host(host).node.as_ref().filter(|_| self.plan.level > 1);
+        let Some(node) = node.and_then(|node| self.ledger.newest.nodes.get(node)).cloned() else {
+            return;
+        };
+        let drain = if self.random.chance(500) { Drain::Move } else { Drain::Stop };
+        let action =
+            if node.drain.is_some() { NodeAction::Uncordon } else { NodeAction::Drain { drain } };
+        self.manage(node.id.clone(), action);
     }
 
     fn all(&self) -> Vec<HostId> {

@@ -122,6 +122,7 @@ impl World {
         }
         // The oldest format knows no routes.
         commands.extend((!self.plan.is_old_format).then(door));
+        commands.extend((self.plan.level > 1).then(crate::client::stateful));
         commands
     }
 

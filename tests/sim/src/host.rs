@@ -66,6 +66,10 @@ pub(crate) struct Host {
     pub(crate) is_disconnected: bool,
     /// Orders that a hung engine has not carried out.
     pub(crate) hung: Vec<Order>,
+    /// The lease watchdog's deadlines by container, in true time.
+    pub(crate) kill_list: BTreeMap<String, Micros>,
+    /// The number of processes that will end right after their start.
+    pub(crate) crashes: u32,
 }
 
 impl Host {
@@ -90,6 +94,8 @@ impl Host {
             connection: 0,
             is_disconnected: false,
             hung: Vec::new(),
+            kill_list: BTreeMap::new(),
+            crashes: 0,
         }
     }
 

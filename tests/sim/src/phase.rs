@@ -84,6 +84,7 @@ impl World {
 
     pub(crate) fn look(&mut self) {
         self.after(LOOK_EVERY, Event::Look);
+        self.run_watchdogs();
         match self.phase {
             Phase::Setup => {
                 let all_in = self.hosts.iter().all(|host| host.standing == Standing::Member);
@@ -105,6 +106,7 @@ impl World {
         self.phase = Phase::Heal { since: self.now, clients: true, probed: false };
         self.weather = Weather::fair();
         self.cuts.clear();
+        self.outage = None;
         self.plan.engine_faults = 0;
         self.set_clocks_right();
         for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
@@ -148,6 +150,7 @@ impl World {
             None if clients => Err("clients go on".to_owned()),
             None if !probed => {
                 self.phase = Phase::Heal { since, clients, probed: true };
+                self.end_drains();
                 self.probe();
                 Err("probing writes begin".to_owned())
             }

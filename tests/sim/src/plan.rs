@@ -56,10 +56,16 @@ pub(crate) enum Fault {
     FlushFilter,
     /// Somebody deletes the interface of the mesh.
     DropTunnel,
+    /// One host is cut off for longer than a lease lasts.
+    Outage,
+    /// A node is drained, or given back.
+    Drain,
+    /// The next processes on one host end as soon as they have started.
+    CrashLoop,
 }
 
 /// All of them, with the weight in a seed that has them.
-pub(crate) const FAULTS: [(Fault, u64); 22] = [
+pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::Crash, 10),
     (Fault::CrashAll, 2),
     (Fault::Stop, 3),
@@ -82,6 +88,9 @@ pub(crate) const FAULTS: [(Fault, u64); 22] = [
     (Fault::ContainerEnds, 3),
     (Fault::FlushFilter, 4),
     (Fault::DropTunnel, 2),
+    (Fault::Outage, 6),
+    (Fault::Drain, 3),
+    (Fault::CrashLoop, 2),
 ];
 
 /// How messages travel.
@@ -208,7 +217,8 @@ impl Plan {
     }
 
     fn draw_versions(self, random: &mut Random) -> Plan {
-        let level = if self.is_old_format || random.chance(500) { 1 } else { 2 };
+        let level =
+            if self.is_old_format || random.chance(500) { 1 } else { jaco_model::level::NEWEST };
         let old_hosts = if level == 1 { [0, 1, 2, 3][random.weighted(&[3, 1, 1, 1])] } else { 0 };
         Plan { level, old_hosts, runs_ahead: random.chance(150), ..self }
     }

@@ -126,6 +126,8 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         authority: Authority::default(),
         phase: Phase::Setup,
         chaos_ends: 0,
+        outage: None,
+        data_home: None,
         stable_since: 0,
         last_members: Vec::new(),
         stranded: 0,

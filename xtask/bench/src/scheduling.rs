@@ -238,6 +238,7 @@ fn running(instance: &Instance, at: WallMs) -> InstanceReport {
         at,
         started_at: None,
         last_health_at: None,
+        leased: false,
     }
 }
 

@@ -4,6 +4,7 @@ use crate::address::Addresses;
 use crate::bridge::Terms;
 use crate::checks::Verdict;
 use crate::halt::{Halt, Why};
+use crate::lease::Lease;
 use crate::orders::{Orders, Subject};
 use crate::peers::{Lodging, Peers};
 use crate::resources::Resources;
@@ -37,6 +38,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) attached: &'a BTreeSet<String>,
     /// Why no container may be made or started.
     pub(crate) closed: Option<&'a Fault>,
+    pub(crate) lease: Lease,
     /// Names that containers without an owner still hold.
     pub(crate) taken: &'a BTreeSet<InstanceId>,
     /// How many replicas of a service may still be restarted for bad health; no entry, no limit.
@@ -231,18 +233,24 @@ impl Task {
         Some(self.again())
     }
 
-    /// What an operator or the host of its namespaces did to a running container.
+    /// Stops a running container for an operator, an expired lease or the host of its namespaces.
     fn disturbed(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
         if self.restart_asked() {
             return Some(self.restart_at_once(cx));
         }
         let why = match cx.peers.lodging(self) {
+            // The restart waits for a new lease.
+            Lodging::Settled if self.lease_has_expired(cx) => Why::Restart(Duration::ZERO),
             Lodging::Settled => return None,
             Lodging::HostRestarted => Why::Restart(Duration::ZERO),
             Lodging::HostReplaced => Why::Recreate,
         };
         self.fault = None;
         Some(Phase::Halting(Halt::new(why, cx.now.mono)))
+    }
+
+    pub(crate) fn lease_has_expired(&self, cx: &Cx<'_>) -> bool {
+        self.lease_term.is_some_and(|term| cx.lease.has_expired(cx.now.mono, term))
     }
 
     fn restart_at_once(&mut self, cx: &mut Cx<'_>) -> Phase {

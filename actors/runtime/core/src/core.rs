@@ -1,25 +1,25 @@
 //! [`RuntimeCore`]: takes inputs apart, lets every instance take its steps, and reports.
 
+mod reconcile;
+
 use crate::address::Addresses;
 use crate::advance::Cx;
 use crate::bridge::Terms;
+use crate::lease::Lease;
 use crate::node::Engine;
 use crate::orders::{Orders, Subject};
 use crate::orphans::Orphans;
 use crate::peers::Peers;
 use crate::report::Reporter;
 use crate::resources::Resources;
-use crate::restart::Tries;
 use crate::task::{Phase, Task};
-use crate::{
-    ContainerFacts, Effect, EngineEvent, Host, Input, Observation, Settings, brake, sweep,
-};
+use crate::{Effect, EngineEvent, Host, Input, Settings, brake, sweep};
 use jaco_kit_core::{Core, Mono, Now, OpId};
 use jaco_model::command::VolumeReport;
-use jaco_model::{ErrorCode, Fault, InstanceId, NodeId};
+use jaco_model::entity::NodeStatus;
+use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// Rounds in which tasks may wait for each other within one step; the rest follows in the next.
@@ -65,6 +65,9 @@ pub struct RuntimeCore {
     volumes: BTreeMap<String, VolumeReport>,
     /// The addresses of containers that were told last.
     seats: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    lease: Lease,
+    /// The watchdog's list as it was set last.
+    kill_list: Option<BTreeMap<String, Mono>>,
 }
 
 impl RuntimeCore {
@@ -90,6 +93,8 @@ impl RuntimeCore {
             mtu: MTU,
             volumes: BTreeMap::new(),
             seats: BTreeMap::new(),
+            lease: Lease::default(),
+            kill_list: None,
         }
     }
 
@@ -119,14 +124,8 @@ impl RuntimeCore {
                 Some(Subject::NodeReport) => self.engine.reported(now.mono, op),
                 _ => {}
             },
-            Input::Observed { op, result } => {
-                let worked = result.is_ok();
-                self.orders.settle(op);
-                let asked = self.engine.observed(now.mono, op, worked, &self.settings);
-                if let (Some(asked), Ok(observation)) = (asked, result) {
-                    self.observed(now, asked, &observation);
-                }
-            }
+            Input::LeaseRenewed { op, is_current } => self.lease_renewed(op, is_current),
+            Input::Observed { op, result } => self.observed(now, op, result.ok()),
             Input::Pulled { op, result } => self.settle(now, op, |t, cx| t.pulled(op, result, cx)),
             Input::Created { op, result } => {
                 self.settle(now, op, |task, cx| task.created(op, result, cx));
@@ -154,6 +153,14 @@ impl RuntimeCore {
                 Some(subject) => self.deliver(now, &subject, |t, cx| t.finished(op, result, cx)),
                 None => {}
             },
+        }
+    }
+
+    fn lease_renewed(&mut self, op: OpId, is_current: bool) {
+        let Some(Subject::Lease(asked)) = self.orders.settle(op) else { return };
+        let node = self.state.as_ref().and_then(|state| state.nodes.get(&self.host.node));
+        if is_current && node.is_some_and(|node| node.status != NodeStatus::Down) {
+            self.lease.confirm(asked);
         }
     }
 
@@ -188,6 +195,7 @@ impl RuntimeCore {
             terms: &terms,
             attached: &BTreeSet::new(),
             closed: closed.as_ref(),
+            lease: self.lease,
             taken: &BTreeSet::new(),
             brakes: &mut BTreeMap::new(),
         };
@@ -210,91 +218,6 @@ impl RuntimeCore {
         }
     }
 
-    /// Takes over what the state wants of this node.
-    fn state_changed(&mut self, now: Now, state: Arc<State>) {
-        if self.state.is_none() {
-            self.addresses.rest(now.mono, reported_addresses(&state, &self.host.node));
-        }
-        for task in self.tasks.values_mut() {
-            task.listed = false;
-        }
-        for instance in state.instances_on(&self.host.node) {
-            if let Some(task) = self.tasks.get_mut(&instance.id) {
-                task.listed = true;
-                task.instance = instance.clone();
-                continue;
-            }
-            let record = state.revision(&instance.deployment, instance.revision);
-            let Some(record) = record.cloned() else { continue };
-            let Some(service) = record.spec.services.get(&instance.service) else { continue };
-            let tries = Tries::new(
-                &instance.id,
-                &service.restart,
-                &instance.status,
-                &self.settings,
-                self.seed,
-            );
-            let known = self.engine.is_known();
-            if let Some(mut task) = Task::new(instance.clone(), record.clone(), tries) {
-                // The last observation found no container of it that could be adopted.
-                if known {
-                    task.begin();
-                }
-                task.touched = self.count;
-                self.tasks.insert(instance.id.clone(), task);
-            }
-        }
-        self.sweep = true;
-        self.state = Some(state);
-    }
-
-    /// Compares everything the engine has with what should be there.
-    fn observed(&mut self, now: Now, asked: u64, seen: &Observation) {
-        let Some(state) = self.state.clone().filter(|_| self.is_member()) else { return };
-        self.resources.observe(&seen.networks, &seen.volumes);
-        let owner = |facts: &ContainerFacts| {
-            let task = self.tasks.get(facts.instance.as_ref()?)?;
-            task.owns(facts).then(|| task.id().clone())
-        };
-        let mut owned: BTreeMap<InstanceId, &ContainerFacts> = BTreeMap::new();
-        let mut strays = Vec::new();
-        for facts in seen.containers.iter().filter(|facts| facts.instance.is_some()) {
-            match owner(facts) {
-                Some(id) if !owned.contains_key(&id) => _ = owned.insert(id, facts),
-                Some(_) | None => strays.push(facts),
-            }
-        }
-        let strays_hold = strays.iter().flat_map(|facts| facts.all_addresses());
-        self.addresses.observe(strays_hold.collect());
-        // Only what nobody touched since the question was asked can be compared with the answer.
-        // For one that is unseen nothing was ordered yet, and a container that is there need not
-        // be made.
-        let comparable = |task: &&Task| {
-            let found = owned.get(task.id());
-            let news = found.is_some_and(|facts| task.buried.as_ref() != Some(&facts.id));
-            let still = task.touched <= asked && !self.orders.concerns(task.id());
-            let unseen = matches!(task.phase, Phase::Unseen { .. });
-            unseen || still || (task.is_bare() && news)
-        };
-        let fresh: Vec<InstanceId> =
-            self.tasks.values().filter(comparable).map(|task| task.id().clone()).collect();
-        for id in fresh {
-            self.with_task(now, &id, |task, cx| task.observed(owned.get(&id).copied(), cx));
-        }
-        let listed = |facts: &&&ContainerFacts| {
-            let id = facts.instance.as_ref();
-            let instance = id.and_then(|id| state.instances.get(id));
-            // An instance without a task has lost its revision; its container is not touched.
-            instance.is_none_or(|of| of.node != self.host.node || self.tasks.contains_key(&of.id))
-        };
-        if self.is_doubted {
-            return;
-        }
-        let strays = strays.iter().filter(listed).copied();
-        self.orphans.found(strays, &self.settings, self.seed);
-        self.sweep = true;
-    }
-
     /// Whether the state is that of our cluster and knows this node: an empty one, before the log
     /// was replayed or the cluster made, says nothing about anybody's containers.
     fn is_member(&self) -> bool {
@@ -312,6 +235,9 @@ impl RuntimeCore {
         self.addresses.settle(now.mono, held.collect());
         if let Some(state) = self.state.clone().filter(|_| self.is_member()) {
             self.engine.observe(now.mono, self.count, &mut self.orders);
+            self.tasks.values_mut().for_each(|task| task.follow_lease(&state, self.lease));
+            let needs_lease = self.tasks.values().any(|task| task.lease_term.is_some());
+            self.lease.renew(now.mono, needs_lease, &mut self.orders);
             if self.engine.is_known() {
                 self.orphans.advance(now.mono, &mut self.orders);
                 for _ in 0..ROUNDS {
@@ -325,10 +251,21 @@ impl RuntimeCore {
             self.tasks.retain(|_, task| !gone(task));
             self.report(now, &state);
             effects.extend(self.seat(&state));
+            // Before the orders: the watchdog must know a container before it starts.
+            effects.extend(self.update_kill_list());
         }
         self.served = Some(now.mono);
         effects.append(&mut self.orders.take());
         effects
+    }
+
+    fn update_kill_list(&mut self) -> Option<Effect> {
+        let list = self.lease.kill_list(&self.tasks)?;
+        if self.is_doubted || self.kill_list.as_ref() == Some(&list) {
+            return None;
+        }
+        self.kill_list = Some(list.clone());
+        Some(Effect::SetKillList(list))
     }
 
     /// Tells the addresses of containers, when they have changed.
@@ -367,6 +304,7 @@ impl RuntimeCore {
                 terms: &terms,
                 attached: &attached,
                 closed: closed.as_ref(),
+                lease: self.lease,
                 taken: &taken,
                 brakes: &mut brakes,
             };
@@ -443,13 +381,6 @@ impl RuntimeCore {
     }
 }
 
-/// The addresses that instances of a node were last said to have.
-fn reported_addresses(state: &State, node: &NodeId) -> impl Iterator<Item = Ipv4Addr> {
-    let all = state.instances_on(node).flat_map(|instance| instance.status.addresses.values());
-    let all: Vec<Ipv4Addr> = all.filter_map(|address| address.parse().ok()).collect();
-    all.into_iter()
-}
-
 impl Core for RuntimeCore {
     type Input = Input;
     type Effect = Effect;
@@ -476,6 +407,7 @@ impl Core for RuntimeCore {
             .deadlines(&self.settings)
             .chain(tasks)
             .chain(orphans)
+            .chain(self.lease.deadline())
             .chain(self.reporter.deadline(&self.settings))
             .filter(|at| self.served.is_none_or(|served| *at > served))
             .min()

@@ -1,7 +1,7 @@
 //! Everything the runtime core may ask of the outside.
 
 use ipnet::Ipv4Net;
-use jaco_kit_core::OpId;
+use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Command;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, Hook, Mount, PortSpec, ProbeCheck, PullPolicy};
@@ -25,6 +25,14 @@ pub enum Effect {
     /// answered from the first moment of a container, before the state holds its address. Nothing
     /// comes back.
     Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
+    /// Catch up with the leader by a linearizable read.
+    RenewLease {
+        /// Returns as `LeaseRenewed`.
+        op: OpId,
+    },
+    /// Have these containers killed at these times, even if the daemon and the engine are gone by
+    /// then. Replaces the list before. Nothing comes back.
+    SetKillList(BTreeMap<String, Mono>),
     /// List everything of this cluster that the engine has.
     Observe {
         /// Returns as `Observed`.
@@ -150,8 +158,9 @@ impl Effect {
     /// The number under which the outcome comes back; `None` for what has none.
     pub fn op(&self) -> Option<OpId> {
         match self {
-            Effect::Seated(_) => None,
+            Effect::Seated(_) | Effect::SetKillList(_) => None,
             Effect::Propose { op, .. }
+            | Effect::RenewLease { op }
             | Effect::Observe { op }
             | Effect::Pull { op, .. }
             | Effect::EnsureNetwork { op, .. }

@@ -37,6 +37,13 @@ pub enum Input {
         /// Whether it was applied.
         result: Result<(), Fault>,
     },
+    /// Outcome of [`crate::Effect::RenewLease`].
+    LeaseRenewed {
+        /// The order.
+        op: OpId,
+        /// The last `StateChanged` holds everything that was committed before the order.
+        is_current: bool,
+    },
     /// The engine answers (again): everything known of its containers is stale.
     EngineUp(EngineFacts),
     /// The engine does not answer, or its event stream broke.

@@ -123,11 +123,24 @@ impl Task {
         cx.closed.is_some()
     }
 
+    /// Returns whether its start has to wait for the lease.
+    fn awaits_lease(&mut self, cx: &Cx<'_>) -> bool {
+        self.absolve(&[ErrorCode::QuorumLost]);
+        if self.lease_has_expired(cx) {
+            let message = "stopped until its node reaches the majority again";
+            self.fault = Some(Fault::new(ErrorCode::QuorumLost, message));
+        }
+        self.lease_term.is_some_and(|term| !cx.lease.is_valid(cx.now.mono, term))
+    }
+
     pub(crate) fn while_created(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
         if cx.peers.lodging(self) == Lodging::HostReplaced {
             return Some(Phase::Halting(Halt::new(Why::Recreate, cx.now.mono)));
         }
-        if self.is_kept_back(cx) || cx.orders.launches() >= cx.settings.starts {
+        if self.is_kept_back(cx)
+            || self.awaits_lease(cx)
+            || cx.orders.launches() >= cx.settings.starts
+        {
             return None;
         }
         if self.network_goes(cx) {

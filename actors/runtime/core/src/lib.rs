@@ -18,6 +18,7 @@ mod effect;
 mod halt;
 mod input;
 mod launch;
+mod lease;
 mod node;
 mod orders;
 mod orphans;

@@ -1,7 +1,7 @@
 //! Orders under way: which effect belongs to whom, and what was said in this step.
 
 use crate::Effect;
-use jaco_kit_core::{OpId, OpIds};
+use jaco_kit_core::{Mono, OpId, OpIds};
 use jaco_model::InstanceId;
 use std::collections::BTreeMap;
 
@@ -26,12 +26,14 @@ pub(crate) enum Subject {
     Report,
     /// A report about the node.
     NodeReport,
+    /// A renewal of the lease, with the moment it began.
+    Lease(Mono),
 }
 
 impl Subject {
     /// Whether the engine owes the answer, so that it is void once the engine is gone.
     fn is_engines(&self) -> bool {
-        !matches!(self, Subject::Report | Subject::NodeReport)
+        !matches!(self, Subject::Report | Subject::NodeReport | Subject::Lease(_))
     }
 }
 
@@ -86,7 +88,8 @@ impl Orders {
             | Subject::Volume(_)
             | Subject::Orphan(_)
             | Subject::Report
-            | Subject::NodeReport => false,
+            | Subject::NodeReport
+            | Subject::Lease(_) => false,
         })
     }
 

@@ -250,5 +250,6 @@ fn report(instance: &Instance, task: &Task, view: View, at: WallMs) -> InstanceR
         at,
         started_at: task.started_at,
         last_health_at: task.last_health_at,
+        leased: view.leased,
     }
 }

@@ -11,6 +11,7 @@ use jaco_model::{ErrorCode, Fault, InstanceId, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Where an instance stands on its node.
 ///
@@ -97,6 +98,7 @@ pub(crate) struct View {
     pub(crate) restarts: u32,
     pub(crate) exit_code: Option<i64>,
     pub(crate) in_place_done: u64,
+    pub(crate) leased: bool,
 }
 
 impl View {
@@ -111,6 +113,7 @@ impl View {
             restarts: status.restarts,
             exit_code: status.exit_code,
             in_place_done: status.in_place_done,
+            leased: status.leased,
         }
     }
 }
@@ -164,6 +167,10 @@ pub(crate) struct Task {
     pub(crate) in_place_done: u64,
     pub(crate) started_at: Option<WallMs>,
     pub(crate) last_health_at: Option<WallMs>,
+    /// It is reported as a singleton under the lease.
+    pub(crate) leased: bool,
+    /// The time it may run after the last renewal of the lease; `None` is for ever.
+    pub(crate) lease_term: Option<Duration>,
     /// The count of inputs when something last happened to it: an older observation is stale.
     pub(crate) touched: u64,
 }
@@ -196,6 +203,8 @@ impl Task {
             in_place_done: status.in_place_done,
             started_at: status.started_at,
             last_health_at: status.last_health_at,
+            leased: status.leased,
+            lease_term: None,
             touched: 0,
             record,
             instance,
@@ -310,6 +319,7 @@ impl Task {
             restarts: self.restarts,
             exit_code: self.exit_code,
             in_place_done: self.in_place_done,
+            leased: self.leased,
         }
     }
 

@@ -92,6 +92,7 @@ impl World {
         self.change_node(name, |node| {
             node.status = if is_alive { NodeStatus::Ready } else { NodeStatus::Down };
             node.liveness_since = Some(now);
+            node.liveness_epoch += 1;
         });
     }
 
@@ -214,6 +215,7 @@ impl World {
             at: WallMs(self.moment().wall.0),
             started_at: None,
             last_health_at: None,
+            leased: instance.status.leased,
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes }).unwrap();

@@ -67,6 +67,7 @@ pub(crate) fn service(name: &str) -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }
@@ -96,6 +97,11 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
             deployment.volumes.values_mut().for_each(|volume| volume.recreate_after = grace);
         }
         "after" => depend(service, value),
+        "singleton" => {
+            service.singleton = true;
+            service.update.order = UpdateOrder::StopFirst;
+        }
+        "stays" => service.rebalance = false,
         "ends" => service.restart.condition = RestartCondition::None,
         _ => set_placement(service, key, value),
     }

@@ -75,6 +75,7 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
         started_at: report.started_at,
         last_health_at: report.last_health_at,
         history: old.history.clone(),
+        leased: report.leased,
     };
     if old.state != report.state {
         let fault = report.fault.clone();

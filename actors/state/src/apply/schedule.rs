@@ -150,7 +150,7 @@ fn place(
         }
     };
     address::occupy(tx, blocks, &scopes, node);
-    let instance = Instance {
+    let mut instance = Instance {
         id: instance_id(id, generation),
         deployment: replica.deployment.clone(),
         service: service.clone(),
@@ -165,6 +165,8 @@ fn place(
         created_at: tx.now,
         status: InstanceStatus::placed(tx.now),
     };
+    // Set from the start: the node may be lost before its first report.
+    instance.status.leased = tx.state.needs_lease(&instance);
     let mut replica = replica.as_ref().clone();
     replica.generation = generation;
     replica.waiting = None;

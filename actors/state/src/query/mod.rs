@@ -8,6 +8,7 @@ mod converged;
 mod dependency;
 mod eligible;
 mod instances;
+mod lease;
 mod level;
 mod route;
 mod status;

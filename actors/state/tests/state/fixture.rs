@@ -82,6 +82,7 @@ pub(crate) fn service(service: &str, replicas: u32) -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }
@@ -153,6 +154,7 @@ pub(crate) fn instance_report(id: InstanceId, state: InstanceState, at: WallMs) 
         at,
         started_at: None,
         last_health_at: None,
+        leased: false,
     }
 }
 

@@ -221,6 +221,7 @@ impl World {
             at: WallMs(1_767_225_700_000),
             started_at: None,
             last_health_at: None,
+            leased: false,
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes: Vec::new() });
@@ -323,6 +324,7 @@ fn service(name: &str, networks: &[&str]) -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }

@@ -64,6 +64,7 @@ pub(super) struct Options {
     pub(super) drain_timeout: Option<Spot<Millis>>,
     pub(super) on_node_loss: Option<Spot<NodeLossPolicy>>,
     pub(super) singleton: Option<Spot<bool>>,
+    pub(super) partition_grace: Option<Spot<Option<Millis>>>,
     pub(super) rebalance: Option<Spot<bool>>,
     pub(super) schedule: Option<Spot<()>>,
     pub(super) job: Option<Spot<()>>,
@@ -86,6 +87,7 @@ impl Options {
             drain_timeout: self.drain_timeout.or(lower.drain_timeout),
             on_node_loss: self.on_node_loss.or(lower.on_node_loss),
             singleton: self.singleton.or(lower.singleton),
+            partition_grace: self.partition_grace.or(lower.partition_grace),
             rebalance: self.rebalance.or(lower.rebalance),
             schedule: self.schedule.or(lower.schedule),
             job: self.job.or(lower.job),
@@ -105,10 +107,10 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Options {
         ("hosts", PlacementPolicy::Hosts),
         ("global", PlacementPolicy::Global),
     ];
-    check_partition(cx, fields);
     let limit = Millis::secs(1)..=Millis::secs(3_600);
     let drain = Millis(0)..=Millis::secs(3_600);
     Options {
+        partition_grace: read(cx, fields, "partition", |cx, item| Some(partition_grace(cx, item))),
         replicas: read(cx, fields, "replicas", |cx, item| item.count(cx, 0)),
         placement: read(cx, fields, "placement", |cx, item| item.choice(cx, &placements)),
         hosts: read(cx, fields, "hosts", hosts),
@@ -173,11 +175,15 @@ fn node_loss(cx: &mut Cx, item: &Item<'_>) -> Option<NodeLossPolicy> {
     Some(NodeLossPolicy { action: fields.require(cx, "action")?.choice(cx, &actions)?, grace })
 }
 
-fn check_partition(cx: &mut Cx, fields: &Fields<'_>) {
-    let Some(item) = fields.get("partition") else { return };
+/// The grace of `partition: {action: stop}`; `None` for `run`.
+fn partition_grace(cx: &mut Cx, item: &Item<'_>) -> Option<Millis> {
     let fields = item.map(cx, &PARTITION);
-    fields.duration(cx, "grace");
-    if fields.choice(cx, "action", &[("run", false), ("stop", true)]) == Some(true) {
-        cx.later(&item.place, "partition: stop");
+    if fields.choice(cx, "action", &[("run", false), ("stop", true)]) != Some(true) {
+        fields.duration(cx, "grace");
+        return None;
     }
+    // With less, every election would stop the replicas.
+    let range = Millis::secs(5)..=Millis::secs(86_400);
+    let written = fields.get("grace").and_then(|grace| grace.duration_in(cx, range));
+    written.or(Some(Millis::secs(30)))
 }

@@ -29,6 +29,8 @@ pub(super) struct World<'a> {
 struct Facts {
     mode: ServiceMode,
     local_volume: bool,
+    /// A local volume that may not be recreated on another node.
+    pinning_volume: bool,
     host_folder: bool,
     host_port: bool,
     devices: bool,
@@ -65,6 +67,7 @@ pub(super) fn resolve(
         labels: draft.deploy.labels.clone(),
         on_node_loss: facts.node_loss(value(&options.on_node_loss)),
         singleton: facts.singleton,
+        partition_grace: value(&options.partition_grace).flatten(),
         rebalance: value(&options.rebalance).unwrap_or(!facts.local_volume),
         name: draft.name.clone(),
         mode,
@@ -108,6 +111,7 @@ impl Facts {
         Facts {
             mode,
             local_volume: !local.is_empty(),
+            pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
             host_folder: mounts.iter().any(|mount| mount.host_folder().is_some()),
             host_port: draft.ports.iter().any(host_port),
             devices: !draft.container.resources.devices.is_empty(),
@@ -136,7 +140,7 @@ impl Facts {
                 NodeLossPolicy { grace: policy.grace.or(Some(Millis(0))), ..policy }
             }
             Some(policy) => policy,
-            None if self.local_volume || self.host_folder => {
+            None if self.pinning_volume || self.host_folder => {
                 NodeLossPolicy { action: NodeLossAction::Wait, grace: None }
             }
             None => NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },

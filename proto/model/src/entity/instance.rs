@@ -123,6 +123,9 @@ pub struct InstanceStatus {
     /// The last transitions, newest last, at most [`InstanceStatus::HISTORY_KEPT`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Transition>,
+    /// Its node stops it when the node's [lease](crate::lease) expires.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leased: bool,
 }
 
 impl InstanceStatus {
@@ -157,6 +160,7 @@ impl InstanceStatus {
             started_at: None,
             last_health_at: None,
             history: Vec::new(),
+            leased: false,
         }
     }
 }

@@ -68,6 +68,9 @@ pub struct ServiceSpec {
     pub on_node_loss: NodeLossPolicy,
     /// Whether two replicas may never run at once.
     pub singleton: bool,
+    /// Time without contact to the majority after which replicas stop; `None` lets them run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_grace: Option<Millis>,
     /// Whether replicas may be moved under pressure.
     pub rebalance: bool,
 }

@@ -5,8 +5,8 @@ use super::overlay;
 use crate::event::HostId;
 use crate::host::{Host, Process, Standing};
 use crate::world::World;
-use jaco_model::DeploymentName;
 use jaco_model::entity::{AuditEvent, Node, NodeStatus};
+use jaco_model::{DeploymentName, ErrorCode};
 use jaco_raft_core::Role;
 use jaco_state::{DeploymentStatus, State, StatusOfDeployment, deployment_status};
 use std::collections::BTreeSet;
@@ -144,7 +144,13 @@ fn check_deployments(state: &State) -> Result<(), String> {
             | DeploymentStatus::Updating
             | DeploymentStatus::Deleting => false,
         };
-        if !is_explained {
+        // Data that went with a removed node waits for an operator.
+        let mut replicas = state.replicas.values().filter(|of| of.deployment == deployment.name);
+        let lacks_data = state.volumes.values().any(|of| !state.nodes.contains_key(&of.node))
+            && replicas.any(|of| {
+                of.waiting.as_ref().is_some_and(|why| why.code == ErrorCode::VolumeWaiting)
+            });
+        if !is_explained && !lacks_data {
             return Err(format!("{} is {status:?}: {details:?}", deployment.name));
         }
     }

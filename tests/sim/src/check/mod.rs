@@ -4,6 +4,7 @@
 mod end;
 mod ledger;
 mod overlay;
+mod stateful;
 
 use crate::event::{HostId, Order};
 use crate::world::World;

@@ -4,9 +4,10 @@ use crate::authority::DOMAINS;
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::entity::{Documents, ImagePin, Origin};
 use jaco_model::spec::{
-    Challenge, ContainerSpec, DeploymentSpec, FailureAction, NetworkAttachment, NetworkSpec,
-    NodeLossAction, NodeLossPolicy, Placement, Redirect, RestartCondition, RestartPolicy,
-    RouteOptions, RouteSpec, ServiceMode, ServiceSpec, TlsMode, UpdateOrder, UpdatePolicy,
+    Challenge, ContainerSpec, DeploymentSpec, FailureAction, Mount, MountKind, NetworkAttachment,
+    NetworkSpec, NodeLossAction, NodeLossPolicy, Placement, Redirect, RestartCondition,
+    RestartPolicy, RouteOptions, RouteSpec, ServiceMode, ServiceSpec, TlsMode, UpdateOrder,
+    UpdatePolicy, VolumeSpec,
 };
 use jaco_model::{DeploymentName, Millis, Revision, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +73,30 @@ pub(crate) fn door() -> Command {
     Command::Apply(Box::new(wish))
 }
 
+/// A deployment with a singleton, and a database with a local volume.
+pub(crate) fn stateful() -> Command {
+    let mut wish = apply(&DeploymentName::from("stateful"), 0, 0, 1, None);
+    let update = UpdatePolicy { order: UpdateOrder::StopFirst, max_unavailable: 1, ..policy() };
+    let named = |name| ServiceSpec {
+        name: ServiceName::from(name),
+        update: update.clone(),
+        ..service(0, 1)
+    };
+    let singleton = ServiceSpec { singleton: true, ..named("singleton") };
+    let mut db = named("db");
+    db.on_node_loss.action = NodeLossAction::Wait;
+    let kind = MountKind::Volume { volume: "data".to_owned(), no_copy: false, subpath: None };
+    db.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
+    let (name, driver) = ("jaco_stateful_data".to_owned(), "local".to_owned());
+    wish.spec
+        .volumes
+        .insert("data".to_owned(), VolumeSpec { name, driver, ..VolumeSpec::default() });
+    wish.spec.services = [singleton, db].map(|service| (service.name.clone(), service)).into();
+    wish.images =
+        wish.spec.services.keys().cloned().zip(wish.images.values().cycle().cloned()).collect();
+    Command::Apply(Box::new(wish))
+}
+
 /// The value in the documents of a revision.
 pub(crate) fn value_of(documents: &Documents) -> u64 {
     documents.compose.strip_prefix('v').and_then(|digits| digits.parse().ok()).unwrap_or(0)
@@ -107,6 +132,7 @@ fn service(image: u64, replicas: u32) -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }

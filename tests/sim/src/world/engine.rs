@@ -5,12 +5,13 @@ use super::World;
 use crate::engine::{Mode, refusal};
 use crate::event::{Event, HostId, Life, Order, Turn};
 use crate::queue::{MILLI, Micros, SECOND};
-use jaco_kit_core::OpId;
+use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
     Effect, EngineEvent, EngineFacts, ExecOutcome, Input, PullFault, PullReason,
 };
 use jaco_wiring::Delivery;
+use std::collections::BTreeMap;
 
 /// A daemon notices after so long that its engine hangs.
 const PING_LIMIT: Micros = 10 * SECOND;
@@ -70,11 +71,53 @@ impl World {
         let Done { input, event } = self.execute(host, &order.effect, fails);
         let is_heard = self.host(host).connection == order.connection;
         if let Some((container, event)) = event {
-            self.announce(host, container, event);
+            let has_started = event == EngineEvent::Started;
+            self.announce(host, container.clone(), event);
+            if has_started {
+                self.started(host, container);
+            }
         }
         if is_heard {
             self.after(0, Event::Tell(order.life, Box::new(Delivery::Runtime(input))));
         }
+    }
+
+    fn started(&mut self, host: HostId, container: String) {
+        self.run_watchdogs();
+        self.check_stateful();
+        let this = self.host_mut(host);
+        if let Some(left) = this.crashes.checked_sub(1) {
+            this.crashes = left;
+            self.end_process(host, container, 1);
+        }
+    }
+
+    fn end_process(&mut self, host: HostId, container: String, code: i64) {
+        if let Some(event) = self.host_mut(host).engine.end(&container, code) {
+            self.announce(host, container, event);
+        }
+    }
+
+    pub(crate) fn set_kill_list(&mut self, host: HostId, now: Now, list: BTreeMap<String, Mono>) {
+        let true_time = |at: Mono| self.now + at.0.saturating_sub(now.mono.0) * MILLI;
+        let list = list.into_iter().map(|(container, at)| (container, true_time(at))).collect();
+        self.host_mut(host).kill_list = list;
+    }
+
+    /// Kills the containers whose lease has expired, whatever daemons and engines do.
+    pub(crate) fn run_watchdogs(&mut self) {
+        let mut expired = Vec::new();
+        for host in self.hosts.iter().filter(|_| self.has_watchdogs()) {
+            let due = host.kill_list.iter().filter(|(_, deadline)| **deadline <= self.now);
+            expired.extend(due.map(|(container, _)| (host.id, container.clone())));
+        }
+        for (host, container) in expired {
+            self.end_process(host, container, 137);
+        }
+    }
+
+    fn has_watchdogs(&self) -> bool {
+        self.plan.bug.is_none_or(|bug| bug.name() != "no-watchdog")
     }
 
     /// The daemon hears of an event over the present connection.

@@ -37,6 +37,7 @@ impl World {
                 self.after(delay, Event::Tell(life, Box::new(Delivery::Raft(input))));
             }
             Io::Runtime(effect) => self.order(life, effect),
+            Io::SetKillList(list) => self.set_kill_list(host, now, list),
             Io::Answer { ticket, index, answer } => self.answer(host, ticket, index, answer),
             Io::AnswerRead { ticket, result } => self.answer_read(host, ticket, result),
             Io::Forward { op, to, data } => self.call(life, op, &to, Call::Forward(data)),

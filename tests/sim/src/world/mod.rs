@@ -55,6 +55,10 @@ pub(crate) struct World {
     pub(crate) phase: Phase,
     /// When the last fault happens.
     pub(crate) chaos_ends: Micros,
+    /// The host that is cut off until all faults end.
+    pub(crate) outage: Option<HostId>,
+    /// The host on which the database first ran.
+    pub(crate) data_home: Option<HostId>,
     /// Since when the members are the same, and who they are.
     pub(crate) stable_since: Micros,
     pub(crate) last_members: Vec<u64>,

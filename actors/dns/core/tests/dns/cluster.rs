@@ -74,6 +74,7 @@ fn service(name: &str, networks: &[&str], alias: Option<&str>) -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }
@@ -189,6 +190,7 @@ impl Cluster {
             at: WallMs(2),
             started_at: None,
             last_health_at: None,
+            leased: false,
         };
         self.command(Command::Report { node, instances: vec![report], volumes: Vec::new() });
     }

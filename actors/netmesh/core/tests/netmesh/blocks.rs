@@ -87,6 +87,7 @@ fn service() -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }

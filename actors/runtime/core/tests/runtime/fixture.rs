@@ -69,6 +69,8 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
     let seconds = || Millis::secs(value.parse().expect("seconds"));
     match key {
         "env" => _ = spec.container.environment.insert("A".to_owned(), value.to_owned()),
+        "singleton" => spec.singleton = true,
+        "partition" => spec.partition_grace = Some(seconds()),
         "health" => spec.container.healthcheck = Some(healthcheck()),
         "probe" => {
             let probe = Some(probe());
@@ -149,6 +151,7 @@ fn plain(name: &str) -> ServiceSpec {
         labels: BTreeMap::new(),
         on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
         singleton: false,
+        partition_grace: None,
         rebalance: true,
     }
 }

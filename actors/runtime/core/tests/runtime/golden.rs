@@ -5,12 +5,14 @@ use crate::fixture;
 use crate::world::World;
 use jaco_kit_core::Core;
 use jaco_model::command::{Command, RestartTarget, Step};
+use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, Revision, name};
 use jaco_runtime_core::{EngineEvent, Health, Input, PullReason};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 #[test]
 fn scripts_give_the_expected_orders() {
@@ -108,6 +110,7 @@ impl Script {
                 world.tell(Input::Isolation((*word == "ok").then_some(()).ok_or(fault)));
             }
             ("release", []) => self.release(),
+            ("node", [word]) => self.change_node(word),
             ("pool", [word]) => world.tell(Input::PoolConflict(*word == "conflict")),
             ("port", [word]) => world.tell(Input::PortInUse(*word == "taken")),
             ("mtu", [mtu]) => world.tell(Input::Mtu(mtu.parse().expect("bytes"))),
@@ -133,6 +136,22 @@ impl Script {
             (verb, [id, rest @ ..]) => self.strike(verb, id, rest),
             (verb, []) => panic!("unknown command {verb}"),
         }
+    }
+
+    /// `joins` adds a voter at the newest feature level; `down` and `up` are about this node.
+    fn change_node(&mut self, word: &str) {
+        let state = &mut self.world.state;
+        let mut node = Node::clone(&state.nodes[&NodeId::from(fixture::NODE)]);
+        match word {
+            "joins" => node.id = NodeId::new(format!("voter{}", state.nodes.len())),
+            "down" => node.status = NodeStatus::Down,
+            _ => node.status = NodeStatus::Ready,
+        }
+        state.nodes.insert(node.id.clone(), Arc::new(node));
+        Arc::make_mut(state.cluster.as_mut().expect("a cluster")).feature_level =
+            jaco_model::level::NEWEST;
+        let state = Arc::new(state.clone());
+        self.world.tell(Input::StateChanged(state));
     }
 
     /// The address plan takes a block back.

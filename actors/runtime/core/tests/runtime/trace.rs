@@ -7,6 +7,13 @@ use jaco_runtime_core::{ContainerPlan, Effect};
 pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     let text = match effect {
         Effect::Observe { .. } => "observe".to_owned(),
+        Effect::RenewLease { .. } => return Vec::new(),
+        Effect::SetKillList(list) => {
+            let line = |(id, at): (_, &jaco_kit_core::Mono)| {
+                stamped(now, &format!("watchdog kills {id} in {} ms", at.0.saturating_sub(now)))
+            };
+            return list.iter().map(line).collect();
+        }
         Effect::Seated(seats) => {
             let seat = |(id, seats): (_, &std::collections::BTreeMap<String, String>)| {
                 format!(" {id} {}", seats.values().cloned().collect::<Vec<_>>().join(","))

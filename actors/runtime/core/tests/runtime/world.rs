@@ -292,6 +292,9 @@ impl World {
         if let Effect::Propose { op, command } = effect {
             return Some(self.propose(op, command, alive));
         }
+        if let Effect::RenewLease { op } = effect {
+            return Some(Input::LeaseRenewed { op, is_current: !self.fails("lease") });
+        }
         if !self.engine_up {
             return None;
         }

@@ -1,0 +1,141 @@
+//! The lease watchdog: a process that kills singletons whose lease has expired.
+//!
+//! The daemon stops them first. The watchdog covers a daemon that is dead or frozen and an engine
+//! that hangs, so it needs neither: it reads deadlines from a file and finds a container's processes
+//! by their cgroup. It runs only while the file exists.
+
+use crate::engine::Engine;
+use jaco_kit::Clock;
+use jaco_model::Millis;
+use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// Milliseconds that an expired container stays watched: a hung engine may still start it.
+const WATCH_EXPIRED_MS: u64 = 600_000;
+
+/// Container ids, each with its deadline by [`Clock::since_boot`].
+type KillList = BTreeMap<String, u64>;
+
+/// The files that the daemon shares with its watchdog.
+#[derive(Debug)]
+pub struct Watchdog {
+    directory: PathBuf,
+    docker_host: String,
+}
+
+impl Watchdog {
+    /// The argument of `jacod` that runs the watchdog; the arguments of [`Watchdog::new`] follow.
+    pub const VERB: &str = "lease-watchdog";
+
+    /// A watchdog with its files in a runtime directory.
+    pub fn new(directory: &Path, docker_host: &str) -> Watchdog {
+        Watchdog { directory: directory.to_owned(), docker_host: docker_host.to_owned() }
+    }
+
+    /// Replaces the deadlines, by container id, and starts the process unless it runs.
+    ///
+    /// # Errors
+    /// When the file cannot be written or the process cannot be started.
+    pub fn set(&self, list: &KillList) -> io::Result<()> {
+        let path = self.list_path();
+        if list.is_empty() {
+            return if path.try_exists()? { fs::remove_file(path) } else { Ok(()) };
+        }
+        let next = path.with_extension("next");
+        fs::write(&next, serde_json::to_vec(list)?)?;
+        fs::rename(next, path)?;
+        self.resume()
+    }
+
+    /// Starts the process if there are deadlines and it does not run.
+    ///
+    /// # Errors
+    /// When the process cannot be started.
+    pub fn resume(&self) -> io::Result<()> {
+        if !self.list_path().try_exists()? {
+            return Ok(());
+        }
+        let mut options = File::options();
+        let lock = options
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(self.directory.join("leases.lock"))?;
+        if lock.try_lock().is_ok() {
+            // The child inherits the lock as its stdin, and holds it for as long as it lives.
+            let mut command = tokio::process::Command::new("/proc/self/exe");
+            command.arg0("jacod").arg(Watchdog::VERB).arg(&self.directory).arg(&self.docker_host);
+            command.current_dir("/").process_group(0).stdin(lock).stdout(Stdio::null()).spawn()?;
+        }
+        Ok(())
+    }
+
+    /// Runs the watchdog until nothing is left to watch.
+    pub async fn run(&self) {
+        loop {
+            let bytes = fs::read(self.list_path()).unwrap_or_default();
+            let list: KillList = serde_json::from_slice(&bytes).unwrap_or_default();
+            let now = Clock::since_boot();
+            if list.values().all(|deadline| now.saturating_sub(*deadline) > WATCH_EXPIRED_MS) {
+                return;
+            }
+            for (container, _) in list.iter().filter(|(_, deadline)| **deadline <= now) {
+                self.kill(container).await;
+            }
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    async fn kill(&self, container: &str) {
+        let is_refused =
+            |pid: &Pid| kill_process(*pid, Signal::KILL) == Err(rustix::io::Errno::PERM);
+        // A unit without CAP_KILL leaves only the engine.
+        if processes(container).filter(is_refused).count() > 0
+            && let Ok(engine) = Engine::connect(&self.docker_host).await
+        {
+            // A failure is tried again at the next check.
+            let _ = engine.stop(container, Millis(0)).await;
+        }
+    }
+
+    fn list_path(&self) -> PathBuf {
+        self.directory.join("leases.json")
+    }
+}
+
+fn processes(container: &str) -> impl Iterator<Item = Pid> {
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |entry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        let cgroups = fs::read_to_string(entry.path().join("cgroup")).ok()?;
+        is_in(&cgroups, container).then_some(pid)
+    })
+}
+
+/// Returns whether `/proc/PID/cgroup` names a container. Only a whole id counts.
+fn is_in(cgroups: &str, container: &str) -> bool {
+    container.len() == 64 && cgroups.split(['/', '-', '.', '\n']).any(|part| part == container)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_is_found_under_both_cgroup_drivers_and_by_its_whole_id_only() {
+        let id = "ab".repeat(32);
+        let systemd = format!("0::/system.slice/docker-{id}.scope\n");
+        assert!(is_in(&systemd, &id));
+        assert!(is_in(&format!("4:memory:/docker/{id}\n0::/\n"), &id));
+        for other in ["", "system", "docker", &"cd".repeat(32)] {
+            assert!(!is_in(&systemd, other), "{other}");
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Failover of singletons: the next instance starts only once the last one cannot run any more.
+//!
+//! It takes two commands. The first retires the lost instance. The second places the successor, if
+//! the node is still down: from then on the node cannot renew its lease without learning that the
+//! instance was retired.
+
+use crate::pass::Pass;
+use crate::slots::SlotView;
+use jaco_model::entity::Instance;
+use jaco_model::{ErrorCode, Fault, lease};
+
+impl<'a> Pass<'a> {
+    /// Returns the reason to wait while an earlier instance of a singleton may still run.
+    pub(crate) fn await_leases(&mut self, slot: &SlotView<'a>) -> Option<Fault> {
+        // A node that was removed by force may not have heard of it.
+        let is_removed =
+            |last: &&Instance| last.status.leased && !self.state.nodes.contains_key(&last.node);
+        let removed = slot.last_ended().filter(is_removed);
+        let earlier = slot.lost.iter().chain(&slot.abandoned).copied().chain(removed);
+        // No short cut: each of them needs its timer.
+        earlier.fold(None, |reason, instance| self.await_lease(instance).or(reason))
+    }
+
+    fn await_lease(&mut self, instance: &Instance) -> Option<Fault> {
+        let host = jaco_state::host_of(self.state, &instance.node);
+        let waits = |message: String, holder| {
+            Fault::new(ErrorCode::NodeLost, message).with("host", &host).with("held_by", holder)
+        };
+        if !instance.status.leased {
+            let message = format!("{host} is down, and the singleton may still run there");
+            return Some(waits(message, "singleton"));
+        }
+        let epoch = self.state.nodes.get(&instance.node).map(|node| node.liveness_epoch);
+        let since = self.timers.down_since(&self.before, &instance.node, epoch, self.now.mono);
+        let expiry = since.plus(lease::FAIL_OVER_AFTER);
+        if expiry <= self.now.mono {
+            return None;
+        }
+        self.look_again(expiry);
+        Some(waits(
+            format!("{host} is down; it starts elsewhere once its lease has expired"),
+            "lease",
+        ))
+    }
+
+    /// Retires the lost instances of a singleton; a later pass fills the slot.
+    pub(crate) fn abandon(&mut self, slot: &mut SlotView<'a>) {
+        for lost in &slot.lost {
+            slot.retired = true;
+            self.retire(lost);
+        }
+    }
+}

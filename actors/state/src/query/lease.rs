@@ -1,0 +1,29 @@
+//! The singletons that run under a lease.
+
+use crate::State;
+use jaco_model::entity::{Instance, Slot};
+use jaco_model::level;
+use jaco_model::spec::{NodeLossAction, VolumeSpec};
+
+/// With fewer voters the loss of one ends the majority: a lease would stop the singleton on a
+/// healthy node, and nobody could start it elsewhere.
+const VOTERS_MIN: usize = 3;
+
+impl State {
+    /// Returns whether an instance is a singleton that could fail over. One that is bound to its
+    /// node gains nothing from a lease, and keeps running without a majority.
+    pub fn needs_lease(&self, instance: &Instance) -> bool {
+        let Some(record) = self.current(&instance.deployment) else { return false };
+        let Some(service) = record.spec.services.get(&instance.service) else { return false };
+        let mut volumes = service.mounted_volumes().filter_map(|key| record.spec.volumes.get(key));
+        let pins = |volume: &VolumeSpec| volume.is_node_local() && volume.recreate_after.is_none();
+        service.singleton
+            && self.feature_level() >= level::LEASES
+            && matches!(instance.slot, Slot::Index(_))
+            && service.on_node_loss.action == NodeLossAction::Reschedule
+            && service.placement.hosts.len() != 1
+            && service.data_folder().is_none()
+            && !volumes.any(pins)
+            && self.nodes.values().filter(|node| node.voter).count() >= VOTERS_MIN
+    }
+}

@@ -1,0 +1,41 @@
+//! The promises to services with state: a singleton never runs twice, and a replica never starts
+//! away from its data.
+
+use crate::event::HostId;
+use crate::host::Host;
+use crate::world::World;
+
+impl World {
+    /// The members that run the singleton, once for each container.
+    pub(crate) fn singleton_hosts(&self) -> Vec<HostId> {
+        self.hosts_running("stateful-singleton-0")
+    }
+
+    /// Checked whenever a container starts.
+    pub(crate) fn check_stateful(&mut self) {
+        let singletons = self.singleton_hosts();
+        if singletons.len() > 1 {
+            self.violate(format!("invariant 19: the singleton runs on {singletons:?}"));
+        }
+        for host in self.hosts_running("stateful-db-0") {
+            let home = *self.data_home.get_or_insert(host);
+            if home != host {
+                self.violate(format!("the database runs on {host}, its data is on {home}"));
+            }
+        }
+    }
+
+    /// Hosts that were removed do not count: forcing that is the operator's word that they are off.
+    fn hosts_running(&self, replica: &str) -> Vec<HostId> {
+        let members = &self.ledger.newest.nodes;
+        let is_member =
+            |host: &&Host| host.node.as_ref().is_some_and(|id| members.contains_key(id));
+        let mut found = Vec::new();
+        for host in self.hosts.iter().filter(is_member) {
+            let running = host.engine.containers().filter(|facts| facts.running);
+            let instances = running.filter_map(|facts| facts.instance.as_ref());
+            found.extend(instances.filter(|id| id.replica.as_str() == replica).map(|_| host.id));
+        }
+        found
+    }
+}
