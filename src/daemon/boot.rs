@@ -199,6 +199,7 @@ pub(crate) fn start(
         disk,
         engine,
         watchdog: watchdog(config),
+        witness: config.witness.clone(),
         boards: (*boards).clone(),
         clock: supervisor.clock(),
         roster_file: listens.then(|| RosterFile::of(&config.data_dir)),
@@ -216,6 +217,7 @@ pub(crate) fn start(
     let host = host(config, node.clone(), cluster, addresses.as_ref());
     start_scheduler(&hub, supervisor, Seeds.seed()?, config);
     let cluster = host.cluster.clone();
+    actix::spawn(hub.clone().sample_load(cluster.clone(), config.sample_interval_ms()));
     start_runtime(&hub, supervisor, host, &runtime_mailbox, Seeds.seed()?);
     start_liveness(&hub, supervisor, node.clone(), Seeds.seed()?);
     let site = Site { config, supervisor, hub: &hub, node, cluster, listens: *listens };
@@ -315,6 +317,7 @@ pub(crate) fn scheduling(config: &Config) -> jaco_scheduler::Settings {
     jaco_scheduler::Settings {
         raises_level: config.auto_feature_level,
         reschedule_grace: Millis(config.reschedule_grace),
+        rebalances: config.rebalance == "auto",
     }
 }
 

@@ -91,6 +91,20 @@ pub(crate) struct Config {
     pub(crate) auto_feature_level: bool,
     /// How long a node may be down before its replicas start elsewhere, in milliseconds.
     pub(crate) reschedule_grace: u64,
+    /// `auto` or `off`.
+    pub(crate) rebalance: String,
+    /// As written; see [`Config::sample_interval_ms`].
+    pub(crate) node_status_interval: u64,
+    /// Hosts and ports that give a cluster of two its second opinion; empty takes the gateway.
+    pub(crate) witness: Vec<String>,
+}
+
+impl Config {
+    /// The time between two load samples. Less than 5 s is raised, not refused: the first release
+    /// started with such a file.
+    pub(crate) fn sample_interval_ms(&self) -> u64 {
+        if self.node_status_interval == 0 { 30_000 } else { self.node_status_interval.max(5_000) }
+    }
 }
 
 /// What an authority gave its customer (RFC 8555 §7.3.4). Both are empty, or none is.

@@ -11,6 +11,7 @@ mod clocks;
 mod dismissed;
 mod drivers;
 mod look;
+mod measure;
 mod overlay;
 mod seek;
 
@@ -81,6 +82,7 @@ struct Inner {
     disk: Disk,
     engine: DriverHandle,
     watchdog: Watchdog,
+    witness: Vec<String>,
     overlay: Overlay,
     scheduling: jaco_scheduler::Settings,
     boards: Boards,
@@ -184,7 +186,11 @@ impl Inner {
             }
             Io::Fatal(error) => self.fail(error),
             // Taken before: they need the other members.
-            Io::Forward { .. } | Io::AskRead { .. } | Io::Probe { .. } | Io::TellRemoved(_) => {}
+            Io::Forward { .. }
+            | Io::AskRead { .. }
+            | Io::Probe { .. }
+            | Io::ProbeWitness
+            | Io::TellRemoved(_) => {}
         }
     }
 
@@ -222,6 +228,8 @@ pub(crate) struct Parts {
     pub(crate) engine: DriverHandle,
     /// Kills singletons whose lease has expired.
     pub(crate) watchdog: Watchdog,
+    /// The configured witnesses of a cluster of two.
+    pub(crate) witness: Vec<String>,
     /// What others watch.
     pub(crate) boards: Boards,
     /// The one clock.
@@ -233,7 +241,8 @@ pub(crate) struct Parts {
 impl Hub {
     /// A hub whose shells are not linked yet.
     pub(crate) fn new(parts: Parts) -> Hub {
-        let Parts { me, member, disk, engine, watchdog, boards, clock, roster_file } = parts;
+        let Parts { me, member, disk, engine, watchdog, witness, boards, clock, roster_file } =
+            parts;
         let inner = Inner {
             me,
             member,
@@ -241,6 +250,7 @@ impl Hub {
             disk,
             engine,
             watchdog,
+            witness,
             overlay: Overlay::default(),
             scheduling: jaco_scheduler::Settings::default(),
             boards,
@@ -369,7 +379,15 @@ impl Hub {
     pub(crate) fn hand_over(&self) {
         let inner = self.inner.borrow();
         push_to(inner.links.raft.as_ref(), jaco_raft_core::Input::TransferLeadership);
-        push_to(inner.links.liveness.as_ref(), jaco_liveness_core::Input::Pausing);
+    }
+
+    /// Tells the other members of a planned stop: of the daemon alone, or of the whole host.
+    pub(crate) fn announce_stop(&self, host_stops: bool) {
+        use jaco_liveness_core::Input::{Leaving, Pausing};
+        push_to(
+            self.inner.borrow().links.liveness.as_ref(),
+            if host_stops { Leaving } else { Pausing },
+        );
     }
 
     /// Lets the runtime see that nothing is wanted here any more.
@@ -419,6 +437,7 @@ impl Hub {
             Io::Forward { op, to, data } => self.forward(op, to, data),
             Io::AskRead { op, to } => self.ask_read(op, to),
             Io::Probe { op, to, word } => self.probe(op, to, word),
+            Io::ProbeWitness => self.probe_witness(),
             Io::TellRemoved(node) => self.tell_removed(node),
             Io::PublishLeader(None) => {
                 self.inner.borrow_mut().io(Io::PublishLeader(None));

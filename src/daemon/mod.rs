@@ -28,6 +28,7 @@ mod socket;
 mod sole;
 mod sys;
 mod why;
+mod witness;
 
 pub(crate) use identity::knows_others;
 pub(crate) use init::{node_name, uuid_text};

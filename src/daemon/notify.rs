@@ -26,6 +26,20 @@ pub(crate) fn stopping() {
     send("STOPPING=1");
 }
 
+/// Asks systemd whether the whole host shuts down; `None` when it does not say.
+pub(crate) async fn is_host_stopping() -> Option<bool> {
+    let mut systemctl = tokio::process::Command::new("systemctl");
+    let answer = systemctl.arg("is-system-running").kill_on_drop(true).output();
+    match tokio::time::timeout(Duration::from_secs(1), answer).await.ok()? {
+        Ok(output) => match output.stdout.trim_ascii() {
+            b"" | b"unknown" => None,
+            state => Some(state == b"stopping"),
+        },
+        // A host without systemd.
+        Err(_) => Some(false),
+    }
+}
+
 /// Puts a socket into systemd's store, which passes it to the next daemon.
 pub(crate) fn keep(name: &str, socket: BorrowedFd<'_>) {
     let message = format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}");

@@ -353,9 +353,12 @@ impl Daemon {
         });
     }
 
-    /// Lets another member lead before this one stops.
+    /// Announces a planned stop, and lets another member lead.
     async fn hand_over(&self, code: u8) {
         let Some(member) = self.member.as_ref().filter(|_| code == 0) else { return };
+        if let Some(host_stops) = notify::is_host_stopping().await {
+            member.hub.announce_stop(host_stops);
+        }
         let voters = member.hub.state().nodes.values().filter(|node| node.voter).count();
         if !member.hub.leads() || voters < 2 {
             return;

@@ -146,6 +146,10 @@ fn node(state: &State, node: &Node, contacts: &Contacts) -> NodeView {
         last_contact_seconds: contacts.ages.get(&node.id).map(Duration::as_secs),
         down_since: node.down_since().map(stamp),
         flapping_until: flapping_until.map(stamp),
+        constraint_violated: jaco_state::misplaced(state, node)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
             ip: mesh_ip.clone(),
             address: mesh_ip,

@@ -24,6 +24,8 @@ pub(crate) struct Board<'a> {
     copies: BTreeMap<String, Copies<'a>>,
     /// The address plan as this pass leaves it.
     pub(crate) addresses: Addresses<'a>,
+    /// Measured free memory by node; empty until a lost replica needs it.
+    free_memory: Vec<Option<u64>>,
 }
 
 /// The volumes of one name: all nodes may have one.
@@ -48,8 +50,6 @@ pub(crate) struct Room<'a> {
     /// Why the node takes no replica of any service: filters 1 and 2, and filter 11.
     pub(crate) refusal: Option<Reason>,
     pub(crate) engine: Option<Reason>,
-    /// The node's part in the choice between equals.
-    pub(crate) lot: u64,
 }
 
 impl<'a> Board<'a> {
@@ -64,13 +64,13 @@ impl<'a> Board<'a> {
                 is_unsteady: node.steadiness.spared_until(at).is_some(),
                 refusal: filter::of_member(node),
                 engine: filter::of_engine(node),
-                lot: lot(&[node.id.as_str()]),
             }
         };
         let mut board = Board {
             rooms: state.nodes.values().map(room).collect(),
             copies: BTreeMap::new(),
             addresses: Addresses::look(state, at),
+            free_memory: Vec::new(),
         };
         for volume in state.volumes.values().filter(|volume| !volume.removing) {
             let index = board.index_of(&volume.node);
@@ -94,6 +94,24 @@ impl<'a> Board<'a> {
 
     pub(crate) fn rooms(&self) -> &[Room<'a>] {
         &self.rooms
+    }
+
+    /// Takes the measured free memory of each node, once.
+    pub(crate) fn measure(&mut self, free_memory: impl Fn(&Node) -> Option<u64>) {
+        if self.free_memory.is_empty() {
+            self.free_memory = self.rooms.iter().map(|room| free_memory(room.node)).collect();
+        }
+    }
+
+    /// Returns whether a node is known to have fewer bytes free.
+    pub(crate) fn lacks_memory(&self, node: NodeIndex, bytes: u64) -> bool {
+        self.free_memory.get(node).copied().flatten().is_some_and(|free| free < bytes)
+    }
+
+    pub(crate) fn take_memory(&mut self, node: NodeIndex, bytes: u64) {
+        if let Some(Some(free)) = self.free_memory.get_mut(node) {
+            *free = free.saturating_sub(bytes);
+        }
     }
 
     /// The volumes of a name, if there are any.
@@ -122,23 +140,6 @@ impl<'a> Board<'a> {
         }
         self.addresses.place(&claims.scopes, index, &room.node.id);
     }
-}
-
-/// A number drawn for some texts, the same on every machine: FNV-1a, then the last steps of
-/// SplitMix64, which spread it over all bits.
-pub(crate) fn lot(texts: &[&str]) -> u64 {
-    let bytes = texts.iter().flat_map(|text| text.bytes().chain([0]));
-    let sum = bytes.fold(0xcbf2_9ce4_8422_2325, |sum: u64, byte| {
-        (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    mix(sum)
-}
-
-/// Spreads a number over all bits.
-pub(crate) fn mix(number: u64) -> u64 {
-    let number = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ number >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ number >> 31
 }
 
 /// The number of a numbered slot.

@@ -1,7 +1,7 @@
 //! The choice of a node for one slot: filters, then a lexicographic score, lower wins.
 
 use crate::addresses::Demand;
-use crate::board::{Board, NodeIndex, Room, lot, mix};
+use crate::board::{Board, NodeIndex, Room};
 use crate::filter::{self, Freed, Reason};
 use crate::ledger::Claims;
 use crate::need::{Amounts, Weight};
@@ -9,15 +9,17 @@ use crate::pin::{Pin, pin};
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
+use sha2::{Digest, Sha256};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 /// Failures of one slot on one node that count against the node, and how long they do.
 const FAILURES_TO_AVOID: u32 = 3;
 const FAILURE_WINDOW_MS: u64 = 600_000;
 
-/// Begins the draw between equals. Any number is as good; by another one, other nodes win, and the
-/// stories in the tests have to be told anew.
-const DRAW: u64 = 0x2980_4fa0;
+/// Equally good nodes that a hash decides between. In a large cluster thousands are equal, and the
+/// others get their turn as these fill.
+const TIES_MAX: usize = 8;
 
 /// What the replicas of one service have in common when a node is chosen for one of them.
 #[derive(Debug)]
@@ -47,6 +49,8 @@ pub(crate) struct Seeker<'a> {
     pub(crate) freed: Freed<'a>,
     /// The node to stay on if it fits.
     pub(crate) prefer: Option<NodeIndex>,
+    /// The bytes it needs of a node's measured free memory.
+    pub(crate) footprint: u64,
     /// The only node to look at.
     pub(crate) only: Option<NodeIndex>,
     /// Ended instances, for nodes where it failed again and again.
@@ -111,18 +115,23 @@ impl<'a> Site<'a> {
             return Ok(last);
         }
         let zones = self.zones(board, seeker);
-        let lot = self.lot(seeker.slot);
-        let mut best = None;
+        let (mut best, mut ties) = (None, Vec::new());
         for node in nodes.clone() {
             let score = self.score(board, seeker, &zones, node);
-            let rank = (score, mix(DRAW ^ lot ^ board.rooms()[node].lot));
-            let is_better = best.as_ref().is_none_or(|(known, _)| rank < *known);
-            if is_better && refusal(node).is_none() {
-                best = Some((rank, node));
+            match best.as_ref().map_or(Ordering::Less, |best| score.cmp(best)) {
+                Ordering::Less if refusal(node).is_none() => {
+                    (best, ties) = (Some(score), vec![node])
+                }
+                Ordering::Equal if ties.len() < TIES_MAX && refusal(node).is_none() => {
+                    ties.push(node)
+                }
+                _ => {}
             }
         }
+        let best =
+            ties.into_iter().min_by_key(|node| self.tie_break(seeker.slot, &board.rooms()[*node]));
         let refused = |node: NodeIndex| Some((&board.rooms()[node].node.name, refusal(node)?));
-        best.map(|(_, node)| node).ok_or_else(|| nodes.filter_map(refused).collect())
+        best.ok_or_else(|| nodes.filter_map(refused).collect())
     }
 
     /// Why one node does not fit, by the order of the filters.
@@ -149,6 +158,9 @@ impl<'a> Site<'a> {
             freed.map_or(&nothing, |freed| &freed.amounts),
         )
         .or_else(|| {
+            board.lacks_memory(node, seeker.footprint).then(|| filter::too_heavy(seeker.footprint))
+        })
+        .or_else(|| {
             filter::of_ports(room, &self.claims.ports, freed.and_then(|freed| freed.replica))
         })
         .or_else(|| self.too_many(seeker, node))
@@ -156,7 +168,11 @@ impl<'a> Site<'a> {
             let own = freed.and_then(|freed| freed.replica);
             board.addresses.refusal(demand, node, &room.carried, own)
         })
-        .or_else(|| room.engine.clone())
+        .or_else(|| {
+            // A nearly full disk must not block the update that would free it.
+            let has_no_choice = seeker.prefer == Some(node) || board.rooms().len() == 1;
+            room.engine.clone().filter(|reason| !(reason.code == "disk_pressure" && has_no_choice))
+        })
     }
 
     /// Filter 9; the slot's own instances do not count against it.
@@ -228,12 +244,14 @@ impl<'a> Site<'a> {
     }
 
     /// Decides between equals: another node for each slot, the same on every leader.
-    fn lot(&self, slot: &Slot) -> u64 {
+    fn tie_break(&self, slot: &Slot, room: &Room<'_>) -> [u8; 32] {
         let index = match slot {
             Slot::Index(index) => index.to_string(),
             Slot::Node(name) => name.to_string(),
         };
-        lot(&[self.deployment.as_str(), self.spec.name.as_str(), &index])
+        let parts =
+            [self.deployment.as_str(), self.spec.name.as_str(), &index, room.node.id.as_str()];
+        Sha256::digest(parts.join("\0")).into()
     }
 }
 

@@ -8,8 +8,8 @@ use crate::need;
 use crate::pass::Pass;
 use crate::service::Service;
 use crate::slots::SlotView;
-use jaco_model::entity::{Desired, Node, RolloutState};
-use jaco_model::spec::PlacementPolicy;
+use jaco_model::entity::{Node, RolloutState};
+use jaco_model::spec::{NetworkMode, PlacementPolicy, UpdateOrder};
 use jaco_model::{Millis, NodeId, WallMs};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const BUSY: Duration = Duration::from_secs(5);
 impl<'a> Pass<'a> {
     /// Moves one replica of a service that is at rest, if some node has two fewer than another.
     pub(crate) fn even_out(&mut self, service: &mut Service<'a>) {
-        if !may_move(service) || !self.is_at_rest(service) {
+        if service.spec.placement.policy != PlacementPolicy::Spread || !self.may_move(service) {
             return;
         }
         let mut loads: BTreeMap<&NodeId, u32> = BTreeMap::new();
@@ -38,6 +38,11 @@ impl<'a> Pass<'a> {
             return;
         }
         let (fullest, most) = ((*fullest).clone(), *most);
+        let is_there = |slot: &SlotView<'a>| slot.current.is_some_and(|it| it.node == fullest);
+        let Some(slot) = service.slots.iter().rposition(is_there) else { return };
+        let Some(instance) = service.slots[slot].current.filter(|it| !self.has_data(it)) else {
+            return;
+        };
         let at = self.stamp();
         let load = |node: &Node| loads.get(&node.id).copied().unwrap_or(0);
         let fits = |node: &&Node| {
@@ -47,22 +52,20 @@ impl<'a> Pass<'a> {
         };
         let nodes = self.state.nodes.values().map(AsRef::as_ref).filter(fits);
         let since = |node: &Node| node.joined_at.max(node.liveness_since.unwrap_or_default());
-        let Some(target) = nodes.min_by_key(|node| (since(node), load(node), &node.id)) else {
-            return;
+        let rank = |node: &&'a Node| {
+            (self.would_overload(instance, node), since(node), load(node), &node.id)
         };
+        let Some(target) = nodes.min_by_key(rank) else { return };
         let due = WallMs(since(target).0.saturating_add(STEADY.0));
         if due > at {
             return self.look_again_at(due);
         }
-        if self.is_moving || self.moves_anything() {
+        if self.is_busy() || self.would_overload(instance, target) {
             return self.look_again(self.now.mono.plus(BUSY));
         }
-        let is_there = |slot: &SlotView<'a>| slot.current.is_some_and(|it| it.node == fullest);
-        let Some(slot) = service.slots.iter().rposition(is_there) else { return };
         if let Some(node) = self.board().index_of(&target.id)
             && self.fits_beside(service, slot, node)
         {
-            self.is_moving = true;
             self.place(service, slot, node);
         }
     }
@@ -88,22 +91,20 @@ impl<'a> Pass<'a> {
             })
     }
 
-    /// Whether any replica has two instances that should run: one replaces the other.
-    fn moves_anything(&self) -> bool {
-        let mut wanted = self.state.instances.values().filter(|i| i.desired == Desired::Run);
-        let mut last = None;
-        wanted.any(|instance| last.replace(&instance.id.replica) == Some(&instance.id.replica))
+    /// Returns whether a replica of a service may move although nobody asked for it.
+    pub(crate) fn may_move(&self, service: &Service<'a>) -> bool {
+        self.settings.rebalances && self.is_at_rest(service) && is_stateless(service)
     }
 }
 
 /// Whether replicas are the same to their clients on any node.
-fn may_move(service: &Service<'_>) -> bool {
+fn is_stateless(service: &Service<'_>) -> bool {
     let (spec, weight) = (service.spec, service.weight());
     let joins = |other: &jaco_model::spec::ServiceSpec| need::joined(other).contains(&spec.name);
-    spec.placement.policy == PlacementPolicy::Spread
-        && spec.rebalance
+    spec.placement.policy != PlacementPolicy::Global && spec.rebalance
         && !spec.singleton
-        && service.n_wanted >= 2
+        // A move starts the new one first.
+&& spec.update.order == UpdateOrder::StartFirst && spec.container.network_mode != NetworkMode::Host
         && weight.local_volumes().is_empty()
         && weight.ports().is_empty()
         && spec.data_folder().is_none()

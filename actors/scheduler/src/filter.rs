@@ -82,7 +82,7 @@ pub(crate) fn of_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Option<Reason
 /// Filter 11: the state of the engine.
 pub(crate) fn of_engine(node: &Node) -> Option<Reason> {
     let in_trouble = |word: &str| node.facts.conditions.iter().any(|known| known == word);
-    let word = ["disk_pressure", "engine_unavailable"].into_iter().find(|word| in_trouble(word));
+    let word = ["engine_unavailable", "disk_pressure"].into_iter().find(|word| in_trouble(word));
     word.map(Reason::new)
 }
 
@@ -162,6 +162,15 @@ pub(crate) fn of_amounts(room: &Room<'_>, wanted: &Amounts, freed: &Amounts) -> 
         }
     }
     None
+}
+
+/// The part of filter 7 that goes by measurement. The free amount is left out: it changes with every
+/// sample, and each new reason is a log entry.
+pub(crate) fn too_heavy(footprint: u64) -> Reason {
+    Reason::with(
+        "insufficient_memory",
+        format!("it used {}, more than is free", mebibytes(footprint)),
+    )
 }
 
 fn mebibytes(bytes: u64) -> String {

@@ -2,7 +2,8 @@
 
 use crate::Settings;
 use jaco_kit_core::OpId;
-use jaco_model::{DeploymentName, Fault};
+use jaco_model::load::NodeLoad;
+use jaco_model::{DeploymentName, Fault, NodeId};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ pub enum Input {
     Leadership(bool),
     /// The cluster goes by other settings.
     Settings(Settings),
+    /// A node, this one included, has measured its load.
+    LoadSampled(NodeId, NodeLoad),
     /// A proposal was applied or refused.
     Proposed {
         /// The effect's id.

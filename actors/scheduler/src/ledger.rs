@@ -8,8 +8,8 @@ use jaco_model::entity::{Desired, Instance, Scope, Slot};
 use jaco_model::spec::VolumeSpec;
 use jaco_model::{DeploymentName, NodeId, ReplicaId, Revision, ServiceName};
 use jaco_state::State;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What all instances take, by node.
@@ -18,6 +18,8 @@ pub(crate) struct Ledger {
     /// The state that is counted.
     state: State,
     by_node: BTreeMap<NodeId, Carried>,
+    /// Replicas with two instances that should run: one replaces the other.
+    replacements: BTreeSet<ReplicaId>,
     /// Local volumes by name and node, with the number of instances that have or will make one.
     volumes: BTreeMap<(String, NodeId), usize>,
     /// What each service of a revision takes, with the number of instances that are counted so. A
@@ -122,6 +124,21 @@ impl Ledger {
             if let Some(new) = new {
                 self.count(state, new);
             }
+            if let Some(changed) = new.or(old) {
+                self.note_replacement(&changed.id.replica);
+            }
+        }
+    }
+
+    pub(crate) fn has_replacements(&self) -> bool {
+        !self.replacements.is_empty()
+    }
+
+    fn note_replacement(&mut self, replica: &ReplicaId) {
+        if self.state.instances_of(replica).filter(|it| it.desired == Desired::Run).count() > 1 {
+            self.replacements.insert(replica.clone());
+        } else {
+            self.replacements.remove(replica);
         }
     }
 

@@ -26,6 +26,7 @@ mod even;
 mod explain;
 mod loss;
 mod place;
+mod rebalance;
 mod replace;
 mod rollout;
 mod singleton;
@@ -40,6 +41,7 @@ mod pin;
 
 mod judge;
 mod memory;
+mod pressure;
 
 mod difference;
 mod preview;

@@ -1,17 +1,20 @@
-//! What the scheduler remembers between passes: when it first saw something, nothing more.
+//! The scheduler's memory between passes: timers and measured load.
 //!
-//! All of it is lost with the leader. The next one starts the same timers from what it sees, so a
-//! limit may be reached later, never wrongly.
+//! Timers are lost with the leader. The next one starts the same ones from what it sees, so a limit
+//! may be reached later, never wrongly.
 
 use crate::judge::Phase;
+use crate::pressure::Pressure;
+use crate::rebalance::Rebalancer;
 use jaco_kit_core::Mono;
 use jaco_model::entity::Instance;
 use jaco_model::{DeploymentName, Fault, InstanceId, NodeId, Revision, ServiceName};
 use std::collections::BTreeMap;
 
-/// Timers of all deployments.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Memory {
+    pub(crate) pressure: Pressure,
+    pub(crate) rebalancer: Rebalancer,
     of: BTreeMap<DeploymentName, Timers>,
     refused: BTreeMap<DeploymentName, (Revision, Fault)>,
 }
@@ -34,6 +37,11 @@ pub(crate) struct Watch {
 }
 
 impl Memory {
+    /// Forgets all timers.
+    pub(crate) fn reset(&mut self) {
+        *self = Memory { pressure: std::mem::take(&mut self.pressure), ..Memory::default() };
+    }
+
     /// Takes a deployment's timers out for a visit.
     pub(crate) fn take(&mut self, deployment: &DeploymentName) -> Timers {
         self.of.remove(deployment).unwrap_or_default()

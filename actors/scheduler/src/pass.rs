@@ -12,9 +12,9 @@ use crate::memory::{Memory, Timers};
 use crate::releases;
 use crate::service::shared;
 use jaco_kit_core::{Mono, Now};
-use jaco_model::command::{Rollback, Step};
+use jaco_model::command::{Command, Rollback, Step};
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus, Rollout, RolloutState};
-use jaco_model::{DeploymentName, ServiceName, WallMs};
+use jaco_model::{DeploymentName, NodeId, ServiceName, WallMs};
 use jaco_state::{ServiceKey, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +24,7 @@ use std::time::Duration;
 pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
     pub(crate) rollbacks: Vec<Rollback>,
+    pub(crate) audit_events: Vec<Command>,
     /// Deployments that are not yet as wanted, and when to look again without being told.
     pub(crate) unsettled: BTreeMap<DeploymentName, Option<Mono>>,
     /// How many deployments were visited.
@@ -53,7 +54,8 @@ pub(crate) fn plan(
             unsettled.insert(name.clone(), pass.wake);
         }
     }
-    Plan { steps: pass.steps, rollbacks: pass.rollbacks, unsettled, n_visited }
+    let audit_events = pass.rebalance();
+    Plan { steps: pass.steps, rollbacks: pass.rollbacks, audit_events, unsettled, n_visited }
 }
 
 /// A pass at work.
@@ -67,8 +69,8 @@ pub(crate) struct Pass<'a> {
     /// The visited deployment's timers, before and after.
     pub(crate) before: Timers,
     pub(crate) timers: Timers,
-    /// This pass has begun to move a replica.
-    pub(crate) is_moving: bool,
+    /// The moves off each drained node that this pass has begun.
+    pub(crate) evictions: BTreeMap<&'a NodeId, usize>,
     /// Whether the visited deployment is not yet as wanted.
     pub(crate) unsettled: bool,
     wake: Option<Mono>,
@@ -94,7 +96,7 @@ impl<'a> Pass<'a> {
             rollbacks: Vec::new(),
             before: Timers::default(),
             timers: Timers::default(),
-            is_moving: false,
+            evictions: BTreeMap::new(),
             unsettled: false,
             wake: None,
             steps: Vec::new(),
@@ -160,6 +162,21 @@ impl<'a> Pass<'a> {
     /// The last rollout of a service, as this pass leaves it.
     pub(crate) fn rollout(&self, key: &ServiceKey) -> Option<&Rollout> {
         self.rollouts.get(key).or_else(|| self.state.rollouts.get(key).map(shared))
+    }
+
+    /// Returns whether any replica is being replaced: a move that can wait does so.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.ledger.has_replacements()
+            || self.steps.iter().any(|step| matches!(step, Step::Place { .. }))
+    }
+
+    /// Makes the measured free memory known to the board, on first need.
+    pub(crate) fn measure_board(&mut self) {
+        self.board();
+        let (state, now, pressure) = (self.state, self.now.mono, &self.memory.pressure);
+        if let Some(board) = &mut self.board {
+            board.measure(|node| pressure.free_memory(state, node, now));
+        }
     }
 
     /// How many steps there are so far.

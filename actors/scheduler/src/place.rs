@@ -53,10 +53,22 @@ impl<'a> Pass<'a> {
                 }
             }
             match self.find_node(service, index, Beside::Gone) {
-                Ok(node) => self.place(service, index, node),
+                Ok(node) => {
+                    let footprint = self.lost_footprint(service, &service.slots[index]);
+                    self.board().take_memory(node, footprint);
+                    self.place(service, index, node);
+                }
                 Err(fault) => service.slots[index].why = Some(fault),
             }
         }
+    }
+
+    /// The memory that a lost replica used: one lost host must not take the next one with it. A
+    /// restart or a change by a user goes by reservations alone, which is the way to overrule this.
+    fn lost_footprint(&self, service: &Service<'a>, slot: &SlotView<'a>) -> u64 {
+        let lost = slot.last_lost().filter(|_| !is_gated(service, slot));
+        lost.and_then(|lost| self.memory.pressure.footprint(self.state, lost))
+            .map_or(0, |of| of.memory)
     }
 
     /// The node for the next instance of a slot, or why there is none.
@@ -91,6 +103,10 @@ impl<'a> Pass<'a> {
     ) -> Result<NodeIndex, Fault> {
         let at = self.stamp();
         let view = &service.slots[slot];
+        let footprint = self.lost_footprint(service, view);
+        if footprint > 0 {
+            self.measure_board();
+        }
         let board = self.board();
         let own: Vec<_> =
             view.staying().filter_map(|instance| board.index_of(&instance.node)).collect();
@@ -101,7 +117,7 @@ impl<'a> Pass<'a> {
             Beside::Gone => freed_by(view, prefer, self.state),
         };
         let past = view.replica.map_or(&[][..], |replica| &replica.past);
-        let seeker = Seeker { slot: &view.slot, own, freed, prefer, only, past, at };
+        let seeker = Seeker { slot: &view.slot, own, freed, prefer, footprint, only, past, at };
         let board = self.board();
         let Some(site) = &service.site else {
             return Err(Fault::new(ErrorCode::Internal, "no site was prepared"));

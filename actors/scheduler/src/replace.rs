@@ -12,13 +12,17 @@ use crate::place::Beside;
 use crate::rollout::is_on_trial;
 use crate::service::Service;
 use crate::slots::SlotView;
-use jaco_model::entity::{Drain, InstanceState, Rollout, RolloutState};
+use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Rollout, RolloutState};
 use jaco_model::spec::{UpdateOrder, UpdatePolicy};
-use jaco_model::{Millis, WallMs};
+use jaco_model::{Millis, NodeId, WallMs};
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 /// Time for the image of a replica that moves; its start has a limit of its own.
 const MOVE_LIMIT: Millis = Millis::secs(600);
+
+/// Replicas that move off one drained node at a time.
+const EVICTIONS_MAX: usize = 4;
 
 impl<'a> Pass<'a> {
     /// Decides between the old and the new instance of each slot that has both.
@@ -149,8 +153,34 @@ impl<'a> Pass<'a> {
             if in_flight >= limit {
                 return;
             }
-            in_flight += usize::from(self.start_replacement(service, index, policy));
+            let node = service.slots[index].outdated.last().map(|old| &old.node);
+            let drained = node.filter(|node| self.is_drained(node));
+            if drained.is_none_or(|node| self.n_evictions(node) < EVICTIONS_MAX)
+                && self.start_replacement(service, index, policy)
+            {
+                in_flight += 1;
+                if let Some(node) = drained {
+                    *self.evictions.entry(node).or_default() += 1;
+                }
+            }
         }
+    }
+
+    fn is_drained(&self, node: &NodeId) -> bool {
+        self.state
+            .nodes
+            .get(node)
+            .is_some_and(|node| node.drain.is_some() || node.leaving.is_some())
+    }
+
+    /// The replicas of a node whose successors are starting.
+    fn n_evictions(&self, node: &NodeId) -> usize {
+        let has_successor = |old: &&Arc<Instance>| {
+            let instances = self.state.instances_of(&old.id.replica);
+            instances.filter(|instance| instance.desired == Desired::Run).count() > 1
+        };
+        let begun = self.evictions.get(node).copied().unwrap_or(0);
+        self.state.instances_on(node).filter(has_successor).count() + begun
     }
 
     /// Whether the pause between batches is not over yet.

@@ -9,12 +9,13 @@ use crate::ledger::Ledger;
 use crate::levels::Levels;
 use crate::memory::Memory;
 use crate::pass::{Plan, plan};
+use crate::rebalance::Rebalancer;
 use crate::releases::Releases;
 use crate::{Dirty, Effect, Input, Settings};
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
 use jaco_model::command::{Command, Step};
 use jaco_model::entity::Ipam;
-use jaco_model::{DeploymentName, Fault, Revision};
+use jaco_model::{DeploymentName, Fault, Revision, level};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,6 +74,7 @@ struct Trigger {
 #[derive(Clone, Debug)]
 enum Proposal {
     Addresses,
+    Audit,
     Level,
     Schedule,
     Rollback { deployment: DeploymentName, from: Option<Revision> },
@@ -125,7 +127,7 @@ impl Scheduler {
             return;
         }
         self.leader = leader;
-        self.memory = Memory::default();
+        self.memory.reset();
         self.dirty = Dirty::All;
         self.left.clear();
         self.unsettled.clear();
@@ -170,7 +172,7 @@ impl Scheduler {
         self.ledger.follow(&state);
         let Scheduler { settings, ledger, memory, .. } = self;
         let plan = plan(&state, settings, ledger, memory, now, &names, STEPS_MAX);
-        let Plan { mut steps, rollbacks, unsettled, n_visited } = plan;
+        let Plan { mut steps, rollbacks, audit_events, unsettled, n_visited } = plan;
         let (visited, left) = names.split_at(n_visited);
         for name in visited {
             self.unsettled.remove(name);
@@ -195,6 +197,9 @@ impl Scheduler {
         if !steps.is_empty() {
             let command = Command::Schedule { based_on: state.applied_index, steps };
             effects.push(self.propose(Proposal::Schedule, command));
+        }
+        for event in audit_events {
+            effects.push(self.propose(Proposal::Audit, event));
         }
         for rollback in rollbacks {
             let (deployment, from) = (rollback.deployment.clone(), rollback.expected_revision);
@@ -258,6 +263,9 @@ impl Core for Scheduler {
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged { state, dirty } => {
+                if state.nodes.len() < self.state.nodes.len() {
+                    self.memory.pressure.retain_members(&state);
+                }
                 self.state = state;
                 self.mark(dirty);
                 self.look(now);
@@ -269,10 +277,17 @@ impl Core for Scheduler {
             Input::Settings(settings) => {
                 self.levels = settings.raises_level.then(Levels::default);
                 self.settings = settings;
+                self.memory.rebalancer = Rebalancer::default();
                 self.look(now);
                 if self.leader {
                     self.mark(Dirty::All);
                     self.trigger(now);
+                }
+            }
+            Input::LoadSampled(node, load) => {
+                self.memory.pressure.record(now, node, load);
+                if self.settings.rebalances && self.state.feature_level() >= level::REBALANCING {
+                    self.memory.rebalancer.watch(&self.memory.pressure, now.mono);
                 }
             }
             Input::Proposed { op, result } => self.proposed(now, op, result),
@@ -297,6 +312,7 @@ impl Core for Scheduler {
         let timers = self.unsettled.values().flatten().copied();
         let level = self.levels.as_ref().and_then(Levels::next);
         let timers = timers.chain(tick).chain(self.releases.next()).chain(level);
+        let timers = timers.chain(self.memory.rebalancer.deadline());
         timers.chain(self.trigger.map(|trigger| trigger.due)).min()
     }
 

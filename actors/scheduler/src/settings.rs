@@ -10,10 +10,12 @@ pub struct Settings {
     /// How long a node may be down before its replicas are started elsewhere, unless their service
     /// says otherwise.
     pub reschedule_grace: Millis,
+    /// Replicas move by themselves: off overloaded nodes, and to nodes that are new or back.
+    pub rebalances: bool,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { raises_level: true, reschedule_grace: Millis(0) }
+        Settings { raises_level: true, reschedule_grace: Millis(0), rebalances: true }
     }
 }

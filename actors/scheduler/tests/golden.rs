@@ -8,11 +8,13 @@
 
 mod world;
 
+use jaco_kit_core::Core;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving};
+use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
-use jaco_scheduler::Preview;
+use jaco_scheduler::{Input, Preview};
 use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -112,7 +114,16 @@ impl Story {
                 let node = words.get(2).map(|host| self.world.lost_node_id(host));
                 self.send(|_| Command::RemoveVolume { name, node })
             }
+            _ => self.run_cluster(word, rest),
+        }
+    }
+
+    /// The commands that no user gives: reports of nodes, time, and passes.
+    fn run_cluster(&mut self, word: &str, rest: &str) -> String {
+        let words: Vec<&str> = rest.split_whitespace().collect();
+        match word {
             "report" => self.report(&words),
+            "load" => self.load(&words),
             "obey" => {
                 self.world.obey();
                 String::new()
@@ -183,6 +194,33 @@ impl Story {
             });
         }
         String::new()
+    }
+
+    /// `load a 90 1024 web:1000:512[:data]…`: percent of the processors in use, MiB available, and
+    /// for each service thousandths of a core and MiB.
+    fn load(&mut self, words: &[&str]) -> String {
+        let number = |word: &str| word.parse::<u64>().unwrap();
+        let service = |word: &&str| {
+            let parts: Vec<&str> = word.split(':').collect();
+            let footprint = Footprint {
+                cpu_milli: number(parts[1]),
+                memory: number(parts[2]) << 20,
+                has_data: parts.len() > 3,
+            };
+            (self.spec.name.clone(), ServiceName::new(parts[0]), footprint)
+        };
+        let load = NodeLoad {
+            interval_ms: 30_000,
+            cpu_permille: number(words[1]) * 10,
+            memory_total: 4 << 30,
+            memory_available: number(words[2]) << 20,
+            services: words[3..].iter().map(service).collect(),
+        };
+        let world = &mut self.world;
+        let effects =
+            world.scheduler.step(world.moment(), Input::LoadSampled(world.node_id(words[0]), load));
+        let commands = world.run(effects);
+        world::describe(world, &commands)
     }
 
     /// `report shop-web-0.g1 running [code[/reason]] [restarted]`

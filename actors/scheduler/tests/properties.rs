@@ -243,8 +243,14 @@ fn the_feature_level_rises_a_day_after_the_last_member_is_new() {
     assert_eq!(world.scheduler.deadline(), Some(told.plus(HOUR * 24)));
     world.advance(HOUR);
     let effects = world.scheduler.wake(world.moment());
-    assert_eq!(world.run(effects), [Command::RaiseFeatureLevel { level: 2 }]);
-    assert_eq!((world.state.feature_level(), world.pass()), (2, Vec::new()));
+    assert_eq!(
+        world.run(effects),
+        [Command::RaiseFeatureLevel { level: jaco_model::level::NEWEST }]
+    );
+    assert_eq!(
+        (world.state.feature_level(), world.pass()),
+        (jaco_model::level::NEWEST, Vec::new())
+    );
 }
 
 /// What a fresh scheduler decides about a state.

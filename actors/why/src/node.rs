@@ -67,8 +67,9 @@ fn takes_work(node: &Node) -> Link {
 fn engine(node: &Node) -> Link {
     let facts = &node.facts;
     // A port that something else has is told by the link of the listeners.
-    let conditions: Vec<_> =
-        facts.conditions.iter().filter(|word| *word != "port_in_use").collect();
+    // A missing witness breaks nothing.
+    let is_fault = |word: &&String| !matches!(word.as_str(), "port_in_use" | "witness_missing");
+    let conditions: Vec<_> = facts.conditions.iter().filter(is_fault).collect();
     if let Some(first) = conditions.first() {
         let detail = format!("it says of itself: {}", list(&conditions));
         let fix = format!("`jaco doctor` on {} says more", node.name);

@@ -1,6 +1,7 @@
 //! Members compare the hashes of their states, so that a state that went its own way is found and
 //! stops serving before it spreads.
 
+use crate::load::tell_load;
 use crate::member::Member;
 use crate::step::{Io, Step};
 use jaco_kit_core::Now;
@@ -42,10 +43,15 @@ impl Member {
         self.checkpoints.mine = Some(Checkpoint { index, hash });
     }
 
-    /// Adds what this member tells others of its state and its clock to a word of liveness.
+    /// Adds what this member tells others of its state, clock and load to a word of liveness.
     pub fn complete(&self, now: Now, word: Word) -> Word {
         let checkpoint = self.checkpoints.mine.clone();
-        Word { checkpoint, clock: Some(self.clock.reading(now)), ..word }
+        Word {
+            checkpoint,
+            clock: Some(self.clock.reading(now)),
+            load: self.fresh_load(now),
+            ..word
+        }
     }
 
     /// What another member said with a word of liveness.
@@ -54,6 +60,7 @@ impl Member {
         let mut steps = self.keep_time(now);
         steps.extend(self.heard_progress(from, word));
         steps.extend(self.compare(from, word));
+        steps.extend(word.load.as_deref().map(|load| tell_load(from, load)));
         steps
     }
 

@@ -14,6 +14,7 @@ mod step;
 mod certificates;
 mod clock;
 mod diverge;
+mod load;
 mod member;
 mod members;
 mod overlay;

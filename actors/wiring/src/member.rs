@@ -12,7 +12,9 @@ use crate::step::{Answer, Delivery, Error, Io, Step};
 use jaco_kit_core::{Mono, Now, OpId, OpIds};
 use jaco_model::NodeId;
 use jaco_model::event::Event;
+use jaco_model::load::NodeLoad;
 use jaco_raft_core::{Committed, Members, Payload, Role, Status};
+use jaco_runtime_core::Condition;
 use jaco_scheduler::Dirty;
 use jaco_state::{Applied, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,6 +81,8 @@ pub struct Member {
     pub(crate) clock: ClusterClock,
     /// The command that sets cluster time back is under way.
     pub(crate) is_setting_back: bool,
+    /// This node's last load sample, and its time.
+    pub(crate) load: Option<(NodeLoad, Mono)>,
 }
 
 impl Member {
@@ -116,6 +120,7 @@ impl Member {
             overlay: Overlay::default(),
             clock,
             is_setting_back: false,
+            load: None,
         }
     }
 
@@ -205,6 +210,10 @@ impl Member {
                     deliver(Delivery::Ingress(avoided)),
                     Step::Io(Io::PublishSuspects(suspects)),
                 ]
+            }
+            jaco_liveness_core::Effect::ProbeWitness => vec![Step::Io(Io::ProbeWitness)],
+            jaco_liveness_core::Effect::WitnessMissing(holds) => {
+                vec![set_condition(Condition::WitnessMissing, holds)]
             }
             jaco_liveness_core::Effect::Propose { op, command } => {
                 self.propose_own(now, Origin::Liveness(op), command)
@@ -391,6 +400,11 @@ impl Member {
 
 pub(crate) fn deliver(delivery: Delivery) -> Step {
     Step::Deliver(Box::new(delivery))
+}
+
+/// Has the runtime report a condition of this node, or its end.
+pub(crate) fn set_condition(condition: Condition, holds: bool) -> Step {
+    deliver(Delivery::Runtime(jaco_runtime_core::Input::Condition(condition, holds)))
 }
 
 /// Which deployments the scheduler must look at again.

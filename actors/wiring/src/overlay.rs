@@ -9,6 +9,7 @@ use jaco_model::command::{Command, Sight};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_netmesh_core::MeshView;
+use jaco_runtime_core::Condition;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -120,7 +121,7 @@ impl Member {
         let mut steps = Vec::new();
         if let jaco_ingress_core::Effect::ShowClosed(closed) = &effect {
             let is_taken = closed.values().any(|fault| fault.is_taken);
-            let input = jaco_runtime_core::Input::PortInUse(is_taken);
+            let input = jaco_runtime_core::Input::Condition(Condition::PortInUse, is_taken);
             steps.push(deliver(Delivery::Runtime(input)));
         }
         steps.push(Step::Io(Io::Ingress(effect)));
@@ -205,7 +206,8 @@ impl Member {
     pub(crate) fn show_mesh(&self) -> Vec<Step> {
         let Some(view) = &self.overlay.mesh else { return Vec::new() };
         let mtu = view.mtu.map(jaco_runtime_core::Input::Mtu);
-        let conflict = jaco_runtime_core::Input::PoolConflict(view.conflict.is_some());
+        let conflict =
+            jaco_runtime_core::Input::Condition(Condition::PoolConflict, view.conflict.is_some());
         mtu.into_iter().chain([conflict]).map(|input| deliver(Delivery::Runtime(input))).collect()
     }
 
@@ -335,7 +337,10 @@ mod tests {
             let Step::Deliver(delivery) = step else { return false };
             matches!(
                 delivery.as_ref(),
-                Delivery::Runtime(jaco_runtime_core::Input::PoolConflict(true))
+                Delivery::Runtime(jaco_runtime_core::Input::Condition(
+                    Condition::PoolConflict,
+                    true
+                ))
             )
         };
         let first = member.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));

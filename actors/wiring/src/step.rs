@@ -146,6 +146,8 @@ pub enum Io {
         /// What to say.
         word: jaco_liveness_core::Word,
     },
+    /// Probe the witness of a cluster of two, then tell the liveness core.
+    ProbeWitness,
     /// Tell a member that it was removed, as far as it can be reached. Ended by `told_removed`.
     TellRemoved(NodeId),
     /// Show whom routing should avoid.

@@ -255,6 +255,10 @@ pub enum Sight {
     IsolationSelfTestFailed,
     /// The packet filter was changed by somebody else and repaired.
     IsolationRulesetReconciled,
+    /// The leader moves a replica off this overloaded node. Written from feature level 3 on.
+    RebalanceMoved,
+    /// The leader found no replica to move off this overloaded node. Written from feature level 3 on.
+    RebalanceSkipped,
 }
 
 impl Sight {
@@ -264,6 +268,8 @@ impl Sight {
             Sight::IsolationUnavailable => "isolation_unavailable",
             Sight::IsolationSelfTestFailed => "isolation_self_test_failed",
             Sight::IsolationRulesetReconciled => "isolation_ruleset_reconciled",
+            Sight::RebalanceMoved => "rebalance_moved",
+            Sight::RebalanceSkipped => "rebalance_skipped",
         }
     }
 }

@@ -10,7 +10,7 @@
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer |
 
-use crate::command::Command;
+use crate::command::{Command, Sight};
 use crate::spec::RouteTimeouts;
 
 /// The newest level that this program knows.
@@ -27,6 +27,9 @@ pub const INDEX_REUSE: u32 = 2;
 
 /// The first level at which instances say whether they run under a lease.
 pub const LEASES: u32 = 3;
+
+/// The first level at which every member knows the audit events of the rebalancer.
+pub const REBALANCING: u32 = 3;
 
 /// Programs by version: the first one that knows a level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3)];
@@ -58,6 +61,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         Command::ManageNode { .. } => return Some(("the care of a member", 2)),
         Command::RemoveVolume { .. } => return Some(("the removal of a volume", 2)),
         Command::ChangeSettings { .. } => return Some(("settings of the cluster", 3)),
+        Command::Witness { sight: Sight::RebalanceMoved | Sight::RebalanceSkipped, .. } => {
+            return Some(("an audit event of the rebalancer", REBALANCING));
+        }
         _ => return None,
     };
     if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {

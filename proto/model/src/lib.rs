@@ -14,6 +14,7 @@ pub mod event;
 pub mod id;
 pub mod lease;
 pub mod level;
+pub mod load;
 pub mod name;
 pub mod pem_bundle;
 pub mod spec;

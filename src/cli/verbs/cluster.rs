@@ -144,6 +144,13 @@ fn text(view: &ClusterView) -> String {
     for node in &view.nodes {
         text.push_str(&format!("- {}\n", line(node)));
     }
+    let voters: Vec<_> = view.nodes.iter().filter(|node| node.suffrage == "voter").collect();
+    if let ([voter], 2) = (&voters[..], view.nodes.len()) {
+        text.push_str(&format!(
+            "Nothing is rescheduled if {} is lost: that takes a third node.\n",
+            voter.host
+        ));
+    }
     text
 }
 

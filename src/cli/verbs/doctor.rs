@@ -218,9 +218,17 @@ fn engine(node: &NodeView) -> Check {
             "is Docker running, and may the daemon use its socket?",
         ),
         (false, true) => Check::ok("engine", format!("Docker Engine {}", node.engine_version)),
-        (false, false) => Check::warn("engine", conditions.join(", "), "see the daemon's log"),
+        (false, false) => Check::warn("engine", conditions.join(", "), remedy(conditions[0])),
     };
     check.of(node)
+}
+
+fn remedy(condition: &str) -> &'static str {
+    match condition {
+        "disk_pressure" => "free space on Docker's disk; `docker system df` shows what takes it",
+        "witness_missing" => "set `witness: [HOST:PORT]` in jacod.yaml to a third machine",
+        _ => "see the daemon's log",
+    }
 }
 
 /// `doctor --config`: every value and where it comes from.

@@ -136,11 +136,11 @@ pub(super) const KEYS: &[Key] = &[
     used("metrics.listen", Kind::PrivatePort, ""),
     used("node_labels", Kind::Map, "{}"),
     used("node_name", Kind::Name, ""),
-    later("node_status_interval", Kind::Duration(0, 5 * MIN), "30s"),
+    used("node_status_interval", Kind::Duration(0, 5 * MIN), "30s"),
     later("otlp.endpoint", Kind::Text, ""),
     later("otlp.sample", Kind::Number(0.0, 1.0), "1"),
     used("raft_tick", Kind::Duration(50, 500), "100ms"),
-    later("rebalance", Kind::Enum(&["auto", "off"]), "auto"),
+    used("rebalance", Kind::Enum(&["auto", "off"]), "auto"),
     used("reschedule_grace", Kind::Duration(0, DAY), "0s"),
     used("reserved.cpus", Kind::Number(0.0, 1_024.0), "0.1"),
     used("reserved.memory", Kind::Size, "0"),
@@ -151,7 +151,7 @@ pub(super) const KEYS: &[Key] = &[
     later("wireguard.endpoint", Kind::HostPort, ""),
     used("wireguard.mode", Kind::Enum(&["auto", "kernel", "userspace"]), "auto"),
     used("wireguard.mtu", Kind::Int(0, 8_920), "0"),
-    later("witness", Kind::List, ""),
+    used("witness", Kind::List, ""),
 ];
 
 /// One key by its path.

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 pub(crate) type Settings = BTreeMap<String, String>;
 
 /// Keys that a cluster can decide, and whether a running daemon takes them over.
-const SHARED: [(&str, bool); 13] = [
+const SHARED: [(&str, bool); 14] = [
     ("acme_ca", false),
     ("acme_email", false),
     ("acme_enabled", false),
@@ -31,6 +31,7 @@ const SHARED: [(&str, bool); 13] = [
     ("ingress.proxy_protocol", false),
     ("ingress.trusted_proxies", false),
     ("raft_tick", false),
+    ("rebalance", true),
     ("reschedule_grace", true),
 ];
 

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_lab::{
     Artifact, Engine, EngineRelease, Lab, LabOptions, build_binary, probe_binary, until,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::container::Container;
 use crate::node::{IMAGE, Node, Programs, row_of};
@@ -253,9 +253,10 @@ impl Cluster {
             let votes = rows.iter().filter(|row| row["suffrage"] == "voter").count();
             let ready = |node: &usize| {
                 let row = row_of(view, self.node(*node).name());
-                // One that went down several times works as any other.
-                let conditions = &row["conditions"];
-                let is_well = conditions.is_null() || *conditions == json!(["flapping"]);
+                // One that went down several times works as any other, and labs have no gateway.
+                let mut conditions = row["conditions"].as_array().into_iter().flatten();
+                let is_well =
+                    conditions.all(|word| word == "flapping" || word == "witness_missing");
                 row["status"] == "ready" && is_well
             };
             rows.len() == members.len()

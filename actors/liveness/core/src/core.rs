@@ -11,6 +11,7 @@ use crate::proposals::Proposals;
 use crate::reports::Reports;
 use crate::roster::Roster;
 use crate::stall::Stall;
+use crate::witness::Witness;
 use crate::word::SUSPECTS_MAX;
 use crate::{Effect, Input, Peer, PeerView, Settings, Word};
 use jaco_kit_core::{Core, Mono, Now, OpIds};
@@ -26,6 +27,8 @@ pub struct LivenessCore {
     leading_since: Option<Mono>,
     applied: u64,
     pausing_since: Option<Mono>,
+    is_leaving: bool,
+    witness: Witness,
     roster: Roster,
     paths: Paths,
     reports: Reports,
@@ -45,6 +48,8 @@ impl LivenessCore {
             leading_since: None,
             applied: 0,
             pausing_since: None,
+            is_leaving: false,
+            witness: Witness::default(),
             roster: Roster::new(me),
             paths: Paths::new(seed),
             reports: Reports::default(),
@@ -65,8 +70,8 @@ impl LivenessCore {
             suspects: self.paths.suspects().take(SUSPECTS_MAX).cloned().collect(),
             applied_index: self.applied,
             stalled_ms: u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX),
-            checkpoint: None,
-            clock: None,
+            leaving: self.is_leaving,
+            ..Word::default()
         }
     }
 
@@ -104,6 +109,7 @@ impl LivenessCore {
             roster: &self.roster,
             paths: &self.paths,
             reports: &self.reports,
+            witness: &self.witness,
             impaired,
         }
     }
@@ -125,11 +131,21 @@ impl LivenessCore {
             Input::Roster(peers) => self.enrol(peers),
             Input::Leadership(leads) => self.lead(leads),
             Input::Applied(index) => self.applied = self.applied.max(index),
-            Input::Pausing => return self.announce(),
+            Input::Pausing => {
+                self.pausing_since = Some(self.now);
+                return self.announce();
+            }
+            Input::Leaving => {
+                self.is_leaving = true;
+                return self.announce();
+            }
+            Input::WitnessProbed { is_reached } => {
+                self.witness.record(self.now, is_reached, self.paths.any_fails())
+            }
             Input::Answered { op, word } => {
                 if let Some(peer) = self.paths.settle(op) {
                     self.paths.succeeded(self.now, &peer, self.applied);
-                    if word.pausing {
+                    if word.pausing || word.leaving {
                         self.paths.soil(&peer);
                     }
                     self.hear(peer, word);
@@ -172,7 +188,6 @@ impl LivenessCore {
 
     /// Tells everybody at once, since this node may be gone before the next probes are due.
     fn announce(&mut self) -> Vec<Effect> {
-        self.pausing_since = Some(self.now);
         let word = self.word();
         let peers: Vec<NodeId> = self.roster.peers().map(|peer| peer.peer.node.clone()).collect();
         let tell = |peer| Effect::Probe { op: self.ops.next_id(), peer, word: word.clone() };
@@ -196,6 +211,12 @@ impl LivenessCore {
             let probe = |(op, peer)| Effect::Probe { op, peer, word: word.clone() };
             effects.extend(due.into_iter().map(probe));
         }
+        let leads_two = self.leading_since.is_some() && self.roster.len() == 2;
+        effects.extend(self.witness.drive(
+            self.now,
+            leads_two,
+            leads_two && self.paths.any_fails(),
+        ));
         let judge = self.judge(self.is_impaired());
         let suspects = judge.suspects();
         let decisions = self.decisions(judge);
@@ -241,6 +262,13 @@ impl Core for LivenessCore {
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.begin(now.mono);
         let effects = self.take(input);
+        self.end(effects)
+    }
+
+    /// The judgement looks at every peer, so it is made once for all answers that have come in.
+    fn step_all(&mut self, now: Now, inputs: Vec<Input>) -> Vec<Effect> {
+        self.begin(now.mono);
+        let effects = inputs.into_iter().flat_map(|input| self.take(input)).collect();
         self.end(effects)
     }
 

@@ -22,6 +22,10 @@ pub enum Effect {
     /// Peers that routing should avoid: this node cannot reach them, or most observers cannot.
     /// Only when the set has changed.
     Suspects(BTreeSet<NodeId>),
+    /// Ask the default gateway or the configured witness. Comes back as `WitnessProbed` within a second.
+    ProbeWitness,
+    /// This node leads a cluster of two and has no witness that answers, or that is over.
+    WitnessMissing(bool),
     /// Write a decision into the replicated state. Comes back as `Proposed`.
     Propose {
         /// Returns with the outcome.

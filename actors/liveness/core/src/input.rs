@@ -16,6 +16,13 @@ pub enum Input {
     Applied(u64),
     /// This daemon ends soon and is back within 30 seconds. All observers are told at once.
     Pausing,
+    /// This host shuts down. All observers are told at once.
+    Leaving,
+    /// The outcome of [`crate::Effect::ProbeWitness`].
+    WitnessProbed {
+        /// The witness answered.
+        is_reached: bool,
+    },
     /// A probe was answered.
     Answered {
         /// The effect's id.

@@ -4,6 +4,7 @@ use crate::Settings;
 use crate::paths::Paths;
 use crate::reports::Reports;
 use crate::roster::{Member, Roster};
+use crate::witness::Witness;
 use jaco_kit_core::Mono;
 use jaco_model::{NodeId, NodeName};
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ pub(crate) struct Judge<'a> {
     pub(crate) roster: &'a Roster,
     pub(crate) paths: &'a Paths,
     pub(crate) reports: &'a Reports,
+    pub(crate) witness: &'a Witness,
     /// Whether the own observations do not count.
     pub(crate) impaired: bool,
 }
@@ -51,6 +53,10 @@ impl<'a> Judge<'a> {
     ///
     /// Only the leader may ask, and its own path must fail too.
     pub(crate) fn is_down(&self, of: &'a NodeId) -> Option<Vec<NodeName>> {
+        // Its own word needs no second opinion.
+        if self.is_heard(of) && self.reports.get(of)?.leaving {
+            return Some(self.names([of]));
+        }
         let path = self.paths.get(of)?;
         path.suspect_since()?;
         if !self.may_decide() {
@@ -60,6 +66,7 @@ impl<'a> Judge<'a> {
             let failing = path
                 .failing_since()
                 .filter(|since| self.now.since(*since) >= self.settings.confirm_alone_after);
+            let failing = failing.filter(|_| !self.witness.objects(self.now));
             return failing.map(|_| self.names([self.roster.me()]));
         }
         let tally = self.tally(of, self.settings.confirm_after, true);
@@ -75,7 +82,7 @@ impl<'a> Judge<'a> {
         let long = self.now.since(clean.since) >= self.settings.return_after;
         let caught_up = report.epoch >= member.peer.epoch && report.applied_index >= clean.applied;
         let pausing = report.is_pausing(self.now, self.settings);
-        let back = long && caught_up && !pausing;
+        let back = long && caught_up && !pausing && !report.leaving;
         (back && self.may_decide()).then(|| self.names([self.roster.me()]))
     }
 

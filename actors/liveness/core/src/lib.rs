@@ -20,6 +20,7 @@ mod roster;
 mod paths;
 mod reports;
 mod stall;
+mod witness;
 
 mod judge;
 mod proposals;

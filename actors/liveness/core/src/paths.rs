@@ -204,6 +204,11 @@ impl Paths {
         counted().count() >= 2 && counted().all(|(_, path)| failing(path))
     }
 
+    /// Returns whether the last probe of any peer failed.
+    pub(crate) fn any_fails(&self) -> bool {
+        self.of.values().any(|path| path.failures > 0)
+    }
+
     /// Peers that this node itself suspects.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
         let suspect = self.of.iter().filter(|(_, path)| path.suspect_since.is_some());

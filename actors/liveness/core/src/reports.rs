@@ -27,6 +27,8 @@ pub(crate) struct Report {
     pub(crate) impaired: bool,
     /// The last index it has applied.
     pub(crate) applied_index: u64,
+    /// Its host shuts down.
+    pub(crate) leaving: bool,
     pausing_since: Option<Mono>,
     suspects: BTreeMap<NodeId, Mono>,
 }
@@ -78,6 +80,7 @@ impl Reports {
             epoch: word.epoch,
             impaired: word.impaired,
             applied_index: word.applied_index,
+            leaving: word.leaving,
             pausing_since,
             suspects: suspects.collect(),
         };

@@ -41,6 +41,8 @@ impl Roster {
         let first = self.members.is_empty();
         let mut before = std::mem::take(&mut self.members);
         let mut fallen = Vec::new();
+        // Members that came, went, or became another kind of observer.
+        let mut changed = BTreeSet::new();
         if peers.iter().any(|peer| peer.node == self.me) {
             for peer in peers {
                 let known = before.remove(&peer.node);
@@ -49,22 +51,39 @@ impl Roster {
                     Some(member) => (Some(member.peer), member.arrived),
                     None => (None, arrived),
                 };
+                if old
+                    .as_ref()
+                    .is_none_or(|old| (old.voter, old.is_down) != (peer.voter, peer.is_down))
+                {
+                    changed.insert(peer.node.clone());
+                }
                 if old.is_some_and(|old| went_down(&old, &peer)) {
                     fallen.push(peer.node.clone());
                 }
                 self.members.insert(peer.node.clone(), Member { peer, arrived });
             }
         }
-        self.assign(settings);
+        changed.extend(before.into_keys());
+        if !changed.is_empty() {
+            self.assign(&changed, settings);
+        }
         fallen
     }
 
     /// Chooses the observers of each member.
     ///
     /// Members that are down observe nobody: a return counts only once it is declared.
-    fn assign(&mut self, settings: &Settings) {
+    fn assign(&mut self, changed: &BTreeSet<NodeId>, settings: &Settings) {
         let observers = self.members.keys().filter(|of| **of != self.me).map(|of| {
-            let up = self.members.values().map(|member| &member.peer);
+            // While its observers are as they were, only a changed member can outrank one.
+            let candidates: Vec<&Member> =
+                match self.observers.get(of).filter(|chosen| chosen.is_disjoint(changed)) {
+                    Some(chosen) => {
+                        chosen.union(changed).filter_map(|node| self.get(node)).collect()
+                    }
+                    None => self.members.values().collect(),
+                };
+            let up = candidates.into_iter().map(|member| &member.peer);
             let up = up.filter(|peer| !peer.is_down && peer.node != *of);
             let (voters, others): (Vec<&Peer>, Vec<&Peer>) = up.partition(|peer| peer.voter);
             let voters = ranked(voters, of).take(settings.observer_voters_max);
@@ -147,8 +166,9 @@ fn went_down(old: &Peer, new: &Peer) -> bool {
 
 /// Candidates to observe `of`, best first, by rendezvous hashing (Thaler, Ravishankar 1998).
 fn ranked<'p>(mut candidates: Vec<&'p Peer>, of: &NodeId) -> impl Iterator<Item = &'p Peer> {
-    candidates
-        .sort_by_key(|peer| Reverse((mix(&[peer.node.as_str(), of.as_str()], 0), &peer.node)));
+    candidates.sort_by_cached_key(|peer| {
+        Reverse((mix(&[peer.node.as_str(), of.as_str()], 0), &peer.node))
+    });
     candidates.into_iter()
 }
 
@@ -167,6 +187,32 @@ mod tests {
 
     fn id(n: usize) -> NodeId {
         NodeId::new(format!("{n:032x}"))
+    }
+
+    #[test]
+    fn observers_do_not_depend_on_earlier_states() {
+        let (settings, mut seed) = (Settings::default(), 1);
+        let peer = |n, kind| Peer {
+            node: id(n),
+            name: NodeName::new("n"),
+            voter: kind == 1,
+            is_down: kind == 2,
+            epoch: 0,
+        };
+        let mut peers: BTreeMap<usize, Peer> = (0..30).map(|n| (n, peer(n, 0))).collect();
+        let mut kept = Roster::new(id(0));
+        for _ in 0..200 {
+            let n = 1 + spread::draw(&mut seed) as usize % 29;
+            match spread::draw(&mut seed) % 5 {
+                4 => peers.remove(&n),
+                kind => peers.insert(n, peer(n, kind)),
+            };
+            let mut fresh = Roster::new(id(0));
+            for roster in [&mut kept, &mut fresh] {
+                roster.replace(Mono(0), peers.values().cloned().collect(), &settings);
+            }
+            assert_eq!((&kept.observers, &kept.extra), (&fresh.observers, &fresh.extra));
+        }
     }
 
     fn peers(count: usize, voters: usize) -> Vec<Peer> {

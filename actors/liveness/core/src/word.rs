@@ -4,6 +4,7 @@
 //! the next version may add some; lengths are bounded, because a word comes from outside.
 
 use jaco_model::NodeId;
+use jaco_model::load::NodeLoad;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -36,6 +37,12 @@ pub struct Word {
     /// The speaker's wall clock. Carried, not looked at, by liveness.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockReading>,
+    /// The speaker's load, for a moment after each sample. Carried, not looked at, by liveness.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub load: Option<Box<NodeLoad>>,
+    /// The speaker's host shuts down, and its containers with it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub leaving: bool,
 }
 
 /// The wall clock of a member, as it sends its word.
@@ -73,7 +80,13 @@ pub enum NotAWord {
 impl Word {
     /// The word as bytes for a peer.
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("numbers, flags and texts are always JSON")
+        let bytes = serde_json::to_vec(self).expect("numbers, flags and texts are always JSON");
+        let excess =
+            self.load.as_ref().filter(|load| bytes.len() > BYTES_MAX && !load.services.is_empty());
+        let Some(mut load) = excess.cloned() else { return bytes };
+        // The lightest services come last.
+        load.services.truncate(load.services.len() * 3 / 4);
+        Word { load: Some(load), ..self.clone() }.encode()
     }
 
     /// Reads what a peer sent.
@@ -106,6 +119,7 @@ mod tests {
             stalled_ms: 12,
             checkpoint: Some(Checkpoint { index: 1_024, hash: "ab".repeat(32) }),
             clock: Some(ClockReading { wall_ms: 1_767_225_600_000, votes: true }),
+            ..Word::default()
         }
     }
 
@@ -113,6 +127,15 @@ mod tests {
     fn the_largest_word_survives_a_round_trip() {
         let word = word(SUSPECTS_MAX);
         assert_eq!(Word::decode(&word.encode()).unwrap(), word);
+    }
+
+    #[test]
+    fn a_long_load_sample_loses_its_last_services() {
+        let service = |n| (format!("{n:063}").as_str().into(), "web".into(), Default::default());
+        let load = NodeLoad { services: (0..500).map(service).collect(), ..NodeLoad::default() };
+        let bytes = Word { load: Some(Box::new(load.clone())), ..word(SUSPECTS_MAX) }.encode();
+        let kept = Word::decode(&bytes).unwrap().load.unwrap().services;
+        assert!(kept.len() > 30 && load.services.starts_with(&kept), "{}", kept.len());
     }
 
     #[test]

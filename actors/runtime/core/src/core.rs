@@ -6,7 +6,7 @@ use crate::address::Addresses;
 use crate::advance::Cx;
 use crate::bridge::Terms;
 use crate::lease::Lease;
-use crate::node::Engine;
+use crate::node::{Condition, Engine};
 use crate::orders::{Orders, Subject};
 use crate::orphans::Orphans;
 use crate::peers::Peers;
@@ -103,12 +103,12 @@ impl RuntimeCore {
             Input::StateChanged(state) => self.state_changed(now, state),
             Input::Doubted(is_doubted) => self.is_doubted = is_doubted,
             Input::Isolation(result) => {
-                self.engine.set_unisolated(result.is_err());
+                self.engine.set_condition(Condition::IsolationUnavailable, result.is_err());
                 self.isolation = Some(result);
             }
             Input::Mesh(mesh) => self.engine.meshed(mesh),
-            Input::PoolConflict(is_so) => self.engine.set_conflicting(is_so),
-            Input::PortInUse(is_so) => self.engine.set_port_in_use(is_so),
+            Input::Condition(condition, holds) => self.engine.set_condition(condition, holds),
+            Input::DiskSampled { used, available } => self.engine.disk_sampled(used, available),
             Input::Mtu(mtu) => self.mtu = mtu,
             Input::EngineUp(facts) => {
                 self.lose_engine();

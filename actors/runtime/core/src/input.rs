@@ -1,6 +1,6 @@
 //! Everything that can happen to the runtime core.
 
-use crate::ContainerPlan;
+use crate::{Condition, ContainerPlan};
 use jaco_kit_core::OpId;
 use jaco_model::entity::{Capacity, MeshFacts, Platform};
 use jaco_model::{Fault, InstanceId};
@@ -22,12 +22,15 @@ pub enum Input {
     Isolation(Result<(), Fault>),
     /// Largest packet, in bytes, of the bridges that are made from now on.
     Mtu(u16),
-    /// Whether something else on the host uses addresses of the cluster's pool: then the node takes
-    /// no new work.
-    PoolConflict(bool),
-    /// Whether something else on the host has an address that the front door or a published port
-    /// wants.
-    PortInUse(bool),
+    /// A condition of the node holds, or is over.
+    Condition(Condition, bool),
+    /// The file system of the engine's images and containers was measured.
+    DiskSampled {
+        /// Bytes in use.
+        used: u64,
+        /// Bytes that can still be written.
+        available: u64,
+    },
     /// This node's part of the mesh, for what it says about itself.
     Mesh(MeshFacts),
     /// A proposal of this core was applied, refused, or its fate is unknown.

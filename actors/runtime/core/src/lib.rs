@@ -41,4 +41,5 @@ pub use input::{
     ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input, Observation,
     ObservedNetwork, ObservedVolume, PullFault, PullReason,
 };
+pub use node::Condition;
 pub use settings::{Host, Settings};

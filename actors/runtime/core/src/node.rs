@@ -5,22 +5,43 @@ use crate::{Effect, EngineFacts, Host, Settings};
 use jaco_kit_core::{Backoff, Mono, OpId};
 use jaco_model::command::Command;
 use jaco_model::entity::{MeshFacts, Node, NodeFacts, NodeStatus};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The condition of a node whose engine does not answer.
 const UNAVAILABLE: &str = "engine_unavailable";
 
-/// The condition of a node whose packet filter cannot be put in place.
-const UNISOLATED: &str = "isolation_unavailable";
+/// A problem of the node that is reported beside its status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// The packet filter cannot be put in place.
+    IsolationUnavailable,
+    /// Something else on the host uses addresses of the cluster's pool.
+    PoolConflict,
+    /// Something else on the host has an address of the ingress or of a published port.
+    PortInUse,
+    /// The engine's disk is nearly full.
+    DiskPressure,
+    /// It leads a cluster of two, and no witness answers.
+    WitnessMissing,
+}
 
-/// The condition of a node where something else uses addresses of the cluster's pool.
-const CONFLICTING: &str = "pool_conflict";
+impl Condition {
+    fn as_str(self) -> &'static str {
+        match self {
+            Condition::IsolationUnavailable => "isolation_unavailable",
+            Condition::PoolConflict => "pool_conflict",
+            Condition::PortInUse => "port_in_use",
+            Condition::DiskPressure => "disk_pressure",
+            Condition::WitnessMissing => "witness_missing",
+        }
+    }
+}
 
-/// The condition of a node where something else has an address of the front door.
-const TAKEN: &str = "port_in_use";
-
-/// All conditions that are reported here.
-const CONDITIONS: [&str; 4] = [UNAVAILABLE, UNISOLATED, CONFLICTING, TAKEN];
+/// The free percent and bytes below which, both, disk pressure begins, and those at which it ends.
+/// A tenth of a large disk is room enough for any image.
+const DISK_LOW: (u64, u64) = (10, 10 << 30);
+const DISK_RECOVERED: (u64, u64) = (15, 15 << 30);
 
 /// First and longest wait before a failed observation or report is repeated.
 const REPEAT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
@@ -39,12 +60,7 @@ pub(crate) struct Engine {
     /// Since when there was no sign of life; `None` while it answers.
     silent_since: Option<Mono>,
     retry: Backoff,
-    /// Whether the packet filter is known not to stand.
-    unisolated: bool,
-    /// Whether the cluster's addresses are also somebody else's here.
-    conflicting: bool,
-    /// Whether somebody else has an address of the front door.
-    port_in_use: bool,
+    conditions: BTreeSet<Condition>,
     report: Option<OpId>,
     report_at: Mono,
     report_retry: Backoff,
@@ -61,9 +77,7 @@ impl Engine {
             observe_at: Mono(0),
             silent_since: Some(Mono(0)),
             retry: Backoff::new(REPEAT.0, REPEAT.1, seed),
-            unisolated: false,
-            conflicting: false,
-            port_in_use: false,
+            conditions: BTreeSet::new(),
             report: None,
             report_at: Mono(0),
             report_retry: Backoff::new(REPEAT.0, REPEAT.1, seed),
@@ -93,19 +107,19 @@ impl Engine {
         self.silent_since.get_or_insert(now);
     }
 
-    /// Takes whether the packet filter is known not to stand.
-    pub(crate) fn set_unisolated(&mut self, unisolated: bool) {
-        self.unisolated = unisolated;
+    pub(crate) fn set_condition(&mut self, condition: Condition, holds: bool) {
+        if holds {
+            self.conditions.insert(condition);
+        } else {
+            self.conditions.remove(&condition);
+        }
     }
 
-    /// Takes whether something else on the host uses addresses of the pool.
-    pub(crate) fn set_conflicting(&mut self, conflicting: bool) {
-        self.conflicting = conflicting;
-    }
-
-    /// Takes whether something else on the host has an address of the front door.
-    pub(crate) fn set_port_in_use(&mut self, port_in_use: bool) {
-        self.port_in_use = port_in_use;
+    pub(crate) fn disk_sampled(&mut self, used: u64, available: u64) {
+        let was_low = self.conditions.contains(&Condition::DiskPressure);
+        let (percent, bytes) = if was_low { DISK_RECOVERED } else { DISK_LOW };
+        let least = (used.saturating_add(available) / 100 * percent).min(bytes);
+        self.set_condition(Condition::DiskPressure, available < least);
     }
 
     /// The engine's version; empty while it does not answer.
@@ -216,14 +230,7 @@ impl Engine {
         if self.mesh.is_some() {
             facts.mesh.clone_from(&self.mesh);
         }
-        facts.conditions.retain(|word| !CONDITIONS.contains(&word.as_str()));
-        let known = [
-            (self.unisolated, UNISOLATED),
-            (self.conflicting, CONFLICTING),
-            (self.port_in_use, TAKEN),
-        ];
-        let present = known.into_iter().filter(|(is_so, _)| *is_so);
-        facts.conditions.extend(present.map(|(_, word)| word.to_owned()));
+        facts.conditions = self.conditions.iter().map(|it| it.as_str().to_owned()).collect();
         match &self.facts {
             _ if silent => {
                 facts.engine_version.clear();

@@ -165,8 +165,8 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::Doubted(_)
         | Input::Isolation(_)
         | Input::Mtu(_)
-        | Input::PoolConflict(_)
-        | Input::PortInUse(_)
+        | Input::DiskSampled { .. }
+        | Input::Condition(..)
         | Input::Mesh(_)
         | Input::EngineUp(_)
         | Input::EngineDown { .. }

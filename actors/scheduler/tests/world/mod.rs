@@ -317,6 +317,9 @@ pub(crate) fn describe(world: &World, commands: &[Command]) -> String {
                 let cause = back.cause.as_ref().map(ToString::to_string).unwrap_or_default();
                 lines += &format!("roll back {} to {to}: {cause}\n", back.deployment);
             }
+            Command::Witness { sight, facts, .. } => {
+                lines += &format!("{} {facts:?}\n", sight.as_str())
+            }
             other => lines += &format!("{}\n", other.name()),
         }
     }

@@ -1,8 +1,10 @@
 //! How many replicas a service should have, and which nodes its hard rules allow, apart from room.
 
 use crate::State;
-use jaco_model::entity::{Deployment, Node, NodeStatus};
+use jaco_model::ReplicaId;
+use jaco_model::entity::{Deployment, Desired, Node, NodeStatus, Slot};
 use jaco_model::spec::{Placement, PlacementPolicy, ServiceSpec};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How many replicas a service should have now; for a global one, its eligible nodes.
@@ -20,6 +22,20 @@ pub fn eligible_nodes<'a>(
 ) -> impl Iterator<Item = &'a Arc<Node>> {
     let takes_work = |node: &&Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
     state.nodes.values().filter(takes_work).filter(|node| allows(placement, node))
+}
+
+/// The replicas that run on a node although their placement no longer allows it. Those of global
+/// services leave by themselves.
+pub fn misplaced<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a ReplicaId> {
+    let instances = state.instances_on(&node.id);
+    let misplaced = instances.filter(|instance| {
+        let record = state.current(&instance.deployment);
+        let service = record.and_then(|record| record.spec.services.get(&instance.service));
+        instance.desired == Desired::Run
+            && matches!(instance.slot, Slot::Index(_))
+            && service.is_some_and(|service| !allows(&service.placement, node))
+    });
+    misplaced.map(|instance| &instance.id.replica).collect()
 }
 
 fn allows(placement: &Placement, node: &Node) -> bool {

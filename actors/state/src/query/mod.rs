@@ -25,7 +25,7 @@ pub(crate) use budget::{CERTIFICATES_WINDOW, ORDERS_WINDOW};
 pub use certificate::{CertificateAlarm, CertificateStatus, own_certificate_alarm};
 pub use converged::is_converged;
 pub use dependency::dependency_met;
-pub use eligible::{eligible_nodes, wanted_count};
+pub use eligible::{eligible_nodes, misplaced, wanted_count};
 pub use instances::{
     host_of, is_up_to_date, shown_fault, shown_instance, shown_state, target_hash,
 };

@@ -282,6 +282,9 @@ pub struct NodeView {
     /// and again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flapping_until: Option<String>,
+    /// Its replicas whose constraints do not hold here any more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constraint_violated: Vec<String>,
     /// Its part of the mesh; left out until it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard: Option<MeshNodeView>,

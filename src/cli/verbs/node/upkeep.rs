@@ -7,7 +7,9 @@ use crate::cli::progress::limit;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_kit::Clock;
-use jaco_model::view::{DrainNodeRequest, LabelNodeRequest, NodeView, ReplicaRow};
+use jaco_model::view::{
+    DrainNodeRequest, LabelNodeRequest, NodeView, ReplicaRow, RestartRequest, RestartedView,
+};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 
@@ -60,6 +62,9 @@ pub(crate) struct Label {
     /// KEY=VALUE or KEY-
     #[argh(positional, arg_name = "LABEL")]
     labels: Vec<String>,
+    /// move the replicas whose constraints no longer hold there
+    #[argh(switch)]
+    apply_now: bool,
 }
 
 /// show all that is known of a member
@@ -155,7 +160,7 @@ pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
             _ => return Err(Failure::usage(format!("{label} is neither KEY=VALUE nor KEY-"))),
         }
     }
-    if verb.labels.is_empty() {
+    if verb.labels.is_empty() && !verb.apply_now {
         return Err(Failure::usage("label needs at least one KEY=VALUE or KEY-"));
     }
     let client = Client::new(globals)?;
@@ -164,6 +169,18 @@ pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
         let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
         format!("Labels of {}: {}\n", verb.host, labels.collect::<Vec<_>>().join(", "))
     });
+    for replica in &node.constraint_violated {
+        if verb.apply_now {
+            let request = RestartRequest { target: replica.clone(), in_place: false };
+            let _: RestartedView = client.call(&Call::post("/v1/restart", &request))?;
+            notice(globals, &format!("Moving {replica}"));
+        } else {
+            notice(
+                globals,
+                &format!("{replica} no longer fits {}; --apply-now moves it", verb.host),
+            );
+        }
+    }
     Ok(0)
 }
 

@@ -53,7 +53,7 @@ impl World {
             Io::Acme { op, at, call } => self.petition(life, op, at, call),
             Io::Ingress(effect) => self.door_order(life, effect),
             Io::Netmesh(effect) => self.mesh_order(life, effect),
-            Io::PublishSuspects(_) => {}
+            Io::PublishSuspects(_) | Io::ProbeWitness => {}
             Io::Peers(peers) => self.set_roster(host, peers),
             Io::Publish { state, .. } => {
                 let index = state.applied_index;

@@ -68,6 +68,7 @@ fn converse(
         while let Some(effect) = effects.pop_front() {
             core.check_invariants();
             match effect {
+                Effect::ProbeWitness | Effect::WitnessMissing(_) => {}
                 Effect::Probe { op, peer, .. } => {
                     let peer = (0..99).find(|n| id(*n) == peer).unwrap();
                     if let Some(word) = answer(peer) {

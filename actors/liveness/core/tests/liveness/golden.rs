@@ -72,6 +72,8 @@ fn obey(world: &mut World, line: &str) {
             let (from, to) = one_way.split_once('>').unwrap();
             world.network.cut(index(from), index(to));
         }
+        ["shutdown", node] => world.step(index(node), Input::Leaving),
+        ["witness", word] => world.witness = *word == "on",
         ["heal"] => world.network.heal(),
         ["refuse", word] => world.raft.refuses = *word == "on",
         ["chatty", word] => world.chatty = *word == "on",

@@ -17,7 +17,7 @@ fn any_word(dice: &mut Dice) -> Word {
         applied_index: if dice.throw(20) == 0 { u64::MAX } else { dice.throw(9) },
         stalled_ms: u32::MAX,
         checkpoint: None,
-        clock: None,
+        ..Word::default()
     }
 }
 

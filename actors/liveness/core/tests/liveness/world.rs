@@ -62,6 +62,8 @@ pub(crate) struct World {
     pub(crate) probes: u64,
     /// Whether probes are noted too.
     pub(crate) chatty: bool,
+    /// The witness answers.
+    pub(crate) witness: bool,
     events: BTreeMap<(u64, u64), Event>,
     sequence: u64,
 }
@@ -113,6 +115,7 @@ impl World {
             proposed: Vec::new(),
             probes: 0,
             chatty: false,
+            witness: true,
             events: BTreeMap::new(),
             sequence: 0,
         };
@@ -291,6 +294,10 @@ impl World {
                         self.after(delay, Event::Probe { from: by, life, op, to, word });
                     }
                 }
+                Effect::ProbeWitness => {
+                    self.deliver(by, Input::WitnessProbed { is_reached: self.witness })
+                }
+                Effect::WitnessMissing(is_so) => self.note(&format!("witness missing: {is_so}")),
                 Effect::Suspects(peers) => {
                     let peers: BTreeSet<usize> =
                         peers.iter().map(|peer| self.raft.index(peer)).collect();

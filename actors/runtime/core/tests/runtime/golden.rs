@@ -8,7 +8,7 @@ use jaco_model::command::{Command, RestartTarget, Step};
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, Revision, name};
-use jaco_runtime_core::{EngineEvent, Health, Input, PullReason};
+use jaco_runtime_core::{Condition, EngineEvent, Health, Input, PullReason};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -97,6 +97,14 @@ impl Script {
                 let seconds: f64 = seconds.parse().expect("seconds");
                 world.run((seconds * 1_000.0).round() as u64);
             }
+            _ => self.change_host(verb, &words),
+        }
+    }
+
+    /// Something happens to the host, its engine or its daemon.
+    fn change_host(&mut self, verb: &str, words: &[&str]) {
+        let world = &mut self.world;
+        match (verb, words) {
             ("engine", what) => self.engine(what),
             ("daemon", ["restart"]) => world.restart_core(),
             ("doubt", [word]) => world.tell(Input::Doubted(*word == "on")),
@@ -111,8 +119,17 @@ impl Script {
             }
             ("release", []) => self.release(),
             ("node", [word]) => self.change_node(word),
-            ("pool", [word]) => world.tell(Input::PoolConflict(*word == "conflict")),
-            ("port", [word]) => world.tell(Input::PortInUse(*word == "taken")),
+            ("pool", [word]) => {
+                world.tell(Input::Condition(Condition::PoolConflict, *word == "conflict"))
+            }
+            ("port", [word]) => {
+                world.tell(Input::Condition(Condition::PortInUse, *word == "taken"))
+            }
+            ("disk", [used, available]) => {
+                let [used, available] =
+                    [used, available].map(|gib| gib.parse::<u64>().expect("GiB") << 30);
+                world.tell(Input::DiskSampled { used, available });
+            }
             ("mtu", [mtu]) => world.tell(Input::Mtu(mtu.parse().expect("bytes"))),
             ("squat", [address]) => world.engine.squat(address),
             ("network", [name, words @ ..]) => world.engine.put_network(name, words),
