@@ -113,8 +113,10 @@ pub(crate) fn beside<'a>(
     service: &ServiceName,
     slot: &Slot,
 ) -> Option<&'a Instance> {
-    let key = (deployment.name.clone(), service.clone());
-    let replica = state.replicas_of(&key).find(|replica| replica.slot == *slot)?;
-    let instances = state.instances_of(&replica.id).map(shared);
+    let replica = match slot {
+        Slot::Index(index) => jaco_model::name::replica_id(&deployment.name, service, *index),
+        Slot::Node(host) => jaco_model::name::global_replica_id(&deployment.name, service, host),
+    };
+    let instances = state.instances_of(&replica).map(shared);
     instances.filter(|instance| instance.desired == Desired::Run).last()
 }

@@ -76,6 +76,10 @@ pub struct State {
     pub(crate) replicas_by_service: OrdMap<ServiceKey, OrdSet<ReplicaId>>,
     /// Index: instances by node.
     pub(crate) instances_by_node: OrdMap<NodeId, OrdSet<InstanceId>>,
+    /// Index: the instances that run each revision.
+    pub(crate) instances_by_revision: OrdMap<(DeploymentName, Revision), OrdSet<InstanceId>>,
+    /// Index: the names of the volumes that each node has to remove.
+    pub(crate) removals_by_node: OrdMap<NodeId, OrdSet<String>>,
     /// Index: scopes by node that have a block there.
     pub(crate) blocks_by_node: OrdMap<NodeId, OrdSet<Scope>>,
     /// Index: blocks that nobody uses, by when that began.
@@ -216,6 +220,36 @@ impl State {
         self.nodes.ptr_eq(&other.nodes)
             && self.blocks.ptr_eq(&other.blocks)
             && self.ipam() == other.ipam()
+    }
+
+    /// Returns whether the networks that a node is part of, with their containers on all nodes, are
+    /// those of an earlier state. Costs as much as the two differ; `false` may be a false alarm.
+    pub fn has_same_neighbours(&self, before: &State, node: &NodeId) -> bool {
+        let is_local =
+            |scope: &Scope| self.block(scope, node).or(before.block(scope, node)).is_some();
+        let is_neighbour = |instance: &Arc<Instance>| {
+            let shares = |spec: &DeploymentSpec| {
+                spec.networks.keys().any(|key| is_local(&spec.scope_of(key)))
+            };
+            instance.node == *node || self.specs_of(instance).is_none_or(|(spec, _)| shares(spec))
+        };
+        let mut scopes = before.blocks.diff(&self.blocks).map(|item| match item {
+            DiffItem::Add(key, _)
+            | DiffItem::Remove(key, _)
+            | DiffItem::Update { new: (key, _), .. } => &key.0,
+        });
+        self.ipam() == before.ipam()
+            && self.nodes.ptr_eq(&before.nodes)
+            && self.revisions.ptr_eq(&before.revisions)
+            && self.scopes.ptr_eq(&before.scopes)
+            && !scopes.any(is_local)
+            && !self.instances_since(before).filter_map(|(old, new)| new.or(old)).any(is_neighbour)
+    }
+
+    /// The volumes that a node has to remove.
+    pub fn removals_on<'a>(&'a self, node: &'a NodeId) -> impl Iterator<Item = &'a Arc<Volume>> {
+        let names = self.removals_by_node.get(node).into_iter().flatten();
+        names.filter_map(|name| self.volumes.get(&(name.clone(), node.clone())))
     }
 
     /// The instances of one node, by id.

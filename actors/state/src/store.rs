@@ -246,9 +246,13 @@ impl Entity for Instance {
     }
     fn enter(&self, state: &mut State) {
         enter_index(&mut state.instances_by_node, self.node.clone(), self.id.clone());
+        let revision = (self.deployment.clone(), self.revision);
+        enter_index(&mut state.instances_by_revision, revision, self.id.clone());
     }
     fn leave(&self, state: &mut State) {
         leave_index(&mut state.instances_by_node, &self.node, &self.id);
+        let revision = (self.deployment.clone(), self.revision);
+        leave_index(&mut state.instances_by_revision, &revision, &self.id);
     }
 }
 
@@ -273,6 +277,14 @@ impl Entity for Volume {
     }
     fn map(state: &mut State) -> &mut OrdMap<(String, NodeId), Arc<Volume>> {
         &mut state.volumes
+    }
+    fn enter(&self, state: &mut State) {
+        if self.removing {
+            enter_index(&mut state.removals_by_node, self.node.clone(), self.name.clone());
+        }
+    }
+    fn leave(&self, state: &mut State) {
+        leave_index(&mut state.removals_by_node, &self.node, &self.name);
     }
 }
 

@@ -154,6 +154,8 @@ impl Member {
         let shown = self.overlay.shown.as_ref();
         let anew = events.iter().any(is_new);
         let is_same = shown.is_some_and(|shown| shown.has_same_network(state)) && !anew;
+        let is_remote =
+            !anew && shown.is_some_and(|shown| state.has_same_neighbours(shown, &self.me.node));
         let certificates = self.show_certificates(state, anew);
         if is_same && certificates.is_none() {
             return Vec::new();
@@ -165,13 +167,15 @@ impl Member {
         if is_same {
             return steps;
         }
-        let network = [
-            Delivery::Netmesh(jaco_netmesh_core::Input::StateChanged(state.clone())),
-            Delivery::Firewall(jaco_firewall_core::Input::StateChanged(state.clone())),
-            Delivery::Dns(jaco_dns_core::Input::StateChanged(state.clone())),
-        ]
-        .map(deliver);
-        steps.extend(network);
+        steps.push(deliver(Delivery::Netmesh(jaco_netmesh_core::Input::StateChanged(
+            state.clone(),
+        ))));
+        if !is_remote {
+            steps.push(deliver(Delivery::Firewall(jaco_firewall_core::Input::StateChanged(
+                state.clone(),
+            ))));
+            steps.push(deliver(Delivery::Dns(jaco_dns_core::Input::StateChanged(state.clone()))));
+        }
         // Whether a mesh is needed may have changed.
         steps.extend(self.tell_isolation());
         steps

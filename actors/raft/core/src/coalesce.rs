@@ -5,6 +5,7 @@
 //! an acknowledgement covers every earlier one (Raft §5.3: entries up to its index match).
 
 use raft::eraftpb::{Message, MessageType};
+use std::collections::BTreeMap;
 
 use crate::log::size_of_entry;
 
@@ -13,17 +14,21 @@ use crate::log::size_of_entry;
 /// A message of entries grows to at most `max` bytes of them, unless it was larger already.
 pub(crate) fn coalesce(messages: Vec<Message>, max: u64) -> Vec<Message> {
     let mut joined: Vec<(Message, u64)> = Vec::with_capacity(messages.len());
+    let mut newest_by_peer: BTreeMap<u64, usize> = BTreeMap::new();
     for message in messages {
         let bytes = message.entries.iter().map(size_of_entry).sum();
         // Only the newest to that peer: what stands between two must stay between them.
-        let newest = joined.iter_mut().rev().find(|(earlier, _)| earlier.to == message.to);
+        let newest = newest_by_peer.get(&message.to).and_then(|index| joined.get_mut(*index));
         match newest {
             Some((earlier, size)) if *size + bytes <= max && continues(earlier, &message) => {
                 *size += bytes;
                 append(earlier, message);
             }
             Some((earlier, _)) if covers(earlier, &message) => *earlier = message,
-            _ => joined.push((message, bytes)),
+            _ => {
+                newest_by_peer.insert(message.to, joined.len());
+                joined.push((message, bytes));
+            }
         }
     }
     joined.into_iter().map(|(message, _)| message).collect()

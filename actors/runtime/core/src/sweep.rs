@@ -89,7 +89,7 @@ pub(crate) fn unreported_volumes(
 }
 
 fn removing(state: &State, node: &NodeId) -> BTreeMap<String, VolumeReport> {
-    let here = state.volumes.values().filter(|volume| volume.removing && volume.node == *node);
+    let here = state.removals_on(node);
     let report = |volume: &std::sync::Arc<jaco_model::entity::Volume>| VolumeReport {
         name: volume.name.clone(),
         deployment: volume.deployment.clone(),

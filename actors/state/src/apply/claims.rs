@@ -34,7 +34,7 @@ pub(super) fn check(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
 /// The current revisions of all other deployments, and those that some instance still runs.
 pub(super) fn live_specs<'a>(state: &'a State, except: &DeploymentName) -> Vec<&'a DeploymentSpec> {
     let current = state.deployments.values().map(|d| (d.name.clone(), d.revision));
-    let running = state.instances.values().map(|i| (i.deployment.clone(), i.revision));
+    let running = state.instances_by_revision.keys().cloned();
     let live: BTreeSet<(DeploymentName, Revision)> = current.chain(running).collect();
     let others = live.into_iter().filter(|(name, _)| name != except);
     let spec = |record: &'a std::sync::Arc<RevisionRecord>| record.spec.as_ref();

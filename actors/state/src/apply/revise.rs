@@ -2,7 +2,7 @@
 
 use super::spec_hash::spec_hash;
 use super::{Tx, address};
-use crate::State;
+use crate::{ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
@@ -102,11 +102,10 @@ fn inherit_counters(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     for service in spec.services.keys() {
         let key = (spec.name.clone(), service.clone());
         let prefix = format!("{}-{}", key.0, key.1);
-        let same_ids = tx.state.counters.iter().filter(|((deployment, service), _)| {
-            prefix.strip_prefix(deployment.as_str()).and_then(|rest| rest.strip_prefix('-'))
-                == Some(service.as_str())
-        });
-        let next = same_ids.map(|(_, next)| *next).max().unwrap_or(0);
+        let same_ids =
+            prefix.match_indices('-').map(|(at, _)| (prefix[..at].into(), prefix[at + 1..].into()));
+        let counters = same_ids.filter_map(|key: ServiceKey| tx.state.counters.get(&key));
+        let next = counters.copied().max().unwrap_or(0);
         if next > tx.state.counters.get(&key).copied().unwrap_or(0) {
             tx.state.put_counter(key, next);
         }
@@ -155,13 +154,8 @@ pub(super) fn kept_revisions<'a>(
 }
 
 fn running_revisions(state: &State, name: &DeploymentName) -> BTreeSet<Revision> {
-    let mut running = BTreeSet::new();
-    for service in state.services_with_replicas(name) {
-        for replica in state.replicas_of(&(name.clone(), service)) {
-            running.extend(state.instances_of(&replica.id).map(|instance| instance.revision));
-        }
-    }
-    running
+    let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
+    state.instances_by_revision.range(all).map(|((_, revision), _)| *revision).collect()
 }
 
 /// What changed, in a few words: `add db; change web; remove cache`.

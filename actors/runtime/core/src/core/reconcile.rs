@@ -46,7 +46,11 @@ impl RuntimeCore {
                 self.tasks.insert(instance.id.clone(), task);
             }
         }
-        self.sweep = true;
+        self.sweep |= self.state.as_ref().is_none_or(|before| {
+            !state.deployments.ptr_eq(&before.deployments)
+                || !state.volumes.ptr_eq(&before.volumes)
+                || !state.has_same_neighbours(before, &self.host.node)
+        });
         self.state = Some(state);
     }
 
