@@ -1,4 +1,4 @@
-//! Connections that a container still has, from the kernel's table of its network namespace.
+//! Connections and open ports of a container, from the kernel's table of its network namespace.
 
 use crate::engine::Engine;
 use crate::error::fault;
@@ -6,7 +6,8 @@ use jaco_runtime_core::EngineFault;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// `TCP_ESTABLISHED` of linux/net/tcp_states.h.
+/// `TCP_LISTEN` and `TCP_ESTABLISHED` of linux/net/tcp_states.h.
+const LISTEN: &str = "0A";
 const ESTABLISHED: &str = "01";
 /// What comes before an IPv4 address in an IPv6 one that stands for it (RFC 4291, 2.5.5.2), in the
 /// table's notation on a little-endian and on a big-endian machine.
@@ -20,15 +21,25 @@ impl Engine {
         ports: &BTreeSet<u16>,
         from: &BTreeSet<Ipv4Addr>,
     ) -> Result<u32, EngineFault> {
-        const OP: &str = "count connections";
+        Ok(established(&self.socket_table(container).await?, ports, from))
+    }
+
+    /// The TCP ports that a container listens on, without those on loopback.
+    pub(crate) async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
+        Ok(listening(&self.socket_table(container).await?))
+    }
+
+    /// The TCP sockets of both address families, as in proc_pid_net(5).
+    async fn socket_table(&self, container: &str) -> Result<String, EngineFault> {
+        const OP: &str = "read sockets";
         let found = self.asking().inspect_container(container, None).await;
         let found = found.map_err(|error| fault(OP, &error))?;
         let pid = found.state.and_then(|state| state.pid).unwrap_or_default();
-        let mut count = 0;
+        let mut lines = String::new();
         for table in ["tcp", "tcp6"] {
             let path = format!("/proc/{pid}/net/{table}");
             match tokio::fs::read_to_string(&path).await {
-                Ok(text) => count += established(&text, ports, from),
+                Ok(text) => lines += &text,
                 // A kernel without IPv6 has no second table.
                 Err(error) if table == "tcp6" && error.kind() == std::io::ErrorKind::NotFound => {}
                 Err(error) => {
@@ -37,28 +48,36 @@ impl Engine {
                 }
             }
         }
-        Ok(count)
+        Ok(lines)
     }
 }
 
-/// The lines of a table (proc_pid_net(5), `/proc/net/tcp`) that are established connections of
-/// these ports with these peers.
-fn established(table: &str, ports: &BTreeSet<u16>, from: &BTreeSet<Ipv4Addr>) -> u32 {
-    let is_counted = |line: &&str| {
+/// The sockets of a table in one state: local address, local port and peer address.
+fn sockets<'a>(table: &'a str, state: &'a str) -> impl Iterator<Item = (&'a str, u16, &'a str)> {
+    table.lines().filter_map(move |line| {
         let mut fields = line.split_ascii_whitespace().skip(1);
-        let (Some(local), Some(peer), Some(ESTABLISHED)) =
-            (fields.next(), fields.next(), fields.next())
-        else {
-            return false;
-        };
-        let port = local.rsplit_once(':').and_then(|(_, port)| u16::from_str_radix(port, 16).ok());
-        port.is_some_and(|port| ports.contains(&port))
-            && peer
-                .rsplit_once(':')
-                .and_then(|(host, _)| address(host))
-                .is_some_and(|peer| from.contains(&peer))
+        let (local, port) = fields.next()?.rsplit_once(':')?;
+        let (peer, _) = fields.next()?.rsplit_once(':')?;
+        (fields.next()? == state).then_some((local, u16::from_str_radix(port, 16).ok()?, peer))
+    })
+}
+
+fn established(table: &str, ports: &BTreeSet<u16>, from: &BTreeSet<Ipv4Addr>) -> u32 {
+    let counted = sockets(table, ESTABLISHED).filter(|(_, port, peer)| {
+        ports.contains(port) && address(peer).is_some_and(|peer| from.contains(&peer))
+    });
+    u32::try_from(counted.count()).unwrap_or(u32::MAX)
+}
+
+/// The ports that others reach by IPv4; of IPv6 addresses only `::` takes that too.
+fn listening(table: &str) -> BTreeSet<u16> {
+    let is_reachable = |local: &str| match address(local) {
+        Some(address) => !address.is_loopback(),
+        None => local.bytes().all(|digit| digit == b'0'),
     };
-    u32::try_from(table.lines().filter(is_counted).count()).unwrap_or(u32::MAX)
+    sockets(table, LISTEN)
+        .filter_map(|(local, port, _)| is_reachable(local).then_some(port))
+        .collect()
 }
 
 /// An IPv4 address as the kernel writes it: a number in the machine's order of bytes.
@@ -85,6 +104,14 @@ mod tests {
    1: 0000000000000000FFFF00000220500A:1F90 0000000000000000FFFF00000120500A:C350 01 0
    2: 000080FE00000000FF9B3C02D4E1B5FE:1F90 000080FE00000000FF9B3C02D4E1B5FE:C350 01 0
 ";
+
+    #[test]
+    #[cfg(target_endian = "little")]
+    fn the_engines_resolver_and_other_ports_on_loopback_do_not_count() {
+        assert_eq!((listening(TABLE), listening(TABLE6)), ([8080].into(), [8080].into()));
+        let local = "0: 0B00007F:9C41 0:0 0A\n1: 00000000000000000000000001000000:0050 0:0 0A\n";
+        assert_eq!(listening(local), BTreeSet::new());
+    }
 
     #[test]
     #[cfg(target_endian = "little")]

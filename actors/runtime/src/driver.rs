@@ -114,10 +114,7 @@ impl Hands {
         Some(match effect {
             Effect::Seated(_) | Effect::SetKillList(_) => return None,
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
-            Effect::Propose { op, .. } => {
-                let fault = Fault::new(ErrorCode::Internal, "the engine takes no proposals");
-                Input::Proposed { op, result: Err(fault) }
-            }
+            Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {
                 let asked = async { self.up("observe")?.observe(&self.cluster_id).await };
                 Input::Observed { op, result: asked.await }
@@ -159,14 +156,17 @@ impl Hands {
                 Input::Executed { op, result: ran.await }
             }
             Effect::Probe { op, address, check, timeout, container } => {
-                let result = self.probe(&address, check, timeout, &container).await;
-                Input::Probed { op, result }
+                Input::Probed { op, result: self.probe(&address, check, timeout, &container).await }
             }
             Effect::CountConnections { op, container, ports, from } => {
                 let counted = async {
                     self.up("count connections")?.connections(&container, &ports, &from).await
                 };
                 Input::Counted { op, result: counted.await }
+            }
+            Effect::ListPorts { op, container } => {
+                let listed = async { self.up("list ports")?.open_ports(&container).await };
+                Input::PortsListed { op, result: listed.await }
             }
             Effect::RemoveNetwork { op, name } => {
                 let removed = async { self.up("remove network")?.remove_network(&name).await };
@@ -227,4 +227,8 @@ impl Hands {
             retry: true,
         })
     }
+}
+
+fn misrouted() -> Fault {
+    Fault::new(ErrorCode::Internal, "the engine takes no proposals")
 }

@@ -335,5 +335,6 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         started_at: None,
         last_health_at: None,
         leased: instance.status.leased,
+        listening: Vec::new(),
     }
 }

@@ -458,6 +458,9 @@ pub struct InstanceReport {
     /// The node stops it when the node's [lease](crate::lease) expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
+    /// The TCP ports it was seen to open, if it has no health check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listening: Vec<u16>,
 }
 
 /// A volume made or removed on the reporting node.

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
-//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer |
+//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances |
 
 use crate::command::{Command, Sight};
 use crate::spec::RouteTimeouts;
@@ -27,6 +27,9 @@ pub const INDEX_REUSE: u32 = 2;
 
 /// The first level at which instances say whether they run under a lease.
 pub const LEASES: u32 = 3;
+
+/// The first level at which instances say on which ports they listen.
+pub const LISTENING_PORTS: u32 = 3;
 
 /// The first level at which every member knows the audit events of the rebalancer.
 pub const REBALANCING: u32 = 3;

@@ -23,6 +23,7 @@ mod shape;
 mod siege;
 mod stack;
 mod storm;
+mod traffic;
 pub mod ways;
 mod writers;
 
@@ -39,4 +40,5 @@ pub use shape::{has_keys, list, only};
 pub use siege::{Toll, siege};
 pub use stack::{Stack, probe, quick_update, resident};
 pub use storm::{Bounds, Summary, storm};
+pub use traffic::{served_stack, without_a_gap};
 pub use writers::{Ledger, while_written};

@@ -1,8 +1,9 @@
 //! A jacod on a lab host, and the command line that talks to it.
 
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{self, File};
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -78,6 +79,7 @@ impl Daemon {
             .env("JACO_SOCKET", self.socket())
             .env("JACO_SOCKET_GROUP", "")
             .env("JACO_LOG_FORMAT", "text")
+            .env("PATH", format!("{}:{}", self.host.data_dir().display(), std::env::var("PATH")?))
             // Not the daemon's: it warns of variables that it does not know.
             .env_remove("JACO_TEST_BIN")
             .env_remove("JACO_TEST_PROBE")
@@ -203,6 +205,18 @@ impl Daemon {
         // The id cannot be another process's: ours is collected only where `child` is taken.
         let pid = self.pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         kill_process(pid.context("the daemon does not run")?, signal).context("signal")
+    }
+
+    /// As [`Daemon::stop`], with a `systemctl` that says the host shuts down: labs have no systemd.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn stop_for_shutdown(&mut self) -> Result<()> {
+        let systemctl = self.host.data_dir().join("systemctl");
+        fs::write(&systemctl, "#!/bin/sh\necho stopping\n")?;
+        fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755))?;
+        self.stop()?;
+        Ok(fs::remove_file(systemctl)?)
     }
 
     /// Asks the process to end and waits for it.

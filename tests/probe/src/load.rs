@@ -5,6 +5,7 @@
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -22,6 +23,9 @@ const FAILURES_SHOWN: usize = 100;
 /// Bytes of an uploaded body.
 const UPLOAD: usize = 16 * 1024;
 
+/// Set by the line `stop` on stdin.
+static IS_STOPPED: AtomicBool = AtomicBool::new(false);
+
 /// What is sent, where, and how often.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -37,6 +41,8 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Get,
+    /// A GET with a name lookup and a connection of its own.
+    Fresh,
     Post,
     /// A message over a WebSocket.
     Message,
@@ -55,10 +61,12 @@ struct Tally {
 }
 
 impl Plan {
-    /// Reads `get|post|ws <connections> <per second> <seconds> <url> [<host>]`.
+    /// Reads `get|fresh|post|ws <connections> <per second> <seconds> <url> [<host>]`.
     pub(crate) fn from_args(args: &[&str]) -> Result<Plan, String> {
         let [method, connections, per_second, seconds, url, host @ ..] = args else {
-            return Err("load takes get|post|ws, connections, per second, seconds, url".to_owned());
+            return Err(
+                "load takes get|fresh|post|ws, connections, per second, seconds, url".to_owned()
+            );
         };
         let number = |text: &str| text.parse().ok().filter(|n: &u32| *n > 0);
         let numbers = (number(connections), number(per_second), number(seconds));
@@ -69,9 +77,10 @@ impl Plan {
         let host = host.first().map_or_else(|| url.authority.clone(), |host| (*host).to_owned());
         let kind = match *method {
             "get" => Kind::Get,
+            "fresh" => Kind::Fresh,
             "post" => Kind::Post,
             "ws" => Kind::Message,
-            other => return Err(format!("{other:?} is none of get, post and ws")),
+            other => return Err(format!("{other:?} is none of get, fresh, post and ws")),
         };
         Ok(Plan { url, host, kind, connections, per_second, seconds })
     }
@@ -80,6 +89,10 @@ impl Plan {
     pub(crate) fn run(&self, timeout: Duration) -> Result<(), String> {
         let tally: Arc<Mutex<Tally>> = Arc::default();
         let begin = Since::now();
+        thread::spawn(|| {
+            let is_told = io::stdin().lines().map_while(Result::ok).any(|line| line == "stop");
+            IS_STOPPED.store(is_told, Ordering::Relaxed);
+        });
         let period = Duration::from_secs(1) * self.connections / self.per_second;
         let each = u64::from(self.per_second) * u64::from(self.seconds);
         let each = each.div_ceil(u64::from(self.connections));
@@ -88,7 +101,7 @@ impl Plan {
                 let (tally, first) = (tally.clone(), period * one / self.connections);
                 scope.spawn(move || {
                     let mut line = Line { plan: self, open: None, timeout };
-                    for turn in 0..each {
+                    for turn in (0..each).take_while(|_| !IS_STOPPED.load(Ordering::Relaxed)) {
                         let due = first + period * u32::try_from(turn).unwrap_or(u32::MAX);
                         let early = due.saturating_sub(begin.elapsed());
                         sleep_ms(u64::try_from(early.as_millis()).unwrap_or(u64::MAX));
@@ -144,7 +157,7 @@ impl Line<'_> {
 
     /// One request, and whether an idle connection had been closed, which is the server's right.
     fn ask(&mut self) -> (Result<(), String>, bool) {
-        if let Some(open) = self.open.take() {
+        if let Some(open) = self.open.take().filter(|_| self.plan.kind != Kind::Fresh) {
             match self.turn_on(open) {
                 Err(Fault::Unanswered(_)) => return (self.ask_anew(), true),
                 other => return (other.map_err(Fault::into_text), false),
@@ -168,7 +181,7 @@ impl Line<'_> {
     fn turn_on(&mut self, open: BufReader<TcpStream>) -> Result<(), Fault> {
         match self.plan.kind {
             Kind::Message => self.talk(open),
-            Kind::Get => self.exchange(open, "GET", 0),
+            Kind::Get | Kind::Fresh => self.exchange(open, "GET", 0),
             Kind::Post => self.exchange(open, "POST", UPLOAD),
         }
     }

@@ -239,6 +239,7 @@ fn running(instance: &Instance, at: WallMs) -> InstanceReport {
         started_at: None,
         last_health_at: None,
         leased: false,
+        listening: Vec::new(),
     }
 }
 

@@ -163,9 +163,8 @@ impl Task {
             return Some(phase);
         }
         self.drive_checks(false, cx);
-        let settled = cx.now.mono >= since.plus(cx.settings.settle);
         match self.checks.verdict() {
-            Verdict::Unchecked if settled => Some(self.becomes_ready(cx.now)),
+            Verdict::Unchecked if self.seems_ready(cx) => Some(self.becomes_ready(cx.now)),
             Verdict::Well => Some(self.becomes_ready(cx.now)),
             _ if cx.now.mono >= since.plus(self.service.start_limit.std()) => {
                 let fault = Fault::new(ErrorCode::StartTimeout, "not ready within the start limit")
@@ -280,6 +279,9 @@ impl Task {
 
     fn drive_checks(&mut self, ready: bool, cx: &mut Cx<'_>) {
         let Some(container) = self.container.as_ref() else { return };
+        if self.checks.verdict() == Verdict::Unchecked {
+            return self.poll_ports(container.id.clone(), cx);
+        }
         let address = self.probe_address(container);
         let at = (&self.instance.id, container.id.as_str(), address.as_str());
         self.checks.drive(cx.now.mono, ready, cx.orders, at);

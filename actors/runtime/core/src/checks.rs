@@ -1,5 +1,6 @@
 //! Whether a running container is ready and well: Docker's healthcheck and native probes.
 
+use crate::listening::Listening;
 use crate::orders::{Orders, Subject};
 use crate::{Effect, Health};
 use jaco_kit_core::{Mono, OpId};
@@ -18,12 +19,13 @@ pub(crate) struct Checks {
     output: String,
     streak: u32,
     probes: Vec<Run>,
+    pub(crate) listening: Listening,
 }
 
 /// What all checks say together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// There is no check; time tells.
+    /// There is no check; open ports and time tell.
     Unchecked,
     /// Some check has not decided yet.
     Undecided,
@@ -66,7 +68,7 @@ impl Checks {
             probes.extend(spec.readiness.iter().map(|probe| run(probe, same)));
             probes.extend(spec.liveness.iter().filter(|_| !same).map(|probe| run(probe, true)));
         }
-        Checks { probes, ..Checks::default() }
+        Checks { probes, listening: Listening::start(started), ..Checks::default() }
     }
 
     /// Takes what Docker's healthcheck says, with its last words if they are known.
@@ -136,6 +138,9 @@ impl Checks {
 
     /// When the next probe is due.
     pub(crate) fn deadline(&self) -> Option<Mono> {
+        if self.verdict() == Verdict::Unchecked {
+            return self.listening.poll_at;
+        }
         self.probes.iter().filter(|run| run.op.is_none()).map(|run| run.next_at).min()
     }
 

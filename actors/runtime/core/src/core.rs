@@ -139,6 +139,9 @@ impl RuntimeCore {
             Input::Probed { op, result } => {
                 self.settle(now, op, |task, cx| task.probed(op, result, cx.now));
             }
+            Input::PortsListed { op, result } => {
+                self.settle(now, op, |task, cx| task.ports_listed(op, result, cx));
+            }
             Input::Counted { op, result } => {
                 self.settle(now, op, |task, cx| task.counted(op, &result, cx));
             }

@@ -138,6 +138,13 @@ pub enum Effect {
         /// From these addresses: the container's gateways and the nodes.
         from: BTreeSet<Ipv4Addr>,
     },
+    /// List the TCP ports that a container listens on, without those on loopback.
+    ListPorts {
+        /// Returns as `PortsListed`.
+        op: OpId,
+        /// The engine's id.
+        container: String,
+    },
     /// Remove a network that nothing uses.
     RemoveNetwork {
         /// Returns as `Finished`.
@@ -173,6 +180,7 @@ impl Effect {
             | Effect::Exec { op, .. }
             | Effect::Probe { op, .. }
             | Effect::CountConnections { op, .. }
+            | Effect::ListPorts { op, .. }
             | Effect::RemoveNetwork { op, .. }
             | Effect::RemoveVolume { op, .. } => Some(*op),
         }

@@ -17,6 +17,9 @@ const RECOUNT: Duration = Duration::from_millis(500);
 /// later would be taken for the end of the new process.
 const ECHO: Duration = Duration::from_millis(500);
 
+/// The longest time that other containers may cache its address.
+const DNS_TTL: Duration = Duration::from_secs(5);
+
 /// A container being stopped.
 #[derive(Clone, Debug)]
 pub(crate) struct Halt {
@@ -116,9 +119,13 @@ impl Task {
         let step = match halt.step {
             Step::Begin if cx.peers.has_leaving_guests(&container.id) => return None,
             Step::Begin if !container.running => Step::Stopped,
-            Step::Begin if halt.is_final() && self.is_led_to() => {
+            Step::Begin if halt.is_final() && (self.is_led_to() || self.has_moved(cx)) => {
                 let limit = cx.now.mono.plus(self.service.drain_timeout.std());
-                Step::Drain { until: cx.now.mono.plus(cx.settings.drain).min(limit), limit }
+                let cached = if self.has_moved(cx) { DNS_TTL } else { Duration::ZERO };
+                Step::Drain {
+                    until: cx.now.mono.plus(cx.settings.drain + cached).min(limit),
+                    limit,
+                }
             }
             Step::Drain { .. } | Step::Count { .. } | Step::Drained if !container.running => {
                 Step::Stopped
@@ -155,12 +162,18 @@ impl Task {
         Some(Phase::Halting(Halt { step, ..halt }))
     }
 
+    /// Returns whether its successor runs on another node.
+    fn has_moved(&self, cx: &Cx<'_>) -> bool {
+        let mut slot = cx.state.instances_of(&self.id().replica);
+        slot.any(|other| other.node != cx.host.node && other.status.state.is_ready())
+    }
+
     /// Whether requests come to it from outside its networks: by a route or a published port.
     fn is_led_to(&self) -> bool {
         self.routed_ports().next().is_some() || self.published_ports().next().is_some()
     }
 
-    fn routed_ports(&self) -> impl Iterator<Item = u16> {
+    pub(crate) fn routed_ports(&self) -> impl Iterator<Item = u16> {
         let targets = self.record.spec.routes.iter().filter_map(|route| route.target.as_ref());
         targets.filter(|target| target.service == self.service.name).map(|target| target.port)
     }

@@ -103,6 +103,13 @@ pub enum Input {
         /// Established connections.
         result: Result<u32, EngineFault>,
     },
+    /// Outcome of [`crate::Effect::ListPorts`].
+    PortsListed {
+        /// The order.
+        op: OpId,
+        /// The open ports.
+        result: Result<BTreeSet<u16>, EngineFault>,
+    },
     /// Outcome of [`crate::Effect::Probe`].
     Probed {
         /// Which order.

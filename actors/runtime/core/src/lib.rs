@@ -19,6 +19,7 @@ mod halt;
 mod input;
 mod launch;
 mod lease;
+mod listening;
 mod node;
 mod orders;
 mod orphans;

@@ -251,5 +251,6 @@ fn report(instance: &Instance, task: &Task, view: View, at: WallMs) -> InstanceR
         started_at: task.started_at,
         last_health_at: task.last_health_at,
         leased: view.leased,
+        listening: view.listening,
     }
 }

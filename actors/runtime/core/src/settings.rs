@@ -43,7 +43,7 @@ pub struct Settings {
     pub report_gap: Duration,
     /// Reports that an instance may make without that gap after it was quiet.
     pub report_burst: u32,
-    /// How long a container without any check must run to count as ready.
+    /// The time after which a container without a check is ready although a declared port is closed.
     pub settle: Duration,
     /// How long a replica may be degraded before it is restarted.
     pub patience: Duration,

@@ -99,6 +99,7 @@ pub(crate) struct View {
     pub(crate) exit_code: Option<i64>,
     pub(crate) in_place_done: u64,
     pub(crate) leased: bool,
+    pub(crate) listening: Vec<u16>,
 }
 
 impl View {
@@ -114,6 +115,7 @@ impl View {
             exit_code: status.exit_code,
             in_place_done: status.in_place_done,
             leased: status.leased,
+            listening: status.listening.clone(),
         }
     }
 }
@@ -171,6 +173,8 @@ pub(crate) struct Task {
     pub(crate) leased: bool,
     /// The time it may run after the last renewal of the lease; `None` is for ever.
     pub(crate) lease_term: Option<Duration>,
+    /// The open ports that are reported.
+    pub(crate) listening: Vec<u16>,
     /// The count of inputs when something last happened to it: an older observation is stale.
     pub(crate) touched: u64,
 }
@@ -205,6 +209,7 @@ impl Task {
             last_health_at: status.last_health_at,
             leased: status.leased,
             lease_term: None,
+            listening: status.listening.clone(),
             touched: 0,
             record,
             instance,
@@ -320,6 +325,7 @@ impl Task {
             exit_code: self.exit_code,
             in_place_done: self.in_place_done,
             leased: self.leased,
+            listening: self.listening.clone(),
         }
     }
 
@@ -351,10 +357,7 @@ impl Task {
             Phase::Waiting { until } | Phase::Backoff { until } => Some(*until),
             Phase::Verifying { since } => {
                 let limit = since.plus(self.service.start_limit.std());
-                let settled = since.plus(settings.settle);
-                let unchecked = self.checks.verdict() == crate::checks::Verdict::Unchecked;
-                let own = if unchecked { settled } else { limit };
-                Some(self.checks.deadline().map_or(own, |probe| probe.min(own)))
+                Some(self.checks.deadline().map_or(limit, |probe| probe.min(limit)))
             }
             Phase::Ready { .. } => self.checks.deadline(),
             Phase::Degraded { since, .. } => {

@@ -158,6 +158,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::Executed { op, .. }
         | Input::Probed { op, .. }
         | Input::Counted { op, .. }
+        | Input::PortsListed { op, .. }
         | Input::Proposed { op, .. }
         | Input::LeaseRenewed { op, .. }
         | Input::Finished { op, .. } => Some(*op),

@@ -216,6 +216,7 @@ impl World {
             started_at: None,
             last_health_at: None,
             leased: instance.status.leased,
+            listening: Vec::new(),
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes }).unwrap();

@@ -76,6 +76,7 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
         last_health_at: report.last_health_at,
         history: old.history.clone(),
         leased: report.leased,
+        listening: report.listening.clone(),
     };
     if old.state != report.state {
         let fault = report.fault.clone();

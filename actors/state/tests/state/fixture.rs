@@ -155,6 +155,7 @@ pub(crate) fn instance_report(id: InstanceId, state: InstanceState, at: WallMs) 
         started_at: None,
         last_health_at: None,
         leased: false,
+        listening: Vec::new(),
     }
 }
 

@@ -222,6 +222,7 @@ impl World {
             started_at: None,
             last_health_at: None,
             leased: false,
+            listening: Vec::new(),
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes: Vec::new() });

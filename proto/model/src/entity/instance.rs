@@ -126,6 +126,10 @@ pub struct InstanceStatus {
     /// Its node stops it when the node's [lease](crate::lease) expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
+    /// The TCP ports it was seen to open, if it has no health check; its successor is waited for
+    /// until it has opened them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listening: Vec<u16>,
 }
 
 impl InstanceStatus {
@@ -161,6 +165,7 @@ impl InstanceStatus {
             last_health_at: None,
             history: Vec::new(),
             leased: false,
+            listening: Vec::new(),
         }
     }
 }

@@ -158,6 +158,9 @@ impl World {
                 quiet(Input::Executed { op: *op, result })
             }
             Effect::CountConnections { op, .. } => quiet(Input::Counted { op: *op, result: Ok(0) }),
+            Effect::ListPorts { op, .. } => {
+                quiet(Input::PortsListed { op: *op, result: Ok([80].into()) })
+            }
             Effect::Probe { op, .. } => quiet(Input::Probed { op: *op, result: Ok(()) }),
             other if fails => quiet(finished(number(other), Err(failed("order")))),
             other => self.finish(host, other),

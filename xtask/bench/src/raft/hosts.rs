@@ -1,13 +1,12 @@
-//! The time until the replicas of a lost host run elsewhere.
+//! The time until the replicas of a lost host serve elsewhere, for five ways to lose a host.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Host, until};
-use serde_json::json;
+use jaco_lab::{Daemon, Engine, Host, until};
+use serde_json::{Value, json};
 
 use super::Bench;
 use super::failover::Cluster;
@@ -15,103 +14,240 @@ use super::jaco::Jaco;
 use super::members::beside_swarm;
 use super::swarm::Swarm;
 use crate::measure::{percentile, rest, stopwatch};
-use crate::{Goal, Sink};
+use crate::{Figure, Goal, Sink};
 
-/// Hosts of each cluster, and replicas of the service: one on each.
+/// Hosts of each cluster, and replicas of the service.
 const HOSTS: usize = 3;
 
 /// Longest time until a cluster is as it should be.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Pause between two looks at the engines.
-const LOOK: Duration = Duration::from_millis(10);
+/// Pause between two looks.
+const LOOK: Duration = Duration::from_millis(25);
+
+const FROZEN_FOR: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Loss {
+    Cut,
+    /// SIGKILL for the daemon and the engine; the kernel refuses connections.
+    Killed,
+    Frozen,
+    /// An orderly shutdown.
+    Rebooted,
+    PoweredOff,
+}
+
+/// Taken in turn.
+const LOSSES: [Loss; 5] = [Loss::Cut, Loss::Killed, Loss::Frozen, Loss::Rebooted, Loss::PoweredOff];
+
+/// An orchestrator that runs the service `web`.
+trait Orchestrator: Cluster {
+    /// The label that names the service of a container.
+    const LABEL: &str;
+    /// Its daemon on a host, if that is not the engine itself.
+    fn daemon(&mut self, host: usize) -> Option<&mut Daemon>;
+}
+
+impl Orchestrator for Swarm {
+    const LABEL: &str = "com.docker.swarm.service.name";
+    fn daemon(&mut self, _: usize) -> Option<&mut Daemon> {
+        None
+    }
+}
+
+impl Orchestrator for Jaco {
+    const LABEL: &str = "jaco.service";
+    fn daemon(&mut self, host: usize) -> Option<&mut Daemon> {
+        self.daemon_mut(host)
+    }
+}
+
+/// The times from one loss on.
+#[derive(Clone, Copy, Debug)]
+struct Times {
+    detected: Duration,
+    running: Duration,
+    serving: Duration,
+}
 
 /// Measures the loss of hosts, and the same of Docker Swarm.
 pub(super) fn measure(bench: &Bench, sink: &mut Sink) -> Result<()> {
-    let mut theirs = of_swarm(bench)?;
-    let mut ours = bench.jaco.as_deref().map(|binary| of_jaco(bench, binary)).transpose()?;
-    let times = if ours.is_some() { bench.losses } else { bench.peer_losses };
-    for (part, goal) in [(0.5, Goal::None), (0.99, Goal::Most(7.0))] {
-        let name =
-            format!("host lost until its replica runs elsewhere, p{} of {times}", part * 100.0);
-        let of = |samples: &mut [Duration]| percentile(samples, part).as_secs_f64();
-        let (ours, theirs) = (ours.as_deref_mut().map(of), of(&mut theirs));
-        sink.put(&beside_swarm(name, ours, theirs, goal))?;
+    let ours = bench.jaco.as_deref().map(|binary| of_jaco(bench, binary)).transpose()?;
+    let theirs = of_swarm(bench)?;
+    let count = ours.as_ref().unwrap_or(&theirs).len();
+    for part in [0.5, 0.99] {
+        let of = |times: &[Times], pick: fn(&Times) -> Duration| {
+            percentile(&mut times.iter().map(pick).collect::<Vec<_>>(), part).as_secs_f64()
+        };
+        let name = |what| format!("{what}, p{} of {count}", part * 100.0);
+        let serving = |times: &[Times]| of(times, |one| one.serving);
+        let what = name("host lost until its replicas serve elsewhere");
+        sink.put(&beside_swarm(
+            what,
+            ours.as_deref().map(serving),
+            serving(&theirs),
+            Goal::Most(7.0),
+        ))?;
+        let Some(ours) = &ours else { continue };
+        sink.put(&seconds(name("host lost until detected"), of(ours, |one| one.detected), 5.0))?;
+        let started = of(ours, |one| one.running.saturating_sub(one.detected));
+        sink.put(&seconds(name("detected until its replicas run elsewhere"), started, 2.0))?;
     }
     Ok(())
 }
 
-fn of_swarm(bench: &Bench) -> Result<Vec<Duration>> {
+/// Measures the loss of the host that does not vote in a cluster of two.
+pub(super) fn measure_pair(bench: &Bench, sink: &mut Sink) -> Result<()> {
+    let Some(binary) = &bench.jaco else { return Ok(()) };
+    let hosts = bench.hosts(2)?;
+    let mut jaco = start_web(binary, hosts)?;
+    let mut slowest = Duration::ZERO;
+    for loss in LOSSES {
+        wait("both hosts", || Ok(jaco.healthy_leader().is_some()))?;
+        for verb in ["drain", "uncordon"] {
+            jaco.call(0, &["node", verb, hosts[0].name()])?;
+        }
+        slowest = slowest.max(lose(bench, &mut jaco, 1, loss)?.serving);
+    }
+    let name = "one of two hosts lost until its replicas serve elsewhere, slowest of 5";
+    sink.put(&seconds(name.to_owned(), slowest.as_secs_f64(), 9.0))
+}
+
+fn seconds(name: String, value: f64, goal: f64) -> Figure {
+    Figure { name: name.into(), value, unit: "s", peer: None, goal: Goal::Most(goal) }
+}
+
+fn of_swarm(bench: &Bench) -> Result<Vec<Times>> {
     let hosts = bench.hosts(HOSTS)?;
-    let swarm = Swarm::start(hosts)?;
+    let mut swarm = Swarm::start(hosts)?;
+    // By its id, or Swarm waits for a registry at every start.
+    let image = hosts[0].engine().get(&format!("/images/{PROBE_IMAGE}/json"))?;
     let service = json!({
         "Name": "web",
-        "TaskTemplate": { "ContainerSpec": { "Image": PROBE_IMAGE } },
+        "TaskTemplate": { "ContainerSpec": { "Image": image["Id"] } },
         "Mode": { "Replicated": { "Replicas": HOSTS } },
     });
     hosts[0].engine().post("/services/create", &service)?;
-    let label = "com.docker.swarm.service.name";
-    losses(bench, bench.peer_losses, label, || swarm.healthy_leader().is_some())
+    losses(bench, &mut swarm, bench.peer_losses)
 }
 
-fn of_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Duration>> {
-    let jaco = Jaco::start(binary, bench.hosts(HOSTS)?)?;
-    let deploy = json!({ "replicas": HOSTS });
-    let web = json!({ "image": PROBE_IMAGE, "pull_policy": "never", "deploy": deploy });
+fn of_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Times>> {
+    losses(bench, &mut start_web(binary, bench.hosts(HOSTS)?)?, bench.losses)
+}
+
+/// Starts a cluster with three replicas that have no health check.
+pub(super) fn start_web(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
+    let jaco = Jaco::start(binary, hosts)?;
+    // Both options only shorten the time between two measurements.
+    let deploy = json!({ "replicas": HOSTS, "update_config": { "parallelism": 0 } });
+    let options = json!({ "drain_timeout": "0s" });
+    let web = json!({ "image": PROBE_IMAGE, "pull_policy": "never", "deploy": deploy, "x-jaco": options });
     jaco.apply("hosts", json!({ "web": web }), true)?;
-    losses(bench, bench.losses, "jaco.service", || jaco.healthy_leader().is_some())
+    Ok(jaco)
 }
 
-/// Cuts a host with a replica off so many times; how long it took until all replicas ran on others.
-fn losses(
-    bench: &Bench,
-    times: u32,
-    label: &str,
-    is_healthy: impl Fn() -> bool,
-) -> Result<Vec<Duration>> {
+/// Loses the hosts that have a replica in turn, the leader among them.
+fn losses<O: Orchestrator>(bench: &Bench, cluster: &mut O, count: u32) -> Result<Vec<Times>> {
     let hosts = bench.hosts(HOSTS)?;
-    let wait = |what: &str, is_so: &dyn Fn() -> Result<bool>| {
-        until(what, LIMIT, || {
-            let is_so = is_so()?;
-            if !is_so {
-                rest(LOOK);
-            }
-            Ok(is_so.then_some(()))
-        })
-    };
-    let mut lost = Vec::new();
-    let mut last = HOSTS - 1;
-    for time in 1..=times {
-        let all = || -> Result<bool> { Ok(is_healthy() && running(hosts, label)?.len() == HOSTS) };
-        wait("all replicas", &all)?;
-        let with_one =
-            |host: &usize| running(&hosts[*host..=*host], label).is_ok_and(|n| !n.is_empty());
-        let next = (1..=HOSTS).map(|step| (last + step) % HOSTS).find(with_one);
-        last = next.context("no host has a replica")?;
-        let others: Vec<Host> = hosts
-            .iter()
-            .enumerate()
-            .filter(|(host, _)| *host != last)
-            .map(|(_, it)| it.clone())
-            .collect();
-        let since = stopwatch();
-        bench.lab.isolate(hosts[last].name())?;
-        wait("replicas elsewhere", &|| Ok(running(&others, label)?.len() == HOSTS))?;
-        let took = since();
-        eprintln!("host {time} of {times}: {:.3} s", took.as_secs_f64());
-        lost.push(took);
-        bench.lab.heal()?;
+    let (mut all, mut last) = (Vec::new(), HOSTS - 1);
+    for (_, loss) in (0..count).zip(LOSSES.into_iter().cycle()) {
+        wait("all replicas", || {
+            Ok(cluster.healthy_leader().is_some() && running::<O>(hosts)? == HOSTS)
+        })?;
+        let has_one = |host: &usize| running::<O>([&hosts[*host]]).is_ok_and(|count| count > 0);
+        last = (1..=HOSTS).map(|step| (last + step) % HOSTS).find(has_one).context("no replica")?;
+        all.push(lose(bench, cluster, last, loss)?);
     }
-    Ok(lost)
+    Ok(all)
 }
 
-/// Ids of the running containers that have a label.
-fn running(hosts: &[Host], label: &str) -> Result<BTreeSet<String>> {
-    let mut found = BTreeSet::new();
-    for host in hosts {
-        let all = host.engine().get("/containers/json")?;
-        let own = all.as_array().into_iter().flatten().filter(|one| one["Labels"][label] == "web");
-        found.extend(own.filter_map(|one| one["Id"].as_str().map(str::to_owned)));
+/// Loses one host, and brings it back once its replicas serve elsewhere.
+fn lose<O: Orchestrator>(bench: &Bench, cluster: &mut O, lost: usize, loss: Loss) -> Result<Times> {
+    let hosts = bench.hosts(cluster.size())?;
+    let host = &hosts[lost];
+    let api = cluster.daemon((lost + 1) % hosts.len()).map(|daemon| Engine::new(daemon.socket()));
+    let since = stopwatch();
+    // Only JACO is asked: a task of Swarm without a check serves once it runs.
+    let ask = |path: &str, holds: &dyn Fn(&Value) -> bool| {
+        wait(path, || api.as_ref().map_or(Ok(true), |api| Ok(holds(&api.get(path)?))))
+    };
+    let watch = || {
+        ask("/v1/cluster", &|view| count(&view["nodes"], |node| node["state"] == "down") == 1)?;
+        let detected = since();
+        let others = || hosts.iter().filter(|other| other.name() != host.name());
+        wait("replicas elsewhere", || Ok(running::<O>(others())? == HOSTS))?;
+        let running = since();
+        ask("/v1/replicas", &|rows| count(rows, |row| row["state"] == "running") == HOSTS)?;
+        anyhow::Ok(Times { detected, running, serving: since() })
+    };
+    let times = std::thread::scope(|scope| {
+        let watcher = scope.spawn(watch);
+        loss.inflict(host, cluster.daemon(lost))?;
+        watcher.join().ok().context("the watcher panicked")?
+    })?;
+    eprintln!("{loss:?} {}: {times:.2?}", host.name());
+    if loss == Loss::Frozen {
+        rest(FROZEN_FOR.saturating_sub(since()));
     }
-    Ok(found)
+    loss.undo(host, cluster.daemon(lost))?;
+    Ok(times)
+}
+
+impl Loss {
+    fn inflict(self, host: &Host, daemon: Option<&mut Daemon>) -> Result<()> {
+        if matches!(self, Loss::Cut | Loss::Frozen | Loss::PoweredOff) {
+            host.link_down()?;
+        }
+        match self {
+            Loss::Cut => Ok(()),
+            Loss::Killed => daemon.map_or(Ok(()), Daemon::kill).and_then(|()| host.kill_engine()),
+            Loss::Frozen => {
+                daemon.map_or(Ok(()), |daemon| daemon.pause()).and_then(|()| host.pause_engine())
+            }
+            Loss::Rebooted => {
+                daemon.map_or(Ok(()), Daemon::stop_for_shutdown)?;
+                host.stop_engine()?;
+                host.power_off()
+            }
+            Loss::PoweredOff => daemon.map_or(Ok(()), Daemon::kill).and_then(|()| host.power_off()),
+        }
+    }
+
+    fn undo(self, host: &Host, daemon: Option<&mut Daemon>) -> Result<()> {
+        host.link_up()?;
+        match self {
+            Loss::Cut => return Ok(()),
+            Loss::Frozen => {
+                return host
+                    .resume_engine()
+                    .and_then(|()| daemon.map_or(Ok(()), |daemon| daemon.resume()));
+            }
+            Loss::Killed => host.start_engine()?,
+            Loss::Rebooted | Loss::PoweredOff => host.power_on()?,
+        }
+        daemon.map_or(Ok(()), Daemon::start_again)
+    }
+}
+
+fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
+    until(what, LIMIT, || {
+        let holds = holds()?;
+        if !holds {
+            rest(LOOK);
+        }
+        Ok(holds.then_some(()))
+    })
+}
+
+/// The number of running containers of `web`.
+fn running<'a, O: Orchestrator>(hosts: impl IntoIterator<Item = &'a Host>) -> Result<usize> {
+    let on = |host: &Host| {
+        Ok(count(&host.engine().get("/containers/json")?, |one| one["Labels"][O::LABEL] == "web"))
+    };
+    hosts.into_iter().map(on).sum()
+}
+
+fn count(list: &Value, holds: impl Fn(&&Value) -> bool) -> usize {
+    list.as_array().into_iter().flatten().filter(holds).count()
 }

@@ -90,6 +90,10 @@ impl Jaco {
         Ok(Engine::new(self.member(member)?.daemon.socket()))
     }
 
+    pub(super) fn daemon_mut(&mut self, member: usize) -> Option<&mut Daemon> {
+        self.members.get_mut(member).map(|member| &mut member.daemon)
+    }
+
     /// Process ids of the daemons.
     pub(super) fn pids(&self) -> Vec<u32> {
         self.members.iter().filter_map(|member| member.daemon.pid()).collect()

@@ -13,6 +13,7 @@ mod http;
 mod jaco;
 mod load;
 mod members;
+mod overload;
 mod size;
 mod swarm;
 
@@ -35,7 +36,8 @@ pub(crate) struct Raft {
     /// also write the lines to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// measure only this part: commits, hosts, join, loss, rest or snapshot; may be given several times
+    /// measure only this part: commits, hosts, join, loss, overload, pair, rest or snapshot; may
+    /// be given several times
     #[argh(option)]
     part: Vec<Part>,
     /// seconds of each load (default 5)
@@ -53,6 +55,12 @@ pub(crate) struct Raft {
     /// seconds of rest (default 60)
     #[argh(option, default = "60")]
     rest: u64,
+    /// minutes of full processor load (default 30)
+    #[argh(option, default = "30")]
+    overload: u64,
+    /// threads that make that load; 0 leaves it to other programs (default 16)
+    #[argh(option, default = "16")]
+    spinners: usize,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
     jaco: Option<PathBuf>,
@@ -68,18 +76,22 @@ enum Part {
     Hosts,
     Join,
     Loss,
+    Overload,
+    Pair,
     Rest,
     Snapshot,
 }
 
 /// All parts, the quick ones first.
-const PARTS: [(&str, Part); 6] = [
+const PARTS: [(&str, Part); 8] = [
     ("join", Part::Join),
     ("commits", Part::Commits),
     ("rest", Part::Rest),
     ("snapshot", Part::Snapshot),
     ("loss", Part::Loss),
+    ("pair", Part::Pair),
     ("hosts", Part::Hosts),
+    ("overload", Part::Overload),
 ];
 
 impl FromStr for Part {
@@ -101,6 +113,8 @@ struct Bench {
     jaco: Option<PathBuf>,
     length: Duration,
     rest: Duration,
+    overload: Duration,
+    spinners: usize,
     losses: u32,
     peer_losses: u32,
     /// Sizes of the clusters that are written to.
@@ -125,6 +139,8 @@ impl Raft {
             jaco,
             length: Duration::from_secs(self.seconds),
             rest: Duration::from_secs(self.rest),
+            overload: Duration::from_secs(60 * self.overload),
+            spinners: self.spinners,
             losses: self.losses,
             peer_losses: self.peer_losses,
             voters: if self.voters.is_empty() { commits::VOTERS.to_vec() } else { self.voters },
@@ -143,6 +159,8 @@ impl Bench {
             Part::Hosts => hosts::measure(self, sink),
             Part::Join => members::joins(self, sink),
             Part::Loss => members::losses(self, sink),
+            Part::Overload => overload::measure(self, sink),
+            Part::Pair => hosts::measure_pair(self, sink),
             Part::Rest => size::at_rest(self, sink),
             Part::Snapshot => size::snapshot(self, sink),
         }

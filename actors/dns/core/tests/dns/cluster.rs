@@ -191,6 +191,7 @@ impl Cluster {
             started_at: None,
             last_health_at: None,
             leased: false,
+            listening: Vec::new(),
         };
         self.command(Command::Report { node, instances: vec![report], volumes: Vec::new() });
     }

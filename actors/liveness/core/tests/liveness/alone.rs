@@ -37,7 +37,9 @@ fn starve(core: &mut LivenessCore, until: u64) -> Vec<(u64, Effect)> {
     while let Some(deadline) = core.deadline().filter(|deadline| deadline.0 <= until) {
         let effects = core.wake(at(deadline.0));
         core.check_invariants();
-        let others = effects.into_iter().filter(|e| !matches!(e, Effect::Probe { .. }));
+        let others = effects
+            .into_iter()
+            .filter(|e| !matches!(e, Effect::Probe { .. } | Effect::ProbeWitness));
         orders.extend(others.map(|effect| (deadline.0, effect)));
     }
     orders

@@ -205,3 +205,21 @@ fn a_node_alone_never_wakes() {
     world.run(3_600_000);
     assert_eq!((world.lines.len(), world.probes), (0, 0));
 }
+
+/// One hour, or as many as `JACO_TEST_HOURS` says.
+#[test]
+fn a_lossy_network_and_late_timers_raise_no_false_alarm() {
+    let hours = std::env::var("JACO_TEST_HOURS").map_or(1, |hours| hours.parse().unwrap());
+    for hour in 0..hours {
+        let mut world = world(3, hour);
+        world.network.loss_everywhere = 5;
+        world.network.delay_max = 50;
+        for _ in 0..360 {
+            for node in 0..3 {
+                world.nodes[node].late = world.dice.throw(300);
+            }
+            world.run(10_000);
+        }
+        assert!(world.proposed.is_empty(), "hour {hour}: {:?}", world.proposed);
+    }
+}

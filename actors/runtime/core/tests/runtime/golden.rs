@@ -134,6 +134,9 @@ impl Script {
             ("squat", [address]) => world.engine.squat(address),
             ("network", [name, words @ ..]) => world.engine.put_network(name, words),
             ("networks", []) => self.print_networks(),
+            ("listen", ports) => {
+                world.open_ports = ports.iter().map(|port| port.parse().ok()).collect()
+            }
             ("probes", [word]) => world.probes_pass = *word == "pass",
             ("fail", [op, times]) => {
                 world.failing.insert((*op).to_owned(), times.parse().expect("a number"));

@@ -7,7 +7,7 @@ use jaco_runtime_core::{ContainerPlan, Effect};
 pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     let text = match effect {
         Effect::Observe { .. } => "observe".to_owned(),
-        Effect::RenewLease { .. } => return Vec::new(),
+        Effect::RenewLease { .. } | Effect::ListPorts { .. } => return Vec::new(),
         Effect::SetKillList(list) => {
             let line = |(id, at): (_, &jaco_kit_core::Mono)| {
                 stamped(now, &format!("watchdog kills {id} in {} ms", at.0.saturating_sub(now)))

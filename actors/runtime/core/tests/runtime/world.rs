@@ -46,6 +46,8 @@ pub(crate) struct World {
     pub(crate) failing: BTreeMap<String, u32>,
     pub(crate) pull_reason: PullReason,
     pub(crate) probes_pass: bool,
+    /// The ports that containers listen on; `None` while they cannot be read.
+    pub(crate) open_ports: Option<BTreeSet<u16>>,
     pub(crate) lines: Vec<String>,
     pub(crate) proposals: u32,
     pub(crate) pulls_at_once: usize,
@@ -101,6 +103,7 @@ impl World {
             failing: BTreeMap::new(),
             pull_reason: PullReason::Network,
             probes_pass: true,
+            open_ports: None,
             lines: Vec::new(),
             proposals: 0,
             pulls_at_once: 0,
@@ -329,6 +332,11 @@ impl World {
             Effect::CountConnections { op, .. } => {
                 let result = Ok(u32::from(self.fails("drain")));
                 Some(Input::Counted { op, result })
+            }
+            Effect::ListPorts { op, .. } => {
+                let result =
+                    self.open_ports.clone().ok_or_else(|| refusal("read sockets", "hidepid"));
+                Some(Input::PortsListed { op, result })
             }
             Effect::Probe { op, .. } => {
                 let result = self.probes_pass.then_some(()).ok_or_else(|| "refused".to_owned());

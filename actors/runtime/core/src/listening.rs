@@ -1,0 +1,128 @@
+//! Readiness of a container without a health check, from the ports it listens on.
+//!
+//! | declared TCP ports | ready when it listens on | else after |
+//! |---|---|---|
+//! | some | all of them | 5 s |
+//! | none | any port | 1 s |
+//!
+//! While the serving replicas have a port open that this one lacks, the wait is 5 s short of the
+//! start limit: they can take the traffic meanwhile. It never fails for that, because a standby
+//! opens its port only when the active replica is gone.
+
+use crate::advance::Cx;
+use crate::orders::Subject;
+use crate::task::Task;
+use crate::{Effect, EngineFault};
+use jaco_kit_core::{Mono, OpId};
+use jaco_model::level;
+use jaco_model::spec::{NetworkMode, Protocol};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The shortest and the longest pause between two polls.
+const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// The time after which a program that nobody expects to listen counts as started.
+const WORKER_SETTLE: Duration = Duration::from_secs(1);
+
+/// Ports that are reported; a range of thousands says no more than its first few.
+const REPORTED_MAX: usize = 16;
+
+/// The polls of one run of a container's process.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Listening {
+    started: Mono,
+    op: Option<OpId>,
+    /// The next poll; `None` while one is under way and after the last.
+    pub(crate) poll_at: Option<Mono>,
+    /// The open ports that count; `None` while they cannot be read.
+    open: Option<BTreeSet<u16>>,
+}
+
+impl Listening {
+    pub(crate) fn start(now: Mono) -> Listening {
+        Listening { started: now, poll_at: Some(now), ..Listening::default() }
+    }
+}
+
+impl Task {
+    /// Asks for the open ports when that is due.
+    pub(crate) fn poll_ports(&mut self, container: String, cx: &mut Cx<'_>) {
+        if self.checks.listening.poll_at.take_if(|at| *at <= cx.now.mono).is_some() {
+            let op = cx
+                .orders
+                .issue(Subject::Task(self.id().clone()), |op| Effect::ListPorts { op, container });
+            self.checks.listening.op = Some(op);
+        }
+    }
+
+    /// Takes the open ports. Polls go on after a replica became ready by the clock, so that the
+    /// ports of a slow starter are known to its successor.
+    pub(crate) fn ports_listed(
+        &mut self,
+        op: OpId,
+        result: Result<BTreeSet<u16>, EngineFault>,
+        cx: &Cx<'_>,
+    ) {
+        if self.checks.listening.op.take_if(|of| *of == op).is_none() {
+            return;
+        }
+        let declared = self.declared_ports();
+        // In a shared namespace an undeclared port may be anybody's.
+        let any_counts =
+            declared.is_empty() && self.service.container.network_mode == NetworkMode::Networks;
+        let open = result.ok().map(|open| if any_counts { open } else { &open & &declared });
+        if let Some(open) =
+            open.as_ref().filter(|_| cx.state.feature_level() >= level::LISTENING_PORTS)
+        {
+            self.listening = open.iter().copied().take(REPORTED_MAX).collect();
+        }
+        self.checks.listening.open = open;
+        let age = cx.now.mono.since(self.checks.listening.started);
+        if !self.listens() && age < self.service.start_limit.std() {
+            let pause = (age / 4).clamp(POLL.0, POLL.1);
+            let marks = [WORKER_SETTLE, cx.settings.settle].map(|mark| mark.saturating_sub(age));
+            let pause = marks.into_iter().filter(|left| !left.is_zero()).fold(pause, Duration::min);
+            self.checks.listening.poll_at = Some(cx.now.mono.plus(pause));
+        }
+    }
+
+    /// Returns whether a container without a health check is ready.
+    pub(crate) fn seems_ready(&self, cx: &Cx<'_>) -> bool {
+        let (declared, limit) = (self.declared_ports(), self.service.start_limit.std());
+        let age = cx.now.mono.since(self.checks.listening.started);
+        let Some(open) = &self.checks.listening.open else {
+            return age >= cx.settings.settle.min(limit);
+        };
+        let least = if declared.is_empty() { WORKER_SETTLE } else { cx.settings.settle.min(limit) };
+        let is_behind = || {
+            let counts = |port: &u16| declared.is_empty() || declared.contains(port);
+            age + cx.settings.settle < limit
+                && self.ports_of_siblings(cx).difference(open).any(counts)
+        };
+        self.listens() || (age >= least && !is_behind())
+    }
+
+    fn listens(&self) -> bool {
+        let open = self.checks.listening.open.as_ref();
+        open.is_some_and(|open| !open.is_empty() && open.is_superset(&self.declared_ports()))
+    }
+
+    fn declared_ports(&self) -> BTreeSet<u16> {
+        let ports = self.service.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+        ports.map(|port| port.target).chain(self.routed_ports()).collect()
+    }
+
+    /// The ports that all serving replicas have open.
+    fn ports_of_siblings(&self, cx: &Cx<'_>) -> BTreeSet<u16> {
+        let key = (self.instance.deployment.clone(), self.instance.service.clone());
+        let instances =
+            cx.state.replicas_of(&key).flat_map(|replica| cx.state.instances_of(&replica.id));
+        let serving = instances.filter(|other| {
+            other.id != *self.id() && jaco_state::shown_state(cx.state, other).is_ready()
+        });
+        let ports =
+            serving.map(|other| other.status.listening.iter().copied().collect::<BTreeSet<_>>());
+        ports.reduce(|all, more| &all & &more).unwrap_or_default()
+    }
+}

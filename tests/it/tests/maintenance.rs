@@ -1,0 +1,82 @@
+//! Planned work on hosts fails no request: by a route, a published port, or a name.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Cluster, Stack, pause, served_stack, with_cluster, without_a_gap};
+use jaco_lab::until;
+use serde_json::json;
+
+const SOON: Duration = Duration::from_secs(40);
+
+#[test]
+fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result<()> {
+    with_cluster("maintenance", 5, 3, |c| {
+        let stack = Stack::new("shop", served_stack(3))?;
+        maintain(c, &stack, 3)?;
+        (3..5).try_for_each(|node| c.join(node, 0))?;
+        maintain(c, &stack, 5)?;
+        a_label_moves_replicas_only_when_asked(c)
+    })
+}
+
+fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
+    let all: Vec<usize> = (0..size).collect();
+    c.healthy(&all)?;
+    let mut compose = served_stack(size);
+    compose["services"]["web"]["deploy"]["update_config"]["parallelism"] = json!(0);
+    compose["services"]["web"]["deploy"]["placement"] =
+        json!({ "constraints": ["node.labels.web != no"] });
+    stack.write(compose)?;
+    c.node(0).ok(&["apply", &stack.path()])?;
+    restart_each_daemon(c, &all)?;
+
+    let (lost, drained) = (size - 1, c.node(size - 2).name().to_owned());
+    c.lab().isolate(c.node(lost).name())?;
+    until_web(c, "a replacement", |nodes| nodes.len() > size)?;
+    without_a_gap(c, 0, "the return of a node", |c| {
+        c.lab().heal()?;
+        c.healthy(&all)?;
+        until_web(c, "the end of the duplicate", |nodes| nodes.len() == size)
+    })?;
+    without_a_gap(c, 0, "a drain", |c| c.node(0).ok(&["node", "drain", &drained]).map(drop))?;
+    ensure!(c.node(size - 2).containers("shop")?.is_empty(), "{drained} is not empty");
+    c.node(0).ok(&["node", "uncordon", &drained]).map(drop)
+}
+
+/// The leader is among them, so leadership changes too. No container is touched.
+fn restart_each_daemon(c: &mut Cluster, all: &[usize]) -> Result<()> {
+    let before = c.containers("shop")?;
+    for node in all.iter().copied() {
+        let is_slow = all.len() == 3 && node != c.leader(all)?;
+        without_a_gap(c, (node + all.len() - 1) % all.len(), "the restart of a daemon", |c| {
+            c.node_mut(node).daemon().stop()?;
+            // A follower is away for longer than it takes to detect a lost node.
+            pause(Duration::from_secs(if is_slow { 5 } else { 0 }));
+            c.node_mut(node).daemon().start_again()?;
+            c.healthy(all).map(drop)
+        })?;
+    }
+    ensure!(c.containers("shop")? == before, "a restart of a daemon moved replicas");
+    Ok(())
+}
+
+fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
+    let host = c.node(0).name().to_owned();
+    let labelled = c.node(0).ok(&["node", "label", &host, "web=no"])?;
+    ensure!(labelled["constraint_violated"][0].is_string(), "{labelled:#}");
+    without_a_gap(c, 1, "a move by label", |c| {
+        c.node(0).ok(&["node", "label", &host, "--apply-now"])?;
+        until_web(c, "the move", |nodes| !nodes.contains(&0))
+    })
+}
+
+/// Waits for a condition on the nodes of the running containers of `web`.
+fn until_web(c: &Cluster, what: &str, holds: impl Fn(&[usize]) -> bool) -> Result<()> {
+    until(what, SOON, || {
+        pause(Duration::from_millis(100));
+        let mut all = c.containers("shop")?;
+        all.retain(|(_, one)| one.service == "web" && one.state == "running");
+        Ok(holds(&all.iter().map(|(node, _)| *node).collect::<Vec<_>>()).then_some(()))
+    })
+}
