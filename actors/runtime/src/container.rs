@@ -14,6 +14,7 @@ use bollard::query_parameters::{
     StopContainerOptionsBuilder,
 };
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
+use jaco_kit::Clock;
 use jaco_model::Millis;
 use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault};
 use std::collections::HashMap;
@@ -109,7 +110,8 @@ impl Engine {
     }
 
     /// Starts a container's process; one that runs is left alone.
-    pub(crate) async fn start(&self, container: &str) -> Result<(), EngineFault> {
+    pub(crate) async fn start(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
+        files.remove(&stop_note(container)).await;
         let started = self.ordering().start_container(container, None).await;
         started.map_err(|error| fault("start", &error))
     }
@@ -123,6 +125,35 @@ impl Engine {
         gone_is_fine("stop", docker.stop_container(container, Some(options)).await)
     }
 
+    /// As [`Engine::stop`], but a process that an earlier daemon has signalled only gets the kill at the
+    /// end of its grace: job runners take a second signal as "drop everything".
+    pub(crate) async fn stop_once(
+        &self,
+        container: &str,
+        grace: Millis,
+        files: &Files,
+    ) -> Result<(), EngineFault> {
+        let note = stop_note(container);
+        let deadline = Clock::since_boot().saturating_add(grace.0);
+        let Some(noted) = files.read(&note).await.and_then(|text| text.parse::<u64>().ok()) else {
+            // A full disk must not keep a container from stopping.
+            let _ = files.write(&note, &deadline.to_string()).await;
+            let stopped = self.stop(container, grace).await;
+            files.remove(&note).await;
+            return stopped;
+        };
+        let left = Duration::from_millis(noted.min(deadline).saturating_sub(Clock::since_boot()));
+        let docker = self.waiting(left + STOP_MARGIN);
+        // An exit code other than 0 comes as an error; the kill below tells a real one.
+        let _ = tokio::time::timeout(left, Box::pin(docker.wait_container(container, None)).next())
+            .await;
+        files.remove(&note).await;
+        match self.ordering().kill_container(container, None).await {
+            Err(error) if status(&error) == Some(409) => Ok(()),
+            killed => gone_is_fine("stop", killed),
+        }
+    }
+
     /// Removes a stopped container and its anonymous volumes.
     pub(crate) async fn remove(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
         let found = self.asking().inspect_container(container, None).await;
@@ -130,6 +161,7 @@ impl Engine {
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         let removed = self.ordering().remove_container(container, Some(options)).await;
         gone_is_fine("remove", removed)?;
+        files.remove(&stop_note(container)).await;
         if let Some(name) = name {
             files.remove(name.trim_start_matches('/')).await;
         }
@@ -211,4 +243,9 @@ impl Engine {
             Ok(()) => Ok(()),
         }
     }
+}
+
+/// The name of the file that holds the deadline of a stop under way.
+fn stop_note(container: &str) -> String {
+    format!("{container}.stop")
 }

@@ -136,11 +136,12 @@ impl Hands {
                 Input::Created { op, result: made.await }
             }
             Effect::Start { op, container } => {
-                let started = async { self.up("start")?.start(&container).await };
+                let started = async { self.up("start")?.start(&container, &self.files).await };
                 Input::Finished { op, result: started.await }
             }
             Effect::Stop { op, container, grace } => {
-                let stopped = async { self.up("stop")?.stop(&container, grace).await };
+                let stopped =
+                    async { self.up("stop")?.stop_once(&container, grace, &self.files).await };
                 Input::Finished { op, result: stopped.await }
             }
             Effect::Remove { op, container } => {

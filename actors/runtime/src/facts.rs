@@ -2,10 +2,11 @@
 
 use crate::error::last_512;
 use bollard::models::{
-    ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, EndpointSettings,
-    Health as EngineHealth, HealthStatusEnum,
+    ContainerConfig, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum,
+    EndpointSettings, Health as EngineHealth, HealthStatusEnum,
 };
-use jaco_model::{Generation, InstanceId, ReplicaId, WallMs};
+use jaco_model::spec::{Probe, ProbeCheck};
+use jaco_model::{Generation, InstanceId, Millis, ReplicaId, WallMs};
 use jaco_runtime_core::{ContainerFacts, Health};
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,6 +18,7 @@ const SPEC_HASH: &str = "jaco.spec_hash";
 
 /// The facts in one inspection.
 pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFacts {
+    let slow_healthcheck = answer.config.as_ref().and_then(slow_healthcheck);
     let labels = answer.config.and_then(|config| config.labels).unwrap_or_default();
     let state = answer.state.unwrap_or_default();
     let started_at_ms = state.started_at.as_deref().and_then(parse_rfc3339_ms);
@@ -37,6 +39,7 @@ pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFact
     ContainerFacts {
         id: answer.id.unwrap_or_default(),
         instance: instance(&labels),
+        slow_healthcheck,
         spec_hash: labels.get(SPEC_HASH).cloned().unwrap_or_default(),
         running,
         never_started: is_never_started(&state),
@@ -61,6 +64,33 @@ fn instance(labels: &HashMap<String, String>) -> Option<InstanceId> {
     let generation = labels.get(GENERATION)?.parse().ok()?;
     let replica = ReplicaId::new(labels.get(REPLICA_ID)?.clone());
     Some(InstanceId { replica, generation: Generation(generation) })
+}
+
+/// The healthcheck of the manifest or the image, unless the engine runs it every second anyway.
+fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
+    let check = config.healthcheck.as_ref()?;
+    let or_default = |ns: Option<i64>| {
+        ns.filter(|ns| *ns > 0).map_or(Millis::secs(30), |ns| Millis(ns.unsigned_abs() / 1_000_000))
+    };
+    let (kind, words) = check.test.as_ref()?.split_first()?;
+    let mut command = match kind.as_str() {
+        "CMD" => Vec::new(),
+        "CMD-SHELL" => {
+            config.shell.clone().unwrap_or_else(|| ["/bin/sh", "-c"].map(String::from).into())
+        }
+        _ => return None,
+    };
+    command.extend_from_slice(words);
+    let interval = Millis::secs(1);
+    (or_default(check.interval) > interval).then(|| Probe {
+        check: ProbeCheck::Exec { command },
+        interval,
+        start_interval: interval,
+        timeout: or_default(check.timeout),
+        failure_threshold: 1,
+        success_threshold: 1,
+        start_period: Millis(0),
+    })
 }
 
 fn health_facts(health: Option<&EngineHealth>) -> (Health, String, u32) {
@@ -135,6 +165,7 @@ mod tests {
             exit_code: Some(137),
             oom_killed: true,
             health: Health::Unhealthy,
+            slow_healthcheck: None,
             health_output: "new".to_owned(),
             failing_streak: 3,
             started_at_ms: Some(1_250),

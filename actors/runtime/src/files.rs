@@ -1,4 +1,4 @@
-//! Files that containers are given: one for each, named after it, gone with it.
+//! Files that belong to a container and go with it: its `resolv.conf`, and the note of its stop.
 
 use std::path::{Path, PathBuf};
 
@@ -25,6 +25,11 @@ impl Files {
         Ok(told)
     }
 
+    /// Reads the file of a container, if it has one.
+    pub(crate) async fn read(&self, container: &str) -> Option<String> {
+        tokio::fs::read_to_string(self.0.join(container)).await.ok()
+    }
+
     /// Removes the file of a container, if it has one.
     pub(crate) async fn remove(&self, container: &str) {
         let path = self.0.join(container);
@@ -38,7 +43,7 @@ fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     if let Some(directory) = path.parent() {
         std::fs::create_dir_all(directory)?;
     }
-    let new = path.with_extension("new");
+    let new = path.with_added_extension("new");
     std::fs::write(&new, text)?;
     std::fs::rename(new, path)
 }

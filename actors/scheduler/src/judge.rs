@@ -4,18 +4,24 @@
 //! |---|---|
 //! | stayed ready for `monitor`, or ended with code 0 for good | proven |
 //! | cannot get its image, or not within 10 minutes | failed |
-//! | ended, was restarted, or turned unhealthy before that | failed |
+//! | ended for good, or turned unhealthy | failed |
+//! | exited within `monitor`, or three times before, while no other service was starting | failed |
 //! | was not ready within `start_limit` | failed |
 //! | anything else | waits until the next of these times |
 
 use crate::memory::Watch;
+use crate::slots::is_alive;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_state::State;
 use std::time::Duration;
 
 /// Longest time until an image is there.
 const PULL_DEADLINE: Duration = Duration::from_secs(600);
+
+/// Exits before it was ready that fail an instance.
+const START_EXITS_MAX: u32 = 3;
 
 /// Reasons of failed pulls that another try does not heal.
 const FINAL_PULL_REASONS: [&str; 3] = ["auth", "not_found", "no_platform"];
@@ -87,7 +93,7 @@ pub(crate) fn judge(instance: &Instance, watch: Watch, limits: Limits, now: Mono
         return Verdict::Proven;
     }
     let recovered = forgiving && status.state.is_ready();
-    if let Some(fault) = failed_at_once(status).filter(|_| !recovered) {
+    if let Some(fault) = failed_at_once(status, watch.excused_exits).filter(|_| !recovered) {
         return Verdict::Failed(fault);
     }
     let (limit, on_limit) = match Phase::of(status) {
@@ -116,7 +122,28 @@ fn stood_before(status: &InstanceStatus, monitor: Millis) -> bool {
     false
 }
 
-fn failed_at_once(status: &InstanceStatus) -> Option<Fault> {
+/// The number of times its process has ended.
+pub(crate) fn exits(status: &InstanceStatus) -> u32 {
+    let has_exited = status.fault.as_ref().is_some_and(|it| it.code == ErrorCode::ContainerExited);
+    status.restarts.saturating_add(u32::from(has_exited && status.state == InstanceState::Pending))
+}
+
+/// Returns whether another service of the deployment is on its way up. Many programs exit while their
+/// database is not there, and count on being restarted.
+pub(crate) fn others_start(state: &State, instance: &Instance) -> bool {
+    let others = state.services_with_replicas(&instance.deployment).into_iter();
+    others.filter(|other| *other != instance.service).any(|other| {
+        let key = (instance.deployment.clone(), other);
+        state.replicas_of(&key).flat_map(|replica| state.instances_of(&replica.id)).any(|it| {
+            let is_starting = matches!(Phase::of(&it.status), Phase::Preparing | Phase::Starting);
+            is_starting && it.status.fault.is_none() && is_alive(state, &it.node)
+        })
+    })
+}
+
+fn failed_at_once(status: &InstanceStatus, excused_exits: u32) -> Option<Fault> {
+    let has_served = status.history.iter().any(|step| step.from.is_ready());
+    let exits_max = if has_served { 1 } else { START_EXITS_MAX };
     let fault = status.fault.as_ref();
     let code = fault.map(|fault| fault.code);
     let or = |code, text: &str| fault.cloned().unwrap_or_else(|| Fault::new(code, text));
@@ -128,7 +155,7 @@ fn failed_at_once(status: &InstanceStatus) -> Option<Fault> {
         InstanceState::Failed => Some(or(ErrorCode::ContainerExited, "it ended for good")),
         InstanceState::Degraded => Some(or(ErrorCode::Unhealthy, "its health check fails")),
         _ if code == Some(ErrorCode::StartTimeout) => fault.cloned(),
-        _ if status.restarts > 0 => {
+        _ if exits(status).saturating_sub(excused_exits) >= exits_max => {
             Some(or(ErrorCode::ContainerExited, "its process ended while it was watched"))
         }
         _ => None,

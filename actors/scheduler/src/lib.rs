@@ -24,6 +24,7 @@ mod counts;
 mod depends;
 mod even;
 mod explain;
+mod handover;
 mod loss;
 mod place;
 mod rebalance;

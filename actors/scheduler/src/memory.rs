@@ -3,7 +3,7 @@
 //! Timers are lost with the leader. The next one starts the same ones from what it sees, so a limit
 //! may be reached later, never wrongly.
 
-use crate::judge::Phase;
+use crate::judge::{Phase, exits};
 use crate::pressure::Pressure;
 use crate::rebalance::Rebalancer;
 use jaco_kit_core::Mono;
@@ -34,6 +34,8 @@ pub(crate) struct Watch {
     phase: Phase,
     restarts: u32,
     pub(crate) since: Mono,
+    /// Its exits while other services were still starting.
+    pub(crate) excused_exits: u32,
 }
 
 impl Memory {
@@ -78,12 +80,24 @@ impl Memory {
 
 impl Timers {
     /// Since when the instance is in its phase, carried over from the last visit.
-    pub(crate) fn watch(&mut self, before: &Timers, instance: &Instance, now: Mono) -> Watch {
+    pub(crate) fn watch(
+        &mut self,
+        before: &Timers,
+        instance: &Instance,
+        is_excused: bool,
+        now: Mono,
+    ) -> Watch {
         let phase = Phase::of(&instance.status);
         let restarts = instance.status.restarts;
         let known = before.watched.get(&instance.id).copied();
         let same = known.filter(|watch| watch.phase == phase && watch.restarts == restarts);
-        let watch = same.unwrap_or(Watch { phase, restarts, since: now });
+        let excused_exits = if is_excused {
+            exits(&instance.status)
+        } else {
+            known.map_or(0, |it| it.excused_exits)
+        };
+        let watch =
+            Watch { phase, restarts, since: same.map_or(now, |it| it.since), excused_exits };
         self.watched.insert(instance.id.clone(), watch);
         watch
     }

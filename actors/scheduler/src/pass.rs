@@ -16,7 +16,7 @@ use jaco_model::command::{Command, Rollback, Step};
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus, Rollout, RolloutState};
 use jaco_model::{DeploymentName, NodeId, ServiceName, WallMs};
 use jaco_state::{ServiceKey, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// What one pass decided.
@@ -71,6 +71,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) timers: Timers,
     /// The moves off each drained node that this pass has begun.
     pub(crate) evictions: BTreeMap<&'a NodeId, usize>,
+    /// The services of which this pass has begun a stop-first step.
+    pub(crate) stopping: BTreeSet<ServiceKey>,
     /// Whether the visited deployment is not yet as wanted.
     pub(crate) unsettled: bool,
     wake: Option<Mono>,
@@ -97,6 +99,7 @@ impl<'a> Pass<'a> {
             before: Timers::default(),
             timers: Timers::default(),
             evictions: BTreeMap::new(),
+            stopping: BTreeSet::new(),
             unsettled: false,
             wake: None,
             steps: Vec::new(),

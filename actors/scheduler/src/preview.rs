@@ -58,6 +58,8 @@ struct Future {
     decided: Vec<(u32, Step)>,
     /// Services whose replicas are meant to end, as something waits for that.
     ending: BTreeSet<ServiceName>,
+    /// Services that served before, and had no replica that does at some point.
+    went_dark: BTreeSet<ServiceName>,
 }
 
 impl Future {
@@ -69,6 +71,7 @@ impl Future {
             n_passes: 0,
             decided: Vec::new(),
             ending: BTreeSet::new(),
+            went_dark: BTreeSet::new(),
         }
     }
 
@@ -109,7 +112,9 @@ impl Future {
                 self.n_passes += 1;
                 self.decided.extend(plan.steps.iter().map(|step| (self.n_passes, step.clone())));
                 let based_on = self.state.applied_index;
+                let served = self.serving();
                 let sent = self.send(Command::Schedule { based_on, steps: plan.steps });
+                self.went_dark.extend(&served - &self.serving());
                 debug_assert!(sent.is_ok(), "passes are never refused as a whole");
             }
             let obeyed = self.obey();
@@ -132,6 +137,18 @@ impl Future {
             spec.is_some_and(|spec| spec.restart.condition != RestartCondition::Any)
         };
         awaited.filter(ends).cloned().collect()
+    }
+
+    /// The services that have a ready replica which is not about to stop.
+    fn serving(&self) -> BTreeSet<ServiceName> {
+        let own = self.state.instances.values().filter(|it| it.deployment == self.name);
+        let ready = own.filter(|it| it.desired == Desired::Run && it.status.state.is_ready());
+        let stays = |old: &&Arc<Instance>| {
+            let is_stop_first =
+                self.state.current(&self.name).is_some_and(|it| it.is_stop_first(&old.service));
+            !is_stop_first || self.state.instances_of(&old.id.replica).all(|it| it.id <= old.id)
+        };
+        ready.filter(stays).map(|it| it.service.clone()).collect()
     }
 
     /// Every node does what is asked of it. Returns whether anything moved.
@@ -258,8 +275,12 @@ impl Future {
             (Some(_), Some(_)) if line.to == host => "recreate",
             (Some(_), Some(_)) => "move",
         };
-        let order = if line.retired_first { "stop-first" } else { "start-first" };
-        let known = !(replaced && line.retired_first);
+        let key = (self.name.clone(), ServiceName::new(&line.service));
+        let record = self.state.current(&self.name);
+        let is_stop_first =
+            line.retired_first || record.is_some_and(|record| record.is_stop_first(&key.1));
+        let order = if is_stop_first { "stop-first" } else { "start-first" };
+        let known = !(replaced && is_stop_first && self.went_dark.contains(&key.1));
         ChangeView {
             service: line.service.clone(),
             replica: replica.to_string(),

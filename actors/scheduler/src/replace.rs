@@ -1,7 +1,7 @@
 //! The steps of a rollout: one instance of a slot gives way to the next.
 //!
-//! Start-first places the new one, waits until it has proved itself and retires the old.
-//! Stop-first retires the old, waits until it is gone and fills the empty slot. No step takes a
+//! A step places the new instance beside the old one, and `handover.rs` ends it. Where both cannot
+//! be there at once, it retires the old one and the empty slot is filled later. No step takes a
 //! ready replica away below the service's floor; all steps share one budget.
 
 use crate::depends;
@@ -12,78 +12,15 @@ use crate::place::Beside;
 use crate::rollout::is_on_trial;
 use crate::service::Service;
 use crate::slots::SlotView;
-use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Rollout, RolloutState};
+use jaco_model::entity::{Desired, Drain, Instance, Rollout, RolloutState};
 use jaco_model::spec::{UpdateOrder, UpdatePolicy};
-use jaco_model::{Millis, NodeId, WallMs};
-use std::cmp::Reverse;
+use jaco_model::{NodeId, ServiceName, level};
 use std::sync::Arc;
-
-/// Time for the image of a replica that moves; its start has a limit of its own.
-const MOVE_LIMIT: Millis = Millis::secs(600);
 
 /// Replicas that move off one drained node at a time.
 const EVICTIONS_MAX: usize = 4;
 
 impl<'a> Pass<'a> {
-    /// Decides between the old and the new instance of each slot that has both.
-    pub(crate) fn resolve_pairs(&mut self, service: &mut Service<'a>) {
-        for index in 0..service.slots.len() {
-            let slot = &mut service.slots[index];
-            if slot.outdated.is_empty() {
-                continue;
-            }
-            let Some(current) = slot.current else {
-                self.keep_one(slot);
-                continue;
-            };
-            let old_serves = slot.old_is_ready();
-            let serves =
-                matches!(current.status.state, InstanceState::Running | InstanceState::Completed);
-            match &slot.verdict {
-                Verdict::Failed(_) if old_serves => {
-                    slot.current = None;
-                    slot.leaving.push(current);
-                    self.retire(current);
-                }
-                // What does not serve anyway need not wait for its successor.
-                Verdict::Waiting { .. } if old_serves => {}
-                // A move, which the old one outlives if it comes to nothing.
-                Verdict::Proven if old_serves && !serves => {
-                    let limit = MOVE_LIMIT.0.saturating_add(service.spec.start_limit.0);
-                    let until = WallMs(current.created_at.0.saturating_add(limit));
-                    if until > self.stamp() {
-                        self.look_again_at(until);
-                        continue;
-                    }
-                    slot.current = slot.outdated.pop();
-                    slot.leaving.push(current);
-                    self.retire(current);
-                }
-                Verdict::Proven | Verdict::Waiting { .. } | Verdict::Failed(_) => {
-                    for old in std::mem::take(&mut slot.outdated) {
-                        slot.leaving.push(old);
-                        self.retire(old);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Of several outdated instances, left by a rollout that was overtaken, one is enough.
-    fn keep_one(&mut self, slot: &mut SlotView<'a>) {
-        let best = slot
-            .outdated
-            .iter()
-            .max_by_key(|old| (old.status.state.is_ready(), Reverse(old.id.generation)));
-        let Some(best) = best.copied() else { return };
-        for old in std::mem::replace(&mut slot.outdated, vec![best]) {
-            if old.id != best.id {
-                slot.leaving.push(old);
-                self.retire(old);
-            }
-        }
-    }
-
     /// Ends the rollout if nothing is left to do, else starts the next replacements.
     pub(crate) fn advance(
         &mut self,
@@ -148,7 +85,8 @@ impl<'a> Pass<'a> {
             return;
         }
         let limit = if policy.parallelism == 0 { usize::MAX } else { policy.parallelism as usize };
-        let mut in_flight = service.slots.iter().filter(|slot| is_in_flight(slot)).count();
+        let mut in_flight =
+            service.slots.iter().filter(|slot| holds_next_step(slot, policy)).count();
         for index in candidates {
             if in_flight >= limit {
                 return;
@@ -217,6 +155,10 @@ impl<'a> Pass<'a> {
                     service.slots[slot].why = Some(fault);
                     return false;
                 }
+                // Those that drain will make room.
+                Err(_) if service.slots.iter().any(|slot| !slot.leaving.is_empty()) => {
+                    return false;
+                }
                 // There is no room for both at once: one after the other, then.
                 Ok(_) | Err(_) => {}
             }
@@ -249,17 +191,18 @@ impl<'a> Pass<'a> {
         policy: &UpdatePolicy,
     ) -> bool {
         // Nothing is stopped for a replacement that has nowhere to go.
-        if let Err(fault) = self.find_node(service, slot, Beside::Gone)
-            && !self.must_stop(&service.slots[slot])
-        {
-            service.slots[slot].why = Some(fault);
+        let node = match self.find_node(service, slot, Beside::Gone) {
+            Err(fault) if !self.must_stop(&service.slots[slot]) => {
+                service.slots[slot].why = Some(fault);
+                return false;
+            }
+            found => found.ok(),
+        };
+        let unavailable = max_unavailable(service, policy);
+        let is_ready = service.slots[slot].is_ready();
+        if is_ready && policy.parallelism != 0 && self.awaits_peer_service(service) {
             return false;
         }
-        let unavailable = match policy.parallelism {
-            0 if policy.max_unavailable == 0 => service.n_wanted.max(1),
-            _ => policy.max_unavailable.max(1),
-        };
-        let is_ready = service.slots[slot].is_ready();
         if is_ready && !service.take_ready(unavailable) {
             // While others are on their way this is a matter of time and needs no new words.
             let moving = service.slots.iter().any(|slot| is_in_flight(slot) || is_next(slot));
@@ -269,13 +212,60 @@ impl<'a> Pass<'a> {
             };
             return false;
         }
-        let view = &mut service.slots[slot];
-        view.retired = true;
-        for old in std::mem::take(&mut view.outdated) {
-            view.leaving.push(old);
-            self.retire(old);
+        self.stopping.insert(service.key.clone());
+        match node.filter(|node| is_ready && self.may_stage(service, slot, *node)) {
+            Some(node) => self.place(service, slot, node),
+            None => {
+                service.slots[slot].retired = true;
+                self.retire_outdated(&mut service.slots[slot]);
+            }
         }
         true
+    }
+
+    /// Returns whether the successor can be prepared while the old instance serves. Only a node that has
+    /// both can promise that they never run together.
+    fn may_stage(&mut self, service: &Service<'a>, slot: usize, node: usize) -> bool {
+        let node = &self.board().rooms()[node].node.id;
+        let is_in_place = service.slots[slot].outdated.iter().all(|old| old.node == *node);
+        is_in_place
+            && self.state.feature_level() >= level::STAGING
+            && service.record.is_stop_first(&service.spec.name)
+    }
+
+    /// Returns whether another stop-first service with the same image is being replaced. The two may be
+    /// members of one cluster, as `etcd1` and `etcd2` are. Different programs do not wait for each
+    /// other: the first might need the new version of the second.
+    fn awaits_peer_service(&self, service: &Service<'a>) -> bool {
+        let has_begun = |name: &ServiceName| {
+            let key = (service.key.0.clone(), name.clone());
+            let is_open = |it: &&Rollout| {
+                it.to == service.record.number
+                    && it.from.is_some()
+                    && it.state != RolloutState::Completed
+            };
+            let mut instances =
+                self.state.replicas_of(&key).flat_map(|it| self.state.instances_of(&it.id));
+            self.stopping.contains(&key)
+                || self.rollout(&key).filter(is_open).is_some_and(|rollout| {
+                    instances
+                        .any(|it| it.desired == Desired::Stop || it.created_at > rollout.started_at)
+                })
+        };
+        let mut peers = service.record.spec.services.values().filter(|other| {
+            other.container.image == service.spec.container.image
+                && service.record.is_stop_first(&other.name)
+                && depends::level_reached(self, service.deployment, service.record, other)
+        });
+        !has_begun(&service.spec.name) && peers.any(|other| has_begun(&other.name))
+    }
+}
+
+/// The ready replicas that stop-first steps may take away.
+pub(crate) fn max_unavailable(service: &Service<'_>, policy: &UpdatePolicy) -> u32 {
+    match policy.parallelism {
+        0 if policy.max_unavailable == 0 => service.n_wanted.max(1),
+        _ => policy.max_unavailable.max(1),
     }
 }
 
@@ -305,6 +295,17 @@ fn is_candidate(service: &Service<'_>, rollout: &Rollout, slot: &SlotView<'_>) -
 /// Whether the slot is empty and this pass fills it.
 fn is_next(slot: &SlotView<'_>) -> bool {
     slot.is_empty() && slot.replica.is_none_or(|replica| replica.waiting.is_none())
+}
+
+/// A start-first step counts until traffic has moved. Stop-first has no old instance to fall back on,
+/// and `delay` asks for caution: both wait for `monitor` too.
+fn holds_next_step(slot: &SlotView<'_>, policy: &UpdatePolicy) -> bool {
+    let overlaps = policy.order == UpdateOrder::StartFirst && policy.delay.0 == 0;
+    match slot.current {
+        Some(_) if !slot.outdated.is_empty() => true,
+        Some(new) if overlaps && new.status.state.is_ready() => false,
+        _ => is_in_flight(slot),
+    }
 }
 
 fn is_in_flight(slot: &SlotView<'_>) -> bool {

@@ -11,7 +11,8 @@
 //! The record in the state says where the service stands; which slots are done, tried or under way
 //! is read from their instances, so that another leader goes on where this one stopped.
 
-use crate::judge::{Limits, Verdict, judge};
+use crate::handover::is_staged;
+use crate::judge::{Limits, Verdict, exits, judge, others_start};
 use crate::pass::Pass;
 use crate::service::Service;
 use crate::slots::SlotView;
@@ -46,7 +47,7 @@ impl<'a> Pass<'a> {
             self.set_rollout(place, rollout);
             return;
         }
-        self.resolve_pairs(service);
+        self.resolve_pairs(service, policy);
         self.advance(service, &mut rollout, policy);
         self.set_rollout(place, rollout);
     }
@@ -85,7 +86,12 @@ impl<'a> Pass<'a> {
             let Some(instance) = slot.current.filter(|i| is_on_trial(slot, i, rollout)) else {
                 continue;
             };
-            let watch = self.timers.watch(&self.before, instance, self.now.mono);
+            if is_staged(self.state, slot, instance) {
+                slot.verdict = Verdict::Waiting { until: None };
+                continue;
+            }
+            let is_excused = exits(&instance.status) > 0 && others_start(self.state, instance);
+            let watch = self.timers.watch(&self.before, instance, is_excused, self.now.mono);
             let takes_over = slot.old_is_ready();
             let limits = Limits { monitor, start_limit, takes_over, forgiving };
             slot.verdict = judge(instance, watch, limits, self.now.mono);

@@ -28,6 +28,9 @@ pub const INDEX_REUSE: u32 = 2;
 /// The first level at which instances say whether they run under a lease.
 pub const LEASES: u32 = 3;
 
+/// The first level at which every node holds a stop-first successor back until its turn.
+pub const STAGING: u32 = 3;
+
 /// The first level at which instances say on which ports they listen.
 pub const LISTENING_PORTS: u32 = 3;
 

@@ -57,12 +57,23 @@ pub(crate) fn describe(state: &State, me: &NodeId, extra: &Extra, ttl: u32) -> D
     }
     for instance in state.instances.values() {
         let Some((spec, service)) = state.specs_of(instance) else { continue };
-        if !scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
-            continue;
+        if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
+            description.containers.push(container_entry(state, me, extra, instance, spec, service));
         }
-        description.containers.push(container_entry(state, me, extra, instance, spec, service));
     }
+    stand_in(&mut description.containers);
     description
+}
+
+/// Lets a service without a ready replica resolve to its running ones: members of a cluster become
+/// healthy only after they have found each other.
+fn stand_in(containers: &mut [ContainerEntry]) {
+    let service = |entry: &ContainerEntry| (entry.deployment.clone(), entry.service.clone());
+    let served: BTreeSet<_> =
+        containers.iter().filter(|entry| entry.is_ready).map(service).collect();
+    for entry in containers {
+        entry.is_ready |= entry.is_running && !served.contains(&service(entry));
+    }
 }
 
 /// The service whose networks a service's containers are in.

@@ -1,13 +1,13 @@
 //! Meeting containers that are there already: after a start of the daemon, after the engine was
 //! away, and at each look at everything it has.
 
+use crate::ContainerFacts;
 use crate::advance::Cx;
 use crate::checks::{Checks, Verdict};
 use crate::halt::{Halt, Why};
 use crate::plan;
 use crate::restart::exit_fault;
 use crate::task::{Phase, Task};
-use crate::{ContainerFacts, Health};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, InstanceId};
@@ -118,7 +118,7 @@ impl Task {
                 self.fault = Some(self.checks.fault());
                 Phase::Degraded { since: now, detail: None }
             }
-            Some(InstanceState::Running) if facts.health != Health::Starting => {
+            Some(InstanceState::Running) if !self.checks.awaits_engine() => {
                 self.fault = None;
                 Phase::Ready { since: now }
             }

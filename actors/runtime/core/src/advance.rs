@@ -39,6 +39,8 @@ pub(crate) struct Cx<'a> {
     /// Why no container may be made or started.
     pub(crate) closed: Option<&'a Fault>,
     pub(crate) lease: Lease,
+    /// The instances of this node that run, or are meant to.
+    pub(crate) active: &'a BTreeSet<InstanceId>,
     /// Names that containers without an owner still hold.
     pub(crate) taken: &'a BTreeSet<InstanceId>,
     /// How many replicas of a service may still be restarted for bad health; no entry, no limit.
@@ -279,12 +281,12 @@ impl Task {
 
     fn drive_checks(&mut self, ready: bool, cx: &mut Cx<'_>) {
         let Some(container) = self.container.as_ref() else { return };
-        if self.checks.verdict() == Verdict::Unchecked {
-            return self.poll_ports(container.id.clone(), cx);
-        }
         let address = self.probe_address(container);
         let at = (&self.instance.id, container.id.as_str(), address.as_str());
         self.checks.drive(cx.now.mono, ready, cx.orders, at);
+        if self.checks.needs_ports() {
+            self.poll_ports(container.id.clone(), cx);
+        }
     }
 
     fn probe_address(&self, container: &crate::task::Container) -> String {

@@ -20,6 +20,12 @@ pub(crate) struct Checks {
     streak: u32,
     probes: Vec<Run>,
     pub(crate) listening: Listening,
+    /// Docker's healthcheck, if its first result is a long way off.
+    pub(crate) healthcheck: Option<Probe>,
+    /// The node's own runs of it, until the first one passes.
+    early: Option<Run>,
+    /// The healthcheck is known to pass, although the engine has not said so yet.
+    passed_early: bool,
 }
 
 /// What all checks say together.
@@ -48,19 +54,30 @@ struct Run {
     said: String,
 }
 
+impl Run {
+    fn new(probe: Probe, next_at: Mono) -> Run {
+        Run {
+            probe,
+            restarts: false,
+            op: None,
+            next_at,
+            passes: 0,
+            failures: 0,
+            verdict: None,
+            said: String::new(),
+        }
+    }
+}
+
 impl Checks {
     /// The checks of a process that started at `started`. `known` is what is known of it from
     /// before: the probes then only look for a change.
     pub(crate) fn start(service: &ServiceSpec, started: Mono, known: Option<bool>) -> Checks {
         let run = |probe: &Probe, restarts| Run {
-            probe: probe.clone(),
             restarts,
-            op: None,
-            next_at: started.plus(probe.start_interval.std()),
-            passes: 0,
             failures: if known == Some(false) { probe.failure_threshold } else { 0 },
             verdict: known,
-            said: String::new(),
+            ..Run::new(probe.clone(), started.plus(probe.start_interval.std()))
         };
         let mut probes = Vec::new();
         if let Some(spec) = &service.probe {
@@ -68,12 +85,36 @@ impl Checks {
             probes.extend(spec.readiness.iter().map(|probe| run(probe, same)));
             probes.extend(spec.liveness.iter().filter(|_| !same).map(|probe| run(probe, true)));
         }
-        Checks { probes, listening: Listening::start(started), ..Checks::default() }
+        Checks {
+            probes,
+            listening: Listening::start(started),
+            passed_early: known == Some(true),
+            ..Checks::default()
+        }
+    }
+
+    /// Returns whether readiness depends on the container's open ports.
+    pub(crate) fn needs_ports(&self) -> bool {
+        self.verdict() == Verdict::Unchecked || (self.awaits_engine() && self.healthcheck.is_some())
+    }
+
+    /// Begins to run the healthcheck ahead of the engine, once the container listens. Not before: while
+    /// PostgreSQL and MySQL initialise, a temporary server on a unix socket passes the usual checks.
+    pub(crate) fn begin_early_check(&mut self, now: Mono) {
+        if self.awaits_engine() && self.early.is_none() {
+            self.early = self.healthcheck.clone().map(|probe| Run::new(probe, now));
+        }
+    }
+
+    /// Returns whether Docker's healthcheck has no result yet.
+    pub(crate) fn awaits_engine(&self) -> bool {
+        self.health == Health::Starting && !(self.passed_early && self.healthcheck.is_some())
     }
 
     /// Takes what Docker's healthcheck says, with its last words if they are known.
     pub(crate) fn hear(&mut self, health: Health, words: Option<(&str, u32)>) {
         self.health = health;
+        self.early.take_if(|_| health != Health::Starting);
         if let Some((output, streak)) = words {
             self.output = output.to_owned();
             self.streak = streak;
@@ -90,7 +131,7 @@ impl Checks {
             return Verdict::Unchecked;
         }
         let decided = self.probes.iter().all(|p| p.verdict == Some(true));
-        if decided && self.health != Health::Starting { Verdict::Well } else { Verdict::Undecided }
+        if decided && !self.awaits_engine() { Verdict::Well } else { Verdict::Undecided }
     }
 
     /// When a replica that is sick since `since` is to be restarted, as far as can be said now:
@@ -120,7 +161,7 @@ impl Checks {
         at: (&InstanceId, &str, &str),
     ) {
         let (id, container, address) = at;
-        for run in &mut self.probes {
+        for run in self.probes.iter_mut().chain(&mut self.early) {
             if run.op.is_some() || now < run.next_at {
                 continue;
             }
@@ -138,15 +179,21 @@ impl Checks {
 
     /// When the next probe is due.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        if self.verdict() == Verdict::Unchecked {
-            return self.listening.poll_at;
-        }
-        self.probes.iter().filter(|run| run.op.is_none()).map(|run| run.next_at).min()
+        let runs = self.probes.iter().chain(&self.early).filter(|run| run.op.is_none());
+        runs.map(|run| run.next_at)
+            .chain(self.listening.poll_at.filter(|_| self.needs_ports()))
+            .min()
     }
 
     /// Takes the outcome of a probe. `false` when it belongs to none of these.
     pub(crate) fn probed(&mut self, op: OpId, result: Result<(), String>) -> bool {
-        let Some(run) = self.probes.iter_mut().find(|run| run.op == Some(op)) else {
+        if self.early.take_if(|run| run.op == Some(op) && result.is_ok()).is_some() {
+            self.passed_early = true;
+            return true;
+        }
+        let Some(run) =
+            self.probes.iter_mut().chain(&mut self.early).find(|run| run.op == Some(op))
+        else {
             return false;
         };
         run.op = None;

@@ -199,6 +199,7 @@ impl RuntimeCore {
             attached: &BTreeSet::new(),
             closed: closed.as_ref(),
             lease: self.lease,
+            active: &BTreeSet::new(),
             taken: &BTreeSet::new(),
             brakes: &mut BTreeMap::new(),
         };
@@ -293,6 +294,8 @@ impl RuntimeCore {
         let has_strays = !self.orphans.is_empty();
         let attached = self.tasks.values().filter(|task| has_strays || task.is_attached());
         let attached = attached.flat_map(Task::resource_names).collect();
+        let active = self.tasks.values().filter(|task| task.is_wanted() || task.is_attached());
+        let active = active.map(|task| task.id().clone()).collect();
         let mut moved = false;
         for task in self.tasks.values_mut() {
             let mut cx = Cx {
@@ -308,6 +311,7 @@ impl RuntimeCore {
                 attached: &attached,
                 closed: closed.as_ref(),
                 lease: self.lease,
+                active: &active,
                 taken: &taken,
                 brakes: &mut brakes,
             };

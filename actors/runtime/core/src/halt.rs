@@ -7,6 +7,7 @@ use crate::task::{Phase, Task};
 use crate::{Effect, EngineFault, ExecOutcome};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::Millis;
+use jaco_model::entity::Desired;
 use jaco_model::spec::{PortMode, PortSpec, Protocol};
 use std::time::Duration;
 
@@ -16,6 +17,10 @@ const RECOUNT: Duration = Duration::from_millis(500);
 /// How long the event of an end that we caused is awaited before the next start. One that came
 /// later would be taken for the end of the new process.
 const ECHO: Duration = Duration::from_millis(500);
+
+/// The shortest and the longest wait for HTTP requests in flight, while nothing else serves.
+const RECOUNT_SOON: Duration = Duration::from_millis(50);
+const LAST_REQUESTS: Duration = Duration::from_secs(5);
 
 /// The longest time that other containers may cache its address.
 const DNS_TTL: Duration = Duration::from_secs(5);
@@ -119,14 +124,13 @@ impl Task {
         let step = match halt.step {
             Step::Begin if cx.peers.has_leaving_guests(&container.id) => return None,
             Step::Begin if !container.running => Step::Stopped,
-            Step::Begin if halt.is_final() && (self.is_led_to() || self.has_moved(cx)) => {
-                let limit = cx.now.mono.plus(self.service.drain_timeout.std());
-                let cached = if self.has_moved(cx) { DNS_TTL } else { Duration::ZERO };
-                Step::Drain {
-                    until: cx.now.mono.plus(cx.settings.drain + cached).min(limit),
-                    limit,
-                }
-            }
+            Step::Begin if halt.is_final() => match self.drain_times(cx) {
+                Some((least, most)) => Step::Drain {
+                    until: cx.now.mono.plus(least.min(most)),
+                    limit: cx.now.mono.plus(most),
+                },
+                None => self.pre_stop(&halt, 0, &container.id, cx),
+            },
             Step::Drain { .. } | Step::Count { .. } | Step::Drained if !container.running => {
                 Step::Stopped
             }
@@ -162,6 +166,25 @@ impl Task {
         Some(Phase::Halting(Halt { step, ..halt }))
     }
 
+    /// The least and the most time between its retirement and its stop signal; `None` for none.
+    fn drain_times(&self, cx: &Cx<'_>) -> Option<(Duration, Duration)> {
+        let most = self.service.drain_timeout.std();
+        if self.has_moved(cx) {
+            Some((cx.settings.drain + DNS_TTL, most))
+        } else if self.keeps_service_off(cx) {
+            self.routed_ports().next().map(|_| (RECOUNT_SOON, most.min(LAST_REQUESTS)))
+        } else {
+            (self.is_led_to() || self.serving_siblings(cx).next().is_some())
+                .then_some((cx.settings.drain, most))
+        }
+    }
+
+    /// Returns whether nothing serves until it has stopped: every moment of draining is downtime.
+    fn keeps_service_off(&self, cx: &Cx<'_>) -> bool {
+        let mut slot = cx.state.instances_of(&self.id().replica);
+        slot.any(|next| next.desired == Desired::Run) && self.serving_siblings(cx).next().is_none()
+    }
+
     /// Returns whether its successor runs on another node.
     fn has_moved(&self, cx: &Cx<'_>) -> bool {
         let mut slot = cx.state.instances_of(&self.id().replica);
@@ -184,7 +207,10 @@ impl Task {
     }
 
     fn count_connections(&self, limit: Mono, container: &str, cx: &mut Cx<'_>) -> Step {
-        let published = self.published_ports().filter(|port| port.protocol == Protocol::Tcp);
+        // Clients of a database stay connected for ever.
+        let waits = !self.keeps_service_off(cx);
+        let published =
+            self.published_ports().filter(|port| waits && port.protocol == Protocol::Tcp);
         let ports = self.routed_ports().chain(published.map(|port| port.target)).collect();
         let gateways = plan::attached(&self.service.container).filter_map(|key| {
             let scope = self.record.spec.scope_of(key);

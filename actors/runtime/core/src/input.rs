@@ -3,6 +3,7 @@
 use crate::{Condition, ContainerPlan};
 use jaco_kit_core::OpId;
 use jaco_model::entity::{Capacity, MeshFacts, Platform};
+use jaco_model::spec::Probe;
 use jaco_model::{Fault, InstanceId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -227,6 +228,8 @@ pub struct ContainerFacts {
     pub oom_killed: bool,
     /// What its healthcheck says.
     pub health: Health,
+    /// Its healthcheck as a probe, if the engine runs it less often than once a second.
+    pub slow_healthcheck: Option<Probe>,
     /// The last output of its healthcheck, at most 512 bytes.
     pub health_output: String,
     /// Failures of its healthcheck in a row.

@@ -137,7 +137,11 @@ impl Task {
         if cx.peers.lodging(self) == Lodging::HostReplaced {
             return Some(Phase::Halting(Halt::new(Why::Recreate, cx.now.mono)));
         }
-        if self.is_kept_back(cx)
+        let mut older = cx.active.range(..self.id());
+        self.is_staged = self.record.is_stop_first(&self.service.name)
+            && older.next_back().is_some_and(|other| other.replica == self.id().replica);
+        if self.is_staged
+            || self.is_kept_back(cx)
             || self.awaits_lease(cx)
             || cx.orders.launches() >= cx.settings.starts
         {

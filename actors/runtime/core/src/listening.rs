@@ -14,9 +14,11 @@ use crate::orders::Subject;
 use crate::task::Task;
 use crate::{Effect, EngineFault};
 use jaco_kit_core::{Mono, OpId};
+use jaco_model::entity::{Desired, Instance};
 use jaco_model::level;
 use jaco_model::spec::{NetworkMode, Protocol};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The shortest and the longest pause between two polls.
@@ -77,6 +79,9 @@ impl Task {
         {
             self.listening = open.iter().copied().take(REPORTED_MAX).collect();
         }
+        if open.as_ref().is_some_and(|open| !open.is_empty()) {
+            self.checks.begin_early_check(cx.now.mono);
+        }
         self.checks.listening.open = open;
         let age = cx.now.mono.since(self.checks.listening.started);
         if !self.listens() && age < self.service.start_limit.std() {
@@ -113,16 +118,26 @@ impl Task {
         ports.map(|port| port.target).chain(self.routed_ports()).collect()
     }
 
-    /// The ports that all serving replicas have open.
-    fn ports_of_siblings(&self, cx: &Cx<'_>) -> BTreeSet<u16> {
+    /// The other instances of its service that take traffic, on any node.
+    pub(crate) fn serving_siblings<'a>(
+        &'a self,
+        cx: &'a Cx<'_>,
+    ) -> impl Iterator<Item = &'a Arc<Instance>> {
         let key = (self.instance.deployment.clone(), self.instance.service.clone());
         let instances =
             cx.state.replicas_of(&key).flat_map(|replica| cx.state.instances_of(&replica.id));
-        let serving = instances.filter(|other| {
-            other.id != *self.id() && jaco_state::shown_state(cx.state, other).is_ready()
-        });
-        let ports =
-            serving.map(|other| other.status.listening.iter().copied().collect::<BTreeSet<_>>());
+        instances.filter(|other| {
+            other.id != *self.id()
+                && other.desired == Desired::Run
+                && jaco_state::shown_state(cx.state, other).is_ready()
+        })
+    }
+
+    /// The ports that all serving replicas have open.
+    fn ports_of_siblings(&self, cx: &Cx<'_>) -> BTreeSet<u16> {
+        let ports = self
+            .serving_siblings(cx)
+            .map(|other| other.status.listening.iter().copied().collect::<BTreeSet<_>>());
         ports.reduce(|all, more| &all & &more).unwrap_or_default()
     }
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// | `Waiting` | pending | back-off over → `Idle` |
 /// | `Preparing` | pulling | networks, volumes and a place for a start are there → `Creating` |
 /// | `Creating` | starting | made → `Created`; refused → `Waiting`, for good → `Ended` |
-/// | `Created` | starting | a place for a start is there → `Starting` |
+/// | `Created` | starting | a stop-first predecessor has ended, the lease is valid → `Starting` |
 /// | `Starting` | starting | started → `Hooking`, `Inspecting`; refused → `Backoff`, `Halting` |
 /// | `Hooking` | starting | last `post_start` ended with 0 → `Inspecting`; else → `Halting` |
 /// | `Inspecting` | starting | facts are there → `Verifying`; gone → `Idle` |
@@ -156,6 +156,8 @@ pub(crate) struct Task {
     pub(crate) stranded: bool,
     /// At the last look its container ran without one of its networks.
     pub(crate) is_unplugged: bool,
+    /// Its container waits for the end of its predecessor's.
+    pub(crate) is_staged: bool,
     /// The run of the container whose namespaces it joined: engine id and start.
     pub(crate) joined: Vec<(String, Option<u64>)>,
     pub(crate) checks: Checks,
@@ -197,6 +199,7 @@ impl Task {
             holds: BTreeSet::new(),
             stranded: false,
             is_unplugged: false,
+            is_staged: false,
             joined: Vec::new(),
             checks: Checks::default(),
             tries,
@@ -301,6 +304,7 @@ impl Task {
         if facts.running {
             self.started_at = self.started_at.or(facts.started_at_ms.map(WallMs));
         }
+        self.checks.healthcheck.clone_from(&facts.slow_healthcheck);
         self.checks.hear(facts.health, Some((&facts.health_output, facts.failing_streak)));
     }
 
@@ -334,6 +338,7 @@ impl Task {
             Phase::Unseen { last, .. } => last.state,
             Phase::Idle | Phase::Waiting { .. } | Phase::Backoff { .. } => InstanceState::Pending,
             Phase::Pulling { .. } | Phase::Preparing => InstanceState::Pulling,
+            Phase::Created if self.is_staged => InstanceState::Pending,
             Phase::Creating { .. }
             | Phase::Created
             | Phase::Starting { .. }

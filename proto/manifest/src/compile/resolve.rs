@@ -33,6 +33,7 @@ struct Facts {
     pinning_volume: bool,
     host_folder: bool,
     host_port: bool,
+    host_network: bool,
     devices: bool,
     singleton: bool,
 }
@@ -114,6 +115,7 @@ impl Facts {
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
             host_folder: mounts.iter().any(|mount| mount.host_folder().is_some()),
             host_port: draft.ports.iter().any(host_port),
+            host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),
             singleton: value(&options.singleton).unwrap_or(alone && !shared.is_empty()),
         }
@@ -126,6 +128,8 @@ impl Facts {
             (self.host_port, "a port of mode: host"),
             (self.devices, "devices"),
             (self.singleton, "singleton: true"),
+            (self.host_folder, "a writable folder of the host"),
+            (self.host_network, "network_mode: host"),
         ]
         .into_iter()
         .find_map(|(holds, what)| holds.then_some(what))

@@ -1,6 +1,6 @@
 //! Deployments and their kept revisions.
 
-use crate::spec::DeploymentSpec;
+use crate::spec::{DeploymentSpec, UpdateOrder};
 use crate::{DeploymentName, Identity, NodeId, Revision, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -78,6 +78,16 @@ pub struct RevisionRecord {
     pub restored_from: Option<Revision>,
     /// What changed, in a few words.
     pub summary: String,
+}
+
+impl RevisionRecord {
+    /// Returns whether a service's new containers start only after the old ones have stopped.
+    pub fn is_stop_first(&self, service: &ServiceName) -> bool {
+        self.spec.services.get(service).is_some_and(|spec| {
+            let policy = if self.restored_from.is_some() { &spec.rollback } else { &spec.update };
+            policy.order == UpdateOrder::StopFirst
+        })
+    }
 }
 
 /// How a revision ended.
