@@ -84,7 +84,8 @@ fn fault_text(fault: &Fault) -> String {
     for (key, value) in &fault.details {
         let positional = matches!(key.as_str(), "line" | "column" | "field");
         if !positional && !value.is_empty() && !fault.message.contains(value.as_str()) {
-            text.push_str(&format!("\n  {key}: {value}"));
+            let gap = if value.contains('\n') { "\n    " } else { " " };
+            text.push_str(&format!("\n  {key}:{gap}{}", value.replace('\n', gap)));
         }
     }
     text

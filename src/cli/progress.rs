@@ -3,9 +3,11 @@
 use super::client::{Call, Client, escape};
 use super::output::{complain, upper};
 use super::{Failure, Globals};
-use jaco_model::view::{Progress, ServiceProgress, WaitFor};
+use jaco_kit::Clock;
+use jaco_model::view::{LogLine, Progress, ServiceProgress, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::io::Write;
+use std::time::Duration;
 
 /// How a wait ended.
 #[derive(Debug)]
@@ -26,6 +28,13 @@ impl Ended {
         self.error.as_ref().map_or(0, |fault| fault.code.exit_code())
     }
 }
+
+/// The time that a daemon gets to come back, and the pause between attempts.
+const RECONNECT_FOR: Duration = Duration::from_secs(60);
+const RECONNECT_EVERY: Duration = Duration::from_millis(250);
+
+const LOG_TAIL_LINES: u32 = 50;
+const LOG_TAIL_LIMIT: Duration = Duration::from_secs(3);
 
 /// What to wait for.
 #[derive(Clone, Debug)]
@@ -50,7 +59,7 @@ pub(crate) fn follow(
 ) -> Result<Ended, Failure> {
     client.block_on(async {
         tokio::select! {
-            ended = read(globals, client, wanted) => ended,
+            ended = read_across_restarts(globals, client, wanted) => ended,
             _ = tokio::signal::ctrl_c() => {
                 complain(&format!(
                     "The work goes on; follow it with: jaco wait {}", wanted.deployment
@@ -61,7 +70,53 @@ pub(crate) fn follow(
     })
 }
 
-async fn read(globals: &Globals, client: &Client, wanted: &Wanted) -> Result<Ended, Failure> {
+/// Connects again when the daemon goes away in the middle: the rollout goes on without it.
+async fn read_across_restarts(
+    globals: &Globals,
+    client: &Client,
+    wanted: &Wanted,
+) -> Result<Ended, Failure> {
+    let (clock, mut display) = (Clock::new(), Display::new(globals));
+    let mut rest = wanted.clone();
+    let mut lost_at = None;
+    loop {
+        let failure = match read(&mut display, client, &rest).await {
+            Err(failure) if failure.fault().is_some_and(|fault| fault.code.is_retryable()) => {
+                failure
+            }
+            ended => return ended,
+        };
+        let now = clock.mono();
+        if std::mem::take(&mut display.has_heard) {
+            lost_at = Some(now);
+        }
+        let is_late = wanted.limit.0 > 0 && now.0 >= wanted.limit.0;
+        if is_late || lost_at.is_none_or(|at| now.since(at) > RECONNECT_FOR) {
+            return Err(failure);
+        }
+        rest.limit = Millis(wanted.limit.0.saturating_sub(now.0));
+        tokio::time::sleep(RECONNECT_EVERY).await;
+    }
+}
+
+/// Adds the last log lines of the instance that failed, if its node tells them in time.
+async fn with_log_tail(client: &Client, fault: Fault) -> Fault {
+    let Some(instance) = fault.detail("instance") else { return fault };
+    let call = Call::get("/v1/logs").with("target", instance).with("tail", LOG_TAIL_LINES);
+    let mut tail = Vec::new();
+    let fetch = async {
+        let mut lines = client.lines(&call).await.ok()?;
+        while let Some(LogLine { line, .. }) = lines.next().await.ok()? {
+            tail.push(line.replace(char::is_control, " "));
+        }
+        Some(())
+    };
+    // The failure is reported with or without them.
+    let _ = tokio::time::timeout(LOG_TAIL_LIMIT, fetch).await;
+    if tail.is_empty() { fault } else { fault.with("log_tail", tail.join("\n")) }
+}
+
+async fn read(display: &mut Display, client: &Client, wanted: &Wanted) -> Result<Ended, Failure> {
     let goal = serde_json::to_value(wanted.goal).unwrap_or_default();
     let call = Call::get(format!("/v1/deployments/{}/wait", escape(&wanted.deployment)))
         .with("for", goal.as_str().unwrap_or("active"))
@@ -69,11 +124,15 @@ async fn read(globals: &Globals, client: &Client, wanted: &Wanted) -> Result<End
         .with_some("revision", wanted.revision)
         .with_some("service", wanted.service.clone());
     let mut lines = client.lines(&call).await?;
-    let mut display = Display::new(globals);
     loop {
         let Some(progress) = lines.next::<Progress>().await? else {
-            return Err(Failure::internal("the daemon ended the wait without an answer"));
+            return Err(Fault::new(
+                ErrorCode::Unreachable,
+                "the daemon ended the wait without an answer",
+            )
+            .into());
         };
+        display.has_heard = true;
         match progress {
             Progress::Step { services, .. } => display.show(&services),
             Progress::Reached { status, services, .. } => {
@@ -82,7 +141,7 @@ async fn read(globals: &Globals, client: &Client, wanted: &Wanted) -> Result<End
             }
             Progress::Ended { error, status, restored_revision, services, .. } => {
                 display.show(&services);
-                let restored = restored_revision;
+                let (restored, error) = (restored_revision, with_log_tail(client, error).await);
                 return Ok(Ended { status, restored, services, error: Some(error) });
             }
         }
@@ -94,12 +153,14 @@ struct Display {
     live: bool,
     quiet: bool,
     lines: Vec<String>,
+    /// The present connection has brought a line.
+    has_heard: bool,
 }
 
 impl Display {
     fn new(globals: &Globals) -> Display {
         let quiet = globals.quiet || globals.output != super::Format::Table;
-        Display { live: globals.is_live(), quiet, lines: Vec::new() }
+        Display { live: globals.is_live(), quiet, lines: Vec::new(), has_heard: false }
     }
 
     fn show(&mut self, services: &[ServiceProgress]) {

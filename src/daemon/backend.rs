@@ -247,7 +247,7 @@ impl Backend for DaemonBackend {
             let peers = self.boards.peers.borrow().clone();
             return crate::daemon::logs::elsewhere(peers.as_ref(), instance, host, query);
         }
-        let engine = self.engine.get().and_then(DriverHandle::engine);
+        let engine = self.engine.get().cloned();
         crate::daemon::logs::stream(engine, instance, host, query)
     }
 

@@ -8,12 +8,12 @@ use jaco_model::entity::Instance;
 use jaco_model::view::LogLine;
 use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
 use jaco_peers::transport::{CallError, Peers};
-use jaco_runtime::{Engine, LogError};
+use jaco_runtime::{DriverHandle, LogError};
 use jaco_wire::peer::Method;
 
 /// The lines of one instance; a single fault when they cannot be read.
 pub(crate) fn stream(
-    engine: Option<Engine>,
+    driver: Option<DriverHandle>,
     instance: &Instance,
     host: &str,
     query: LogQuery,
@@ -23,12 +23,20 @@ pub(crate) fn stream(
     let container = container.unwrap_or_else(|| instance.id.to_string());
     let LogQuery { follow, since, until, tail } = query;
     let query = jaco_runtime::LogQuery { follow, since, until, tail };
+    let id = instance.id.clone();
     let opened = async move {
-        let engine = engine.ok_or_else(|| {
-            Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
-                .with("op", "logs")
-        })?;
-        engine.logs(&container, query).await.map_err(|error| fault(&error, &replica)).map(|lines| {
+        let (engine, driver) =
+            driver.as_ref().and_then(DriverHandle::engine).zip(driver).ok_or_else(|| {
+                Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
+                    .with("op", "logs")
+            })?;
+        let lines = match engine.logs(&container, query.clone()).await {
+            Err(missing @ LogError::Missing(_)) => {
+                driver.kept_logs(&id, &query).await.ok_or(missing)
+            }
+            lines => lines,
+        };
+        lines.map_err(|error| fault(&error, &replica)).map(|lines| {
             lines.map(move |line| {
                 line.map(|line| view(line, &replica, &host)).map_err(|e| fault(&e, &replica))
             })

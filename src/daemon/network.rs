@@ -140,7 +140,7 @@ impl Handler for Ear {
         };
         match wanted {
             Ok(wanted) => {
-                let engine = self.engine.get().and_then(DriverHandle::engine);
+                let engine = self.engine.get().cloned();
                 let LogsRequest { instance, host, follow, since, until, tail } = wanted;
                 let query = LogQuery { follow, since, until, tail };
                 let lines = crate::daemon::logs::stream(engine, &instance, &host, query);

@@ -156,6 +156,7 @@ fn revision(record: &RevisionRecord) -> RevisionView {
         state: record.status.as_str().to_owned(),
         status: record.status.as_str().to_owned(),
         restored_from: record.restored_from.map(|revision| revision.0),
+        failure: record.failure.clone(),
         digests: digests.clone(),
         images: digests,
         summary: record.summary.clone(),

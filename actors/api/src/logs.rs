@@ -107,6 +107,11 @@ impl Merged {
         for instance in state.instances.values() {
             self.add(state, instance);
         }
+        if let Target::Instance(id) = &self.target
+            && let Some(replica) = state.replicas.get(&id.replica)
+        {
+            replica.past.iter().for_each(|instance| self.add(state, instance));
+        }
     }
 
     fn add(&mut self, state: &State, instance: &Instance) {
@@ -115,7 +120,9 @@ impl Merged {
             Target::Instance(wanted) => wanted == id,
             other => other.holds(deployment, service, &id.replica),
         };
-        let made = instance.status.container_id.is_some();
+        let made = instance.status.container_id.is_some()
+            || instance.status.exit_code.is_some()
+            || instance.status.started_at.is_some();
         if exact && made && self.known.insert(id.clone()) {
             let host = jaco_state::host_of(state, &instance.node);
             self.lines.push(self.api.backend.logs(instance, &host, self.query.clone()));

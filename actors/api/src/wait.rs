@@ -184,6 +184,7 @@ impl Watcher {
         let rollouts = state.rollouts.values();
         let mut paused = rollouts.filter(|rollout| {
             rollout.deployment == self.name
+                && rollout.to == self.revision
                 && rollout.state == RolloutState::Paused
                 && self.wants(&rollout.service)
         });
@@ -211,7 +212,7 @@ impl Watcher {
             let fault = Fault::new(ErrorCode::RolledBack, message)
                 .with("failed_revision", self.revision)
                 .with("revision", deployment.revision);
-            self.rolled_back = Some(with_cause(state, &self.name, fault));
+            self.rolled_back = Some(with_cause(state, &self.name, self.revision, fault));
             self.revision = deployment.revision;
             return None;
         }
@@ -305,12 +306,13 @@ impl Watcher {
 }
 
 /// Adds what the aborted rollout says about the failing replica.
-fn with_cause(state: &State, name: &DeploymentName, fault: Fault) -> Fault {
+fn with_cause(state: &State, name: &DeploymentName, failed: Revision, fault: Fault) -> Fault {
     let mut rollouts = state.rollouts.values().filter(|rollout| rollout.deployment == *name);
-    let cause = rollouts.find_map(|rollout| rollout.reason.clone());
+    let kept = state.revision(name, failed).and_then(|record| record.failure.clone());
+    let cause = kept.or_else(|| rollouts.find_map(|rollout| rollout.reason.clone()));
     let Some(cause) = cause else { return fault };
     let mut fault = fault.with("code", cause.code).with("reason", &cause.message);
-    for key in ["service", "replica", "exit_code", "log_tail"] {
+    for key in ["service", "replica", "instance", "host", "exit_code", "output"] {
         if let Some(value) = cause.detail(key) {
             fault = fault.with(key, value);
         }
@@ -320,6 +322,10 @@ fn with_cause(state: &State, name: &DeploymentName, fault: Fault) -> Fault {
 
 fn waiting_words(replica: &Replica) -> String {
     match &replica.waiting {
+        Some(fault) if fault.code == ErrorCode::Unschedulable => {
+            let nodes = fault.details.iter().take(3).map(|(node, why)| format!("; {node}: {why}"));
+            format!("pending ({}): {}{}", fault.code, fault.message, nodes.collect::<String>())
+        }
         Some(fault) => format!("pending ({})", fault.code),
         None => "pending".to_owned(),
     }

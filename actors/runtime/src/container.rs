@@ -158,12 +158,16 @@ impl Engine {
     pub(crate) async fn remove(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
         let found = self.asking().inspect_container(container, None).await;
         let name = found.ok().and_then(|found| found.name);
+        let name = name.as_deref().map(|name| name.trim_start_matches('/'));
+        if let Some(name) = name {
+            files.log_tails().save(self, name).await;
+        }
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         let removed = self.ordering().remove_container(container, Some(options)).await;
         gone_is_fine("remove", removed)?;
         files.remove(&stop_note(container)).await;
         if let Some(name) = name {
-            files.remove(name.trim_start_matches('/')).await;
+            files.remove(name).await;
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::Files;
 use crate::image::PullTable;
+use crate::logs::{LogQuery, LogStream};
 use crate::probe::probe;
 use crate::watch::{Deliver, watch};
 use jaco_model::entity::ImagePin;
@@ -78,6 +79,11 @@ impl DriverHandle {
     /// The engine, while it answers.
     pub fn engine(&self) -> Option<Engine> {
         self.hands.engine.borrow().clone()
+    }
+
+    /// The last log lines of an instance whose container was removed, if they are still kept.
+    pub async fn kept_logs(&self, instance: &InstanceId, query: &LogQuery) -> Option<LogStream> {
+        self.hands.files.log_tails().read(&instance.to_string(), query).await
     }
 
     /// The pulls under way.

@@ -1,5 +1,6 @@
 //! Files that belong to a container and go with it: its `resolv.conf`, and the note of its stop.
 
+use crate::log_tails::LogTails;
 use std::path::{Path, PathBuf};
 
 /// The directory of these files.
@@ -23,6 +24,11 @@ impl Files {
         let written = written.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         written.map_err(|error| format!("cannot write {told}: {error}"))?;
         Ok(told)
+    }
+
+    /// The logs that outlive their containers.
+    pub(crate) fn log_tails(&self) -> LogTails {
+        LogTails(self.0.join("logs"))
     }
 
     /// Reads the file of a container, if it has one.

@@ -20,6 +20,7 @@ mod facts;
 mod files;
 mod image;
 mod load;
+mod log_tails;
 mod logs;
 mod place;
 mod probe;

@@ -116,7 +116,11 @@ impl<'a> Pass<'a> {
             let Some(fault) = fault else { continue };
             failures += 1;
             first.get_or_insert_with(|| {
-                fault.with("service", &service.spec.name).with("replica", &slot.id)
+                let fault = fault.with("service", &service.spec.name).with("replica", &slot.id);
+                let Some(failed) = slot.current.or(slot.last_ended()) else { return fault };
+                fault
+                    .with("instance", &failed.id)
+                    .with("host", jaco_state::host_of(self.state, &failed.node))
             });
         }
         if rollout.state != RolloutState::Completed {

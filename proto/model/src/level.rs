@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
-//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances |
+//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries |
 
 use crate::command::{Command, Sight};
 use crate::spec::RouteTimeouts;
@@ -27,6 +27,9 @@ pub const INDEX_REUSE: u32 = 2;
 
 /// The first level at which instances say whether they run under a lease.
 pub const LEASES: u32 = 3;
+
+/// The first level at which a revision keeps why it failed, and an apply tries a failed one again.
+pub const RETRIES: u32 = 3;
 
 /// The first level at which every node holds a stop-first successor back until its turn.
 pub const STAGING: u32 = 3;

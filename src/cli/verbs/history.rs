@@ -31,7 +31,12 @@ pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
                 revision.summary.clone(),
             ]);
         }
-        table.text()
+        let failures = revisions.iter().filter_map(|revision| {
+            let fault = revision.failure.as_ref()?;
+            let [instance, host] = ["instance", "host"].map(|key| fault.detail(key).unwrap_or("-"));
+            Some(format!("Revision {} failed: {instance} on {host}: {fault}\n", revision.revision))
+        });
+        table.text() + &failures.collect::<String>()
     });
     Ok(0)
 }

@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::revise::{Content, kept_revisions, revise};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, claims, sharing, volume, with_suggestion};
+use super::{Tx, being_deleted, claims, restart, sharing, volume, with_suggestion};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 pub(super) fn apply(tx: &mut Tx<'_>, wish: &ApplyDeployment) -> Result<Reply, Fault> {
     let name = &wish.spec.name;
     let deployment = admit(tx, wish)?;
+    restart::retry(tx, name);
     let current = tx.state.current(name).cloned();
     if let (Some(_), Some(current)) = (&deployment, &current)
         && *current.spec == wish.spec

@@ -2,9 +2,10 @@
 
 use super::scale::unknown_service;
 use super::{Tx, with_suggestion};
+use crate::ServiceKey;
 use jaco_model::command::{Reply, RestartTarget};
-use jaco_model::entity::{Desired, Replica, Slot};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName};
+use jaco_model::entity::{Desired, Replica, Rollout, RolloutState, Slot};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ pub(super) fn restart(
             continue;
         }
         ask_again(tx, replica);
+        resume(tx, &(replica.deployment.clone(), replica.service.clone()));
     }
     if !replicas.is_empty() {
         let mut facts = facts(target);
@@ -36,6 +38,48 @@ pub(super) fn restart(
         tx.audit("restart", &facts);
     }
     Ok(Reply::Restarted { instances })
+}
+
+/// Gives a deployment's paused rollouts a fresh attempt: the cause may have been mended. Instances
+/// that wait in a back-off are replaced, for their old fault would end the attempt at once.
+pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
+    for service in tx.state.services_with_replicas(deployment) {
+        if !resume(tx, &(deployment.clone(), service.clone())) {
+            continue;
+        }
+        for replica in slots(tx, deployment, &service) {
+            let has_failed = tx.state.instances_of(&replica.id).any(|instance| {
+                instance.desired == Desired::Run
+                    && instance.status.fault.is_some()
+                    && !instance.status.state.has_process()
+            });
+            if has_failed {
+                ask_again(tx, &replica);
+            }
+        }
+    }
+}
+
+/// Begins a paused rollout anew; `false` if the service has none.
+fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> bool {
+    let rollout = tx.state.rollouts.get(service).filter(|it| it.state == RolloutState::Paused);
+    let Some(paused) = rollout.filter(|_| tx.state.feature_level() >= level::RETRIES) else {
+        return false;
+    };
+    let state = RolloutState::InProgress;
+    tx.state.put(Rollout {
+        state,
+        failures: 0,
+        started_at: tx.now,
+        reason: None,
+        ..paused.as_ref().clone()
+    });
+    tx.touch(&service.0);
+    tx.audit(
+        "rollout_resumed",
+        &[("deployment", service.0.to_string()), ("service", service.1.to_string())],
+    );
+    true
 }
 
 /// Wants every instance on `node` replaced, which the scheduler then does elsewhere.

@@ -42,6 +42,7 @@ pub(super) fn revise(tx: &mut Tx<'_>, content: Content) -> Revision {
         identity: tx.identity.clone(),
         status: RevisionStatus::Active,
         restored_from: content.restored_from,
+        failure: None,
     };
     let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
     let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));

@@ -246,6 +246,10 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
         return Ok(());
     }
     tx.touch(name);
+    let record = tx.state.revision(name, rollout.to).filter(|_| rollout.reason.is_some());
+    if let Some(record) = record.filter(|_| tx.state.feature_level() >= level::RETRIES) {
+        tx.state.put(RevisionRecord { failure: rollout.reason.clone(), ..record.as_ref().clone() });
+    }
     if rollout.state == RolloutState::Paused && !was_paused {
         let mut facts = vec![
             ("deployment", name.to_string()),
@@ -276,7 +280,8 @@ fn settle_revision(
         return Err(stale(format!("revision {number} cannot end as {}", status.as_str())));
     }
     let record = tx.state.revision(name, number).ok_or_else(|| absent("revision", number))?;
-    let record = RevisionRecord { status, ..record.as_ref().clone() };
+    let failure = record.failure.clone().filter(|_| status != RevisionStatus::Active);
+    let record = RevisionRecord { status, failure, ..record.as_ref().clone() };
     if tx.state.put(record) {
         tx.touch(name);
     }

@@ -1,7 +1,7 @@
 //! Deployments and their kept revisions.
 
 use crate::spec::{DeploymentSpec, UpdateOrder};
-use crate::{DeploymentName, Identity, NodeId, Revision, ServiceName, WallMs};
+use crate::{DeploymentName, Fault, Identity, NodeId, Revision, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,6 +76,9 @@ pub struct RevisionRecord {
     pub status: RevisionStatus,
     /// The revision whose content a rollback brought back.
     pub restored_from: Option<Revision>,
+    /// The reason why its rollout failed, with service, instance and host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Fault>,
     /// What changed, in a few words.
     pub summary: String,
 }

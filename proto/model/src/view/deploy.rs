@@ -286,6 +286,9 @@ pub struct RevisionView {
     /// The revision whose content it brought back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<u64>,
+    /// The reason why its rollout failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Fault>,
     /// Image digest by service.
     #[serde(default)]
     pub digests: BTreeMap<String, String>,

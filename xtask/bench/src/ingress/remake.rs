@@ -95,6 +95,7 @@ fn put(state: &mut State, number: usize, fresh: usize) {
         identity: Identity::new("local"),
         status: RevisionStatus::Active,
         restored_from: None,
+        failure: None,
         summary: String::new(),
     };
     let deployment = Deployment {
