@@ -10,7 +10,7 @@ use crate::run::cargo;
 use crate::test::Test;
 use crate::tidy;
 
-/// Check the format, lints, layering and documentation, then run all tests.
+/// Check the format, lints, layering and documentation, and run all tests.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "ci")]
 pub(crate) struct Ci {}
@@ -26,9 +26,10 @@ impl Ci {
         tidy::check()?;
         parts.end("tidy");
         let lints = ["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
-        parts.run("clippy", &mut cargo(lints)?)?;
+        parts.background.add("clippy", cargo(lints)?);
         let mut documentation = cargo(["doc", "--workspace", "--no-deps", "--quiet"])?;
-        parts.run("documentation", documentation.env("RUSTDOCFLAGS", "-D warnings"))?;
+        documentation.env("RUSTDOCFLAGS", "-D warnings");
+        parts.background.add("documentation", documentation);
         Test::all().run_after(parts)
     }
 }

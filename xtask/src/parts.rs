@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use crate::background::{Background, Times};
 use crate::run::step;
 
 /// Tests that are named as the slowest.
@@ -15,14 +16,16 @@ const SLOWEST: usize = 15;
 /// The parts that have ended, and the begin of the next.
 #[derive(Debug)]
 pub(crate) struct Parts {
-    ended: Vec<(&'static str, Duration)>,
+    ended: Times,
+    /// The checks that run beside the tests.
+    pub(crate) background: Background,
     begun: Instant,
 }
 
 impl Parts {
     /// Begins the first part.
     pub(crate) fn begin() -> Self {
-        Self { ended: Vec::new(), begun: now() }
+        Self { ended: Vec::new(), background: Background::default(), begun: now() }
     }
 
     /// Ends a part, all since the one before.
@@ -46,13 +49,14 @@ impl Parts {
         }
         let mut child = nextest.stderr(Stdio::piped()).spawn().context("cannot start nextest")?;
         let told = BufReader::new(child.stderr.take().context("no output of nextest")?);
-        self.pass_on(told, &mut io::stderr().lock())?;
-        child.wait().context("nextest is lost")
+        let checked = self.pass_on(told, &mut io::stderr().lock());
+        checked.and(child.wait().context("nextest is lost"))
     }
 
     /// Passes on what nextest says. Where the time went is told before its summary, so that this
     /// stays the end.
-    fn pass_on(mut self, told: impl BufRead, out: &mut impl Write) -> io::Result<()> {
+    fn pass_on(mut self, told: impl BufRead, out: &mut impl Write) -> Result<()> {
+        let mut checked = Ok(Times::new());
         let mut tests = BTreeSet::new();
         // The line that divides the summary from the tests comes before it.
         let mut divider = Vec::new();
@@ -61,9 +65,14 @@ impl Parts {
             line.push(b'\n');
             let text = without_colours(&String::from_utf8_lossy(&line));
             tests.extend(ended_test(&text));
+            if text.trim_start().starts_with("Starting ") {
+                self.background.start();
+            }
             if text.trim_start().starts_with("Summary [") {
                 self.end("tests");
-                write!(out, "{}", self.table(&tests))?;
+                checked = self.background.finish();
+                self.end("the rest of the checks beside the tests");
+                write!(out, "{}", self.table(checked.as_deref().unwrap_or_default(), &tests))?;
             }
             out.write_all(&std::mem::take(&mut divider))?;
             if text.starts_with('─') {
@@ -72,15 +81,20 @@ impl Parts {
                 out.write_all(&line)?;
             }
         }
-        out.write_all(&divider)
+        out.write_all(&divider)?;
+        // No check is skipped, whatever the runner printed.
+        checked.and(self.background.finish()).map(drop)
     }
 
-    fn table(&self, tests: &BTreeSet<(Duration, String)>) -> String {
+    fn table(&self, checks: &[(&str, Duration)], tests: &BTreeSet<(Duration, String)>) -> String {
         let all: f64 = self.ended.iter().map(|(_, time)| time.as_secs_f64()).sum();
         let mut table = format!("\n{all:>7.0} s  in all, of which\n");
         for (name, time) in &self.ended {
             let time = time.as_secs_f64();
             table += &format!("{time:>7.0} s  {:>3.0} %  {name}\n", 100.0 * time / all);
+        }
+        for (name, time) in checks {
+            table += &format!("{:>7.0} s  beside the tests: {name}\n", time.as_secs_f64());
         }
         table += "\nThe slowest tests:\n";
         for (time, test) in tests.iter().rev().take(SLOWEST) {
@@ -91,7 +105,7 @@ impl Parts {
 }
 
 #[expect(clippy::disallowed_methods, reason = "how long parts take is what is told here")]
-fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
@@ -127,6 +141,16 @@ mod tests {
             ("     Summary [1461.095s] 1424 tests run: 1423 passed", None),
         ] {
             assert_eq!(ended_test(&without_colours(line)), is, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_check_that_fails_beside_the_tests_fails_the_run() {
+        for told in [" Starting 1 test\n Summary [ 1.000s] 1 test run: 1 passed\n", ""] {
+            let mut parts = Parts::begin();
+            parts.background.add("lints", Command::new("false"));
+            let error = parts.pass_on(told.as_bytes(), &mut Vec::new()).unwrap_err();
+            assert!(error.to_string().starts_with("lints failed"), "{error}");
         }
     }
 

@@ -58,18 +58,17 @@ impl Test {
         println!("==> build the static probe");
         let probe = Artifact { package: "jaco-probe", is_static: true, is_release: false };
         let probe = build_binary(probe)?;
-        println!("==> build jaco");
-        let jaco = Artifact { package: "jaco", is_static: false, is_release: false };
-        let jaco = build_binary(jaco)?;
         let has_nextest = has_nextest()?;
         let tests: &[&str] = if self.engines { &ENGINES } else { &["--workspace"] };
         println!("==> build the tests");
         let built = runner(has_nextest, &[tests, &["--no-run"]].concat(), &[])?.status()?;
         ensure!(built.success(), "the tests cannot be built: {built}");
+        // After the tests, whose many crates keep all cores busy while the libraries are built.
+        let jaco = build_binary(Artifact { package: "jaco", is_static: false, is_release: false })?;
         parts.end("build");
         if self.filters.is_empty() && !self.engines {
             // On its own: in one build with the rest, the product would have the mistakes too.
-            parts.run("find mistakes put in on purpose", &mut mistakes(has_nextest)?)?;
+            parts.background.add("find mistakes put in on purpose", mistakes(has_nextest)?);
         }
         let mut runner = runner(has_nextest, tests, &self.filters)?;
         runner.env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
@@ -83,6 +82,7 @@ impl Test {
         if has_nextest {
             return Ok(exit_code(parts.test(&mut runner)?));
         }
+        parts.background.finish()?;
         println!("==> test");
         Ok(exit_code(runner.status().context("cannot start the test runner")?))
     }
