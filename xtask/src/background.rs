@@ -7,9 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::parts::now;
+use crate::run::root;
 
-/// The lowest priority. On Linux it is a thread's own, and its children inherit it.
-const NICENESS: i32 = 19;
+/// Runs its arguments only when nothing else wants a processor, and ends them with this program. The
+/// kernel shares time between sessions first, so their own session needs the lowest priority too.
+const WHEN_IDLE: &str =
+    r#"echo 19 >/proc/self/autogroup; exec setpriv --pdeathsig TERM chrt --idle 0 "$@""#;
 
 /// The name of each check, with its time.
 pub(crate) type Times = Vec<(&'static str, Duration)>;
@@ -31,8 +34,7 @@ impl Background {
         let checks = std::mem::take(&mut self.checks);
         self.thread.get_or_insert_with(|| {
             thread::spawn(|| {
-                rustix::process::nice(NICENESS)?;
-                checks.into_iter().map(|(name, command)| Ok((name, run(name, command)?))).collect()
+                checks.into_iter().map(|(name, command)| Ok((name, run(name, &command)?))).collect()
             })
         });
     }
@@ -44,7 +46,19 @@ impl Background {
     }
 }
 
-fn run(name: &str, mut command: Command) -> Result<Duration> {
+fn run(name: &str, check: &Command) -> Result<Duration> {
+    let mut command = Command::new("setsid");
+    command
+        .args(["--wait", "sh", "-c", WHEN_IDLE, name])
+        .arg(check.get_program())
+        .args(check.get_args());
+    command.current_dir(root()?);
+    for (key, value) in check.get_envs() {
+        match value {
+            Some(value) => command.env(key, value),
+            None => command.env_remove(key),
+        };
+    }
     let begun = now();
     let output = command.output().with_context(|| format!("cannot start {name}"))?;
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

@@ -6,7 +6,7 @@ use crate::choose::Refusals;
 use crate::filter::Reason;
 use crate::service::Service;
 use jaco_model::spec::{PlacementPolicy, ServiceSpec};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, ServiceName};
 use std::collections::BTreeMap;
 
 /// Nodes named one by one; the others are counted by reason.
@@ -50,6 +50,13 @@ pub(crate) fn held(service: &Service<'_>, unavailable: u32) -> Fault {
         "held: {ready} of {wanted} replicas are ready and at most {unavailable} may be away"
     );
     Fault::new(ErrorCode::Unschedulable, message).with("reason", "rollout_invariant_hold")
+}
+
+/// The reason of a slot that takes turns with another service.
+pub(crate) fn awaits_peer(peer: &ServiceName) -> Fault {
+    let message = format!("waits until {peer}, which has the same image, serves its new version");
+    let fault = Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", peer);
+    fault.with("hint", "update_config.parallelism: 0 does not wait")
 }
 
 fn code(spec: &ServiceSpec, refusals: &Refusals<'_>) -> ErrorCode {

@@ -91,6 +91,8 @@ impl Timers {
         let restarts = instance.status.restarts;
         let known = before.watched.get(&instance.id).copied();
         let same = known.filter(|watch| watch.phase == phase && watch.restarts == restarts);
+        // A new leader does not know what the last one excused.
+        let is_excused = is_excused || (known.is_none() && phase == Phase::Ready);
         let excused_exits = if is_excused {
             exits(&instance.status)
         } else {

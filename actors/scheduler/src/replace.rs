@@ -12,9 +12,10 @@ use crate::place::Beside;
 use crate::rollout::is_on_trial;
 use crate::service::Service;
 use crate::slots::SlotView;
-use jaco_model::entity::{Desired, Drain, Instance, Rollout, RolloutState};
+use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Rollout, RolloutState};
 use jaco_model::spec::{UpdateOrder, UpdatePolicy};
 use jaco_model::{NodeId, ServiceName, level};
+use jaco_state::{is_up_to_date, shown_instance, shown_state};
 use std::sync::Arc;
 
 /// Replicas that move off one drained node at a time.
@@ -162,6 +163,11 @@ impl<'a> Pass<'a> {
                 // There is no room for both at once: one after the other, then.
                 Ok(_) | Err(_) => {}
             }
+            // Such steps have no old instance to fall back on, so they do wait for `monitor`.
+            let in_flight = service.slots.iter().filter(|slot| is_in_flight(slot)).count();
+            if (1..=in_flight).contains(&(policy.parallelism as usize)) {
+                return false;
+            }
         }
         self.stop_first(service, slot, policy)
     }
@@ -200,7 +206,11 @@ impl<'a> Pass<'a> {
         };
         let unavailable = max_unavailable(service, policy);
         let is_ready = service.slots[slot].is_ready();
-        if is_ready && policy.parallelism != 0 && self.awaits_peer_service(service) {
+        if is_ready
+            && policy.parallelism != 0
+            && let Some(peer) = self.awaited_peer(service)
+        {
+            service.slots[slot].why = Some(explain::awaits_peer(peer));
             return false;
         }
         if is_ready && !service.take_ready(unavailable) {
@@ -233,10 +243,10 @@ impl<'a> Pass<'a> {
             && service.record.is_stop_first(&service.spec.name)
     }
 
-    /// Returns whether another stop-first service with the same image is being replaced. The two may be
+    /// Returns another stop-first service with the same image that is being replaced. The two may be
     /// members of one cluster, as `etcd1` and `etcd2` are. Different programs do not wait for each
     /// other: the first might need the new version of the second.
-    fn awaits_peer_service(&self, service: &Service<'a>) -> bool {
+    fn awaited_peer(&self, service: &Service<'a>) -> Option<&'a ServiceName> {
         let has_begun = |name: &ServiceName| {
             let key = (service.key.0.clone(), name.clone());
             let is_open = |it: &&Rollout| {
@@ -257,7 +267,32 @@ impl<'a> Pass<'a> {
                 && service.record.is_stop_first(&other.name)
                 && depends::level_reached(self, service.deployment, service.record, other)
         });
-        !has_begun(&service.spec.name) && peers.any(|other| has_begun(&other.name))
+        let peer = peers.find(|other| {
+            other.name != service.spec.name
+                && (has_begun(&other.name) || self.is_down_in_change(service, &other.name))
+        });
+        peer.filter(|_| !has_begun(&service.spec.name)).map(|peer| &peer.name)
+    }
+
+    /// Returns whether this revision changes a peer of which a replica does not serve: it failed before a
+    /// rollback, or its node was lost.
+    fn is_down_in_change(&self, service: &Service<'a>, peer: &ServiceName) -> bool {
+        let key = (service.key.0.clone(), peer.clone());
+        let ran_before = self
+            .rollout(&key)
+            .is_some_and(|it| it.from.is_some() || it.to != service.record.number);
+        ran_before
+            && self.state.replicas_of(&key).any(|replica| {
+                shown_instance(self.state, replica).is_some_and(|it| {
+                    let is_changed = it.revision == service.record.number
+                        || !is_up_to_date(self.state, replica, it);
+                    is_changed
+                        && !matches!(
+                            shown_state(self.state, it),
+                            InstanceState::Running | InstanceState::Completed
+                        )
+                })
+            })
     }
 }
 
@@ -304,6 +339,8 @@ fn holds_next_step(slot: &SlotView<'_>, policy: &UpdatePolicy) -> bool {
     match slot.current {
         Some(_) if !slot.outdated.is_empty() => true,
         Some(new) if overlaps && new.status.state.is_ready() => false,
+        // The room that its old instance has left is its own.
+        None if is_next(slot) && slot.last_ended().is_some() => true,
         _ => is_in_flight(slot),
     }
 }

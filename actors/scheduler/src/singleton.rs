@@ -17,6 +17,11 @@ impl<'a> Pass<'a> {
             |last: &&Instance| last.status.leased && !self.state.nodes.contains_key(&last.node);
         let removed = slot.last_ended().filter(is_removed);
         let earlier = slot.lost.iter().chain(&slot.abandoned).copied().chain(removed);
+        // A successor on another node was placed only after the lease had expired.
+        let last = slot.lost.last().copied().or(slot.last_ended());
+        let is_over =
+            |old: &Instance| last.is_some_and(|last| last.id > old.id && last.node != old.node);
+        let earlier = earlier.filter(|old| !(old.status.leased && is_over(old)));
         // No short cut: each of them needs its timer.
         earlier.fold(None, |reason, instance| self.await_lease(instance).or(reason))
     }

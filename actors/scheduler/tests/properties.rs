@@ -185,7 +185,12 @@ fn check_filters(world: &World, steps: &[&Step]) {
             let slots: BTreeSet<&ReplicaId> = staying.map(|i| &i.id.replica).collect();
             assert!(slots.len() <= limit as usize, "too many on {}", node.name);
         }
-        let specs = there.iter().map(|i| world.state.spec_of(i).unwrap());
+        // A stop-first successor and the instance it waits for never run together.
+        let runs_with_it = |other: &&&Arc<Instance>| match other.id.replica == *replica {
+            true => other.id == id || !world.is_held_back(instance),
+            false => !world.is_held_back(other),
+        };
+        let specs = there.iter().filter(runs_with_it).map(|i| world.state.spec_of(i).unwrap());
         let memory: u64 = specs.clone().map(|s| s.container.resources.reserved_memory).sum();
         let new = spec.container.resources.reserved_memory;
         assert!(new == 0 || memory <= node.facts.capacity.memory, "{} is overfull", node.name);

@@ -208,6 +208,7 @@ impl World {
             // Nobody is there to hear it.
             Io::Send(_) | Io::EncodeSnapshot { .. } => {}
             Io::TellRemoved(node) => self.told.push(node),
+            Io::SetKillList(list) if list.is_empty() => {}
             other => panic!("a single member asks for {other:?}"),
         }
     }

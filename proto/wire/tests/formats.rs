@@ -76,20 +76,22 @@ fn snapshot_format_1_is_what_it_was() {
 
 /// Format 2 adds only who can read it.
 #[test]
-fn format_2_is_what_it_was() {
-    let command = json!({"type": "node_cordon", "node": "n1"});
-    let entry = encode_entry(&header(), &command, 2).unwrap();
-    check_golden("entry-v2.bin", &entry);
-    assert_eq!(decode_entry::<Value>(&entry).unwrap(), (header(), command));
-    let mut expected = snapshot();
-    expected.header.feature_level = 2;
-    let bytes = encode_snapshot(&expected.header, &expected.sections).unwrap();
-    check_golden("snapshot-v2.bin", &bytes);
-    assert_eq!(decode_snapshot(&bytes).unwrap(), expected);
-    let mut newer = bytes;
-    newer[8] = 3;
-    let refused = decode_snapshot(&newer).unwrap_err().to_string();
-    assert!(refused.contains("needs jaco v0.2.0 or newer"), "{refused}");
+fn formats_2_and_3_are_what_they_were() {
+    for level in [2, 3] {
+        let command = json!({"type": "node_cordon", "node": "n1"});
+        let entry = encode_entry(&header(), &command, level).unwrap();
+        check_golden(&format!("entry-v{level}.bin"), &entry);
+        assert_eq!(decode_entry::<Value>(&entry).unwrap(), (header(), command));
+        let mut expected = snapshot();
+        expected.header.feature_level = level;
+        let bytes = encode_snapshot(&expected.header, &expected.sections).unwrap();
+        check_golden(&format!("snapshot-v{level}.bin"), &bytes);
+        assert_eq!(decode_snapshot(&bytes).unwrap(), expected);
+        let mut newer = bytes;
+        newer[8] = 99;
+        let refused = decode_snapshot(&newer).unwrap_err().to_string();
+        assert!(refused.contains(&format!("needs jaco v0.{level}.0 or newer")), "{refused}");
+    }
 }
 
 #[test]
@@ -98,7 +100,7 @@ fn unknown_versions_are_refused_by_name() {
     assert_eq!(entry[..2], [8, 1], "the format is the first field");
     entry[1] = 9;
     let refused = decode_entry::<Value>(&entry);
-    assert!(matches!(refused, Err(Error::UnknownFormat { found: 9, supported: 2, .. })));
+    assert!(matches!(refused, Err(Error::UnknownFormat { found: 9, supported: 3, .. })));
 
     let s = snapshot();
     let mut bytes = encode_snapshot(&s.header, &s.sections).unwrap();

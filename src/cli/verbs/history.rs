@@ -32,9 +32,12 @@ pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
             ]);
         }
         let failures = revisions.iter().filter_map(|revision| {
-            let fault = revision.failure.as_ref()?;
-            let [instance, host] = ["instance", "host"].map(|key| fault.detail(key).unwrap_or("-"));
-            Some(format!("Revision {} failed: {instance} on {host}: {fault}\n", revision.revision))
+            let [instance, host, code, message] =
+                ["instance", "host", "code", "message"].map(|key| revision.failure.get(key));
+            Some(format!(
+                "Revision {} failed: {} on {}: {}: {}\n",
+                revision.revision, instance?, host?, code?, message?
+            ))
         });
         table.text() + &failures.collect::<String>()
     });

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Stack, pause, served_stack, with_cluster, without_a_gap};
 use jaco_lab::until;
 use serde_json::json;
@@ -13,10 +13,29 @@ const SOON: Duration = Duration::from_secs(40);
 fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result<()> {
     with_cluster("maintenance", 5, 3, |c| {
         let stack = Stack::new("shop", served_stack(3))?;
+        roll_and_scale(c, &stack)?;
         maintain(c, &stack, 3)?;
         (3..5).try_for_each(|node| c.join(node, 0))?;
         maintain(c, &stack, 5)?;
         a_label_moves_replicas_only_when_asked(c)
+    })
+}
+
+fn roll_and_scale(c: &mut Cluster, stack: &Stack) -> Result<()> {
+    c.node(0).ok(&["apply", &stack.path()])?;
+    let mut next = served_stack(3);
+    next["services"]["web"]["environment"] = json!({ "VERSION": "2" });
+    stack.write(next)?;
+    without_a_gap(c, 0, "a rollout, scaling and a rollback", |c| {
+        for change in [
+            ["apply", &stack.path()],
+            ["scale", "shop/web=6"],
+            ["scale", "shop/web=3"],
+            ["rollback", "shop"],
+        ] {
+            c.node(0).ok(&change)?;
+        }
+        until_web(c, "the end of the old replicas", |nodes| nodes.len() == 3)
     })
 }
 
@@ -31,16 +50,19 @@ fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
     c.node(0).ok(&["apply", &stack.path()])?;
     restart_each_daemon(c, &all)?;
 
-    let (lost, drained) = (size - 1, c.node(size - 2).name().to_owned());
-    c.lab().isolate(c.node(lost).name())?;
+    // The first node is the one that asks.
+    let victim = |c: &Cluster| web_nodes(c)?.pop().filter(|node| *node > 0).context("no replica");
+    c.lab().isolate(c.node(victim(c)?).name())?;
     until_web(c, "a replacement", |nodes| nodes.len() > size)?;
     without_a_gap(c, 0, "the return of a node", |c| {
         c.lab().heal()?;
         c.healthy(&all)?;
         until_web(c, "the end of the duplicate", |nodes| nodes.len() == size)
     })?;
+    let emptied = victim(c)?;
+    let drained = c.node(emptied).name().to_owned();
     without_a_gap(c, 0, "a drain", |c| c.node(0).ok(&["node", "drain", &drained]).map(drop))?;
-    ensure!(c.node(size - 2).containers("shop")?.is_empty(), "{drained} is not empty");
+    ensure!(c.node(emptied).containers("shop")?.is_empty(), "{drained} is not empty");
     c.node(0).ok(&["node", "uncordon", &drained]).map(drop)
 }
 
@@ -75,8 +97,14 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
 fn until_web(c: &Cluster, what: &str, holds: impl Fn(&[usize]) -> bool) -> Result<()> {
     until(what, SOON, || {
         pause(Duration::from_millis(100));
-        let mut all = c.containers("shop")?;
-        all.retain(|(_, one)| one.service == "web" && one.state == "running");
-        Ok(holds(&all.iter().map(|(node, _)| *node).collect::<Vec<_>>()).then_some(()))
+        Ok(holds(&web_nodes(c)?).then_some(()))
     })
+}
+
+fn web_nodes(c: &Cluster) -> Result<Vec<usize>> {
+    let all = c.containers("shop")?.into_iter();
+    Ok(all
+        .filter(|(_, one)| one.service == "web" && one.state == "running")
+        .map(|(node, _)| node)
+        .collect())
 }

@@ -1,7 +1,10 @@
 //! Changes that users do not notice, and the one kind they must.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use jaco_it::{Client, Stack, Watch, probe, with_node};
+use jaco_lab::until;
 use serde_json::json;
 
 #[test]
@@ -21,10 +24,11 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
         client.wait_for_more_than(50)?;
         let (answered, failed) = client.stop()?;
         ensure!(watch.lowest >= 3, "{watch:?}");
-        ensure!(watch.highest == 4, "one at a time, and the new one first: {watch:?}");
+        ensure!((4..=5).contains(&watch.highest), "one starts while at most one drains: {watch:?}");
         ensure!(answered > 50 && failed.is_empty(), "{answered} answers, and {failed:#?}");
-        let after = c.containers("shop")?;
-        ensure!(after.len() == 3, "{after:#?}");
+        let after = until("the last old replica to drain", Duration::from_secs(30), || {
+            Ok(Some(c.containers("shop")?).filter(|all| all.len() == 3))
+        })?;
         for (new, old) in after.iter().zip(&before) {
             ensure!(new.replica == old.replica && new.generation == old.generation + 1);
         }

@@ -274,8 +274,8 @@ impl FirewallCore {
 
     /// Whether something else is wanted than what was written.
     fn is_behind(&self) -> bool {
-        let wanted = self.wanted.as_ref().map(|(_, wanted)| wanted.as_ref());
-        wanted.is_some() && wanted != self.installed.as_deref()
+        // Equal pointers spare the comparison of every rule, which each step would make.
+        self.wanted.as_ref().is_some_and(|(_, wanted)| Some(wanted) != self.installed.as_ref())
     }
 
     fn recovered(&mut self) {

@@ -130,7 +130,11 @@ impl Task {
             let message = "stopped until its node reaches the majority again";
             self.fault = Some(Fault::new(ErrorCode::QuorumLost, message));
         }
-        self.lease_term.is_some_and(|term| !cx.lease.is_valid(cx.now.mono, term))
+        // The next daemon must be able to name the container to the watchdog without the engine.
+        let id = self.container.as_ref().map(|container| &container.id);
+        let is_unreported =
+            self.instance.status.leased && self.instance.status.container_id.as_ref() != id;
+        is_unreported || self.lease_term.is_some_and(|term| !cx.lease.is_valid(cx.now.mono, term))
     }
 
     pub(crate) fn while_created(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {

@@ -5,7 +5,7 @@
 
 use crate::Effect;
 use crate::orders::{Orders, Subject};
-use crate::task::{Phase, Task};
+use crate::task::Task;
 use jaco_kit_core::Mono;
 use jaco_model::{InstanceId, lease};
 use jaco_state::State;
@@ -59,8 +59,8 @@ impl Lease {
         self.needed_since.map(|_| self.renew_at)
     }
 
-    /// The containers that the watchdog kills, each with its deadline. `None` while this daemon
-    /// knows too little to replace the list of the one before.
+    /// The containers that the watchdog kills, each with its deadline. `None` before the first
+    /// renewal: the list of the daemon before stays in force.
     pub(crate) fn kill_list(
         self,
         tasks: &BTreeMap<InstanceId, Task>,
@@ -68,12 +68,7 @@ impl Lease {
         let mut list = BTreeMap::new();
         for task in tasks.values().filter(|task| task.leased || task.instance.status.leased) {
             let deadline = self.renewed?.plus(lease::KILL_AFTER);
-            let container = match (&task.container, &task.phase) {
-                (Some(container), _) => container.id.clone(),
-                (None, Phase::Unseen { last, gap: false }) => last.container_id.clone()?,
-                (None, _) => continue,
-            };
-            list.insert(container, deadline);
+            list.extend(task.view().container_id.map(|container| (container, deadline)));
         }
         Some(list)
     }

@@ -5,7 +5,7 @@
 //! | some | all of them | 5 s |
 //! | none | any port | 1 s |
 //!
-//! While the serving replicas have a port open that this one lacks, the wait is 5 s short of the
+//! While the serving replicas have a port open that this one lacks, the wait is three quarters of the
 //! start limit: they can take the traffic meanwhile. It never fails for that, because a standby
 //! opens its port only when the active replica is gone.
 
@@ -102,7 +102,10 @@ impl Task {
         let least = if declared.is_empty() { WORKER_SETTLE } else { cx.settings.settle.min(limit) };
         let is_behind = || {
             let counts = |port: &u16| declared.is_empty() || declared.contains(port);
-            age + cx.settings.settle < limit
+            // A port that a sidecar opens comes only after this one is ready.
+            let sidecar = NetworkMode::Service(self.service.name.clone());
+            age < limit * 3 / 4
+                && self.record.spec.services.values().all(|it| it.container.network_mode != sidecar)
                 && self.ports_of_siblings(cx).difference(open).any(counts)
         };
         self.listens() || (age >= least && !is_behind())

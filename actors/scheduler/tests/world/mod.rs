@@ -181,16 +181,26 @@ impl World {
                 .is_some_and(|node| node.status == NodeStatus::Ready);
             let next = match instance.desired {
                 Desired::Stop => InstanceState::Stopped,
+                Desired::Run if self.is_held_back(&instance) => InstanceState::Pending,
                 Desired::Run => InstanceState::Running,
             };
             let stays = matches!(state, InstanceState::Completed | InstanceState::Failed)
                 && instance.desired == Desired::Run;
-            if alive && state != next && !stays {
+            let is_news = state != next || instance.status.container_id.is_none();
+            if alive && is_news && !stays {
                 self.report(&instance.id, next, None, 0);
                 moved = true;
             }
         }
         moved
+    }
+
+    /// Returns whether a node keeps a stop-first successor from starting.
+    pub(crate) fn is_held_back(&self, instance: &Instance) -> bool {
+        let record = self.state.revision(&instance.deployment, instance.revision);
+        let mut slot = self.state.instances_of(&instance.id.replica);
+        record.is_some_and(|record| record.is_stop_first(&instance.service))
+            && slot.any(|old| old.id < instance.id && old.node == instance.node)
     }
 
     /// What the instance's node says about it.
@@ -203,11 +213,13 @@ impl World {
     ) {
         let instance = self.state.instances.get(id).unwrap_or_else(|| panic!("no {id}")).clone();
         let volumes = self.volumes_of(&instance);
+        let is_made = state != InstanceState::Pulling
+            && fault.as_ref().is_none_or(|fault| fault.code != ErrorCode::ImagePullFailed);
         let report = InstanceReport {
             id: id.clone(),
             state,
             fault,
-            container_id: None,
+            container_id: is_made.then(|| id.to_string()),
             addresses: BTreeMap::new(),
             restarts: instance.status.restarts + more_restarts,
             exit_code: (state == InstanceState::Completed).then_some(0),

@@ -101,7 +101,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
             service.singleton = true;
             service.update.order = UpdateOrder::StopFirst;
         }
-        "stays" => service.rebalance = false,
+
         "ends" => service.restart.condition = RestartCondition::None,
         _ => set_placement(service, key, value),
     }
@@ -175,6 +175,7 @@ fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) 
     service.container.mounts.push(Mount { kind, target: format!("/{key}"), read_only: false });
     service.update.order = UpdateOrder::StopFirst;
     service.update.max_unavailable = 1;
+    service.rollback.order = UpdateOrder::StopFirst;
 }
 
 fn depend(service: &mut ServiceSpec, value: &str) {

@@ -5,7 +5,7 @@ use super::{Tx, with_suggestion};
 use crate::ServiceKey;
 use jaco_model::command::{Reply, RestartTarget};
 use jaco_model::entity::{Desired, Replica, Rollout, RolloutState, Slot};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -41,17 +41,15 @@ pub(super) fn restart(
 }
 
 /// Gives a deployment's paused rollouts a fresh attempt: the cause may have been mended. Instances
-/// that wait in a back-off are replaced, for their old fault would end the attempt at once.
+/// that failed are replaced, so that the attempt is judged by its own.
 pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
     for service in tx.state.services_with_replicas(deployment) {
-        if !resume(tx, &(deployment.clone(), service.clone())) {
-            continue;
-        }
+        let Some(began) = resume(tx, &(deployment.clone(), service.clone())) else { continue };
         for replica in slots(tx, deployment, &service) {
             let has_failed = tx.state.instances_of(&replica.id).any(|instance| {
-                instance.desired == Desired::Run
-                    && instance.status.fault.is_some()
-                    && !instance.status.state.has_process()
+                let status = &instance.status;
+                let has_crashed = instance.created_at >= began && status.restarts > 0;
+                instance.desired == Desired::Run && (status.fault.is_some() || has_crashed)
             });
             if has_failed {
                 ask_again(tx, &replica);
@@ -60,12 +58,10 @@ pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
     }
 }
 
-/// Begins a paused rollout anew; `false` if the service has none.
-fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> bool {
+/// Begins a paused rollout anew, if the service has one, and returns when it began before.
+fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
     let rollout = tx.state.rollouts.get(service).filter(|it| it.state == RolloutState::Paused);
-    let Some(paused) = rollout.filter(|_| tx.state.feature_level() >= level::RETRIES) else {
-        return false;
-    };
+    let paused = rollout.filter(|_| tx.state.feature_level() >= level::RETRIES)?.clone();
     let state = RolloutState::InProgress;
     tx.state.put(Rollout {
         state,
@@ -79,7 +75,7 @@ fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> bool {
         "rollout_resumed",
         &[("deployment", service.0.to_string()), ("service", service.1.to_string())],
     );
-    true
+    Some(paused.started_at)
 }
 
 /// Wants every instance on `node` replaced, which the scheduler then does elsewhere.

@@ -286,9 +286,9 @@ pub struct RevisionView {
     /// The revision whose content it brought back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<u64>,
-    /// The reason why its rollout failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<Fault>,
+    /// The reason why its rollout failed: `code`, `message`, `instance`, `host` and other details.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failure: BTreeMap<String, String>,
     /// Image digest by service.
     #[serde(default)]
     pub digests: BTreeMap<String, String>,

@@ -5,7 +5,7 @@ use super::overlay;
 use crate::event::HostId;
 use crate::host::{Host, Process, Standing};
 use crate::world::World;
-use jaco_model::entity::{AuditEvent, Node, NodeStatus};
+use jaco_model::entity::{AuditEvent, Node, NodeStatus, Replica};
 use jaco_model::{DeploymentName, ErrorCode};
 use jaco_raft_core::Role;
 use jaco_state::{DeploymentStatus, State, StatusOfDeployment, deployment_status};
@@ -122,14 +122,22 @@ fn check_leader(running: &[(&Host, &Process)]) -> Result<(), String> {
     }
 }
 
-/// A node is ready and stays, or waits for an operator who must first see to a failed rollout.
+/// A node is ready and stays, or waits for an operator who must first see to a failed rollout or to data.
 fn is_at_rest(state: &State, node: &Node) -> bool {
     let is_paused = |name: &DeploymentName| {
         let deployment = state.deployments.get(name);
         deployment.is_some_and(|d| deployment_status(state, d).status == DeploymentStatus::Paused)
     };
-    let is_held = || state.instances_on(&node.id).any(|of| is_paused(&of.deployment));
+    let is_held = || {
+        state
+            .instances_on(&node.id)
+            .any(|of| is_paused(&of.deployment) || waits_for_data(&state.replicas[&of.id.replica]))
+    };
     node.status == NodeStatus::Ready && (node.leaving.is_none() || is_held())
+}
+
+fn waits_for_data(replica: &Replica) -> bool {
+    replica.waiting.as_ref().is_some_and(|why| why.code == ErrorCode::VolumeWaiting)
 }
 
 /// Every deployment is as wanted or says why not.
@@ -144,12 +152,11 @@ fn check_deployments(state: &State) -> Result<(), String> {
             | DeploymentStatus::Updating
             | DeploymentStatus::Deleting => false,
         };
-        // Data that went with a removed node waits for an operator.
+        // Data on a node that is or was being removed waits for an operator.
         let mut replicas = state.replicas.values().filter(|of| of.deployment == deployment.name);
-        let lacks_data = state.volumes.values().any(|of| !state.nodes.contains_key(&of.node))
-            && replicas.any(|of| {
-                of.waiting.as_ref().is_some_and(|why| why.code == ErrorCode::VolumeWaiting)
-            });
+        let leaves = |node| state.nodes.get(node).is_none_or(|node| node.leaving.is_some());
+        let lacks_data = state.volumes.values().any(|of| leaves(&of.node))
+            && replicas.any(|of| waits_for_data(of));
         if !is_explained && !lacks_data {
             return Err(format!("{} is {status:?}: {details:?}", deployment.name));
         }

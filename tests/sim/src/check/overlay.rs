@@ -75,12 +75,15 @@ fn check_names(
     let Some(spec) = spec else { return Ok(()) };
     for service in spec.services.keys() {
         let Some(name) = QueryName::from_text(service.as_str()) else { continue };
-        let ready = state.instances.values().filter(|instance| {
-            instance.deployment == asker.deployment
-                && instance.service == *service
-                && instance.status.state.is_ready()
-        });
-        let expected: BTreeSet<Ipv4Addr> = ready.flat_map(|ready| addresses(ready)).collect();
+        let those = |holds: fn(InstanceState) -> bool| -> BTreeSet<Ipv4Addr> {
+            let all = state
+                .instances
+                .values()
+                .filter(|it| it.deployment == asker.deployment && it.service == *service);
+            all.filter(|it| holds(it.status.state)).flat_map(|it| addresses(it)).collect()
+        };
+        let ready = those(InstanceState::is_ready);
+        let expected = if ready.is_empty() { those(InstanceState::has_process) } else { ready };
         let question = Question { name: &name, kind: kind::A };
         let told: BTreeSet<Ipv4Addr> = match answer(&process.zones, source, question) {
             Answer::Addresses(addresses) => addresses.iter().copied().collect(),

@@ -287,19 +287,23 @@ fn the_state_becomes_tables() {
             .ask(WEB, "_http._tcp.web SRV")
             .contains("0 1 80 webshop-web-1.webshop.jaco.internal.")
     );
-    // Not ready, without a replica, in another's namespace.
-    assert!(cluster.ask(WEB, "db A").starts_with("NOERROR | SOA"));
+    // Not ready but the only one, without a replica, in another's namespace.
+    assert_eq!(cluster.ask(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
     assert_eq!(cluster.ask(WEB, "tasks.db A"), "NOERROR | 10.81.0.131 ttl=5");
     assert!(cluster.ask(WEB, "lone A").starts_with("NOERROR | SOA"));
     assert!(cluster.ask(WEB, "side A").starts_with("NOERROR | SOA"));
     assert_eq!(cluster.ask("10.81.0.130", "web A"), "silence", "a container of another node");
-    cluster.report("webshop-db-0", InstanceState::Running, &[("_default", "10.81.0.131")]);
+    cluster.report("webshop-db-0", InstanceState::Pending, &[("_default", "10.81.0.131")]);
     assert_eq!(cluster.show(), 1);
-    assert_eq!(cluster.ask(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
+    assert!(cluster.ask(WEB, "db A").starts_with("NOERROR | SOA"));
     for gone in [InstanceState::Degraded, InstanceState::Draining] {
-        cluster.report("webshop-db-0", gone, &[("_default", "10.81.0.131")]);
+        cluster.report("webshop-web-1", gone, &[("_default", "10.81.0.130")]);
         cluster.show();
-        assert!(cluster.ask(WEB, "db A").starts_with("NOERROR | SOA"), "{gone:?}");
+        assert_eq!(
+            cluster.ask(WEB, "web A"),
+            "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5",
+            "{gone:?}"
+        );
     }
 }
 

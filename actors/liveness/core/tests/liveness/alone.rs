@@ -229,7 +229,7 @@ fn who_no_longer_leads_forgets_its_proposals() {
     core.step(at(10_000), Input::Leadership(false));
     assert!(starve(&mut core, 20_000).is_empty());
     let effects = core.step(at(20_000), Input::Leadership(true));
-    assert!(matches!(effects[..], [Effect::Propose { .. }]), "{effects:?}");
+    assert!(matches!(effects[..], [Effect::ProbeWitness, Effect::Propose { .. }]), "{effects:?}");
 }
 
 #[test]

@@ -1,0 +1,112 @@
+//! Updates of programs that are hard to update, and what an apply says when one fails.
+
+use std::net::TcpStream;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Node, Run, Stack, probe, with_node};
+use jaco_lab::until;
+use serde_json::{Value, json};
+
+const SOON: Duration = Duration::from_secs(30);
+
+#[test]
+fn databases_workers_and_members_are_updated() -> Result<()> {
+    with_node("updates", |node| {
+        members_find_each_other_before_they_are_healthy(node)?;
+        a_database_serves_until_its_successor_is_prepared(node)?;
+        a_worker_is_signalled_once_although_the_daemon_restarts(node)?;
+        a_failed_revision_keeps_its_reason_and_its_last_words(node)
+    })
+}
+
+/// One service `app` without a health check, and with a volume: it is replaced stop-first.
+fn compose(more: Value) -> Value {
+    let mut app = probe(more);
+    app["healthcheck"] = json!({ "disable": true });
+    app["volumes"] = json!(["data:/data"]);
+    json!({ "services": { "app": app }, "volumes": { "data": {} } })
+}
+
+/// Each is healthy only if it reaches the other, and the engine would first check in an hour.
+fn members_find_each_other_before_they_are_healthy(node: &Node) -> Result<()> {
+    let member = |other: &str| {
+        let test = ["CMD", "/probe", "check", &format!("http://{other}:8080/")];
+        probe(
+            json!({ "healthcheck": { "test": test, "interval": "1h", "start_interval": null, "start_period": null } }),
+        )
+    };
+    let stack = Stack::new("kv", json!({ "services": { "a": member("b"), "b": member("a") } }))?;
+    node.ok(&["apply", &stack.path(), "--timeout", "30s"]).map(drop)
+}
+
+fn a_database_serves_until_its_successor_is_prepared(node: &Node) -> Result<()> {
+    let mut db = compose(
+        json!({ "ports": ["5432:8080"], "x-jaco": { "drain_timeout": "1h", "start_limit": "5s" } }),
+    );
+    let stack = Stack::new("db", db.clone())?;
+    let apply = ["apply", &stack.path(), "--no-rollback", "--timeout", "30s"];
+    node.ok(&apply)?;
+    let old = node.container("db", "app")?;
+
+    db["volumes"]["later"] = json!({ "external": true });
+    db["services"]["app"]["volumes"] = json!(["data:/data", "later:/later"]);
+    stack.write(db)?;
+    node.json(&apply)?.exits(1)?;
+    ensure!(
+        node.containers("db")?.contains(&old),
+        "it was stopped for a successor that cannot start"
+    );
+
+    // The cause is mended, the file is the same, and an idle client does not hold the change up.
+    Run::of(&mut node.host().docker(["volume", "create", "later"]))?.exits(0)?;
+    let _idle = TcpStream::connect((node.host().address(), 5432))?;
+    node.ok(&apply)?;
+    ensure!(!node.containers("db")?.contains(&old), "the second apply replaced nothing");
+    Ok(())
+}
+
+/// The apply that waits meanwhile outlives the restart too.
+fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> Result<()> {
+    let worker = |on_signal: &str| {
+        compose(
+            json!({ "command": ["worker"], "stop_grace_period": "6s", "environment": { "PROBE_SIGTERM": on_signal } }),
+        )
+    };
+    let stack = Stack::new("jobs", worker("ignore"))?;
+    node.ok(&["apply", &stack.path()])?;
+    stack.write(worker("exit"))?;
+    let apply = node
+        .command(&["apply", &stack.path()])
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let signals = |node: &Node| {
+        anyhow::Ok(
+            node.jaco(&["logs", "jobs-app-0.g1"])?.exits(0)?.stdout.matches("probe: got").count(),
+        )
+    };
+    until("the stop signal", SOON, || Ok((signals(node)? > 0).then_some(())))?;
+    let running = node.containers("jobs")?.iter().filter(|one| one.state == "running").count();
+    ensure!(running == 1, "{running} writers on one volume");
+    node.daemon().kill()?;
+    node.daemon().start_again()?;
+    let applied = apply.wait_with_output()?;
+    ensure!(applied.status.success(), "{}", String::from_utf8_lossy(&applied.stderr));
+    ensure!(signals(node)? == 1, "it was signalled again");
+    Ok(())
+}
+
+fn a_failed_revision_keeps_its_reason_and_its_last_words(node: &Node) -> Result<()> {
+    let stack = Stack::new("crash", compose(json!({})))?;
+    node.ok(&["apply", &stack.path()])?;
+    stack.write(compose(json!({ "command": ["job", "0", "3"] })))?;
+    let said = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
+    for part in ["crash-app-0.g2", "process ended with code 3", "probe: job done"] {
+        ensure!(said.contains(part), "{said}");
+    }
+    let failure = &node.ok(&["history", "crash"])?[1]["failure"];
+    ensure!(failure["exit_code"] == "3" && failure["host"] == node.name(), "{failure:#}");
+    Ok(())
+}
