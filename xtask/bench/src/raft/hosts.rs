@@ -12,7 +12,7 @@ use super::Bench;
 use super::failover::Cluster;
 use super::jaco::Jaco;
 use super::members::beside_swarm;
-use super::swarm::Swarm;
+use super::swarm::{Swarm, probe_image};
 use crate::measure::{percentile, rest, stopwatch};
 use crate::{Figure, Goal, Sink};
 
@@ -23,7 +23,7 @@ const HOSTS: usize = 3;
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Pause between two looks.
-const LOOK: Duration = Duration::from_millis(25);
+const LOOK: Duration = Duration::from_millis(50);
 
 const FROZEN_FOR: Duration = Duration::from_secs(20);
 
@@ -121,11 +121,9 @@ fn seconds(name: String, value: f64, goal: f64) -> Figure {
 fn of_swarm(bench: &Bench) -> Result<Vec<Times>> {
     let hosts = bench.hosts(HOSTS)?;
     let mut swarm = Swarm::start(hosts)?;
-    // By its id, or Swarm waits for a registry at every start.
-    let image = hosts[0].engine().get(&format!("/images/{PROBE_IMAGE}/json"))?;
     let service = json!({
         "Name": "web",
-        "TaskTemplate": { "ContainerSpec": { "Image": image["Id"] } },
+        "TaskTemplate": { "ContainerSpec": { "Image": probe_image(&hosts[0])? } },
         "Mode": { "Replicated": { "Replicas": HOSTS } },
     });
     hosts[0].engine().post("/services/create", &service)?;
@@ -230,7 +228,7 @@ impl Loss {
     }
 }
 
-fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
+pub(super) fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
     until(what, LIMIT, || {
         let holds = holds()?;
         if !holds {
@@ -248,6 +246,6 @@ fn running<'a, O: Orchestrator>(hosts: impl IntoIterator<Item = &'a Host>) -> Re
     hosts.into_iter().map(on).sum()
 }
 
-fn count(list: &Value, holds: impl Fn(&&Value) -> bool) -> usize {
+pub(super) fn count(list: &Value, holds: impl Fn(&&Value) -> bool) -> usize {
     list.as_array().into_iter().flatten().filter(holds).count()
 }

@@ -239,6 +239,11 @@ fn change() -> String {
 
 /// Removes what a daemon keeps on a host.
 fn forget(host: &Host) -> Result<()> {
+    // The next cluster gives out the same addresses.
+    for id in output(&mut host.docker(["ps", "--all", "--quiet"]))?.lines() {
+        output(&mut host.docker(["rm", "--force", id]))?;
+    }
+    output(&mut host.docker(["network", "prune", "--force"]))?;
     match fs::remove_dir_all(host.daemon_data_dir()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),

@@ -14,6 +14,7 @@ mod jaco;
 mod load;
 mod members;
 mod overload;
+mod rollouts;
 mod size;
 mod swarm;
 
@@ -36,8 +37,8 @@ pub(crate) struct Raft {
     /// also write the lines to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// measure only this part: commits, hosts, join, loss, overload, pair, rest or snapshot; may
-    /// be given several times
+    /// measure only this part: commits, hosts, join, loss, overload, pair, rest, rollouts or
+    /// snapshot; may be given several times
     #[argh(option)]
     part: Vec<Part>,
     /// seconds of each load (default 5)
@@ -79,16 +80,18 @@ enum Part {
     Overload,
     Pair,
     Rest,
+    Rollouts,
     Snapshot,
 }
 
 /// All parts, the quick ones first.
-const PARTS: [(&str, Part); 8] = [
+const PARTS: [(&str, Part); 9] = [
     ("join", Part::Join),
     ("commits", Part::Commits),
     ("rest", Part::Rest),
     ("snapshot", Part::Snapshot),
     ("loss", Part::Loss),
+    ("rollouts", Part::Rollouts),
     ("pair", Part::Pair),
     ("hosts", Part::Hosts),
     ("overload", Part::Overload),
@@ -161,6 +164,7 @@ impl Bench {
             Part::Loss => members::losses(self, sink),
             Part::Overload => overload::measure(self, sink),
             Part::Pair => hosts::measure_pair(self, sink),
+            Part::Rollouts => rollouts::measure(self, sink),
             Part::Rest => size::at_rest(self, sink),
             Part::Snapshot => size::snapshot(self, sink),
         }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use jaco_lab::site::PROBE_IMAGE;
 use jaco_lab::{Host, until};
 use serde_json::{Value, json};
 
@@ -62,6 +63,11 @@ impl Drop for Swarm {
             let _left = host.engine().post("/swarm/leave?force=1", &Value::Null);
         }
     }
+}
+
+/// The id of the test workload's image. Given a tag, Swarm asks a registry at every start.
+pub(super) fn probe_image(host: &Host) -> Result<Value> {
+    Ok(host.engine().get(&format!("/images/{PROBE_IMAGE}/json"))?["Id"].take())
 }
 
 /// Whether a node of the list is a manager that the others reach.
