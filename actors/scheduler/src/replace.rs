@@ -278,12 +278,12 @@ impl<'a> Pass<'a> {
     /// rollback, or its node was lost.
     fn is_down_in_change(&self, service: &Service<'a>, peer: &ServiceName) -> bool {
         let key = (service.key.0.clone(), peer.clone());
-        let ran_before = self
-            .rollout(&key)
-            .is_some_and(|it| it.from.is_some() || it.to != service.record.number);
+        let Some(rollout) = self.rollout(&key) else { return false };
+        let ran_before = rollout.from.is_some() || rollout.to != service.record.number;
+        let is_rolling = rollout.state != RolloutState::Completed;
         ran_before
             && self.state.replicas_of(&key).any(|replica| {
-                shown_instance(self.state, replica).is_some_and(|it| {
+                shown_instance(self.state, replica).map_or(is_rolling, |it| {
                     let is_changed = it.revision == service.record.number
                         || !is_up_to_date(self.state, replica, it);
                     is_changed
