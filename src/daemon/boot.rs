@@ -312,7 +312,7 @@ pub(crate) fn keep<C, P>(
     supervisor.supervise(name, rebuild);
 }
 
-/// What the scheduler goes by.
+/// The scheduler's settings.
 pub(crate) fn scheduling(config: &Config) -> jaco_scheduler::Settings {
     jaco_scheduler::Settings {
         raises_level: config.auto_feature_level,

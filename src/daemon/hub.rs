@@ -346,7 +346,7 @@ impl Hub {
         Arc::new(self.inner.borrow().member.state().clone())
     }
 
-    /// What the scheduler goes by.
+    /// The scheduler's settings.
     pub(crate) fn scheduling(&self) -> jaco_scheduler::Settings {
         self.inner.borrow().scheduling
     }
@@ -445,31 +445,6 @@ impl Hub {
             }
             other => self.inner.borrow_mut().io(other),
         }
-    }
-
-    /// Keeps one timer, for the member's deadline.
-    fn arm(&self) {
-        let (at, wait) = {
-            let mut inner = self.inner.borrow_mut();
-            let deadline = inner.member.deadline();
-            if inner.timer == deadline {
-                return;
-            }
-            inner.timer = deadline;
-            let Some(at) = deadline else { return };
-            (at, at.since(inner.clock.mono()))
-        };
-        let hub = self.clone();
-        actix::spawn(async move {
-            tokio::time::sleep(wait).await;
-            if hub.inner.borrow().timer != Some(at) {
-                return;
-            }
-            hub.inner.borrow_mut().timer = None;
-            let now = hub.now();
-            let steps = hub.inner.borrow_mut().member.wake(now);
-            hub.run(steps);
-        });
     }
 }
 

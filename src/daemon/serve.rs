@@ -1,6 +1,7 @@
 //! The daemon's life: start, serve, stop.
 
 mod requests;
+mod stop;
 
 use requests::EXIT_AGAIN;
 
@@ -187,13 +188,6 @@ fn for_scrapers(
     Ok(Some(handle))
 }
 
-/// How long clients are asked to go before nothing more is accepted: two of the usual checks of a
-/// load balancer.
-const LAME_DUCK: Duration = Duration::from_secs(2);
-
-/// How long a stop waits for another member to take over the lead.
-const HAND_OVER: Duration = Duration::from_secs(2);
-
 impl Daemon {
     /// Starts the member that the data directory holds, or begins one if asked to.
     fn boot(&mut self) -> Result<(), boot::Error> {
@@ -351,34 +345,6 @@ impl Daemon {
                 Err(fault) => tracing::warn!(%fault, "no certificates for this cluster"),
             }
         });
-    }
-
-    /// Announces a planned stop, and lets another member lead.
-    async fn hand_over(&self, code: u8) {
-        let Some(member) = self.member.as_ref().filter(|_| code == 0) else { return };
-        if let Some(host_stops) = notify::is_host_stopping().await {
-            member.hub.announce_stop(host_stops);
-        }
-        let voters = member.hub.state().nodes.values().filter(|node| node.voter).count();
-        if !member.hub.leads() || voters < 2 {
-            return;
-        }
-        member.hub.hand_over();
-        let mut membership = self.boards.membership.subscribe();
-        let led_by_another = |seen: &Membership| matches!(seen, Membership::Member { node, leader: Some(leader) } if leader != node);
-        let handed = tokio::time::timeout(HAND_OVER, membership.wait_for(led_by_another)).await;
-        if handed.is_err() {
-            tracing::warn!("nobody took over the lead in time");
-        }
-    }
-
-    /// Lets clients go, and what they have begun end. Inside `jaco up` nobody is in front who could
-    /// be told first.
-    async fn close_doors(&self, code: u8) {
-        let Some(member) = self.member.as_ref().filter(|_| code == 0) else { return };
-        let lame = if self.options.listens { LAME_DUCK } else { Duration::ZERO };
-        let within = Duration::from_millis(self.config.ingress.stop_timeout);
-        member.hub.doors().close(lame, within).await;
     }
 
     /// Serves requests of the API's threads until something ends the daemon. A full disk ends it

@@ -47,7 +47,7 @@ pub(crate) struct Room<'a> {
     pub(crate) n_instances: u32,
     /// Whether it was down again and again, and is better spared.
     pub(crate) is_unsteady: bool,
-    /// Why the node takes no replica of any service: filters 1 and 2, and filter 11.
+    /// The reason why the node takes no replica of any service: filters 1 and 2, and filter 11.
     pub(crate) refusal: Option<Reason>,
     pub(crate) engine: Option<Reason>,
 }
@@ -119,7 +119,7 @@ impl<'a> Board<'a> {
         self.copies.get(volume)
     }
 
-    /// What the replicas of a service ask for in their networks.
+    /// The addresses that a service's replicas need in their networks.
     pub(crate) fn demand<'b>(&'b self, scopes: &'b [Scope]) -> Demand<'b> {
         self.addresses.demand(scopes, self.rooms.len(), |node| self.index_of(node))
     }

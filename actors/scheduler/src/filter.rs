@@ -49,7 +49,7 @@ pub(crate) fn of_member(node: &Node) -> Option<Reason> {
         .or_else(|| (!node.schedulable).then(|| Reason::new("cordoned")))
 }
 
-/// Whether a service looks at nothing that the filters 3 to 6 could refuse.
+/// Returns whether a service looks at nothing that the filters 3 to 6 could refuse.
 pub(crate) fn takes_any(spec: &ServiceSpec, drivers: &BTreeSet<&str>) -> bool {
     spec.placement.policy != PlacementPolicy::Hosts
         && spec.placement.constraints.is_empty()

@@ -12,7 +12,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What all instances take, by node.
+/// The resources that all instances take, by node.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     /// The state that is counted.
@@ -22,12 +22,12 @@ pub(crate) struct Ledger {
     replacements: BTreeSet<ReplicaId>,
     /// Local volumes by name and node, with the number of instances that have or will make one.
     volumes: BTreeMap<(String, NodeId), usize>,
-    /// What each service of a revision takes, with the number of instances that are counted so. A
+    /// The claims of each service of a revision, with the number of instances that are counted so. A
     /// revision may go before its last instance.
     claims: BTreeMap<(DeploymentName, Revision, ServiceName), (Arc<Claims>, usize)>,
 }
 
-/// What one replica of a service takes of its node.
+/// The resources that one replica of a service takes of its node.
 #[derive(Debug)]
 pub(crate) struct Claims {
     pub(crate) amounts: Amounts,
@@ -53,7 +53,7 @@ impl Claims {
     }
 }
 
-/// What one node carries.
+/// The resources that are taken on one node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Carried {
     /// Reserved by instances, also by those that are leaving.
@@ -61,7 +61,7 @@ pub(crate) struct Carried {
     /// Instances that are meant to stay, of all services.
     pub(crate) n_instances: u32,
     ports: Vec<(PortClaim, ReplicaId)>,
-    /// Who holds an address in each scope, also while leaving.
+    /// The replicas with an address in each scope, also while leaving.
     attached: BTreeMap<Scope, Vec<ReplicaId>>,
 }
 
@@ -142,7 +142,7 @@ impl Ledger {
         }
     }
 
-    /// What a node carries; `None` for nothing.
+    /// The resources that are taken on a node; `None` if it never ran anything.
     pub(crate) fn on(&self, node: &NodeId) -> Option<&Carried> {
         self.by_node.get(node)
     }

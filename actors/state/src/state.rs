@@ -214,7 +214,7 @@ impl State {
         })
     }
 
-    /// Whether members and their addresses are those of another state. Quick: where it says no, they
+    /// Returns whether members and their addresses are those of another state. Where it says no, they
     /// may be equal all the same.
     pub fn has_same_addresses(&self, other: &State) -> bool {
         self.nodes.ptr_eq(&other.nodes)

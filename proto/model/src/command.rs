@@ -4,12 +4,14 @@
 //! so that every member reaches the same state.
 
 mod acme;
+mod report;
 
 pub use acme::{AcmeChange, AcmeStep};
+pub use report::{InstanceReport, VolumeReport};
 
 use crate::entity::{
-    Documents, Drain, ImagePin, InstanceState, Ipam, Leaving, Node, NodeFacts, NodeStatus, Origin,
-    RevisionStatus, Rollout, Scope, Slot, Trust,
+    Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Origin, RevisionStatus,
+    Rollout, Scope, Slot, Trust,
 };
 use crate::spec::DeploymentSpec;
 use crate::{
@@ -428,54 +430,6 @@ pub enum Step {
         /// Which node.
         node: NodeId,
     },
-}
-
-/// One transition of one instance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InstanceReport {
-    /// Which instance.
-    pub id: InstanceId,
-    /// Where it stands now.
-    pub state: InstanceState,
-    /// Why, when that needs saying.
-    pub fault: Option<Fault>,
-    /// The container, once created.
-    pub container_id: Option<String>,
-    /// Address by network key.
-    pub addresses: BTreeMap<String, String>,
-    /// Restarts so far.
-    pub restarts: u32,
-    /// Code of the last end of the process.
-    pub exit_code: Option<i64>,
-    /// The `in_place` number the container has been restarted for.
-    pub in_place_done: u64,
-    /// When it happened, by the node's clock.
-    pub at: WallMs,
-    /// When the container first started.
-    pub started_at: Option<WallMs>,
-    /// When it was last found healthy or ready.
-    pub last_health_at: Option<WallMs>,
-    /// The node stops it when the node's [lease](crate::lease) expires.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub leased: bool,
-    /// The TCP ports it was seen to open, if it has no health check.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub listening: Vec<u16>,
-}
-
-/// A volume made or removed on the reporting node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VolumeReport {
-    /// The engine's name for it.
-    pub name: String,
-    /// The deployment that made it.
-    pub deployment: DeploymentName,
-    /// Compose key within the deployment.
-    pub key: String,
-    /// Driver.
-    pub driver: String,
-    /// `false` once it is gone.
-    pub present: bool,
 }
 
 /// What a command answered. Kept for a while, so that a retry gets the same answer.

@@ -63,7 +63,7 @@ pub(crate) fn check_setting(path: &str, value: Option<&str>) -> Result<(), Fault
     checked.map_err(|message| refused(format!("{path}: {message}"), "format"))
 }
 
-/// What holds on this node, with the cluster's settings over those of the file.
+/// The values in force on this node, with the cluster's settings over those of the file.
 pub(crate) fn view(file: Option<&Path>, settings: &Settings) -> Result<SettingsView, Fault> {
     let loaded = load_with(file, &crate::daemon::variables(), settings);
     let loaded = loaded.map_err(|faults| {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// What everyone outside the main thread may watch.
+/// The values that other threads may watch.
 #[derive(Clone)]
 pub(crate) struct Boards {
     /// The replicated state.
@@ -20,11 +20,11 @@ pub(crate) struct Boards {
     pub(crate) membership: watch::Sender<Membership>,
     /// Peers that routing should avoid.
     pub(crate) suspects: watch::Sender<BTreeSet<NodeId>>,
-    /// How the mesh of this node is.
+    /// The state of this node's mesh.
     pub(crate) mesh: watch::Sender<MeshView>,
     /// Sockets of the front door that could not be opened.
     pub(crate) closed: watch::Sender<BTreeMap<ListenKey, SocketFault>>,
-    /// What reads the counters of the front door and of published ports, once there are any.
+    /// Readers for the counters of the front door and of published ports, once there are any.
     pub(crate) meters: watch::Sender<Option<(Option<Meters>, Option<PortMeters>)>>,
     pub(crate) renewals: watch::Sender<crate::daemon::metrics::Renewals>,
     /// The way to the other members, once there is one.

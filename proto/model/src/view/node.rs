@@ -195,7 +195,7 @@ pub struct SettingView {
     pub value: String,
     /// `cluster`, or the part of the answering node's own configuration that it is from.
     pub source: String,
-    /// Whether daemons take a new value over at their next start only.
+    /// Daemons take a new value over at their next start only.
     pub at_restart: bool,
 }
 
