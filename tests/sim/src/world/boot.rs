@@ -160,7 +160,8 @@ impl World {
                 | Bug::TokenTwice
                 | Bug::ForgetfulApply
                 | Bug::UnfilteredStarts
-                | Bug::LostTables,
+                | Bug::LostTables
+                | Bug::NoWatchdog,
             )
             | None => None,
         };
