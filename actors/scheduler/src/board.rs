@@ -10,7 +10,7 @@ use jaco_model::entity::{Node, Scope, Slot, Volume};
 use jaco_model::{NodeId, ReplicaId, WallMs};
 use jaco_state::State;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A node's position on the board.
@@ -21,6 +21,8 @@ pub(crate) type NodeIndex = usize;
 pub(crate) struct Board<'a> {
     /// By id.
     rooms: Vec<Room<'a>>,
+    /// The nodes by their number of instances.
+    by_count: BTreeSet<(u32, NodeIndex)>,
     copies: BTreeMap<String, Copies<'a>>,
     /// The address plan as this pass leaves it.
     pub(crate) addresses: Addresses<'a>,
@@ -66,8 +68,10 @@ impl<'a> Board<'a> {
                 engine: filter::of_engine(node),
             }
         };
+        let rooms: Vec<Room<'a>> = state.nodes.values().map(room).collect();
         let mut board = Board {
-            rooms: state.nodes.values().map(room).collect(),
+            by_count: rooms.iter().map(|room| room.n_instances).zip(0..).collect(),
+            rooms,
             copies: BTreeMap::new(),
             addresses: Addresses::look(state, at),
             free_memory: Vec::new(),
@@ -94,6 +98,11 @@ impl<'a> Board<'a> {
 
     pub(crate) fn rooms(&self) -> &[Room<'a>] {
         &self.rooms
+    }
+
+    /// All nodes, those with the fewest instances first.
+    pub(crate) fn emptiest_first(&self) -> impl Iterator<Item = NodeIndex> {
+        self.by_count.iter().map(|(_, node)| *node)
     }
 
     /// Takes the measured free memory of each node, once.
@@ -134,7 +143,9 @@ impl<'a> Board<'a> {
     ) {
         let room = &mut self.rooms[index];
         room.carried.to_mut().add(claims, replica, true);
+        self.by_count.remove(&(room.n_instances, index));
         room.n_instances += 1;
+        self.by_count.insert((room.n_instances, index));
         for name in claims.volumes(slot) {
             self.copies.entry(name).or_default().on.entry(index).or_default();
         }

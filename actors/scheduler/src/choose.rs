@@ -116,7 +116,16 @@ impl<'a> Site<'a> {
         }
         let zones = self.zones(board, seeker);
         let (mut best, mut ties) = (None, Vec::new());
-        for node in nodes.clone() {
+        let spreads = zones.is_empty() && self.spec.placement.policy != PlacementPolicy::Pack;
+        let any = board.emptiest_first().take_while(|_| seeker.only.is_none());
+        for node in any.chain(seeker.only) {
+            // Once a node without a replica of the service fits, no fuller one can beat it.
+            if let Some((false, _, ModeScore(0, fewest, _))) = best
+                && spreads
+                && (ties.len() == TIES_MAX || i64::from(board.rooms()[node].n_instances) > fewest)
+            {
+                break;
+            }
             let score = self.score(board, seeker, &zones, node);
             match best.as_ref().map_or(Ordering::Less, |best| score.cmp(best)) {
                 Ordering::Less if refusal(node).is_none() => {

@@ -38,6 +38,8 @@ impl<'a> Pass<'a> {
                 filter::fits_for_good(node, spec).is_none() && !self.is_emptied(node)
             };
             if node.is_some_and(stays) {
+                // It leaves a drained node after the replicas of all deployments.
+                self.contends |= node.is_some_and(|node| node.drain.is_some());
                 taken.insert(slot.slot.clone());
                 kept.push(slot);
             } else {

@@ -101,10 +101,12 @@ impl<'a> Pass<'a> {
 fn is_stateless(service: &Service<'_>) -> bool {
     let (spec, weight) = (service.spec, service.weight());
     let joins = |other: &jaco_model::spec::ServiceSpec| need::joined(other).contains(&spec.name);
-    spec.placement.policy != PlacementPolicy::Global && spec.rebalance
+    // A move starts the new one first.
+    spec.update.order == UpdateOrder::StartFirst
+        && spec.placement.policy != PlacementPolicy::Global
+        && spec.rebalance
         && !spec.singleton
-        // A move starts the new one first.
-&& spec.update.order == UpdateOrder::StartFirst && spec.container.network_mode != NetworkMode::Host
+        && spec.container.network_mode != NetworkMode::Host
         && weight.local_volumes().is_empty()
         && weight.ports().is_empty()
         && spec.data_folder().is_none()

@@ -168,6 +168,9 @@ fn a_host_is_emptied_for_maintenance(c: &Cluster, home: usize) -> Result<()> {
     let labelled = ask.ok(&["node", "label", free, "rack-"])?;
     ensure!(labelled["labels"] == json!({ "disk": "ssd" }), "{labelled:#}");
 
+    // A global service of another deployment leaves last, though nothing of its own changes.
+    let agent = probe(json!({ "healthcheck": null, "deploy": { "mode": "global" } }));
+    ask.ok(&["apply", &Stack::new("agents", json!({ "services": { "agent": agent } }))?.path()])?;
     let refused = ask.json(&["node", "drain", host])?.exits(1)?.error()?;
     ensure!(refused["code"] == "in_use" && refused["details"]["by"] == "shop-db-0", "{refused:#}");
     let drained = ask.ok(&["node", "drain", free])?;

@@ -18,6 +18,7 @@ use jaco_model::entity::{
     Capacity, Documents, ImagePin, Instance, InstanceState, Ipam, Node, NodeFacts, NodeStatus,
     Origin, Platform,
 };
+use jaco_model::event::Event;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{
     ClusterId, DeploymentName, Identity, NodeId, NodeName, RequestId, ServiceName, WallMs, level,
@@ -74,7 +75,7 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> 
     for number in 0..n_replicas / SERVICES / REPLICAS {
         cluster.apply(&format!("d{number}"))?;
     }
-    cluster.settle(Dirty::All)?;
+    cluster.settle()?;
     let placed = cluster.state.instances.len();
     ensure!(placed == n_replicas, "{placed} of {n_replicas} replicas were placed");
     let cold = std::mem::take(&mut cluster.decided);
@@ -83,7 +84,7 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> 
     for number in 0..CHANGES {
         let name = format!("d{number}");
         cluster.scale(&name, REPLICAS + 1)?;
-        cluster.settle(Dirty::Deployments(BTreeSet::from([DeploymentName::new(name)])))?;
+        cluster.settle()?;
         single.push(std::mem::take(&mut cluster.decided));
     }
     single.sort();
@@ -109,13 +110,21 @@ struct Cluster {
     now: u64,
     /// The time that decisions took.
     decided: Duration,
+    /// The deployments that changed since the scheduler was last told.
+    changed: BTreeSet<DeploymentName>,
 }
 
 impl Cluster {
     fn new(n_nodes: usize) -> Result<Cluster> {
         let scheduler = Scheduler::new(Settings::default(), 1);
         let state = State::default();
-        let mut cluster = Cluster { state, scheduler, now: 1_000, decided: Duration::ZERO };
+        let mut cluster = Cluster {
+            state,
+            scheduler,
+            now: 1_000,
+            decided: Duration::ZERO,
+            changed: BTreeSet::new(),
+        };
         // Blocks for every network on every node.
         let ipam: Ipam = serde_json::from_value(json!({"pool": "10.0.0.0/8", "block_prefix": 28}))?;
         cluster.send(Command::InitCluster(Box::new(InitCluster {
@@ -149,7 +158,13 @@ impl Cluster {
             os_user: None,
             command,
         };
-        jaco_state::apply(&mut self.state, index, &envelope).result?;
+        let applied = jaco_state::apply(&mut self.state, index, &envelope);
+        for event in applied.events {
+            if let Event::DeploymentChanged(name) = event {
+                self.changed.insert(name);
+            }
+        }
+        applied.result?;
         Ok(())
     }
 
@@ -179,11 +194,10 @@ impl Cluster {
     }
 
     /// Decides and obeys until nothing is left to do.
-    fn settle(&mut self, dirty: Dirty) -> Result<()> {
-        let mut dirty = Some(dirty);
+    fn settle(&mut self) -> Result<()> {
         loop {
             let state = Arc::new(self.state.clone());
-            let dirty = dirty.take().unwrap_or(Dirty::Deployments(BTreeSet::new()));
+            let dirty = Dirty::Deployments(std::mem::take(&mut self.changed));
             let changed = Input::StateChanged { state, dirty };
             let clock = stopwatch();
             let mut effects = self.scheduler.step(self.now(), changed);
