@@ -255,8 +255,9 @@ impl Cluster {
                 let row = row_of(view, self.node(*node).name());
                 // One that went down several times works as any other, and labs have no gateway.
                 let mut conditions = row["conditions"].as_array().into_iter().flatten();
-                let is_well =
-                    conditions.all(|word| word == "flapping" || word == "witness_missing");
+                let is_well = conditions.all(|word| {
+                    word == "flapping" || (word == "witness_missing" && members.len() == 2)
+                });
                 row["status"] == "ready" && is_well
             };
             rows.len() == members.len()
