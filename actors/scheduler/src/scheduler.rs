@@ -53,14 +53,10 @@ pub struct Scheduler {
     trigger: Option<Trigger>,
     /// Unsettled deployments and when to look again.
     unsettled: BTreeMap<DeploymentName, Option<Mono>>,
-    /// Those of them that every pass looks at. The others wait for their own changes and timers.
-    contending: BTreeSet<DeploymentName>,
     releases: Releases,
     /// `None` when people raise the level.
     levels: Option<Levels>,
     looked_at: Mono,
-    /// The last pass over all unsettled deployments.
-    reviewed_at: Mono,
     in_flight: BTreeMap<OpId, Proposal>,
     /// The applied index that the state must have passed before the next pass.
     seen_index: Option<u64>,
@@ -97,11 +93,9 @@ impl Scheduler {
             left: BTreeSet::new(),
             trigger: None,
             unsettled: BTreeMap::new(),
-            contending: BTreeSet::new(),
             releases: Releases::default(),
             levels: settings.raises_level.then(Levels::default),
             looked_at: Mono(0),
-            reviewed_at: Mono(0),
             in_flight: BTreeMap::new(),
             seen_index: None,
             ops: OpIds::default(),
@@ -137,7 +131,6 @@ impl Scheduler {
         self.dirty = Dirty::All;
         self.left.clear();
         self.unsettled.clear();
-        self.contending.clear();
         self.in_flight.clear();
         self.seen_index = None;
         self.backoff.reset();
@@ -172,20 +165,18 @@ impl Scheduler {
 
     fn pass(&mut self, now: Now) -> Vec<Effect> {
         let state = Arc::clone(&self.state);
-        let names = self.names(&state, now.mono);
+        let names = self.names(&state);
         self.trigger = None;
         self.looked_at = now.mono;
         self.dirty = Dirty::Deployments(BTreeSet::new());
         self.ledger.follow(&state);
         let Scheduler { settings, ledger, memory, .. } = self;
         let plan = plan(&state, settings, ledger, memory, now, &names, STEPS_MAX);
-        let Plan { mut steps, rollbacks, audit_events, unsettled, contending, n_visited } = plan;
+        let Plan { mut steps, rollbacks, audit_events, unsettled, n_visited } = plan;
         let (visited, left) = names.split_at(n_visited);
         for name in visited {
             self.unsettled.remove(name);
-            self.contending.remove(name);
         }
-        self.contending.extend(contending);
         self.unsettled.extend(unsettled);
         self.left = left.iter().cloned().collect();
         let n_first = first_batch(&steps);
@@ -228,17 +219,10 @@ impl Scheduler {
     }
 
     /// What changed, and what waits: room that one deployment leaves another may take.
-    fn names(&mut self, state: &State, now: Mono) -> Vec<DeploymentName> {
-        let is_tick = now >= self.reviewed_at.plus(SAFETY_TICK);
-        if is_tick {
-            self.reviewed_at = now;
-        }
-        let due =
-            self.unsettled.iter().filter(|(_, wake)| is_tick || wake.is_some_and(|at| at <= now));
-        let waiting = due.map(|(name, _)| name).chain(&self.contending);
+    fn names(&self, state: &State) -> Vec<DeploymentName> {
         let mut names: BTreeSet<_> = match &self.dirty {
             Dirty::All => state.deployments.keys().collect(),
-            Dirty::Deployments(dirty) => dirty.iter().chain(waiting).collect(),
+            Dirty::Deployments(dirty) => dirty.iter().chain(self.unsettled.keys()).collect(),
         };
         names.retain(|name| !self.left.contains(*name));
         self.left.iter().chain(names).cloned().collect()

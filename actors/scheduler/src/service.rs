@@ -162,7 +162,7 @@ impl<'a> Pass<'a> {
     fn explain(&mut self, service: &Service<'a>) {
         for slot in &service.slots {
             let known: Option<&Fault> = slot.replica.and_then(|replica| replica.waiting.as_ref());
-            self.contends |= slot.why.is_some();
+            self.unsettled |= slot.why.is_some();
             // A placement clears the reason by itself.
             if known != slot.why.as_ref() && !(slot.placed && slot.why.is_none()) {
                 let waiting = slot.why.clone();
