@@ -416,7 +416,7 @@ fn dirty(events: &[Event]) -> Dirty {
             Event::DeploymentChanged(name) => {
                 deployments.insert(name.clone());
             }
-            // Both come together with a change of their deployment.
+            // Each pass looks at all unsettled deployments, so a report need not name its own.
             Event::InstanceChanged { .. }
             | Event::CertificateChanged { .. }
             | Event::Audited(_)
