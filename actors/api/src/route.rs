@@ -106,8 +106,7 @@ fn entry(state: &State, spec: &DeploymentSpec, route: &RouteSpec, owner: &str) -
 /// Instances of the route's service that are meant to run.
 fn upstreams<'a>(state: &'a State, spec: &DeploymentSpec, route: &RouteSpec) -> Vec<&'a Instance> {
     let Some(target) = &route.target else { return Vec::new() };
-    let replicas = state.replicas_of(&(spec.name.clone(), target.service.clone()));
-    let instances = replicas.flat_map(|replica| state.instances_of(&replica.id));
+    let instances = state.instances_of_service(&(spec.name.clone(), target.service.clone()));
     instances.map(AsRef::as_ref).filter(|one| one.desired == Desired::Run).collect()
 }
 

@@ -90,16 +90,13 @@ impl<'a> Addresses<'a> {
                 return Some(Reason::with("network_block_full", detail));
             }
         }
-        let known = short.get(&lacking).copied();
-        let missing = known.unwrap_or_else(|| {
+        let missing = *short.entry(lacking).or_insert_with_key(|lacking| {
             let mut free = self.free.clone();
             let mut gets_none = |index: &usize| {
                 let lowest = free.lowest(networks[*index].prefix);
                 !lowest.is_some_and(|net| free.take(net))
             };
-            let missing = lacking.iter().copied().find(|index| gets_none(index));
-            short.insert(lacking, missing);
-            missing
+            lacking.iter().copied().find(|index| gets_none(index))
         });
         let Network { scope, prefix, .. } = &networks[missing?];
         let reason = Reason::with(POOL_EXHAUSTED, format!("{scope} wants a /{prefix}"));

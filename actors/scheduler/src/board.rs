@@ -45,9 +45,7 @@ pub(crate) struct Copies<'a> {
 pub(crate) struct Room<'a> {
     pub(crate) node: &'a Node,
     pub(crate) carried: Cow<'a, Carried>,
-    /// Instances that are meant to stay, of all services.
-    pub(crate) n_instances: u32,
-    /// Whether it was down again and again, and is better spared.
+    /// It was down again and again, and is better spared.
     pub(crate) is_unsteady: bool,
     /// The reason why the node takes no replica of any service: filters 1 and 2, and filter 11.
     pub(crate) refusal: Option<Reason>,
@@ -61,7 +59,6 @@ impl<'a> Board<'a> {
             let carried = ledger.on(&node.id).map_or_else(Cow::default, Cow::Borrowed);
             Room {
                 node,
-                n_instances: carried.n_instances,
                 carried,
                 is_unsteady: node.steadiness.spared_until(at).is_some(),
                 refusal: filter::of_member(node),
@@ -70,7 +67,7 @@ impl<'a> Board<'a> {
         };
         let rooms: Vec<Room<'a>> = state.nodes.values().map(room).collect();
         let mut board = Board {
-            by_count: rooms.iter().map(|room| room.n_instances).zip(0..).collect(),
+            by_count: rooms.iter().map(|room| room.carried.n_instances).zip(0..).collect(),
             rooms,
             copies: BTreeMap::new(),
             addresses: Addresses::look(state, at),
@@ -142,10 +139,9 @@ impl<'a> Board<'a> {
         slot: &Slot,
     ) {
         let room = &mut self.rooms[index];
+        self.by_count.remove(&(room.carried.n_instances, index));
         room.carried.to_mut().add(claims, replica, true);
-        self.by_count.remove(&(room.n_instances, index));
-        room.n_instances += 1;
-        self.by_count.insert((room.n_instances, index));
+        self.by_count.insert((room.carried.n_instances, index));
         for name in claims.volumes(slot) {
             self.copies.entry(name).or_default().on.entry(index).or_default();
         }

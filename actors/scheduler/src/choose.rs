@@ -122,7 +122,8 @@ impl<'a> Site<'a> {
             // Once a node without a replica of the service fits, no fuller one can beat it.
             if let Some((false, _, ModeScore(0, fewest, _))) = best
                 && spreads
-                && (ties.len() == TIES_MAX || i64::from(board.rooms()[node].n_instances) > fewest)
+                && (ties.len() == TIES_MAX
+                    || i64::from(board.rooms()[node].carried.n_instances) > fewest)
             {
                 break;
             }
@@ -227,7 +228,7 @@ impl<'a> Site<'a> {
 
     fn mode_score(&self, board: &Board<'a>, seeker: &Seeker<'_>, node: NodeIndex) -> ModeScore<'a> {
         let room = &board.rooms()[node];
-        let all = i64::from(room.n_instances);
+        let all = i64::from(room.carried.n_instances);
         match self.spec.placement.policy {
             PlacementPolicy::Spread | PlacementPolicy::Hosts | PlacementPolicy::Global => {
                 ModeScore(i64::from(self.others_on(seeker, node)), all, "")

@@ -134,7 +134,7 @@ pub(crate) fn others_start(state: &State, instance: &Instance) -> bool {
     let others = state.services_with_replicas(&instance.deployment).into_iter();
     others.filter(|other| *other != instance.service).any(|other| {
         let key = (instance.deployment.clone(), other);
-        state.replicas_of(&key).flat_map(|replica| state.instances_of(&replica.id)).any(|it| {
+        state.instances_of_service(&key).any(|it| {
             let is_starting = matches!(Phase::of(&it.status), Phase::Preparing | Phase::Starting);
             is_starting && it.status.fault.is_none() && is_alive(state, &it.node)
         })

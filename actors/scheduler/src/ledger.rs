@@ -10,7 +10,6 @@ use jaco_model::{DeploymentName, NodeId, ReplicaId, Revision, ServiceName};
 use jaco_state::State;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// The resources that all instances take, by node.
 #[derive(Debug, Default)]
@@ -24,7 +23,7 @@ pub(crate) struct Ledger {
     volumes: BTreeMap<(String, NodeId), usize>,
     /// The claims of each service of a revision, with the number of instances that are counted so. A
     /// revision may go before its last instance.
-    claims: BTreeMap<(DeploymentName, Revision, ServiceName), (Arc<Claims>, usize)>,
+    claims: BTreeMap<(DeploymentName, Revision, ServiceName), (Claims, usize)>,
 }
 
 /// The resources that one replica of a service takes of its node.
@@ -134,6 +133,10 @@ impl Ledger {
         !self.replacements.is_empty()
     }
 
+    pub(crate) fn is_being_replaced(&self, replica: &ReplicaId) -> bool {
+        self.replacements.contains(replica)
+    }
+
     fn note_replacement(&mut self, replica: &ReplicaId) {
         if self.state.instances_of(replica).filter(|it| it.desired == Desired::Run).count() > 1 {
             self.replacements.insert(replica.clone());
@@ -156,7 +159,7 @@ impl Ledger {
         let key = claims_of(instance);
         if !self.claims.contains_key(&key) {
             let Some(weight) = Weight::of(state, instance) else { return };
-            self.claims.insert(key.clone(), (Arc::new(Claims::of(&weight)), 0));
+            self.claims.insert(key.clone(), (Claims::of(&weight), 0));
         }
         let Some((claims, n_counted)) = self.claims.get_mut(&key) else { return };
         *n_counted += 1;

@@ -79,7 +79,7 @@ pub(crate) struct Pass<'a> {
     steps: Vec<Step>,
     rollouts: BTreeMap<ServiceKey, Rollout>,
     board: Option<Board<'a>>,
-    ledger: &'a Ledger,
+    pub(crate) ledger: &'a Ledger,
 }
 
 impl<'a> Pass<'a> {

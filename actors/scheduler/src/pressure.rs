@@ -146,8 +146,7 @@ impl Pressure {
     pub(crate) fn footprint(&self, state: &State, instance: &Instance) -> Option<Footprint> {
         let key = (instance.deployment.clone(), instance.service.clone());
         let on = |node| self.gauges.get(node)?.services.get(&key).copied();
-        let mut siblings =
-            state.replicas_of(&key).flat_map(|replica| state.instances_of(&replica.id));
+        let mut siblings = state.instances_of_service(&key);
         on(&instance.node).or_else(|| siblings.find_map(|sibling| on(&sibling.node)))
     }
 

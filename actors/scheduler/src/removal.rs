@@ -66,8 +66,7 @@ impl<'a> Pass<'a> {
 
     fn has_instances(&self, deployment: &DeploymentName, service: &ServiceName) -> bool {
         let key = (deployment.clone(), service.clone());
-        let mut replicas = self.state.replicas_of(&key);
-        replicas.any(|replica| self.state.instances_of(&replica.id).next().is_some())
+        self.state.instances_of_service(&key).next().is_some()
     }
 
     /// The deployment as the instances of a service that is left know it.
@@ -78,8 +77,7 @@ impl<'a> Pass<'a> {
     ) -> Option<&'a DeploymentSpec> {
         let key = (deployment.clone(), service.clone());
         let state = self.state;
-        let replicas = state.replicas_of(&key);
-        let instance = replicas.flat_map(|replica| state.instances_of(&replica.id)).last()?;
+        let instance = state.instances_of_service(&key).last()?;
         state.revision(deployment, instance.revision).map(|record| &*record.spec)
     }
 }

@@ -114,10 +114,7 @@ impl<'a> Pass<'a> {
 
     /// The replicas of a node whose successors are starting.
     fn n_evictions(&self, node: &NodeId) -> usize {
-        let has_successor = |old: &&Arc<Instance>| {
-            let instances = self.state.instances_of(&old.id.replica);
-            instances.filter(|instance| instance.desired == Desired::Run).count() > 1
-        };
+        let has_successor = |old: &&Arc<Instance>| self.ledger.is_being_replaced(&old.id.replica);
         let begun = self.evictions.get(node).copied().unwrap_or(0);
         self.state.instances_on(node).filter(has_successor).count() + begun
     }
@@ -254,8 +251,7 @@ impl<'a> Pass<'a> {
                     && it.from.is_some()
                     && it.state != RolloutState::Completed
             };
-            let mut instances =
-                self.state.replicas_of(&key).flat_map(|it| self.state.instances_of(&it.id));
+            let mut instances = self.state.instances_of_service(&key);
             self.stopping.contains(&key)
                 || self.rollout(&key).filter(is_open).is_some_and(|rollout| {
                     instances

@@ -130,6 +130,12 @@ impl State {
         Some((&record.spec, record.spec.services.get(&instance.service)?))
     }
 
+    /// As [`State::specs_of`], in the current revision: policies change without a new instance.
+    pub fn current_specs_of(&self, instance: &Instance) -> Option<(&DeploymentSpec, &ServiceSpec)> {
+        let record = self.current(&instance.deployment)?;
+        Some((&record.spec, record.spec.services.get(&instance.service)?))
+    }
+
     /// The running instance of a service in whose network namespace an instance is.
     pub fn host_of(&self, instance: &Instance, service: &ServiceName) -> Option<&Instance> {
         let is_host = |other: &&Instance| {
@@ -147,6 +153,14 @@ impl State {
     ) -> impl Iterator<Item = &'a Arc<Replica>> + use<'a> {
         let ids = self.replicas_by_service.get(key);
         ids.into_iter().flatten().filter_map(|id| self.replicas.get(id))
+    }
+
+    /// The instances in all slots of a service, by id.
+    pub fn instances_of_service<'a>(
+        &'a self,
+        key: &ServiceKey,
+    ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
+        self.replicas_of(key).flat_map(|replica| self.instances_of(&replica.id))
     }
 
     /// All services of a deployment that have slots, current or not.

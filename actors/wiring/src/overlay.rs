@@ -1,6 +1,6 @@
 //! The network of containers: who tells the mesh, the packet filter and the names what.
 
-use crate::member::{Member, deliver};
+use crate::member::{Member, deliver, set_condition};
 use crate::propose::Origin;
 use crate::step::{Delivery, Io, Step};
 use jaco_firewall_core::{Isolation, Reason, Report};
@@ -121,8 +121,7 @@ impl Member {
         let mut steps = Vec::new();
         if let jaco_ingress_core::Effect::ShowClosed(closed) = &effect {
             let is_taken = closed.values().any(|fault| fault.is_taken);
-            let input = jaco_runtime_core::Input::Condition(Condition::PortInUse, is_taken);
-            steps.push(deliver(Delivery::Runtime(input)));
+            steps.push(set_condition(Condition::PortInUse, is_taken));
         }
         steps.push(Step::Io(Io::Ingress(effect)));
         steps
@@ -154,13 +153,11 @@ impl Member {
         let shown = self.overlay.shown.as_ref();
         let anew = events.iter().any(is_new);
         let is_same = shown.is_some_and(|shown| shown.has_same_network(state)) && !anew;
-        let is_remote =
-            !anew && shown.is_some_and(|shown| state.has_same_neighbours(shown, &self.me.node));
         let certificates = self.show_certificates(state, anew);
         if is_same && certificates.is_none() {
             return Vec::new();
         }
-        self.overlay.shown = Some(state.clone());
+        let before = self.overlay.shown.replace(state.clone());
         let mut steps: Vec<Step> = certificates.into_iter().collect();
         let door = Delivery::Ingress(jaco_ingress_core::Input::StateChanged(state.clone()));
         steps.push(deliver(door));
@@ -170,6 +167,8 @@ impl Member {
         steps.push(deliver(Delivery::Netmesh(jaco_netmesh_core::Input::StateChanged(
             state.clone(),
         ))));
+        let is_remote =
+            !anew && before.is_some_and(|before| state.has_same_neighbours(&before, &self.me.node));
         if !is_remote {
             steps.push(deliver(Delivery::Firewall(jaco_firewall_core::Input::StateChanged(
                 state.clone(),
@@ -209,10 +208,10 @@ impl Member {
     /// What the runtime must know of the mesh, also one that was just built.
     pub(crate) fn show_mesh(&self) -> Vec<Step> {
         let Some(view) = &self.overlay.mesh else { return Vec::new() };
-        let mtu = view.mtu.map(jaco_runtime_core::Input::Mtu);
-        let conflict =
-            jaco_runtime_core::Input::Condition(Condition::PoolConflict, view.conflict.is_some());
-        mtu.into_iter().chain([conflict]).map(|input| deliver(Delivery::Runtime(input))).collect()
+        let mtu =
+            view.mtu.map(|mtu| deliver(Delivery::Runtime(jaco_runtime_core::Input::Mtu(mtu))));
+        let conflict = set_condition(Condition::PoolConflict, view.conflict.is_some());
+        mtu.into_iter().chain([conflict]).collect()
     }
 
     /// What a runtime core that was just built must know.

@@ -53,7 +53,7 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
     session.alone(globals)
 }
 
-/// Whether a member of a cluster runs on this host: a second one would fight with it over the
+/// Returns whether a cluster member runs on this host: a second one would fight with it over the
 /// packet filter.
 fn has_member(client: &Client) -> Result<bool, Failure> {
     match client.look::<ClusterView>(&Call::get("/v1/cluster")) {
@@ -66,7 +66,7 @@ fn has_member(client: &Client) -> Result<bool, Failure> {
 /// A project, from its first container to its last.
 struct Session {
     verb: Up,
-    /// Where its state is kept.
+    /// The directory of its state.
     dir: PathBuf,
     request: ApplyRequest,
     problems: Problems,
@@ -169,7 +169,7 @@ impl Session {
     }
 }
 
-/// When a deployment was last applied; `None` when there is none of that name.
+/// The time of a deployment's last apply; `None` when there is none of that name.
 fn latest(client: &Client, name: &str) -> Result<Option<String>, Failure> {
     let call = Call::get(format!("/v1/deployments/{}/history", escape(name)));
     match client.call::<Vec<RevisionView>>(&call) {

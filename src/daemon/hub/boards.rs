@@ -16,7 +16,7 @@ use tokio::sync::watch;
 pub(crate) struct Boards {
     /// The replicated state.
     pub(crate) state: watch::Sender<Arc<State>>,
-    /// Whether this daemon is in a cluster, and who leads it.
+    /// This daemon's membership, with the leader.
     pub(crate) membership: watch::Sender<Membership>,
     /// Peers that routing should avoid.
     pub(crate) suspects: watch::Sender<BTreeSet<NodeId>>,
@@ -29,7 +29,7 @@ pub(crate) struct Boards {
     pub(crate) renewals: watch::Sender<crate::daemon::metrics::Renewals>,
     /// The way to the other members, once there is one.
     pub(crate) peers: watch::Sender<Option<Peers>>,
-    /// Whether this node has learned that it is no member any more.
+    /// This node has learned that it is no member any more.
     pub(crate) removed: watch::Sender<bool>,
 }
 

@@ -321,6 +321,16 @@ impl Cluster {
         Ok(all)
     }
 
+    /// The node of each running container of a service.
+    ///
+    /// # Errors
+    /// When an engine does not answer.
+    pub fn nodes_running(&self, deployment: &str, service: &str) -> Result<Vec<usize>> {
+        let all = self.containers(deployment)?.into_iter();
+        let running = all.filter(|(_, one)| one.service == service && one.state == "running");
+        Ok(running.map(|(node, _)| node).collect())
+    }
+
     /// The ends of all logs.
     fn log_tails(&self) -> String {
         self.nodes.iter().map(Node::log_tail).collect()

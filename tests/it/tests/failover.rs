@@ -45,15 +45,6 @@ fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     })
 }
 
-/// The nodes on which a service of `shop` runs.
-fn nodes_of(c: &Cluster, service: &str) -> Result<Vec<usize>> {
-    let all = c.containers("shop")?.into_iter();
-    Ok(all
-        .filter(|(_, one)| one.service == service && one.state == "running")
-        .map(|(node, _)| node)
-        .collect())
-}
-
 fn restart_with(c: &mut Cluster, node: usize, reserved_memory: &str) -> Result<()> {
     let daemon = c.node_mut(node).daemon();
     daemon.kill()?;
@@ -110,8 +101,11 @@ fn a_singleton_never_runs_twice(c: &mut Cluster) -> Result<()> {
 
     c.lab().isolate(c.node(1).name())?;
     let home = fail_over(c, 1)?;
-    ensure!(!nodes_of(c, "shy")?.contains(&1), "partition: stop runs on in the minority");
-    ensure!(nodes_of(c, "cache")?.len() == 2, "the volume was not recreated");
+    ensure!(
+        !c.nodes_running("shop", "shy")?.contains(&1),
+        "partition: stop runs on in the minority"
+    );
+    ensure!(c.nodes_running("shop", "cache")?.len() == 2, "the volume was not recreated");
     c.lab().heal()?;
     c.healthy(&ALL)?;
 
@@ -120,18 +114,18 @@ fn a_singleton_never_runs_twice(c: &mut Cluster) -> Result<()> {
     let next = fail_over(c, home);
     c.node_mut(home).daemon().resume()?;
     c.healthy(&ALL)?;
-    ensure!(nodes_of(c, "one")? == [next?], "the old instance started again");
+    ensure!(c.nodes_running("shop", "one")? == [next?], "the old instance started again");
     Ok(())
 }
 
 /// Waits until the singleton runs on another node, and returns that.
 fn fail_over(c: &Cluster, from: usize) -> Result<usize> {
     wait("the singleton elsewhere", || {
-        let nodes = nodes_of(c, "one")?;
+        let nodes = c.nodes_running("shop", "one")?;
         ensure!(nodes.len() < 2, "the singleton runs on {nodes:?}");
         Ok(nodes.iter().any(|node| *node != from))
     })?;
-    nodes_of(c, "one")?.pop().context("the singleton is gone")
+    c.nodes_running("shop", "one")?.pop().context("the singleton is gone")
 }
 
 fn settings_hold_on_all_nodes(c: &Cluster) -> Result<()> {
@@ -141,7 +135,7 @@ fn settings_hold_on_all_nodes(c: &Cluster) -> Result<()> {
     ensure!(get("rebalance")?["value"] == "auto", "half of a refused change was applied");
     c.node(1).ok(&["cluster", "set", "reschedule_grace=1h"])?;
     wait("the setting", || Ok(get("reschedule_grace")?["source"] == "cluster"))?;
-    let lost = *nodes_of(c, "one")?.first().context("no singleton")?;
+    let lost = *c.nodes_running("shop", "one")?.first().context("no singleton")?;
     c.lab().isolate(c.node(lost).name())?;
     let is_held = |replica: &Value| replica["details"]["held_by"] == "grace";
     c.node((lost + 1) % 3).replica_until("shop-one-0", SOON, is_held)?;

@@ -51,7 +51,9 @@ fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
     restart_each_daemon(c, &all)?;
 
     // The first node is the one that asks.
-    let victim = |c: &Cluster| web_nodes(c)?.pop().filter(|node| *node > 0).context("no replica");
+    let victim = |c: &Cluster| {
+        c.nodes_running("shop", "web")?.pop().filter(|node| *node > 0).context("no replica")
+    };
     c.lab().isolate(c.node(victim(c)?).name())?;
     until_web(c, "a replacement", |nodes| nodes.len() > size)?;
     without_a_gap(c, 0, "the return of a node", |c| {
@@ -97,14 +99,6 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
 fn until_web(c: &Cluster, what: &str, holds: impl Fn(&[usize]) -> bool) -> Result<()> {
     until(what, SOON, || {
         pause(Duration::from_millis(100));
-        Ok(holds(&web_nodes(c)?).then_some(()))
+        Ok(holds(&c.nodes_running("shop", "web")?).then_some(()))
     })
-}
-
-fn web_nodes(c: &Cluster) -> Result<Vec<usize>> {
-    let all = c.containers("shop")?.into_iter();
-    Ok(all
-        .filter(|(_, one)| one.service == "web" && one.state == "running")
-        .map(|(node, _)| node)
-        .collect())
 }

@@ -242,8 +242,6 @@ impl World {
         let running = self.host(host).engine.containers().filter(|facts| facts.running);
         let running: Vec<String> = running.map(|facts| facts.id.clone()).collect();
         let Some(id) = self.random.pick(&running) else { return };
-        if let Some(event) = self.host_mut(host).engine.end(&id, 1) {
-            self.announce(host, id, event);
-        }
+        self.end_process(host, id, 1);
     }
 }

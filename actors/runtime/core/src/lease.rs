@@ -81,10 +81,9 @@ impl Task {
             (state.needs_lease(&self.instance), self.instance.status.leased);
         // The leader relies on the report, so the watchdog comes first and goes last.
         self.leased = is_needed && (is_reported || lease.renewed.is_some());
-        let record = state.current(&self.instance.deployment);
-        let service = record.and_then(|record| record.spec.services.get(&self.instance.service));
+        let specs = state.current_specs_of(&self.instance);
         let partition =
-            service.and_then(|service| service.partition_grace).map(|grace| grace.std());
+            specs.and_then(|(_, service)| service.partition_grace).map(|grace| grace.std());
         let singleton = (is_needed || is_reported).then_some(lease::STOP_AFTER);
         self.lease_term = singleton.into_iter().chain(partition).min();
     }

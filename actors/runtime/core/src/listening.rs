@@ -127,9 +127,7 @@ impl Task {
         cx: &'a Cx<'_>,
     ) -> impl Iterator<Item = &'a Arc<Instance>> {
         let key = (self.instance.deployment.clone(), self.instance.service.clone());
-        let instances =
-            cx.state.replicas_of(&key).flat_map(|replica| cx.state.instances_of(&replica.id));
-        instances.filter(|other| {
+        cx.state.instances_of_service(&key).filter(|other| {
             other.id != *self.id()
                 && other.desired == Desired::Run
                 && jaco_state::shown_state(cx.state, other).is_ready()

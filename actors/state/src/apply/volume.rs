@@ -74,9 +74,7 @@ fn has_instances(tx: &Tx<'_>, name: &DeploymentName) -> bool {
     let services = tx.state.services_with_replicas(name);
     services.into_iter().any(|service| {
         let key = (name.clone(), service);
-        tx.state
-            .replicas_of(&key)
-            .any(|replica| tx.state.instances_of(&replica.id).next().is_some())
+        tx.state.instances_of_service(&key).next().is_some()
     })
 }
 

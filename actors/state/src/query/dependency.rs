@@ -21,8 +21,7 @@ pub fn dependency_met(
         return if dependency.required { Err(unmet(dependency, "absent")) } else { Ok(()) };
     };
     let wanted = wanted_count(state, deployment, spec);
-    let slots = state.replicas_of(&(deployment.name.clone(), spec.name.clone()));
-    let instances = slots.flat_map(|replica| state.instances_of(&replica.id));
+    let instances = state.instances_of_service(&(deployment.name.clone(), spec.name.clone()));
     let instances: Vec<_> = instances.filter(|i| i.desired == Desired::Run).collect();
     let states: Vec<_> = instances.iter().map(|i| shown_state(state, i)).collect();
     let holds = match dependency.condition {

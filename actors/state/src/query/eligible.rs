@@ -29,11 +29,11 @@ pub fn eligible_nodes<'a>(
 pub fn misplaced<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a ReplicaId> {
     let instances = state.instances_on(&node.id);
     let misplaced = instances.filter(|instance| {
-        let record = state.current(&instance.deployment);
-        let service = record.and_then(|record| record.spec.services.get(&instance.service));
         instance.desired == Desired::Run
             && matches!(instance.slot, Slot::Index(_))
-            && service.is_some_and(|service| !allows(&service.placement, node))
+            && state
+                .current_specs_of(instance)
+                .is_some_and(|(_, service)| !allows(&service.placement, node))
     });
     misplaced.map(|instance| &instance.id.replica).collect()
 }

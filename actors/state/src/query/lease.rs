@@ -13,9 +13,8 @@ impl State {
     /// Returns whether an instance is a singleton that could fail over. One that is bound to its
     /// node gains nothing from a lease, and keeps running without a majority.
     pub fn needs_lease(&self, instance: &Instance) -> bool {
-        let Some(record) = self.current(&instance.deployment) else { return false };
-        let Some(service) = record.spec.services.get(&instance.service) else { return false };
-        let mut volumes = service.mounted_volumes().filter_map(|key| record.spec.volumes.get(key));
+        let Some((spec, service)) = self.current_specs_of(instance) else { return false };
+        let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
         let pins = |volume: &VolumeSpec| volume.is_node_local() && volume.recreate_after.is_none();
         service.singleton
             && self.feature_level() >= level::LEASES

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 /// One transition of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceReport {
-    /// Which instance.
+    /// The instance.
     pub id: InstanceId,
-    /// Where it stands now.
+    /// Its new state.
     pub state: InstanceState,
-    /// Why, when that needs saying.
+    /// The reason for that state, if it needs one.
     pub fault: Option<Fault>,
     /// The container, once created.
     pub container_id: Option<String>,
@@ -24,11 +24,11 @@ pub struct InstanceReport {
     pub exit_code: Option<i64>,
     /// The `in_place` number the container has been restarted for.
     pub in_place_done: u64,
-    /// When it happened, by the node's clock.
+    /// The time of the transition, by the node's clock.
     pub at: WallMs,
-    /// When the container first started.
+    /// The first start of the container.
     pub started_at: Option<WallMs>,
-    /// When it was last found healthy or ready.
+    /// The last time it was found healthy or ready.
     pub last_health_at: Option<WallMs>,
     /// The node stops it when the node's [lease](crate::lease) expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -92,7 +92,7 @@ impl World {
         }
     }
 
-    fn end_process(&mut self, host: HostId, container: String, code: i64) {
+    pub(crate) fn end_process(&mut self, host: HostId, container: String, code: i64) {
         if let Some(event) = self.host_mut(host).engine.end(&container, code) {
             self.announce(host, container, event);
         }
