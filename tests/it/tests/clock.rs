@@ -116,7 +116,8 @@ fn nothing_goes_by_a_leaders_wrong_clock() -> Result<()> {
         daemon.kill()?;
         daemon.start_again()?;
         let others: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
-        c.leader(&others)?;
+        // A daemon that starts quickly may win the election that its own end caused.
+        c.leader(&ALL)?;
         all_is_well(c, &others, "a host came back ten years ahead")?;
         clocks.set(leader, 0)?;
         c.healthy(&ALL)?;
