@@ -2,6 +2,7 @@
 
 mod args;
 mod client;
+mod failed_revision;
 mod failure;
 mod globals;
 mod manifest;

@@ -1,10 +1,11 @@
 //! Following a change: one updating block on a terminal, one line per change elsewhere.
 
 use super::client::{Call, Client, escape};
+use super::failed_revision::add_log_tail;
 use super::output::{complain, upper};
 use super::{Failure, Globals};
 use jaco_kit::Clock;
-use jaco_model::view::{LogLine, Progress, ServiceProgress, WaitFor};
+use jaco_model::view::{Progress, ServiceProgress, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::io::Write;
 use std::time::Duration;
@@ -32,9 +33,6 @@ impl Ended {
 /// The time that a daemon gets to come back, and the pause between attempts.
 const RECONNECT_FOR: Duration = Duration::from_secs(60);
 const RECONNECT_EVERY: Duration = Duration::from_millis(250);
-
-const LOG_TAIL_LINES: u32 = 50;
-const LOG_TAIL_LIMIT: Duration = Duration::from_secs(3);
 
 /// What to wait for.
 #[derive(Clone, Debug)]
@@ -99,23 +97,6 @@ async fn read_across_restarts(
     }
 }
 
-/// Adds the last log lines of the instance that failed, if its node tells them in time.
-async fn with_log_tail(client: &Client, fault: Fault) -> Fault {
-    let Some(instance) = fault.detail("instance") else { return fault };
-    let call = Call::get("/v1/logs").with("target", instance).with("tail", LOG_TAIL_LINES);
-    let mut tail = Vec::new();
-    let fetch = async {
-        let mut lines = client.lines(&call).await.ok()?;
-        while let Some(LogLine { line, .. }) = lines.next().await.ok()? {
-            tail.push(line.replace(char::is_control, " "));
-        }
-        Some(())
-    };
-    // The failure is reported with or without them.
-    let _ = tokio::time::timeout(LOG_TAIL_LIMIT, fetch).await;
-    if tail.is_empty() { fault } else { fault.with("log_tail", tail.join("\n")) }
-}
-
 async fn read(display: &mut Display, client: &Client, wanted: &Wanted) -> Result<Ended, Failure> {
     let goal = serde_json::to_value(wanted.goal).unwrap_or_default();
     let call = Call::get(format!("/v1/deployments/{}/wait", escape(&wanted.deployment)))
@@ -139,9 +120,11 @@ async fn read(display: &mut Display, client: &Client, wanted: &Wanted) -> Result
                 display.show(&services);
                 return Ok(Ended { status, restored: None, services, error: None });
             }
-            Progress::Ended { error, status, restored_revision, services, .. } => {
+            Progress::Ended {
+                mut error, status, restored_revision: restored, services, ..
+            } => {
                 display.show(&services);
-                let (restored, error) = (restored_revision, with_log_tail(client, error).await);
+                add_log_tail(client, &mut error.details).await;
                 return Ok(Ended { status, restored, services, error: Some(error) });
             }
         }

@@ -156,9 +156,7 @@ fn revision(record: &RevisionRecord) -> RevisionView {
         state: record.status.as_str().to_owned(),
         status: record.status.as_str().to_owned(),
         restored_from: record.restored_from.map(|revision| revision.0),
-        failure: record.failure.as_ref().map_or_else(Default::default, |fault| {
-            fault.clone().with("code", fault.code).with("message", &fault.message).details
-        }),
+        failure: record.failure_details(),
         digests: digests.clone(),
         images: digests,
         summary: record.summary.clone(),

@@ -202,6 +202,7 @@ fn deployment_row(state: &State, deployment: &Deployment) -> DeploymentRow {
         code: details.remove("reason"),
         message: details.remove("message"),
         details,
+        failure: jaco_state::last_failure(state, &deployment.name),
         status_details: status.details,
         wanted: status.wanted,
         running: status.running,

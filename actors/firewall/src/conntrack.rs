@@ -24,6 +24,7 @@ const ZONE: u16 = 18;
 const TUPLE_ADDRESSES: u16 = 1;
 const TUPLE_PROTOCOL: u16 = 2;
 const SOURCE: u16 = 1;
+const DESTINATION: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
 
 /// The destination was replaced: `IPS_DST_NAT`.
@@ -52,17 +53,18 @@ pub(crate) fn forget(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usiz
 /// the connection was opened to.
 fn flow(entry: &[u8]) -> Option<Flow> {
     let (original, reply) = (find(entry, ORIGINAL)?, find(entry, REPLY)?);
-    let source = |tuple| -> Option<Ipv4Addr> {
-        let octets: [u8; 4] = find(find(tuple, TUPLE_ADDRESSES)?, SOURCE)?.try_into().ok()?;
+    let address = |tuple, end| -> Option<Ipv4Addr> {
+        let octets: [u8; 4] = find(find(tuple, TUPLE_ADDRESSES)?, end)?.try_into().ok()?;
         Some(octets.into())
     };
     let port = find(original, TUPLE_PROTOCOL).and_then(|tuple| find(tuple, DESTINATION_PORT));
     let port = port.and_then(|bytes| bytes.try_into().ok()).map(u16::from_be_bytes);
     let status = find(entry, STATUS).and_then(number).unwrap_or(0);
-    let redirected = status & STATUS_REDIRECTED != 0;
+    let redirected_from =
+        address(original, DESTINATION).filter(|_| status & STATUS_REDIRECTED != 0);
     let masqueraded = status & STATUS_MASQUERADED != 0;
-    let (source, destination) = (source(original)?, source(reply)?);
-    Some(Flow { source, destination, port, redirected, masqueraded })
+    let (source, destination) = (address(original, SOURCE)?, address(reply, SOURCE)?);
+    Some(Flow { source, destination, port, redirected_from, masqueraded })
 }
 
 /// Deletes exactly this connection, not a later one of the same addresses.

@@ -6,7 +6,7 @@ use crate::numbers::{table, verdict};
 use crate::socket::Batch;
 use crate::wire::Body;
 use jaco_firewall_core::{
-    Chain, ChainKind, Delta, Element, Field, Hook, Rule, Ruleset, Set, TABLE,
+    Chain, ChainKind, Delta, Element, Field, Hook, Rule, Ruleset, Set, TABLE, is_map,
 };
 use std::collections::BTreeSet;
 
@@ -79,7 +79,11 @@ fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
         let is_concat = set.fields.len() > 1;
         let key_type = set.fields.iter().fold(0, |all, field| all << shown::BITS | shown(*field));
         body.text(ANY_TABLE, TABLE).text(set::NAME, name);
-        body.number(set::FLAGS, if is_concat { set::FLAG_CONCAT } else { 0 });
+        body.number(set::FLAGS, set_flags(name, set));
+        if is_map(name) {
+            body.number(set::DATA_TYPE, shown::ADDRESS)
+                .number(set::DATA_LEN, len(Field::Address.width()));
+        }
         body.number(set::KEY_TYPE, key_type).number(set::KEY_LEN, len(set.key_len()));
         body.number(set::ID, id);
         if is_concat {
@@ -95,21 +99,35 @@ fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
     });
 }
 
+pub(crate) fn set_flags(name: &str, set: &Set) -> u32 {
+    let concat = if set.fields.len() > 1 { set::FLAG_CONCAT } else { 0 };
+    concat | if is_map(name) { set::FLAG_MAP } else { 0 }
+}
+
 fn add_elements(batch: &mut Batch, operation: u16, name: &str, elements: &BTreeSet<Element>) {
     let is_new = operation == operation::NEW_ELEMENT;
     let (flags, verb) = if is_new { (flag::CREATE, "add to") } else { (0, "delete from") };
+    let value_len = if is_map(name) { Field::Address.width() } else { 0 };
     let elements: Vec<&Element> = elements.iter().collect();
     for some in elements.chunks(ELEMENTS_AT_ONCE) {
         batch.add(operation, flags, format!("{verb} set {name}"), |body| {
             body.text(ANY_TABLE, TABLE).text(element::SET, name);
-            body.nest(element::ELEMENTS, |list| some.iter().for_each(|key| add_element(list, key)));
+            body.nest(element::ELEMENTS, |list| {
+                for element in some {
+                    let (key, value) = element.split_at(element.len() - value_len);
+                    add_element(list, key, if is_new { value } else { &[] });
+                }
+            });
         });
     }
 }
 
-fn add_element(list: &mut Body, key: &[u8]) {
+fn add_element(list: &mut Body, key: &[u8], value: &[u8]) {
     list.nest(LIST_ITEM, |item| {
         item.nest(element::KEY, |data| _ = data.bytes(element::VALUE, key));
+        if !value.is_empty() {
+            item.nest(element::DATA, |data| _ = data.bytes(element::VALUE, value));
+        }
     });
 }
 

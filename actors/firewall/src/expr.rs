@@ -4,8 +4,9 @@
 //! so that no rule can pass for one of ours.
 
 use crate::field::Fields;
+use crate::numbers::family;
 use crate::wire::{Body, attributes, find, text};
-use jaco_firewall_core::{Compare, CtKey, Expr, HeaderBase, MetaKey, Slot, Verdict};
+use jaco_firewall_core::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
 
 /// `NFTA_EXPR_NAME`, `NFTA_EXPR_DATA`, `NFTA_LIST_ELEM`.
 const NAME: u16 = 1;
@@ -45,6 +46,13 @@ const SEGMENT_LEN: u32 = 2;
 /// `NF_NAT_RANGE_PROTO_RANDOM_FULLY`.
 const RANDOM: u32 = 16;
 
+/// `NF_NAT_RANGE_MAP_IPS`, which newer kernels add to a translation by themselves.
+const MAP_ADDRESSES: u32 = 1;
+
+/// The attributes of [`Expr::StoreDscp`]: base, offset, length, `NFT_PAYLOAD_CSUM_INET`, and the
+/// offset of the checksum.
+const STORE_DSCP: [(u16, u32); 5] = [(2, NETWORK), (3, 0), (4, 2), (6, 1), (7, 10)];
+
 /// The register that ends a rule: `NFT_REG_VERDICT`.
 const REGISTER_VERDICT: u32 = 0;
 
@@ -57,11 +65,12 @@ pub(crate) fn write(list: &mut Body, expr: &Expr) {
 fn name(expr: &Expr) -> &str {
     match expr {
         Expr::Meta { .. } => "meta",
-        Expr::Payload { .. } => "payload",
+        Expr::Payload { .. } | Expr::StoreDscp { .. } => "payload",
         Expr::Ct { .. } => "ct",
-        Expr::Mask { .. } => "bitwise",
+        Expr::Mask { .. } | Expr::SetBits { .. } => "bitwise",
         Expr::Cmp { .. } => "cmp",
-        Expr::Lookup { .. } => "lookup",
+        Expr::Lookup { .. } | Expr::Map { .. } => "lookup",
+        Expr::Nat { .. } => "nat",
         Expr::Count(_) => "objref",
         Expr::Masquerade { .. } => "masq",
         Expr::RouteSegment { .. } => "rt",
@@ -81,7 +90,19 @@ fn fill(data: &mut Body, expr: &Expr) {
             data.number(3, *offset).number(4, *len);
         }
         Expr::Ct { key, to } => _ = data.number(1, register(*to)).number(2, ct_number(*key)),
-        Expr::Mask { at, mask } => write_mask(data, *at, mask),
+        Expr::Mask { at, mask } => write_bitwise(data, *at, mask, &vec![0; mask.len()]),
+        Expr::SetBits { at, bits } => write_bitwise(data, *at, &inverted(bits), bits),
+        Expr::StoreDscp { at } => {
+            data.number(5, register(*at));
+            STORE_DSCP.into_iter().for_each(|(attribute, value)| _ = data.number(attribute, value));
+        }
+        Expr::Map { set, at, to } => {
+            _ = data.text(1, set).number(2, register(*at)).number(3, register(*to))
+        }
+        Expr::Nat { end, at } => {
+            data.number(1, u32::from(*end == End::Destination)).number(2, family::IPV4.into());
+            data.number(3, register(*at)).number(4, register(*at));
+        }
         Expr::Cmp { at, with, value } => {
             data.number(1, register(*at)).number(2, u32::from(*with == Compare::Differ));
             data.nest(3, |inner| _ = inner.bytes(VALUE, value));
@@ -109,11 +130,15 @@ fn fill(data: &mut Body, expr: &Expr) {
     }
 }
 
-fn write_mask(data: &mut Body, at: Slot, mask: &[u8]) {
+fn inverted(bits: &[u8]) -> Vec<u8> {
+    bits.iter().map(|byte| !byte).collect()
+}
+
+fn write_bitwise(data: &mut Body, at: Slot, mask: &[u8], xor: &[u8]) {
     let len = u32::try_from(mask.len()).unwrap_or(u32::MAX);
     data.number(1, register(at)).number(2, register(at)).number(3, len);
     data.nest(4, |inner| _ = inner.bytes(VALUE, mask));
-    data.nest(5, |inner| _ = inner.bytes(VALUE, &vec![0; mask.len()]));
+    data.nest(5, |inner| _ = inner.bytes(VALUE, xor));
 }
 
 /// Reads the expressions of a rule.
@@ -135,14 +160,10 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
     let mut fields = Fields::new(data);
     let expr = match name {
         "meta" => Expr::Meta { to: slot(fields.number(1)?)?, key: meta_key(fields.number(2)?)? },
-        "payload" => Expr::Payload {
-            to: slot(fields.number(1)?)?,
-            base: base_key(fields.number(2)?)?,
-            offset: fields.number(3)?,
-            len: fields.number(4)?,
-        },
+        "payload" => read_payload(&mut fields)?,
+        "nat" => read_nat(&mut fields)?,
         "ct" => Expr::Ct { to: slot(fields.number(1)?)?, key: ct_key(fields.number(2)?)? },
-        "bitwise" => read_mask(&mut fields)?,
+        "bitwise" => read_bitwise(&mut fields)?,
         "cmp" => {
             let at = slot(fields.number(1)?)?;
             let with = match fields.number(2)? {
@@ -156,7 +177,10 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
             let set = text(fields.bytes(1)?);
             let at = slot(fields.number(2)?)?;
             let flags = fields.number(5).unwrap_or(0);
-            Expr::Lookup { set, at, inverted: flag(flags, 1)? }
+            match fields.number(3) {
+                Some(to) => Expr::Map { set, at, to: slot(to)? },
+                None => Expr::Lookup { set, at, inverted: flag(flags, 1)? },
+            }
         }
         "objref" => {
             fields.expect(1, COUNTER)?;
@@ -182,15 +206,37 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
     Some(expr)
 }
 
-fn read_mask(fields: &mut Fields<'_>) -> Option<Expr> {
+fn read_payload(fields: &mut Fields<'_>) -> Option<Expr> {
+    let Some(source) = fields.number(5) else {
+        let (to, base) = (slot(fields.number(1)?)?, base_key(fields.number(2)?)?);
+        return Some(Expr::Payload { to, base, offset: fields.number(3)?, len: fields.number(4)? });
+    };
+    STORE_DSCP.into_iter().try_for_each(|(attribute, value)| fields.expect(attribute, value))?;
+    (fields.number(8).unwrap_or(0) == 0).then_some(Expr::StoreDscp { at: slot(source)? })
+}
+
+fn read_nat(fields: &mut Fields<'_>) -> Option<Expr> {
+    let end = if flag(fields.number(1)?, 1)? { End::Destination } else { End::Source };
+    fields.expect(2, family::IPV4.into())?;
+    let first = fields.number(3)?;
+    fields.expect(4, first)?;
+    flag(fields.number(7).unwrap_or(0), MAP_ADDRESSES)?;
+    Some(Expr::Nat { end, at: slot(first)? })
+}
+
+fn read_bitwise(fields: &mut Fields<'_>) -> Option<Expr> {
     let at = slot(fields.number(1)?)?;
     let mask = find(fields.bytes(4)?, VALUE)?.to_vec();
-    let is_plain = find(fields.bytes(5)?, VALUE)?.iter().all(|byte| *byte == 0);
+    let bits = find(fields.bytes(5)?, VALUE)?.to_vec();
+    fields.expect(3, u32::try_from(mask.len()).ok()?)?;
     // Older kernels have no operation but this one and do not name it.
-    let is_plain = is_plain && fields.number(6).unwrap_or(0) == 0;
-    let len = usize::try_from(fields.number(3)?).ok()?;
-    let is_here = slot(fields.number(2)?)? == at;
-    (is_plain && is_here && len == mask.len()).then_some(Expr::Mask { at, mask })
+    if fields.number(6).unwrap_or(0) != 0 || slot(fields.number(2)?)? != at {
+        return None;
+    }
+    if bits.iter().all(|byte| *byte == 0) {
+        return Some(Expr::Mask { at, mask });
+    }
+    (mask == inverted(&bits)).then_some(Expr::SetBits { at, bits })
 }
 
 fn read_byteorder(fields: &mut Fields<'_>) -> Option<Expr> {

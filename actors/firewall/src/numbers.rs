@@ -110,10 +110,13 @@ pub(crate) mod set {
     pub(crate) const FLAGS: u16 = 3;
     pub(crate) const KEY_TYPE: u16 = 4;
     pub(crate) const KEY_LEN: u16 = 5;
+    pub(crate) const DATA_TYPE: u16 = 6;
+    pub(crate) const DATA_LEN: u16 = 7;
     pub(crate) const DESCRIPTION: u16 = 9;
     pub(crate) const ID: u16 = 10;
     pub(crate) const DESCRIPTION_CONCAT: u16 = 2;
     pub(crate) const FIELD_LEN: u16 = 1;
+    pub(crate) const FLAG_MAP: u32 = 0x08;
     pub(crate) const FLAG_CONCAT: u32 = 0x80;
 }
 
@@ -122,6 +125,8 @@ pub(crate) mod element {
     pub(crate) const SET: u16 = 2;
     pub(crate) const ELEMENTS: u16 = 3;
     pub(crate) const KEY: u16 = 1;
+
+    pub(crate) const DATA: u16 = 2;
     pub(crate) const VALUE: u16 = 1;
     pub(crate) const PADDING: u16 = 8;
 }

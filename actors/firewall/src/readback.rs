@@ -3,7 +3,7 @@
 //! Whatever cannot be part of such a value ends up among its foreign parts, so that it shows as a
 //! difference.
 
-use crate::encode::{hook_number, kind_name, shown};
+use crate::encode::{hook_number, kind_name, set_flags, shown};
 use crate::error::Error;
 use crate::expr;
 use crate::field::Fields;
@@ -82,10 +82,9 @@ fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
     let fields = fields(key_type).unwrap_or_default();
     let set = Set { fields, elements: BTreeSet::new() };
     let key_len = find(body, set::KEY_LEN).and_then(number).unwrap_or(0);
-    let is_concat = set.fields.len() > 1;
-    let wanted_flags = if is_concat { set::FLAG_CONCAT } else { 0 };
+
     let has_len = usize::try_from(key_len).is_ok_and(|len| len == set.key_len());
-    if flags != wanted_flags || !has_len || set.fields.is_empty() {
+    if flags != set_flags(&name, &set) || !has_len || set.fields.is_empty() {
         ruleset.foreign.insert(format!("set {name} of flags {flags:#x}, type {key_type:#x}"));
         return None;
     }
@@ -117,7 +116,7 @@ fn read_elements(socket: &mut Socket, name: &str, ruleset: &mut Ruleset) -> Resu
     let lists = bodies.iter().filter_map(|body| find(body, element::ELEMENTS));
     let items = lists.flat_map(attributes).filter(|(kind, _)| *kind == LIST_ITEM);
     for (_, item) in items {
-        match plain_key(item) {
+        match plain_element(item) {
             Some(key) => {
                 if let Some(set) = ruleset.sets.get_mut(name) {
                     set.elements.insert(key);
@@ -129,10 +128,13 @@ fn read_elements(socket: &mut Socket, name: &str, ruleset: &mut Ruleset) -> Resu
     Ok(())
 }
 
-/// The key of an element that is nothing but a key.
-fn plain_key(item: &[u8]) -> Option<Element> {
+/// An element that is nothing but a key, or a key and a value.
+fn plain_element(item: &[u8]) -> Option<Element> {
     let mut fields = Fields::new(item);
-    let key = find(fields.bytes(element::KEY)?, element::VALUE)?.to_vec();
+    let mut key = find(fields.bytes(element::KEY)?, element::VALUE)?.to_vec();
+    if let Some(data) = fields.bytes(element::DATA) {
+        key.extend(find(data, element::VALUE)?);
+    }
     fields.skip(&[element::PADDING]);
     fields.end()?;
     Some(key)

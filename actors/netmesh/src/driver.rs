@@ -4,13 +4,11 @@ use crate::keys::KeyPair;
 use crate::pool::is_ours;
 use crate::probes::Probes;
 use crate::tunnel::{AnyTunnel, Tunnel};
-use crate::{Error, events, links};
+use crate::{Error, events, links, sysctls};
 use jaco_model::entity::{MeshFacts, MeshKind};
-use jaco_netmesh_core::{
-    Change, Device, Effect, Input, Installed, PeerChange, Probe, PublicKey, Sysctl,
-};
+use jaco_netmesh_core::{Change, Device, Effect, Input, Installed, PeerChange, Probe, PublicKey};
 use rtnetlink::Handle as Netlink;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -224,7 +222,7 @@ impl Hands {
         let is_ours = |name: &str| name == self.interface || is_ours(name);
         let mut installed = Installed {
             routes: links::our_routes(&routes, index),
-            sysctls: self.sysctls(),
+            sysctls: sysctls::read_all(&self.interface),
             underlay_mtu: links::underlay_mtu(&netlink, towards, index).await?,
             in_use: links::in_use(&netlink, &routes, &is_ours).await?,
             ..Installed::default()
@@ -236,19 +234,6 @@ impl Hands {
         installed.device = Some(Device { port: figures.port, mtu: link.mtu, is_up: link.is_up });
         installed.peers = figures.peers;
         Ok(installed)
-    }
-
-    fn sysctls(&self) -> BTreeMap<Sysctl, u32> {
-        let read = |sysctl: &Sysctl| {
-            let text = std::fs::read_to_string(self.sysctl_file(*sysctl)).ok()?;
-            Some((*sysctl, text.trim().parse().ok()?))
-        };
-        Sysctl::ALL.iter().filter_map(read).collect()
-    }
-
-    fn sysctl_file(&self, sysctl: Sysctl) -> PathBuf {
-        // Those of the calling thread's network namespace.
-        PathBuf::from("/proc/sys").join(sysctl.path(&self.interface))
     }
 
     async fn apply(&self, changes: Vec<Change>) -> Result<(), Error> {
@@ -279,7 +264,7 @@ impl Hands {
         tracing::debug!(?change, "mesh changes");
         let index = match &change {
             Change::EnsureDevice { port } => return self.tunnel.ensure(*port).await,
-            Change::SetSysctl(sysctl) => return self.set_sysctl(*sysctl),
+            Change::SetSysctl(sysctl) => return sysctls::set(*sysctl, &self.interface),
             _ => links::find(netlink, &self.interface).await?.map(|link| link.index),
         };
         let there = || {
@@ -296,13 +281,6 @@ impl Hands {
                 links::remove_route(netlink, route, index.unwrap_or(0)).await
             }
             Change::Peer(_) | Change::EnsureDevice { .. } | Change::SetSysctl(_) => Ok(()),
-        }
-    }
-
-    fn set_sysctl(&self, sysctl: Sysctl) -> Result<(), Error> {
-        match std::fs::write(self.sysctl_file(sysctl), sysctl.wanted().to_string()) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            other => other.map_err(Error::io("set a kernel setting")),
         }
     }
 

@@ -15,6 +15,7 @@ mod keys;
 mod links;
 mod pool;
 mod probes;
+mod sysctls;
 mod tunnel;
 mod userspace;
 

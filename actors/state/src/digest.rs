@@ -76,6 +76,8 @@ impl State {
         add_all(&mut sum, self.volumes.values());
         add_all(&mut sum, self.scopes.values());
         add_all(&mut sum, self.blocks.values());
+
+        add_all(&mut sum, self.slot_addresses.values());
         add_all(&mut sum, self.quarantine.values());
         add_all(&mut sum, self.acme_accounts.values());
         add_all(&mut sum, self.acme_standings.values());

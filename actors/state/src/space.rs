@@ -33,6 +33,17 @@ impl Space {
         Ipv4Net::new(Ipv4Addr::from_bits(first), prefix).ok()
     }
 
+    /// A single free address that splits no block of a prefix if that can be avoided: the highest of
+    /// the smaller ranges, else the highest of all.
+    pub fn single(&self, block_prefix: u8) -> Option<Ipv4Addr> {
+        let last_of = |size: u8| {
+            let (_, first) = self.free.get_prev(&(size, u32::MAX)).filter(|last| last.0 == size)?;
+            Some(first | !mask(size))
+        };
+        let highest = |from: u8| (from..=32).filter_map(last_of).max();
+        highest(block_prefix + 1).or_else(|| highest(0)).map(Ipv4Addr::from_bits)
+    }
+
     /// How many addresses are free.
     pub fn addresses(&self) -> u64 {
         self.free.iter().map(|(prefix, _)| size(*prefix)).sum()
@@ -140,6 +151,8 @@ mod tests {
                 }
                 let n_free = free.iter().filter(|free| **free).count();
                 prop_assert_eq!(space.addresses(), n_free as u64);
+                let highest = space.single(32).map(|address| usize::from(address.octets()[3]));
+                prop_assert_eq!(highest, free.iter().rposition(|free| *free));
                 let width = size(prefix) as usize;
                 let lowest = (0..256 / width).find(|i| free[i * width..(i + 1) * width].iter().all(|f| *f));
                 let lowest = lowest.map(|i| (i * width) as u8);

@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeOrder, AcmeStanding, AuditEvent, Block, Certificate, ChallengeToken,
     ClusterMeta, Deployment, Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord,
-    Rollout, Scope, ScopeRecord, Slot, Tombstone, Volume,
+    Rollout, Scope, ScopeRecord, Slot, SlotAddress, Tombstone, Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -56,6 +56,8 @@ pub struct State {
     pub scopes: OrdMap<Scope, Arc<ScopeRecord>>,
     /// The addresses of each scope on each node that has or had a replica of it.
     pub blocks: OrdMap<(Scope, NodeId), Arc<Block>>,
+    /// The virtual addresses of slots, also of those that were scaled away.
+    pub slot_addresses: OrdMap<(ServiceKey, Scope, Slot), Arc<SlotAddress>>,
     /// Addresses that were given back a short while ago.
     pub quarantine: OrdMap<Ipv4Net, Arc<Quarantine>>,
     /// Accounts at certificate authorities, by directory and contact.
@@ -84,7 +86,7 @@ pub struct State {
     pub(crate) blocks_by_node: OrdMap<NodeId, OrdSet<Scope>>,
     /// Index: blocks that nobody uses, by when that began.
     pub(crate) blocks_by_idle: OrdSet<(WallMs, Scope, NodeId)>,
-    /// Index: what is neither mesh nor block nor kept back.
+    /// Index: what is neither mesh, block nor slot address, and not kept back.
     pub(crate) space: Space,
     /// Index: kept answers by age.
     pub(crate) requests_by_age: OrdSet<(WallMs, RequestId)>,

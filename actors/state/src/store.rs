@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     Block, ClusterMeta, Deployment, Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord,
-    Rollout, Scope, ScopeRecord, Tombstone, Volume,
+    Rollout, Scope, ScopeRecord, Slot, SlotAddress, Tombstone, Volume,
 };
 use jaco_model::{DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision};
 use serde::Serialize;
@@ -88,12 +88,17 @@ impl State {
         };
         let mut space = Space::of(plan.pool);
         space.take(plan.mesh_range());
-        for net in
-            self.blocks.values().map(|block| block.net).chain(self.quarantine.keys().copied())
-        {
+        for net in self.taken_ranges() {
             space.take(net);
         }
         space
+    }
+
+    /// Blocks, slot addresses, and the ranges in quarantine.
+    pub(crate) fn taken_ranges(&self) -> impl Iterator<Item = Ipv4Net> {
+        let blocks = self.blocks.values().map(|block| block.net);
+        let slots = self.slot_addresses.values().map(|slot| slot.address.into());
+        blocks.chain(slots).chain(self.quarantine.keys().copied())
     }
 
     /// Writes the next replica index of a service.
@@ -323,6 +328,24 @@ impl Entity for Block {
             state.blocks_by_idle.remove(&(since, self.scope.clone(), self.node.clone()));
         }
         state.space.give(self.net);
+    }
+}
+
+impl Entity for SlotAddress {
+    const TAG: u8 = 35;
+    type Key = (ServiceKey, Scope, Slot);
+
+    fn key(&self) -> Self::Key {
+        ((self.deployment.clone(), self.service.clone()), self.scope.clone(), self.slot.clone())
+    }
+    fn map(state: &mut State) -> &mut OrdMap<Self::Key, Arc<SlotAddress>> {
+        &mut state.slot_addresses
+    }
+    fn enter(&self, state: &mut State) {
+        state.space.take(self.address.into());
+    }
+    fn leave(&self, state: &mut State) {
+        state.space.give(self.address.into());
     }
 }
 

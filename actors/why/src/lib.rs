@@ -81,7 +81,12 @@ impl Case {
     pub fn explain(&self, known: &Known) -> WhyView {
         let view = links::View { state: &self.state, known };
         match &self.subject {
-            Subject::Replica(slot) => replica::explain(view, slot),
+            Subject::Replica(slot) => {
+                let replica = self.state.replicas.get(&slot.replica);
+                let failure =
+                    replica.map(|it| jaco_state::last_failure(&self.state, &it.deployment));
+                WhyView { failure: failure.unwrap_or_default(), ..replica::explain(view, slot) }
+            }
             Subject::Node(node) => node::explain(view, node),
             Subject::Name { name, from } => name::explain(view, name, from),
             Subject::Path { from, to, port } => path::explain(view, from, to, port.as_ref()),

@@ -69,10 +69,17 @@ fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
             let target = Seat::of(state, slot.instance(state)?);
             Leads::To(Box::new(Way::of(source, target, None)))
         }
-        End::Address(at) => match seat_at(state, *at) {
-            Some(target) => Leads::To(Box::new(Way::of(source, target, Some(*at)))),
-            None => Leads::Out(source, *at),
-        },
+        End::Address(called) => {
+            let at = state
+                .slot_targets(source.node(), &BTreeMap::new())
+                .get(called)
+                .copied()
+                .unwrap_or(*called);
+            match seat_at(state, at) {
+                Some(target) => Leads::To(Box::new(Way::of(source, target, Some(at)))),
+                None => Leads::Out(source, at),
+            }
+        }
     })
 }
 

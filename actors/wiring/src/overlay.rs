@@ -136,10 +136,11 @@ impl Member {
         self.show_seats().into()
     }
 
-    /// What cores of names and of the front door that were just built must know.
-    pub(crate) fn show_seats(&self) -> [Step; 2] {
+    /// Tells the firewall, dns and the ingress the addresses of this node's containers.
+    pub(crate) fn show_seats(&self) -> [Step; 3] {
         let seats = &self.overlay.seats;
         [
+            Delivery::Firewall(jaco_firewall_core::Input::Seated(seats.clone())),
             Delivery::Dns(jaco_dns_core::Input::Seated(seats.clone())),
             Delivery::Ingress(jaco_ingress_core::Input::Seated(seats.clone())),
         ]

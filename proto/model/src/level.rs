@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
-//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries |
+//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses |
 
 use crate::command::{Command, Sight};
 use crate::spec::RouteTimeouts;
@@ -39,6 +39,9 @@ pub const LISTENING_PORTS: u32 = 3;
 
 /// The first level at which every member knows the audit events of the rebalancer.
 pub const REBALANCING: u32 = 3;
+
+/// The first level at which slots have addresses, and every node translates them.
+pub const SLOT_ADDRESSES: u32 = 3;
 
 /// Programs by version: the first one that knows a level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3)];

@@ -2,7 +2,7 @@
 
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show, state};
-use crate::cli::{Globals, Outcome};
+use crate::cli::{Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::RevisionView;
 
@@ -19,7 +19,10 @@ pub(crate) struct History {
 pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
     let client = Client::new(globals)?;
     let call = Call::get(format!("/v1/deployments/{}/history", escape(&verb.deployment)));
-    let revisions: Vec<RevisionView> = client.call(&call)?;
+    let mut revisions: Vec<RevisionView> = client.call(&call)?;
+    for revision in &mut revisions {
+        client.block_on(failed_revision::add_log_tail(&client, &mut revision.failure));
+    }
     show(globals, &revisions, || {
         let mut table = Table::new(&["REVISION", "APPLIED_AT", "IDENTITY", "STATUS", "CHANGE"]);
         for revision in &revisions {
@@ -31,14 +34,7 @@ pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
                 revision.summary.clone(),
             ]);
         }
-        let failures = revisions.iter().filter_map(|revision| {
-            let [instance, host, code, message] =
-                ["instance", "host", "code", "message"].map(|key| revision.failure.get(key));
-            Some(format!(
-                "Revision {} failed: {} on {}: {}: {}\n",
-                revision.revision, instance?, host?, code?, message?
-            ))
-        });
+        let failures = revisions.iter().map(|revision| failed_revision::text(&revision.failure));
         table.text() + &failures.collect::<String>()
     });
     Ok(0)

@@ -3,7 +3,7 @@
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{Table, notice, print, short_id, show, state, yaml};
 use crate::cli::stream::each;
-use crate::cli::{Format, Globals, Outcome};
+use crate::cli::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{CertificateView, DeploymentRow, ReplicaRow, StatusView};
 use std::collections::BTreeMap;
@@ -32,7 +32,11 @@ pub(crate) fn run(globals: &Globals, verb: Status) -> Outcome {
     let call = Call::get("/v1/status").with_some("target", verb.target).with("all", verb.all);
     let call = call.with("consistent", verb.consistent);
     if !verb.watch {
-        let view: StatusView = client.call(&call)?;
+        let mut view: StatusView = client.call(&call)?;
+        // An overview of many deployments waits for no other node.
+        if let [only] = view.deployments.as_mut_slice() {
+            client.block_on(failed_revision::add_log_tail(&client, &mut only.failure));
+        }
         show(globals, &view, || text(globals, &view));
         for alarm in alarms(&view.certs) {
             notice(globals, &format!("warning: {alarm}"));
@@ -94,8 +98,13 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         true => String::new(),
         false => format!("\nCerts:\n{}", certs(globals, &view.certs).fit(width)),
     };
+    let mut failures: String =
+        view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
+    if !failures.is_empty() {
+        failures.insert_str(0, "\nFailures:\n");
+    }
     format!(
-        "Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}",
+        "Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{failures}",
         deployments.fit(width),
         replicas.fit(width),
         routes.fit(width)

@@ -2,7 +2,7 @@
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::show;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::cli::{Failure, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
 
@@ -44,8 +44,9 @@ pub(crate) fn run(globals: &Globals, verb: &Why) -> Outcome {
         .with_some("cert", question.cert)
         .with_some("from", question.from)
         .with_some("to", question.to);
-    let view: WhyView = client.call(&call)?;
-    show(globals, &view, || text(globals, &view));
+    let mut view: WhyView = client.call(&call)?;
+    client.block_on(failed_revision::add_log_tail(&client, &mut view.failure));
+    show(globals, &view, || text(globals, &view) + &failed_revision::text(&view.failure));
     Ok(0)
 }
 
@@ -182,6 +183,7 @@ mod tests {
             source: source.to_owned(),
         };
         let view = WhyView {
+            failure: [].into(),
             subject: "a to b".to_owned(),
             kind: "path".to_owned(),
             ok: false,

@@ -82,6 +82,8 @@ pub struct ContainerEntry {
     pub is_local: bool,
     /// Whether its addresses are those of another container, whose namespace it is in.
     pub is_lodger: bool,
+    /// It may change its routes, so it is told no slot address.
+    pub manages_routes: bool,
     /// Who answers its questions about other names; empty for the node's choice.
     pub forwarders: Vec<SocketAddr>,
 }
@@ -91,6 +93,8 @@ pub struct ContainerEntry {
 pub struct Attachment {
     /// Its address there.
     pub address: Option<Ipv4Addr>,
+    /// The address of its slot there, to which the service's names resolve.
+    pub slot_address: Option<Ipv4Addr>,
     /// Further names there.
     pub aliases: Vec<String>,
 }

@@ -128,15 +128,18 @@ fn container_entry(
 ) -> ContainerEntry {
     let is_local = instance.node == *me;
     let seated = extra.seated.get(&instance.id).filter(|_| is_local);
-    let mut networks: BTreeMap<Scope, Attachment> = aliases_of(spec, service)
-        .into_iter()
-        .map(|(scope, aliases)| (scope, Attachment { address: None, aliases }))
-        .collect();
+
     let host = match &service.container.network_mode {
         NetworkMode::Service(name) => state.host_of(instance, name),
         _ => None,
     };
-    let reported = host.map_or(&instance.status.addresses, |host| &host.status.addresses);
+    let holder = host.unwrap_or(instance);
+    let attach = |(scope, aliases)| {
+        let slot_address = state.slot_address(holder, &scope);
+        (scope, Attachment { address: None, slot_address, aliases })
+    };
+    let mut networks: BTreeMap<_, _> = aliases_of(spec, service).into_iter().map(attach).collect();
+    let reported = &holder.status.addresses;
     for (key, address) in reported.iter().chain(seated.into_iter().flatten()) {
         if let Some(attachment) = networks.get_mut(&spec.scope_of(key)) {
             attachment.address = address.parse().ok();
@@ -154,6 +157,7 @@ fn container_entry(
         is_ready: is_up && status.is_ready(),
         is_local: is_local && (seated.is_some() || !has_ended(status)),
         is_lodger: matches!(service.container.network_mode, NetworkMode::Service(_)),
+        manages_routes: is_local && spec.manages_routes(service),
         forwarders: forwarders(&service.container.dns),
     }
 }

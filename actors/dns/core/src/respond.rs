@@ -48,9 +48,7 @@ pub fn respond<'z>(
     out: &mut Vec<u8>,
 ) -> Response<'z> {
     out.clear();
-    if zones.source(source).is_none() {
-        return Response::Silence;
-    }
+    let Some(asker) = zones.source(source) else { return Response::Silence };
     let request = match Request::read(packet) {
         Ok(request) => request,
         Err(Unreadable::Silence) => return Response::Silence,
@@ -70,7 +68,7 @@ pub fn respond<'z>(
         Answer::Refused => request.write_error(rcode::REFUSED, out),
         found => {
             let room = request.room(transport);
-            Writer { out, request: &request, zones, dice }.write(&found, room);
+            Writer { out, request: &request, zones, asker, dice }.write(&found, room);
         }
     }
     Response::Written
@@ -164,6 +162,8 @@ struct Writer<'a, 'p> {
     out: &'a mut Vec<u8>,
     request: &'a Request<'p>,
     zones: &'a Zones,
+
+    asker: &'a Source,
     dice: &'a mut Dice,
 }
 
@@ -197,7 +197,7 @@ impl Writer<'_, '_> {
             Answer::Addresses(addresses) => {
                 let picked = self.dice.pick::<RECORDS_MAX>(addresses.len());
                 for at in picked.as_slice() {
-                    self.address(&POINTER_TO_NAME, addresses[*at]);
+                    self.address(&POINTER_TO_NAME, self.asker.sees(addresses[*at]));
                 }
                 [picked.as_slice().len() as u16, 0, 0]
             }

@@ -33,6 +33,7 @@ pub enum Told {
 /// name when it is a reverse one, else its addresses.
 pub fn tell(zones: &Zones, source: Ipv4Addr, name: &str) -> Told {
     let Some(asked) = QueryName::from_text(name) else { return Told::NoName };
+    let Some(asker) = zones.source(source) else { return Told::Stranger };
     let kind = match asked.tail(2) {
         b"\x07in-addr\x04arpa" => kind::PTR,
         _ if asked.label(0).starts_with(b"_") => kind::SRV,
@@ -40,7 +41,9 @@ pub fn tell(zones: &Zones, source: Ipv4Addr, name: &str) -> Told {
     };
     match answer(zones, source, Question { name: &asked, kind }) {
         Answer::Dropped => Told::Stranger,
-        Answer::Addresses(addresses) => Told::Addresses(addresses.to_vec()),
+        Answer::Addresses(addresses) => {
+            Told::Addresses(addresses.iter().map(|it| asker.sees(*it)).collect())
+        }
         Answer::Services(targets) => {
             Told::Services(targets.iter().map(|one| (one.port, text(&one.name))).collect())
         }

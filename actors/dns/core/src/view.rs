@@ -125,13 +125,21 @@ impl Names<'_> {
             if let Some(name) = full_name.as_ref().filter(|_| !container.is_lodger) {
                 pointers.insert(address, name.clone());
             }
+            if let Some(slot) = attachment.slot_address.filter(|_| !container.is_lodger) {
+                // Servers that look a caller up expect its name to lead back to the same address.
+                let name = format!("{replica}.{service}.{deployment}.{ZONE}");
+                if let Some(name) = key(&name) {
+                    self.own.entry(name.clone()).or_default().addresses.insert(slot);
+                    pointers.insert(slot, name);
+                }
+            }
             if !container.is_ready {
                 continue;
             }
             let aliases = attachment.aliases.iter().map(String::as_str);
             for name in aliases.chain([service.as_str()]) {
                 self.add(name, deployment, |records| {
-                    records.addresses.insert(address);
+                    records.addresses.insert(attachment.slot_address.unwrap_or(address));
                 });
                 for port in &container.ports {
                     let Some(target) = &full_name else { break };

@@ -34,9 +34,16 @@ pub struct Zones {
 pub struct Source {
     pub(crate) view: Arc<View>,
     forwarders: Option<Arc<[SocketAddr]>>,
+    /// The container addresses that it is told in place of slot addresses.
+    direct: Arc<BTreeMap<Ipv4Addr, Ipv4Addr>>,
 }
 
 impl Source {
+    /// The address that this container is told for one of its view.
+    pub(crate) fn sees(&self, address: Ipv4Addr) -> Ipv4Addr {
+        self.direct.get(&address).copied().unwrap_or(address)
+    }
+
     /// Who answers its questions about other names, unless the node's choice does.
     pub fn forwarders(&self) -> Option<&Arc<[SocketAddr]>> {
         self.forwarders.as_ref()
@@ -70,8 +77,13 @@ impl Zones {
                 let list = lists.entry(&container.forwarders);
                 list.or_insert_with(|| Arc::from(container.forwarders.as_slice())).clone()
             });
+            let direct = Arc::new(direct_addresses(description, container));
             for address in addresses {
-                let source = Source { view: view.clone(), forwarders: forwarders.clone() };
+                let source = Source {
+                    view: view.clone(),
+                    forwarders: forwarders.clone(),
+                    direct: direct.clone(),
+                };
                 sources.insert(address, source);
             }
         }
@@ -95,6 +107,24 @@ impl Zones {
     pub fn sources_len(&self) -> usize {
         self.sources.len()
     }
+}
+
+/// The replicas of one service know each other by their own addresses: Kafka and ZooKeeper bind to
+/// what their name resolves to, and members must not reach one another under a third one's address.
+fn direct_addresses(
+    description: &Description,
+    asker: &ContainerEntry,
+) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+    let is_sibling = |other: &ContainerEntry| {
+        other.service == asker.service && other.deployment == asker.deployment
+    };
+    let others = description
+        .containers
+        .iter()
+        .filter(|it| it.is_ready && (asker.manages_routes || is_sibling(it)));
+    // The asker comes last: it stands for its slot, also beside a predecessor.
+    let attachments = others.chain([asker]).flat_map(|it| it.networks.values());
+    attachments.filter_map(|it| it.slot_address.zip(it.address)).collect()
 }
 
 fn addresses(container: &ContainerEntry) -> Vec<Ipv4Addr> {

@@ -54,7 +54,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         service: "web".to_owned(),
         networks: [(
             scope.clone(),
-            Attachment { address: Some(own(2 + index)), aliases: Vec::new() },
+            Attachment { address: Some(own(2 + index)), ..Attachment::default() },
         )]
         .into(),
         ports: Vec::new(),
@@ -62,6 +62,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         is_ready,
         is_local: true,
         is_lodger: false,
+        manages_routes: false,
         forwarders: forwarders.to_vec(),
     };
     let service = ServiceEntry {

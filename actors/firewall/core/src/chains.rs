@@ -4,8 +4,9 @@
 //! rules depend on the pool, the mesh range, the lengths of blocks and one option, and on nothing
 //! that changes while the cluster works: all else is in sets.
 
+use crate::expr::End;
 use crate::policy::Policy;
-use crate::rule::{Builder, End, Part, Side, TCP, UDP, counter};
+use crate::rule::{Builder, Part, Side, TCP, UDP, counter};
 use crate::ruleset::{Chain, ChainKind, Hook, Rule, Ruleset};
 use crate::{Prefix, sets};
 use End::{Destination, Source};
@@ -13,9 +14,10 @@ use Side::{In, Out};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// Priorities of linux/netfilter_ipv4.h: raw, mangle, filter, source NAT.
+/// Priorities of linux/netfilter_ipv4.h: raw, mangle, destination NAT, filter, source NAT.
 const RAW: i32 = -300;
 const MANGLE: i32 = -150;
+const DESTINATION_NAT: i32 = -100;
 const FILTER: i32 = 0;
 const SOURCE_NAT: i32 = 100;
 
@@ -47,6 +49,7 @@ pub fn ruleset(policy: &Policy) -> Ruleset {
     let filter = ChainKind::Filter;
     let chains = [
         ("pre", chain(filter, Hook::Prerouting, RAW - 10, pre(policy, &lengths))),
+        ("nat_pre", chain(ChainKind::Nat, Hook::Prerouting, DESTINATION_NAT - 1, nat_pre())),
         ("forward", chain(filter, Hook::Forward, FILTER - 5, forward(policy, &lengths))),
         ("input", chain(filter, Hook::Input, FILTER - 5, input(policy))),
         ("output", chain(filter, Hook::Output, FILTER - 5, output(policy))),
@@ -106,7 +109,9 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
         rules.push(Builder::ipv4().listed(&parts, &sets::detours(len)).accept());
     }
     rules.push(Builder::ipv4().mesh(In).bridge(Out).within(Source, mesh).accept());
-    // Only maps of this host replace destinations, and they name what is published.
+    // A slot address opens no way that its target's own address does not.
+    rules.push(inside().tagged().drop("cross_scope"));
+    // Any other translation is a port that the engine has published.
     rules.push(Builder::ipv4().bridge(Out).redirected().accept());
     rules.push(inside().drop("cross_scope"));
     for &len in lengths {
@@ -169,10 +174,23 @@ fn output(policy: &Policy) -> Vec<Rule> {
     vec![pool.not_ours(Out).not_loopback(Out).drop("leak")]
 }
 
-/// Whose source address is replaced: traffic inside the pool keeps its own.
+/// Leads a new connection to a slot address to that slot's container, on the caller's node.
+fn nat_pre() -> Vec<Rule> {
+    let to_slot =
+        Builder::ipv4().bridge(In).mapped(&[Part::Address(Destination)], sets::SLOT_TARGETS);
+    vec![to_slot.tag().translate(Destination)]
+}
+
+/// Replaces source addresses. Traffic between containers' own addresses keeps its source.
 fn nat_post(policy: &Policy) -> Vec<Rule> {
     let pool = || Builder::ipv4().within(Source, policy.pool);
+    let caller = [Part::OutName, Part::Address(Source)];
     vec![
+        // The callee sees what the caller's name resolves to. That address is on no bridge, so replies
+        // come back through this host, also from a neighbour.
+        pool().tagged().mapped(&caller, sets::SLOT_SOURCES).translate(Source),
+        // The other node filters by the caller's own address.
+        pool().mesh(Out).accept(),
         pool().redirected().masquerade(false),
         pool().within(Destination, policy.pool).accept(),
         pool().not_ours(Out).masquerade(true),

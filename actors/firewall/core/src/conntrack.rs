@@ -7,8 +7,9 @@
 use crate::chains::METADATA;
 use crate::policy::Policy;
 use crate::prefix::Prefix;
-use crate::ruleset::{Element, Ruleset};
+use crate::ruleset::{Element, Field, Ruleset};
 use crate::sets;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -27,6 +28,8 @@ pub enum FlowFilter {
         /// To this port alone.
         port: Option<u16>,
     },
+    /// Those that a translation led to this container, which is gone.
+    RedirectedTo(Ipv4Addr),
     /// Those that could not begin under this policy.
     Unlawful(Arc<Policy>),
 }
@@ -40,8 +43,8 @@ pub struct Flow {
     pub destination: Ipv4Addr,
     /// The port it was opened to, for protocols with ports.
     pub port: Option<u16>,
-    /// Whether the destination was replaced on the way.
-    pub redirected: bool,
+    /// The address that it was opened to, if that was replaced on the way.
+    pub redirected_from: Option<Ipv4Addr>,
     /// Whether the source was replaced on the way, as it is for what leaves the pool.
     pub masqueraded: bool,
 }
@@ -55,6 +58,9 @@ impl FlowFilter {
                     && destination.contains(flow.destination)
                     && port.is_none_or(|port| flow.port == Some(port))
             }
+            FlowFilter::RedirectedTo(gone) => {
+                flow.redirected_from.is_some() && flow.destination == *gone
+            }
             FlowFilter::Unlawful(policy) => !is_lawful(policy, flow),
         }
     }
@@ -65,7 +71,9 @@ impl FlowFilter {
 fn is_lawful(policy: &Policy, flow: &Flow) -> bool {
     let Flow { source, destination, port, .. } = *flow;
     let (from_pool, to_pool) = (policy.pool.contains(source), policy.pool.contains(destination));
-    if flow.redirected || !from_pool && !to_pool || policy.mesh.contains(source) {
+    let is_published =
+        flow.redirected_from.is_some_and(|called| !policy.slot_targets.contains_key(&called));
+    if is_published || !from_pool && !to_pool || policy.mesh.contains(source) {
         return true;
     }
     if !to_pool {
@@ -122,6 +130,9 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
             }
         }
     }
+    // Datagrams and repeated SYNs would follow their first translation for as long as they come.
+    let gone = &containers(before) - &containers(after);
+    ended.extend(gone.into_iter().map(FlowFilter::RedirectedTo));
     let anywhere = Prefix::new(Ipv4Addr::UNSPECIFIED, 0);
     for element in removed(before, after, sets::FENCE) {
         if let Some(address) = address(&element) {
@@ -138,6 +149,14 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
         ended.extend(here.iter().copied().map(to_host));
     }
     ended
+}
+
+/// The own addresses of the containers that have a slot address.
+fn containers(ruleset: &Ruleset) -> BTreeSet<Ipv4Addr> {
+    let elements = ruleset.sets.get(sets::SLOT_SOURCES).into_iter().flat_map(|set| &set.elements);
+    elements
+        .filter_map(|element| Some(addresses(element.get(Field::Interface.width()..)?)?.0))
+        .collect()
 }
 
 fn removed(before: &Ruleset, after: &Ruleset, set: &str) -> Vec<Element> {

@@ -129,6 +129,10 @@ impl FirewallCore {
                 self.source.policy(policy);
                 self.pending.note(now);
             }
+            Input::Seated(seats) => {
+                self.source.seats = seats;
+                self.pending.note(now);
+            }
             Input::Fenced(addresses) => {
                 self.source.fence(addresses);
                 self.pending.note(now);

@@ -4,13 +4,21 @@ use crate::policy::{Bridge, Policy, ScopeBlocks};
 use crate::prefix::Prefix;
 use crate::settings::Options;
 use jaco_model::NodeId;
-use jaco_model::entity::{Instance, Node, Scope};
-use jaco_state::State;
+use jaco_model::entity::{Instance, InstanceState, Node, Scope};
+use jaco_state::{Seats, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// What this node should enforce; `None` as long as the cluster has no address plan.
-pub(crate) fn policy(state: &State, me: &NodeId, options: &Options) -> Option<Policy> {
+/// A container with its addresses.
+type Container<'a> = (&'a Instance, BTreeMap<Scope, Ipv4Addr>);
+
+/// The policy that this node should enforce; `None` as long as the cluster has no address plan.
+pub(crate) fn policy(
+    state: &State,
+    me: &NodeId,
+    seats: &Seats,
+    options: &Options,
+) -> Option<Policy> {
     let plan = state.cluster.as_ref()?.ipam?;
     let mut block_lengths: BTreeSet<u8> =
         state.scopes.values().map(|record| record.prefix).collect();
@@ -26,8 +34,17 @@ pub(crate) fn policy(state: &State, me: &NodeId, options: &Options) -> Option<Po
         let remote = elsewhere.map(|(_, block)| Prefix::from(block.net)).collect();
         scopes.insert(ScopeBlocks { local, remote });
     }
-    let Junctions { strays, detours, open } = junctions(state, me);
+    let containers = containers(state, seats);
+    let Junctions { strays, detours, open } = junctions(state, me, &containers);
+    let slot_targets = state.slot_targets(me, seats);
+    // A lost container keeps its connections while there is no better one: it may well be running.
+    let in_use = containers.iter().filter(|(instance, own)| {
+        state.is_reachable(instance, me)
+            || slot_targets.values().any(|to| own.values().any(|at| at == to))
+    });
     Some(Policy {
+        slot_sources: slot_sources(state, me, in_use),
+        slot_targets,
         block_lengths,
         strays,
         detours,
@@ -51,18 +68,13 @@ struct Junctions {
 }
 
 /// Both ends of a way let a detour pass: the node of the container, and that of the block.
-fn junctions(state: &State, me: &NodeId) -> Junctions {
+fn junctions(state: &State, me: &NodeId, containers: &[Container<'_>]) -> Junctions {
     let mut found = Junctions::default();
-    let several = state.instances.values().filter(|one| one.status.addresses.len() > 1);
-    for instance in several.filter(|one| one.status.state.has_process()) {
-        let seats = seats(state, instance);
-        for (scope, address) in &seats {
+    for (instance, seats) in containers {
+        for (scope, address) in seats {
             for other in seats.keys().filter(|other| *other != scope) {
                 let is_local = instance.node == *me;
-                let blocks = state.blocks_of(other).filter(|(node, _)| match is_local {
-                    true => *node != me,
-                    false => *node == me,
-                });
+                let blocks = state.blocks_of(other).filter(|(node, _)| is_local || *node == me);
                 found.detours.extend(blocks.map(|(_, block)| (*address, block.net.into())));
                 let Some(record) = state.scope(other).filter(|_| is_local) else { continue };
                 found.strays.insert((record.bridge.clone(), *address));
@@ -76,12 +88,34 @@ fn junctions(state: &State, me: &NodeId) -> Junctions {
     found
 }
 
-/// The addresses of a container by scope.
-fn seats(state: &State, instance: &Instance) -> BTreeMap<Scope, Ipv4Addr> {
-    let Some((spec, _)) = state.specs_of(instance) else { return BTreeMap::new() };
-    let addresses = instance.status.addresses.iter();
-    let seat = |(key, text): (&String, &String)| Some((spec.scope_of(key), text.parse().ok()?));
-    addresses.filter_map(seat).collect()
+/// The containers that hold addresses. One that is `pending` with addresses is being restarted.
+fn containers<'a>(state: &'a State, seats: &Seats) -> Vec<Container<'a>> {
+    let container = |instance: &'a Instance| {
+        let status = &instance.status;
+        let may_run = status.state.has_process() || status.state == InstanceState::Pending;
+        let addresses = seats.get(&instance.id).or(may_run.then_some(&status.addresses))?;
+        Some((instance, state.by_scope(instance, addresses)))
+    };
+    state.instances.values().filter_map(|instance| container(instance)).collect()
+}
+
+/// A container calls from the address of its default route, which may be any of its addresses.
+fn slot_sources<'a>(
+    state: &State,
+    me: &NodeId,
+    containers: impl Iterator<Item = &'a Container<'a>>,
+) -> BTreeMap<(String, Ipv4Addr), Ipv4Addr> {
+    let mut sources = BTreeMap::new();
+    for (instance, seats) in containers {
+        for scope in seats.keys().filter(|scope| state.block(scope, me).is_some()) {
+            if let Some((record, slot)) =
+                state.scope(scope).zip(state.slot_address(instance, scope))
+            {
+                sources.extend(seats.values().map(|own| ((record.bridge.clone(), *own), slot)));
+            }
+        }
+    }
+    sources
 }
 
 /// The addresses that a member tells others; names are not resolved.

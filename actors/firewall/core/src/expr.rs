@@ -57,6 +57,15 @@ pub enum Verdict {
     Drop,
 }
 
+/// An end of the packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// Its source address.
+    Source,
+    /// Its destination address.
+    Destination,
+}
+
 /// One step of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expr {
@@ -109,6 +118,34 @@ pub enum Expr {
         at: Slot,
         /// Goes on if the set does not have it.
         inverted: bool,
+    },
+    /// Loads the address that a map has for a key; the rule ends if it has none.
+    Map {
+        /// The map's name.
+        set: String,
+        /// The first slot of the key.
+        at: Slot,
+        /// The slot of the result.
+        to: Slot,
+    },
+    /// Replaces an address for the whole connection, and ends the chain.
+    Nat {
+        /// The address that is replaced.
+        end: End,
+        /// The slot of the new one.
+        at: Slot,
+    },
+    /// Sets bits of a slot.
+    SetBits {
+        /// The slot.
+        at: Slot,
+        /// The bits.
+        bits: Vec<u8>,
+    },
+    /// Overwrites the first two bytes of the IPv4 header, which hold the DSCP, and mends its checksum.
+    StoreDscp {
+        /// The slot of the bytes.
+        at: Slot,
     },
     /// Counts the packet in a named counter.
     Count(String),

@@ -3,7 +3,7 @@
 use crate::policy::Policy;
 use crate::ruleset::Ruleset;
 use jaco_kit_core::OpId;
-use jaco_state::State;
+use jaco_state::{Seats, State};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -16,6 +16,8 @@ pub enum Input {
     /// What to enforce, from somebody who does not take it from the state. The next
     /// `StateChanged` replaces it.
     PolicyChanged(Arc<Policy>),
+    /// The addresses of all of this node's containers, by network key, from before their start.
+    Seated(Seats),
     /// The containers of this node that are to be cut off, all of them.
     Fenced(BTreeSet<Ipv4Addr>),
     /// Somebody else changed our table, or notifications were lost and may have said so.

@@ -35,7 +35,7 @@ pub use chains::ruleset;
 pub use conntrack::{Flow, FlowFilter, ended_flows};
 pub use diff::{Change, Delta, diff};
 pub use effect::{Effect, Report};
-pub use expr::{Compare, CtKey, Expr, HeaderBase, MetaKey, Slot, Verdict};
+pub use expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
 pub use input::{Fault, FaultKind, Found, Input, Written};
 pub use isolation::{Isolation, Reason};
 pub use policy::{Bridge, Policy, ScopeBlocks};
@@ -43,4 +43,5 @@ pub use prefix::Prefix;
 pub use ruleset::{
     Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, interface_key,
 };
+pub use sets::is_map;
 pub use settings::{Options, Settings};

@@ -21,12 +21,16 @@ pub struct Policy {
     /// Addresses of this node's containers in several networks, with the bridges of their other
     /// networks: a container has one default route, so it may answer in one network through another.
     pub strays: BTreeSet<(String, Ipv4Addr)>,
-    /// Addresses of containers in several networks, with the blocks of their other networks on other
-    /// nodes: what such a container opens by its default route has the address of that network.
+    /// Addresses of containers in several networks, with the blocks of their other networks:
+    /// what such a container opens by its default route has the address of that network.
     pub detours: BTreeSet<(Ipv4Addr, Prefix)>,
     /// Addresses in blocks without a way out of this node's containers that have one through another
     /// of their networks.
     pub open: BTreeSet<Ipv4Addr>,
+    /// The container address that each slot address leads to.
+    pub slot_targets: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    /// The slot address of each container, by the bridge that it calls into and its own address.
+    pub slot_sources: BTreeMap<(String, Ipv4Addr), Ipv4Addr>,
     /// Containers that reach nothing and are reached by nothing.
     pub fence: BTreeSet<Ipv4Addr>,
     /// Addresses of all members outside the pool.
@@ -76,6 +80,8 @@ impl Policy {
             strays: BTreeSet::new(),
             detours: BTreeSet::new(),
             open: BTreeSet::new(),
+            slot_targets: BTreeMap::new(),
+            slot_sources: BTreeMap::new(),
             fence: BTreeSet::new(),
             node_addresses: BTreeSet::new(),
             published_tcp: BTreeSet::new(),

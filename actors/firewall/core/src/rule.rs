@@ -1,7 +1,7 @@
 //! Builds rules out of conditions that read like the specification.
 
 use crate::Prefix;
-use crate::expr::{Compare, CtKey, Expr, HeaderBase, MetaKey, Slot, Verdict};
+use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
 use crate::ruleset::{Rule, interface_key};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 
@@ -29,6 +29,13 @@ const DESTINATION_PORT: (HeaderBase, u32, u32) = (HeaderBase::Transport, 2, 2);
 const ICMP_TYPE: (HeaderBase, u32, u32) = (HeaderBase::Transport, 0, 1);
 const TCP_FLAGS: (HeaderBase, u32, u32) = (HeaderBase::Transport, 13, 1);
 
+/// The 16 bits around the DSCP, which is the unit of the header's checksum.
+const DSCP: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 2);
+
+/// DSCP 63, of the pool for local use (RFC 2474 §6), tags the first packet to a slot address. Unlike
+/// a mark of the kernel it crosses the mesh.
+const SLOT_TAG: [u8; 2] = [0, 0xfc];
+
 const ECHO_REQUEST: u8 = 8;
 const TCP_SYN: u8 = 2;
 const TCP_RST: u8 = 4;
@@ -42,20 +49,13 @@ pub(crate) enum Side {
     Out,
 }
 
-/// An end of the packet.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum End {
-    /// Its source address.
-    Source,
-    /// Its destination address.
-    Destination,
-}
-
 /// A part of a value that is looked up in a set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Part {
     /// The name of the interface it came by.
     InName,
+    /// The name of the interface it leaves by.
+    OutName,
     /// A whole address.
     Address(End),
     /// The base of the block of this length that an address lies in.
@@ -70,6 +70,9 @@ pub(crate) struct Builder(Vec<Expr>);
 
 /// The first slot, where most values are compared.
 const FIRST: Slot = Slot(0);
+
+/// A slot behind the longest key, for the result of a map.
+const MAPPED: Slot = Slot(8);
 
 impl Builder {
     /// A rule for every packet.
@@ -152,7 +155,38 @@ impl Builder {
         self.looked_up(parts, set, true)
     }
 
-    fn looked_up(mut self, parts: &[Part], set: &str, inverted: bool) -> Builder {
+    fn looked_up(self, parts: &[Part], set: &str, inverted: bool) -> Builder {
+        self.key(parts).with(Expr::Lookup { set: set.to_owned(), at: FIRST, inverted })
+    }
+
+    /// The parts together are a key of the map; [`Builder::translate`] takes its value.
+    pub(crate) fn mapped(self, parts: &[Part], map: &str) -> Builder {
+        self.key(parts).with(Expr::Map { set: map.to_owned(), at: FIRST, to: MAPPED })
+    }
+
+    /// Replaces an address by the value that was [`Builder::mapped`].
+    pub(crate) fn translate(self, end: End) -> Rule {
+        Rule(self.with(Expr::Nat { end, at: MAPPED }).0)
+    }
+
+    /// Tags the packet as one that was sent to a slot address.
+    pub(crate) fn tag(self) -> Builder {
+        let set = Expr::SetBits { at: FIRST, bits: SLOT_TAG.to_vec() };
+        self.payload(DSCP, FIRST).with(set).with(Expr::StoreDscp { at: FIRST })
+    }
+
+    /// A packet with the [`Builder::tag`], which any sender may also set itself.
+    pub(crate) fn tagged(self) -> Builder {
+        let mask = Expr::Mask { at: FIRST, mask: SLOT_TAG.to_vec() };
+        self.payload(DSCP, FIRST).with(mask).compare(Compare::Equal, SLOT_TAG.to_vec())
+    }
+
+    fn with(mut self, expr: Expr) -> Builder {
+        self.0.push(expr);
+        self
+    }
+
+    fn key(mut self, parts: &[Part]) -> Builder {
         let mut slot = 0;
         for part in parts {
             let at = Slot(slot);
@@ -160,6 +194,10 @@ impl Builder {
             match *part {
                 Part::InName => {
                     self.0.push(Expr::Meta { key: MetaKey::InName, to: at });
+                    slot += 3;
+                }
+                Part::OutName => {
+                    self.0.push(Expr::Meta { key: MetaKey::OutName, to: at });
                     slot += 3;
                 }
                 Part::Address(end) => self = self.payload(place(end), at),
@@ -171,7 +209,7 @@ impl Builder {
                 Part::Port => self = self.payload(DESTINATION_PORT, at),
             }
         }
-        self.0.push(Expr::Lookup { set: set.to_owned(), at: FIRST, inverted });
+
         self
     }
 

@@ -72,7 +72,7 @@ pub struct Rule(pub Vec<Expr>);
 pub struct Set {
     /// The parts of each element, in order.
     pub fields: Vec<Field>,
-    /// The elements as bytes, each of [`Set::key_len`] bytes.
+    /// The elements as bytes, each of [`Set::key_len`] bytes, and 4 more in a [map](crate::is_map).
     pub elements: BTreeSet<Element>,
 }
 

@@ -14,6 +14,14 @@ pub(crate) const PUBLISHED_TCP: &str = "published_tcp";
 pub(crate) const PUBLISHED_UDP: &str = "published_udp";
 pub(crate) const HOST_PORTS: &str = "host_ports";
 
+pub(crate) const SLOT_TARGETS: &str = "slot_targets";
+pub(crate) const SLOT_SOURCES: &str = "slot_sources";
+
+/// Returns whether a set is a map: each element is a key followed by an IPv4 address.
+pub fn is_map(set: &str) -> bool {
+    [SLOT_TARGETS, SLOT_SOURCES].contains(&set)
+}
+
 /// The set of (source block, destination block) that may talk, for blocks of one length.
 pub(crate) fn allow(len: u8) -> String {
     format!("allow_{len}")
@@ -70,6 +78,13 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     add(BRIDGE_GW, &at_bridge, gateways.collect());
     let strays = policy.strays.iter().map(|(bridge, address)| at_interface(bridge, *address));
     add(STRAYS, &at_bridge, strays.collect());
+    let targets = policy.slot_targets.iter().map(|(slot, target)| pair(*slot, *target));
+    add(SLOT_TARGETS, &[Field::Address], targets.collect());
+    let sources = policy
+        .slot_sources
+        .iter()
+        .map(|((bridge, own), slot)| [&at_interface(bridge, *own)[..], &slot.octets()].concat());
+    add(SLOT_SOURCES, &at_bridge, sources.collect());
     let addresses = |from: &BTreeSet<std::net::Ipv4Addr>| {
         from.iter().map(|address| address.octets().to_vec()).collect()
     };

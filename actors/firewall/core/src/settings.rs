@@ -52,8 +52,8 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            debounce: Duration::from_millis(50),
-            debounce_max: Duration::from_millis(200),
+            debounce: Duration::from_millis(10),
+            debounce_max: Duration::from_millis(50),
             read_every: Duration::from_secs(30),
             repair_gap: Duration::from_millis(100),
             retry_first: Duration::from_secs(1),

@@ -4,7 +4,7 @@ use crate::desired;
 use crate::policy::Policy;
 use crate::settings::Options;
 use jaco_model::NodeId;
-use jaco_state::State;
+use jaco_state::{Seats, State};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ pub(crate) struct Source {
     me: NodeId,
     options: Options,
     latest: Option<Latest>,
+
+    pub(crate) seats: Seats,
     fence: BTreeSet<Ipv4Addr>,
 }
 
@@ -26,7 +28,7 @@ enum Latest {
 
 impl Source {
     pub(crate) fn new(me: NodeId, options: Options) -> Source {
-        Source { me, options, latest: None, fence: BTreeSet::new() }
+        Source { me, options, latest: None, seats: Seats::new(), fence: BTreeSet::new() }
     }
 
     pub(crate) fn state(&mut self, state: Arc<State>) {
@@ -44,7 +46,7 @@ impl Source {
     /// The policy that follows; `None` as long as the cluster has no pool.
     pub(crate) fn current(&self) -> Option<Arc<Policy>> {
         let mut policy = match self.latest.as_ref()? {
-            Latest::State(state) => desired::policy(state, &self.me, &self.options)?,
+            Latest::State(state) => desired::policy(state, &self.me, &self.seats, &self.options)?,
             Latest::Policy(policy) => policy.as_ref().clone(),
         };
         policy.fence.extend(self.fence.iter().copied());

@@ -1,6 +1,6 @@
 //! Rulesets as text, for people: golden files, logs and audit lines.
 
-use crate::expr::{Compare, CtKey, Expr, HeaderBase, MetaKey, Verdict};
+use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Verdict};
 use crate::ruleset::{Chain, ChainKind, Field, Hook, Rule, Ruleset, Set};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -71,13 +71,8 @@ fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>)
         Expr::Payload { base, offset, len, to } => {
             loaded.insert(to.0, payload_name(*base, *offset, *len));
         }
-        Expr::Ct { key, to } => {
-            let name = match key {
-                CtKey::State => "ct state",
-                CtKey::Status => "ct status",
-            };
-            loaded.insert(to.0, name.to_owned());
-        }
+        Expr::Ct { key: CtKey::State, to } => _ = loaded.insert(to.0, "ct state".to_owned()),
+        Expr::Ct { key: CtKey::Status, to } => _ = loaded.insert(to.0, "ct status".to_owned()),
         Expr::Mask { at, mask } => {
             let name = held(loaded, at.0);
             let text = format!("{name} & {}", value_text(&name, mask));
@@ -92,11 +87,16 @@ fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>)
             words.push(format!("{name} {sign} {}", value_text(&name, value)));
         }
         Expr::Lookup { set, at, inverted } => {
-            let parts: Vec<&str> = loaded.range(at.0..).map(|(_, text)| text.as_str()).collect();
             let word = if *inverted { "not in" } else { "in" };
-            words.push(format!("{} {word} {set}", parts.join(" . ")));
-            loaded.clear();
+            words.push(format!("{} {word} {set}", take_key(loaded, at.0)));
         }
+        Expr::Map { set, at, .. } => words.push(format!("{} map {set}", take_key(loaded, at.0))),
+        Expr::Nat { end: End::Source, .. } => words.push("snat".to_owned()),
+        Expr::Nat { end: End::Destination, .. } => words.push("dnat".to_owned()),
+        Expr::SetBits { at, bits } => {
+            loaded.insert(at.0, format!("{} | {}", held(loaded, at.0), value_text("", bits)));
+        }
+        Expr::StoreDscp { at } => words.push(format!("set {}", held(loaded, at.0))),
         Expr::Count(name) => words.push(format!("count {name}")),
         Expr::Masquerade { random: false } => words.push("masquerade".to_owned()),
         Expr::Masquerade { random: true } => words.push("masquerade random".to_owned()),
@@ -111,6 +111,10 @@ fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>)
     }
 }
 
+fn take_key(loaded: &mut BTreeMap<u8, String>, at: u8) -> String {
+    std::mem::take(loaded).split_off(&at).into_values().collect::<Vec<_>>().join(" . ")
+}
+
 fn meta_name(key: MetaKey) -> &'static str {
     match key {
         MetaKey::InName => "in",
@@ -122,6 +126,7 @@ fn meta_name(key: MetaKey) -> &'static str {
 
 fn payload_name(base: HeaderBase, offset: u32, len: u32) -> String {
     match (base, offset, len) {
+        (HeaderBase::Network, 0, 2) => "dscp".to_owned(),
         (HeaderBase::Network, 12, 4) => "source".to_owned(),
         (HeaderBase::Network, 16, 4) => "destination".to_owned(),
         (HeaderBase::Transport, 2, 2) => "port".to_owned(),
@@ -171,5 +176,6 @@ pub(crate) fn element_text(set: &Set, element: &[u8]) -> String {
         };
         parts.push(value_text(name, part));
     }
-    parts.join(" . ")
+    let key = parts.join(" . ");
+    if rest.is_empty() { key } else { format!("{key} : {}", value_text("source", rest)) }
 }

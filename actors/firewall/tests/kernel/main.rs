@@ -9,5 +9,6 @@ mod namespace;
 mod packets;
 mod repair;
 mod rig;
+mod slots;
 mod table;
 mod wires;

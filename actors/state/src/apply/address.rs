@@ -3,7 +3,7 @@
 //! What is given out follows from the state and the command's stamp alone. Nothing is given out
 //! before the cluster has an address plan.
 
-use super::Tx;
+use super::{Tx, slot_address};
 use crate::State;
 use crate::query::IDLE_KEPT;
 use ipnet::Ipv4Net;
@@ -38,6 +38,8 @@ pub(super) fn establish(tx: &mut Tx<'_>, ipam: Ipam) -> Result<Reply, Fault> {
     tx.state.put_cluster(cluster);
     tx.events.push(Event::ClusterChanged);
     catch_up(tx);
+
+    slot_address::allocate_all(tx);
     Ok(Reply::Done)
 }
 
@@ -266,16 +268,21 @@ pub(super) fn release_node(tx: &mut Tx<'_>, node: &NodeId) {
 
 fn give_back(tx: &mut Tx<'_>, scope: &Scope, node: &NodeId) {
     let Some(block) = tx.state.take::<Block>(&(scope.clone(), node.clone())) else { return };
-    let until = WallMs(tx.now.0.saturating_add(QUARANTINE.0));
-    tx.state.put(Quarantine { net: block.net, until });
+    quarantine(tx, block.net);
     if tx.state.blocks_of(scope).next().is_none() {
         tx.state.take::<ScopeRecord>(scope);
     }
     tx.touch(&scope.deployment);
 }
 
-/// A revision may change whether a network has a way out; that holds at once.
+/// Keeps released addresses from being reused at once.
+pub(super) fn quarantine(tx: &mut Tx<'_>, net: Ipv4Net) {
+    tx.state.put(Quarantine { net, until: WallMs(tx.now.0.saturating_add(QUARANTINE.0)) });
+}
+
+/// A revision may remove services, or change whether a network has a way out; that holds at once.
 pub(super) fn refresh(tx: &mut Tx<'_>, name: &DeploymentName) {
+    slot_address::release(tx, name);
     let first = Scope { deployment: name.clone(), network: String::new() };
     let own = tx.state.scopes.range(first..).take_while(|(scope, _)| scope.deployment == *name);
     let records: Vec<_> = own.map(|(_, record)| record.clone()).collect();

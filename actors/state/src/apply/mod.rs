@@ -21,6 +21,7 @@ mod revise;
 mod scale;
 mod schedule;
 mod sharing;
+mod slot_address;
 mod spec_hash;
 mod upkeep;
 mod volume;

@@ -65,6 +65,8 @@ pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, 
         tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster.as_ref().clone() });
         date_downs(tx);
         volume::settle_all(tx);
+
+        super::slot_address::allocate_all(tx);
         tx.events.push(Event::ClusterChanged);
         tx.audit("feature_level_raised", &[("level", level.to_string())]);
     }

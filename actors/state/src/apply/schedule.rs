@@ -2,7 +2,7 @@
 //! that no longer fits is dropped alone and the next pass decides again.
 
 use super::revise::kept_revisions;
-use super::{Tx, address, instance_id, next_generation, volume};
+use super::{Tx, address, instance_id, next_generation, slot_address, volume};
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
     Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
@@ -173,6 +173,8 @@ fn place(
     tx.touch(&replica.deployment);
     tx.state.put(replica);
     volume::settle(tx, &instance);
+
+    slot_address::allocate(tx, &instance);
     tx.put_instance(instance, None);
     Ok(())
 }
@@ -208,8 +210,9 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     }
     let Some(replica) = tx.state.take::<Replica>(id) else { return Ok(()) };
     let is_used_again = tx.state.feature_level() >= level::INDEX_REUSE;
+    let key = (replica.deployment.clone(), replica.service.clone());
+    slot_address::release_if_gone(tx, &key);
     if matches!(replica.slot, Slot::Node(_)) || is_used_again {
-        let key = (replica.deployment.clone(), replica.service.clone());
         tx.state.raise_floor(key, replica.generation);
     }
     tx.touch(&replica.deployment);
@@ -312,6 +315,8 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
         volume::forget_lost(tx, name);
     }
     address::release_deployment(tx, name);
+
+    slot_address::release(tx, name);
     tx.touch(name);
     Ok(())
 }

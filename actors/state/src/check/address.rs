@@ -12,6 +12,12 @@ impl State {
         self.check_ranges()?;
         self.check_scopes()?;
         self.check_mesh()?;
+
+        for (service, ..) in self.slot_addresses.keys() {
+            ensure(self.has_service(service), ADDRESSES, || {
+                format!("{service:?} is gone and has an address")
+            })?;
+        }
         let mut by_node: OrdMap<NodeId, OrdSet<Scope>> = OrdMap::new();
         let mut by_idle = OrdSet::new();
         for ((scope, node), block) in &self.blocks {
@@ -31,8 +37,7 @@ impl State {
     /// Mesh, blocks and what is kept back lie in the pool, aligned, and none meets another.
     fn check_ranges(&self) -> Result<(), Violation> {
         let has_plan = self.cluster.as_ref().is_some_and(|cluster| cluster.ipam.is_some());
-        let mut taken: Vec<_> = self.blocks.values().map(|block| block.net).collect();
-        taken.extend(self.quarantine.keys().copied());
+        let mut taken: Vec<_> = self.taken_ranges().collect();
         ensure(has_plan || taken.is_empty(), ADDRESSES, || "a block without a plan".to_owned())?;
         let (pool, mesh) = (self.pool(), self.mesh_range());
         taken.push(mesh);

@@ -11,6 +11,7 @@ mod instances;
 mod lease;
 mod level;
 mod route;
+mod slot_address;
 mod status;
 mod wildcard;
 
@@ -30,5 +31,8 @@ pub use instances::{
     host_of, is_up_to_date, shown_fault, shown_instance, shown_state, target_hash,
 };
 pub use route::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host};
-pub use status::{DeploymentStatus, ServiceCount, StatusOfDeployment, deployment_status};
+pub use slot_address::Seats;
+pub use status::{
+    DeploymentStatus, ServiceCount, StatusOfDeployment, deployment_status, last_failure,
+};
 pub use wildcard::{Wildcard, Wildcards};

@@ -5,7 +5,7 @@ use super::wanted_count;
 use crate::State;
 use jaco_model::entity::{Deployment, Instance, InstanceState, Replica, Rollout, RolloutState};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{Fault, ServiceName};
+use jaco_model::{DeploymentName, Fault, ServiceName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -79,6 +79,19 @@ pub fn deployment_status(state: &State, deployment: &Deployment) -> StatusOfDepl
         |number: fn(&ServiceCount) -> u32| services.iter().map(number).fold(0, u32::saturating_add);
     let (wanted, running) = (sum(|service| service.wanted), sum(|service| service.running));
     StatusOfDeployment { status, details, wanted, running, services }
+}
+
+/// The failure of a deployment's current revision, or of the one that was rolled back to make it.
+pub fn last_failure(state: &State, name: &DeploymentName) -> BTreeMap<String, String> {
+    let current = state.current(name);
+    let is_rollback = current.is_some_and(|record| record.restored_from.is_some());
+    let undone = state
+        .deployments
+        .get(name)
+        .and_then(|it| state.revision(name, it.previous?))
+        .filter(|_| is_rollback);
+    let failed = current.into_iter().chain(undone).find(|record| record.failure.is_some());
+    failed.map(|record| record.failure_details()).unwrap_or_default()
 }
 
 fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceCount {

@@ -11,6 +11,8 @@ mod v3;
 mod v4;
 mod v5;
 
+mod v6;
+
 use crate::State;
 
 /// One part of a snapshot: entities of one type, one JSON value a line, in key order.
@@ -28,7 +30,7 @@ pub struct Section {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// Written by a newer program, or not by this one at all.
-    #[error("snapshot format {0} is unknown; this version reads 1 to 5")]
+    #[error("snapshot format {0} is unknown; this version reads 1 to 6")]
     UnknownVersion(u32),
     /// A section is absent or stands in another place.
     #[error("snapshot has no section {0}")]
@@ -60,9 +62,9 @@ pub enum SnapshotError {
 }
 
 impl State {
-    /// The whole state in the newest format. Equal states give equal bytes.
+    /// The whole state in the oldest format that holds it, for older members. Equal states give equal bytes.
     pub fn to_sections(&self) -> Vec<Section> {
-        v5::write(self)
+        if self.slot_addresses.is_empty() { v5::write(self) } else { v6::write(self) }
     }
 
     /// The state that [`State::to_sections`] of this or an earlier version wrote.
@@ -73,6 +75,7 @@ impl State {
             v3::FORMAT => v3::read(sections),
             v4::FORMAT => v4::read(sections),
             v5::FORMAT => v5::read(sections),
+            v6::FORMAT => v6::read(sections),
             other => Err(SnapshotError::UnknownVersion(other)),
         }?;
         state.note_upgrade();

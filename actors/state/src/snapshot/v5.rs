@@ -42,10 +42,17 @@ pub(super) fn write(state: &State) -> Vec<Section> {
 }
 
 pub(super) fn read(sections: &[Section]) -> Result<State, SnapshotError> {
-    let names: Vec<&str> = v4::names().chain([STANDINGS]).collect();
-    check_names(sections, &names)?;
+    check_names(sections, &names().collect::<Vec<_>>())?;
     let mut state = State::default();
-    v4::read_into(&mut state, sections)?;
-    restore::<AcmeStanding>(&mut state, sections, STANDINGS)?;
+    read_into(&mut state, sections)?;
     Ok(state)
+}
+
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    v4::names().chain([STANDINGS])
+}
+
+pub(super) fn read_into(state: &mut State, sections: &[Section]) -> Result<(), SnapshotError> {
+    v4::read_into(state, sections)?;
+    restore::<AcmeStanding>(state, sections, STANDINGS)
 }

@@ -13,4 +13,5 @@ mod properties;
 mod releases;
 mod script;
 mod sharing;
+mod slot_addresses;
 mod snapshot;

@@ -107,18 +107,31 @@ fn from_text(text: &str) -> Vec<Section> {
 /// A released format never changes: when this fails, the change needs a new format version.
 #[test]
 fn format_5_is_read_and_written_as_ever() {
-    let path = testdata().join("snapshot-v5.golden");
-    let state = full_state();
+    let sections = check_golden("snapshot-v5.golden", &full_state());
+    assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
+}
+
+#[test]
+fn format_6_is_read_and_written_as_ever() {
+    let sections = check_golden("snapshot-v6.golden", &crate::slot_addresses::upgraded().state);
+    assert_eq!(
+        sections.last().map(|last| (last.name.as_str(), last.count)),
+        Some(("slot_addresses", 2))
+    );
+}
+
+fn check_golden(file: &str, state: &State) -> Vec<Section> {
+    let path = testdata().join(file);
     let sections = state.to_sections();
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, to_text(&sections)).unwrap();
+        std::fs::write(&path, to_text(&sections)).expect("a golden file");
     }
-    let golden = std::fs::read_to_string(&path).unwrap();
+    let golden = std::fs::read_to_string(&path).expect("a golden file");
     assert_eq!(to_text(&sections), golden);
-    let restored = State::from_sections(&from_text(&golden)).unwrap();
-    assert_eq!(restored, state);
+    let restored = State::from_sections(&from_text(&golden)).expect("a golden file");
+    assert_eq!(&restored, state);
     assert_eq!(restored.hash(), state.hash());
-    assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
+    sections
 }
 
 /// The golden files are what the earlier versions wrote of the same history.

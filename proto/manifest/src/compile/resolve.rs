@@ -8,16 +8,15 @@ use super::options::Options;
 use super::service::Draft;
 use crate::{Problem, Reason};
 use jaco_model::spec::{
-    FailureAction, Healthcheck, HealthcheckTest, Mount, MountKind, NetworkAttachment, NetworkMode,
-    NetworkSpec, NodeLossAction, NodeLossPolicy, Placement, PlacementPolicy, PortMode, ProbeCheck,
-    ProbeSpec, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder,
-    UpdatePolicy, VolumeSpec,
+    FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
+    NodeLossPolicy, Placement, PlacementPolicy, PortMode, ProbeCheck, ProbeSpec, RestartCondition,
+    RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec,
+    default_start_limit,
 };
 use jaco_model::{ErrorCode, Millis, ServiceName};
 use std::collections::BTreeMap;
 
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
-const START_LIMIT: Millis = Millis::secs(60);
 
 /// What the rest of the file declares.
 pub(super) struct World<'a> {
@@ -60,7 +59,7 @@ pub(super) fn resolve(
     check_pinned(cx, draft, &placement, mode);
     ServiceSpec {
         start_limit: value(&options.start_limit)
-            .unwrap_or_else(|| start_limit(container.healthcheck.as_ref(), probe.as_ref())),
+            .unwrap_or_else(|| default_start_limit(container.healthcheck.as_ref(), probe.as_ref())),
         drain_timeout: value(&options.drain_timeout).unwrap_or(DRAIN_TIMEOUT),
         restart: restart(draft),
         depends_on: Vec::new(),
@@ -294,22 +293,6 @@ fn named_probe(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
         }
     }
     probe
-}
-
-/// Long enough for the slowest check to pass, and never under a minute.
-fn start_limit(healthcheck: Option<&Healthcheck>, probe: Option<&ProbeSpec>) -> Millis {
-    let span = |start: Millis, interval: Millis, tries: u32| {
-        Millis(start.0 + interval.0.saturating_mul(u64::from(tries)) + 30_000)
-    };
-    let active = healthcheck.filter(|check| check.test != HealthcheckTest::Disabled);
-    let docker = active.map(|check| {
-        let interval = check.interval.unwrap_or(Millis::secs(30));
-        span(check.start_period.unwrap_or_default(), interval, check.retries.unwrap_or(3))
-    });
-    let native = probe
-        .and_then(|probe| probe.readiness.as_ref())
-        .map(|probe| span(probe.start_period, probe.interval, probe.failure_threshold));
-    [docker, native].into_iter().flatten().fold(START_LIMIT, Millis::max)
 }
 
 fn attachments(

@@ -1,8 +1,9 @@
 //! The address plan: one pool, one block of it for each network on each node that uses it, and an
 //! address of the mesh for each member.
 
+use super::Slot;
 use crate::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
-use crate::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, name};
+use crate::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, WallMs, name};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -62,6 +63,17 @@ impl DeploymentSpec {
             Some((owner, key)) => Scope::new(DeploymentName::new(owner), key),
             None => Scope::new(self.name.clone(), key),
         }
+    }
+
+    /// Returns whether a service, or a sidecar in its namespace, may change its routes. A VPN client
+    /// does, and then reaches nothing but its own bridge: slot addresses are of no use to it.
+    pub fn manages_routes(&self, service: &ServiceSpec) -> bool {
+        let shares = |other: &&ServiceSpec| matches!(&other.container.network_mode, NetworkMode::Service(host) if *host == service.name);
+        self.services.values().filter(shares).chain([service]).any(|it| {
+            let security = &it.container.security;
+            security.privileged
+                || security.cap_add.iter().any(|name| name == "NET_ADMIN" || name == "ALL")
+        })
     }
 
     /// The scopes that an instance of a service joins, in the order of its networks and once each;
@@ -130,6 +142,22 @@ impl Block {
             _ => 0,
         }
     }
+}
+
+/// The virtual address of a slot in one network. It outlives the slot's instances and the slot itself,
+/// until the service is removed: a client may have resolved it long ago (ADR 0028).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlotAddress {
+    /// The deployment.
+    pub deployment: DeploymentName,
+    /// The service.
+    pub service: ServiceName,
+    /// The network.
+    pub scope: Scope,
+    /// The slot.
+    pub slot: Slot,
+    /// An address of the pool that lies in no block.
+    pub address: Ipv4Addr,
 }
 
 /// Addresses that were given back a moment ago and are not given out again yet.

@@ -84,6 +84,17 @@ pub struct RevisionRecord {
 }
 
 impl RevisionRecord {
+    /// Its failure as one map with `revision`, `code` and `message`; empty if it has none.
+    pub fn failure_details(&self) -> BTreeMap<String, String> {
+        let Some(fault) = &self.failure else { return BTreeMap::new() };
+        fault
+            .clone()
+            .with("revision", self.number)
+            .with("code", fault.code)
+            .with("message", &fault.message)
+            .details
+    }
+
     /// Returns whether a service's new containers start only after the old ones have stopped.
     pub fn is_stop_first(&self, service: &ServiceName) -> bool {
         self.spec.services.get(service).is_some_and(|spec| {

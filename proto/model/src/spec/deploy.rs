@@ -87,6 +87,14 @@ impl ServiceSpec {
         })
     }
 
+    /// Returns whether it may write to a named volume or a folder of the host.
+    pub fn writes_data(&self) -> bool {
+        self.container.mounts.iter().any(|mount| {
+            mount.host_folder().is_some()
+                || matches!(mount.kind, MountKind::Volume { .. }) && !mount.read_only
+        })
+    }
+
     /// The folder of the host that holds data of this service, and with it binds a replica to its
     /// node. With a grace the file says that the folder is the same on all nodes.
     pub fn data_folder(&self) -> Option<&str> {

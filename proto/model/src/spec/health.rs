@@ -106,3 +106,24 @@ pub struct HttpProbe {
     /// Highest accepted status.
     pub status_max: u16,
 }
+
+/// The time in which a check must pass once. Docker's defaults stand in for what is not set.
+pub fn check_limit(
+    start_period: Option<Millis>,
+    interval: Option<Millis>,
+    retries: Option<u32>,
+) -> Millis {
+    let tries = interval.unwrap_or(Millis::secs(30)).0.saturating_mul(retries.unwrap_or(3).into());
+    Millis(start_period.unwrap_or_default().0.saturating_add(tries).saturating_add(30_000))
+}
+
+/// The default start limit: long enough for the slowest check to pass, and never under a minute.
+pub fn default_start_limit(healthcheck: Option<&Healthcheck>, probe: Option<&ProbeSpec>) -> Millis {
+    let active = healthcheck.filter(|check| check.test != HealthcheckTest::Disabled);
+    let docker = active.map(|check| check_limit(check.start_period, check.interval, check.retries));
+    let readiness = probe.and_then(|probe| probe.readiness.as_ref());
+    let native = readiness.map(|it| {
+        check_limit(Some(it.start_period), Some(it.interval), Some(it.failure_threshold))
+    });
+    [docker, native].into_iter().flatten().fold(Millis::secs(60), Millis::max)
+}

@@ -22,7 +22,10 @@ pub use deploy::{
     RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
 };
 pub use dns_provider::{DnsMethod, DnsProvider, TsigAlgorithm};
-pub use health::{Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec};
+pub use health::{
+    Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec, check_limit,
+    default_start_limit,
+};
 pub use network::{
     NetworkAttachment, NetworkMode, NetworkSpec, PortMode, PortOptions, PortPolicy, PortSpec,
     Protocol, ProxyVersion, Sharing,

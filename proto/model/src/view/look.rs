@@ -45,6 +45,9 @@ pub struct DeploymentRow {
     /// The same in parts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
+    /// The failure of the last change, also after its rollback, as in the history.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failure: BTreeMap<String, String>,
     /// Older form of the three: the details with the keys `reason` and `message`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub status_details: BTreeMap<String, String>,

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use std::collections::BTreeMap;
+
 /// What is to be explained. Which of the fields are set says what kind of question it is:
 ///
 /// | fields | question |
@@ -51,6 +53,9 @@ pub struct WhyView {
     pub summary: String,
     /// The links in the order of cause and effect.
     pub chain: Vec<WhyStep>,
+    /// The failure of the last change of a replica's deployment, as in the history.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failure: BTreeMap<String, String>,
     /// What to do about the first broken link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,

@@ -90,6 +90,10 @@ fn check_names(
             Answer::Empty { .. } => BTreeSet::new(),
             other => return Err(format!("{} is told {other:?} of {service}", asker.id)),
         };
+        let targets = process.firewall.policy().map(|policy| &policy.slot_targets);
+        let reached =
+            |address| targets.and_then(|all| all.get(&address)).copied().unwrap_or(address);
+        let told: BTreeSet<Ipv4Addr> = told.into_iter().map(reached).collect();
         if told != expected {
             return Err(format!(
                 "{} on {} is told {told:?} of {service}, which is at {expected:?}",

@@ -292,3 +292,28 @@ fn what_is_told_to_people_is_what_is_answered() {
     assert_eq!(told(WEB, "3.2.80.10.in-addr.arpa"), name);
     assert_eq!(told("10.80.9.9".parse().unwrap(), "db"), Told::Stranger);
 }
+
+#[test]
+fn other_services_are_known_by_their_slot_addresses() {
+    let mut description = description();
+    for attachment in description.containers.iter_mut().flat_map(|it| it.networks.values_mut()) {
+        attachment.slot_address = attachment.address.map(|own| own | Ipv4Addr::new(0, 95, 0, 0));
+    }
+    let zones = Zones::build(&description, 0);
+    for (source, name, expected) in [
+        (WEB, "db", "10.95.2.3"),
+        (WEB, "postgres", "10.95.2.3"),
+        (WEB, "webshop-db-0.db.webshop.jaco.internal", "10.95.2.3"),
+        (WEB, "tasks.db", "10.80.2.3"),
+        (WEB, "webshop-db-0", "10.80.2.3"),
+        // A server can bind to its own name.
+        (DB, "db", "10.80.2.3"),
+        (DB, "postgres", "10.80.2.3"),
+    ] {
+        assert_eq!(ask(&zones, source, &format!("{name} A")), addresses(&[expected]), "{name}");
+    }
+    let reverse = tell(&zones, WEB, "3.2.95.10.in-addr.arpa");
+    assert_eq!(reverse, Told::Pointer("webshop-db-0.db.webshop.jaco.internal".to_owned()));
+    description.containers[0].manages_routes = true;
+    assert_eq!(tell(&Zones::build(&description, 0), WEB, "db"), Told::Addresses(vec![DB]));
+}

@@ -33,7 +33,7 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> 
     let (deployment, service) = service.split_once('-').unwrap();
     let attach = |(name, address): &(&str, &str)| {
         let address = (!address.is_empty()).then(|| address.parse().unwrap());
-        (scope(name), Attachment { address, aliases: Vec::new() })
+        (scope(name), Attachment { address, ..Attachment::default() })
     };
     ContainerEntry {
         replica: replica.to_owned(),
@@ -45,6 +45,7 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> 
         is_ready: how.contains('r'),
         is_local: how.contains('l'),
         is_lodger: false,
+        manages_routes: false,
         forwarders: Vec::new(),
     }
 }

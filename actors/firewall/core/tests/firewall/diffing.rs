@@ -36,7 +36,7 @@ proptest! {
                     source: crate::fixture::host(scope.local, 7),
                     destination: crate::fixture::host(*other, 8),
                     port: Some(1),
-                    redirected: false,
+                    redirected_from: None,
         masqueraded: false,
                 };
                 prop_assert!(!ended.iter().any(|filter| filter.matches(&flow)), "{flow:?}");
@@ -67,7 +67,7 @@ fn a_revoked_host_port_ends_its_connections_to_this_host_alone() {
         source: ip(source),
         destination: ip(destination),
         port: Some(port),
-        redirected: false,
+        redirected_from: None,
         masqueraded: false,
     };
     let ends = |flow| ended.iter().any(|filter| filter.matches(&flow));
@@ -126,10 +126,18 @@ fn after_a_hole_only_what_may_begin_goes_on() {
         ("192.168.7.77", node, Some(80), false, true),
     ] {
         let (source, destination) = (ip(source), ip(destination));
-        let flow =
-            jaco_firewall_core::Flow { source, destination, port, redirected: false, masqueraded };
+        let flow = jaco_firewall_core::Flow {
+            source,
+            destination,
+            port,
+            redirected_from: None,
+            masqueraded,
+        };
         assert_eq!(!filter.matches(&flow), goes_on, "{flow:?}");
-        let published = jaco_firewall_core::Flow { redirected: true, ..flow };
+        let published = jaco_firewall_core::Flow { redirected_from: Some(ip(node)), ..flow };
         assert!(!filter.matches(&published), "{published:?}");
+        let to_slot =
+            jaco_firewall_core::Flow { redirected_from: Some(ip("10.95.255.255")), ..flow };
+        assert_eq!(!filter.matches(&to_slot), goes_on, "{to_slot:?}");
     }
 }

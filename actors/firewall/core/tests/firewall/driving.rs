@@ -37,7 +37,7 @@ fn changes_gather_and_touch_elements_alone() {
     for number in 10..20 {
         add_scope(&mut policy, &format!("jaco-{number}"), block(number, 26), &[], false);
         world.step(Input::PolicyChanged(Arc::new(policy.clone())));
-        world.run(30);
+        world.run(7);
     }
     world.run(300);
     assert_eq!(world.table, Some(ruleset(&policy)));
@@ -45,7 +45,7 @@ fn changes_gather_and_touch_elements_alone() {
         world.log.iter().filter(|line| line.contains("elements")).cloned().collect();
     assert_eq!(writes.len(), 2, "{:?}", world.log);
     let at: u64 = writes[0].split_once(' ').unwrap().0.parse().unwrap();
-    assert!((200..=203).contains(&(at - first)), "{at} {first}");
+    assert!((50..=53).contains(&(at - first)), "{at} {first}");
     assert!(!world.log[3..].iter().any(|line| line.ends_with("write")), "{:?}", world.log);
 }
 

@@ -38,6 +38,9 @@ pub(crate) fn example() -> Policy {
     add_scope(&mut policy, "jaco-aaaaaaaaaa", block(0, 26), &[block(1, 26), block(2, 26)], false);
     add_scope(&mut policy, "jaco-bbbbbbbbbb", block(3, 26), &[], true);
     add_junction(&mut policy, 1, 0, 7);
+    let (slot, container) = (ip("10.95.255.255"), host(block(1, 26), 2));
+    policy.slot_targets = [(slot, container)].into();
+    policy.slot_sources = [(("jaco-aaaaaaaaaa".to_owned(), container), slot)].into();
     policy.fence = [host(block(0, 26), 9)].into();
     policy.node_addresses = [ip("192.168.7.1"), ip("192.168.7.2")].into();
     policy.published_tcp = [80, 443].into();

@@ -38,6 +38,7 @@ fn rules_do_not_depend_on_the_number_of_scopes() {
 fn every_element_has_the_bytes_that_its_set_says() {
     let ruleset = ruleset(&example());
     for (name, set) in &ruleset.sets {
-        assert!(set.elements.iter().all(|element| element.len() == set.key_len()), "{name}");
+        let len = set.key_len() + if jaco_firewall_core::is_map(name) { 4 } else { 0 };
+        assert!(set.elements.iter().all(|element| element.len() == len), "{name}");
     }
 }

@@ -112,7 +112,12 @@ fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, Str
             // They change the packet and not its way.
             Expr::RouteSegment { .. } | Expr::ToNetworkOrder { .. } | Expr::ClampSegment { .. } => {
             }
-            Expr::Masquerade { .. } => return None,
+            // Packets come here translated; the kernel's own tests cover the translation.
+            Expr::Masquerade { .. }
+            | Expr::Map { .. }
+            | Expr::Nat { .. }
+            | Expr::SetBits { .. }
+            | Expr::StoreDscp { .. } => return None,
             Expr::Foreign(what) => panic!("a ruleset of ours has {what}"),
         }
     }

@@ -236,7 +236,12 @@ fn a_container_in_several_networks_may_use_its_default_route_for_all() {
     run_at(&mut state, "n-1", [("_default", &texts.0), ("back", &texts.1)]);
     let local = policy_of(state.clone()).unwrap();
     assert_eq!(local.strays, [(at_front, in_back), (at_back, in_front)].into());
-    let detours = [(in_front, net("10.91.0.0/24")), (in_back, net("10.90.0.0/26"))];
+    let detours = [
+        (in_front, net("10.91.0.0/24")),
+        (in_back, net("10.90.0.0/26")),
+        (in_front, back.into()),
+        (in_back, front.into()),
+    ];
     assert_eq!(local.detours, detours.into());
     assert_eq!(local.open, [in_back].into(), "the closed one, by way of the other");
 

@@ -63,13 +63,14 @@ pub(super) fn zones() -> Result<Zones> {
         replica: format!("{service}-1"),
         deployment: deployment.clone(),
         service,
-        networks: [(scope.clone(), Attachment { address: Some(address), aliases: Vec::new() })]
+        networks: [(scope.clone(), Attachment { address: Some(address), ..Attachment::default() })]
             .into(),
         ports: Vec::new(),
         is_running: true,
         is_ready: true,
         is_local,
         is_lodger: false,
+        manages_routes: false,
         forwarders: Vec::new(),
     };
     let asking =
