@@ -21,7 +21,9 @@ impl Engine {
         ports: &BTreeSet<u16>,
         from: &BTreeSet<Ipv4Addr>,
     ) -> Result<u32, EngineFault> {
-        Ok(established(&self.socket_table(container).await?, ports, from))
+        let table = self.socket_table(container).await?;
+        let ports = if ports.is_empty() { &listening(&table) } else { ports };
+        Ok(established(&table, ports, from))
     }
 
     /// The TCP ports that a container listens on, without those on loopback.

@@ -19,6 +19,8 @@ const SPEC_HASH: &str = "jaco.spec_hash";
 /// The facts in one inspection.
 pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFacts {
     let slow_healthcheck = answer.config.as_ref().and_then(slow_healthcheck);
+
+    let healthcheck_limit = answer.config.as_ref().and_then(healthcheck_limit).unwrap_or_default();
     let labels = answer.config.and_then(|config| config.labels).unwrap_or_default();
     let state = answer.state.unwrap_or_default();
     let started_at_ms = state.started_at.as_deref().and_then(parse_rfc3339_ms);
@@ -40,6 +42,8 @@ pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFact
         id: answer.id.unwrap_or_default(),
         instance: instance(&labels),
         slow_healthcheck,
+
+        healthcheck_limit,
         spec_hash: labels.get(SPEC_HASH).cloned().unwrap_or_default(),
         running,
         never_started: is_never_started(&state),
@@ -66,12 +70,22 @@ fn instance(labels: &HashMap<String, String>) -> Option<InstanceId> {
     Some(InstanceId { replica, generation: Generation(generation) })
 }
 
+/// Nanoseconds of the engine, for which zero means not set.
+fn millis(ns: Option<i64>) -> Option<Millis> {
+    ns.filter(|ns| *ns > 0).map(|ns| Millis(ns.unsigned_abs() / 1_000_000))
+}
+
+fn healthcheck_limit(config: &ContainerConfig) -> Option<Millis> {
+    let check = config.healthcheck.as_ref()?;
+    check.test.as_ref()?.first().filter(|kind| *kind != "NONE")?;
+    let retries = check.retries.and_then(|retries| u32::try_from(retries).ok()).filter(|n| *n > 0);
+    Some(jaco_model::spec::check_limit(millis(check.start_period), millis(check.interval), retries))
+}
+
 /// The healthcheck of the manifest or the image, unless the engine runs it every second anyway.
 fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
     let check = config.healthcheck.as_ref()?;
-    let or_default = |ns: Option<i64>| {
-        ns.filter(|ns| *ns > 0).map_or(Millis::secs(30), |ns| Millis(ns.unsigned_abs() / 1_000_000))
-    };
+    let or_default = |ns| millis(ns).unwrap_or(Millis::secs(30));
     let (kind, words) = check.test.as_ref()?.split_first()?;
     let mut command = match kind.as_str() {
         "CMD" => Vec::new(),
@@ -166,6 +180,8 @@ mod tests {
             oom_killed: true,
             health: Health::Unhealthy,
             slow_healthcheck: None,
+
+            healthcheck_limit: Millis(0),
             health_output: "new".to_owned(),
             failing_streak: 3,
             started_at_ms: Some(1_250),

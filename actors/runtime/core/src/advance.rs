@@ -165,14 +165,22 @@ impl Task {
             return Some(phase);
         }
         self.drive_checks(false, cx);
+
+        let limit = self.checks.start_limit(&self.service);
         match self.checks.verdict() {
             Verdict::Unchecked if self.seems_ready(cx) => Some(self.becomes_ready(cx.now)),
             Verdict::Well => Some(self.becomes_ready(cx.now)),
-            _ if cx.now.mono >= since.plus(self.service.start_limit.std()) => {
+            _ if cx.now.mono >= since.plus(limit.std()) && !self.checks.is_overdue => {
                 let fault = Fault::new(ErrorCode::StartTimeout, "not ready within the start limit")
-                    .with("limit", self.service.start_limit)
+                    .with("limit", limit)
                     .with("output", self.checks.output());
-                Some(self.fail(fault, cx))
+                if !self.service.writes_data() {
+                    return Some(self.fail(fault, cx));
+                }
+                self.checks.is_overdue = true;
+                let hint = "it is left running, because it may be migrating or recovering its data; see `jaco logs`";
+                self.fault = Some(fault.with("hint", hint));
+                None
             }
             _ => None,
         }

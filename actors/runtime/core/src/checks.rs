@@ -4,7 +4,7 @@ use crate::listening::Listening;
 use crate::orders::{Orders, Subject};
 use crate::{Effect, Health};
 use jaco_kit_core::{Mono, OpId};
-use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec};
+use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec, default_start_limit};
 use jaco_model::{ErrorCode, Fault, InstanceId, Millis};
 use std::time::Duration;
 
@@ -22,6 +22,10 @@ pub(crate) struct Checks {
     pub(crate) listening: Listening,
     /// Docker's healthcheck, if its first result is a long way off.
     pub(crate) healthcheck: Option<Probe>,
+    /// The time that Docker's healthcheck needs, the image's part included.
+    pub(crate) limit: Millis,
+    /// The start limit has passed, and the process was left running.
+    pub(crate) is_overdue: bool,
     /// The node's own runs of it, until the first one passes.
     early: Option<Run>,
     /// The healthcheck is known to pass, although the engine has not said so yet.
@@ -91,6 +95,13 @@ impl Checks {
             passed_early: known == Some(true),
             ..Checks::default()
         }
+    }
+
+    /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends it.
+    pub(crate) fn start_limit(&self, service: &ServiceSpec) -> Millis {
+        let default =
+            default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
+        if service.start_limit == default { default.max(self.limit) } else { service.start_limit }
     }
 
     /// Returns whether readiness depends on the container's open ports.

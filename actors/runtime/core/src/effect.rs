@@ -127,15 +127,15 @@ pub enum Effect {
         /// The engine's id, for `exec` probes.
         container: String,
     },
-    /// Count the connections that a container still has from outside its networks.
+    /// Count the connections that a container still has from the ingress and by its slot address.
     CountConnections {
         /// Returns as `Counted`.
         op: OpId,
         /// The engine's id.
         container: String,
-        /// At these TCP ports of the container.
+        /// At these TCP ports of the container; without any, at those it listens on.
         ports: BTreeSet<u16>,
-        /// From these addresses: the container's gateways and the nodes.
+        /// From these addresses: the container's gateways, the nodes, and slots.
         from: BTreeSet<Ipv4Addr>,
     },
     /// List the TCP ports that a container listens on, without those on loopback.
@@ -261,6 +261,9 @@ pub struct ContainerPlan {
     pub pid_of: Option<String>,
     /// Text of the container's `/etc/resolv.conf`; the engine writes one without it.
     pub resolv_conf: Option<String>,
+
+    /// The server that the engine's resolver at 127.0.0.11 asks, which many nginx files name.
+    pub name_server: Option<Ipv4Addr>,
     /// Ports that Docker publishes on this node.
     pub publish: Vec<PortSpec>,
 }

@@ -2,13 +2,14 @@
 
 use crate::advance::Cx;
 use crate::orders::Subject;
-use crate::plan;
+
 use crate::task::{Phase, Task};
 use crate::{Effect, EngineFault, ExecOutcome};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::Millis;
 use jaco_model::entity::Desired;
-use jaco_model::spec::{PortMode, PortSpec, Protocol};
+use jaco_model::spec::{PortMode, PortSpec};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Between two looks at the connections of a container that is given up.
@@ -22,7 +23,7 @@ const ECHO: Duration = Duration::from_millis(500);
 const RECOUNT_SOON: Duration = Duration::from_millis(50);
 const LAST_REQUESTS: Duration = Duration::from_secs(5);
 
-/// The longest time that other containers may cache its address.
+/// The longest time that other containers may cache an address that is not a slot's.
 const DNS_TTL: Duration = Duration::from_secs(5);
 
 /// A container being stopped.
@@ -169,7 +170,7 @@ impl Task {
     /// The least and the most time between its retirement and its stop signal; `None` for none.
     fn drain_times(&self, cx: &Cx<'_>) -> Option<(Duration, Duration)> {
         let most = self.service.drain_timeout.std();
-        if self.has_moved(cx) {
+        if self.has_moved(cx) && self.is_called_directly(cx) {
             Some((cx.settings.drain + DNS_TTL, most))
         } else if self.keeps_service_off(cx) {
             self.routed_ports().next().map(|_| (RECOUNT_SOON, most.min(LAST_REQUESTS)))
@@ -182,7 +183,18 @@ impl Task {
     /// Returns whether nothing serves until it has stopped: every moment of draining is downtime.
     fn keeps_service_off(&self, cx: &Cx<'_>) -> bool {
         let mut slot = cx.state.instances_of(&self.id().replica);
-        slot.any(|next| next.desired == Desired::Run) && self.serving_siblings(cx).next().is_none()
+        // A stop-first successor that is not staged is placed only after this one is gone.
+        let is_followed = slot.any(|next| next.desired == Desired::Run)
+            || self.record.is_stop_first(&self.service.name);
+        is_followed && self.serving_siblings(cx).next().is_none()
+    }
+
+    /// Returns whether its service's name may have resolved to its container address.
+    fn is_called_directly(&self, cx: &Cx<'_>) -> bool {
+        let spec = &self.record.spec;
+        let scopes = spec.scopes_of(&self.service);
+        spec.services.values().any(|caller| spec.manages_routes(caller))
+            || scopes.iter().all(|scope| cx.state.slot_address(&self.instance, scope).is_none())
     }
 
     /// Returns whether its successor runs on another node.
@@ -207,17 +219,20 @@ impl Task {
     }
 
     fn count_connections(&self, limit: Mono, container: &str, cx: &mut Cx<'_>) -> Step {
-        // Clients of a database stay connected for ever.
-        let waits = !self.keeps_service_off(cx);
-        let published =
-            self.published_ports().filter(|port| waits && port.protocol == Protocol::Tcp);
-        let ports = self.routed_ports().chain(published.map(|port| port.target)).collect();
-        let gateways = plan::attached(&self.service.container).filter_map(|key| {
-            let scope = self.record.spec.scope_of(key);
-            Some(cx.state.block(&scope, &cx.host.node)?.gateway())
-        });
+        let scopes = self.record.spec.scopes_of(&self.service);
+        let gateways =
+            scopes.iter().filter_map(|scope| Some(cx.state.block(scope, &cx.host.node)?.gateway()));
         let nodes = cx.state.nodes.values().filter_map(|node| node.mesh_address);
-        let from = gateways.chain(nodes).collect();
+        let mut from: BTreeSet<_> = gateways.chain(nodes).collect();
+        let mut ports = BTreeSet::new();
+        if self.keeps_service_off(cx) {
+            // Clients of a database stay connected for ever, so only HTTP requests are waited for.
+            ports.extend(self.routed_ports());
+        } else {
+            let slots =
+                cx.state.slot_addresses.values().filter(|slot| scopes.contains(&slot.scope));
+            from.extend(slots.map(|slot| slot.address));
+        }
         let op = cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::CountConnections {
             op,
             container: container.to_owned(),

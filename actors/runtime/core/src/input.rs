@@ -230,6 +230,9 @@ pub struct ContainerFacts {
     pub health: Health,
     /// Its healthcheck as a probe, if the engine runs it less often than once a second.
     pub slow_healthcheck: Option<Probe>,
+
+    /// The time in which its healthcheck must pass once; zero without one.
+    pub healthcheck_limit: jaco_model::Millis,
     /// The last output of its healthcheck, at most 512 bytes.
     pub health_output: String,
     /// Failures of its healthcheck in a row.

@@ -37,18 +37,15 @@ impl Task {
         self.holds = addresses.values().copied().collect();
         self.holds.iter().for_each(|address| cx.addresses.hold(*address));
         let spec = &self.record.spec;
-        let resolv_conf = cx
-            .settings
-            .has_dns
-            .then(|| resolver::resolv_conf(cx.state, &cx.host.node, spec, &self.service))
-            .flatten();
+        let name_server = resolver::name_server(cx.state, &cx.host.node, spec, &self.service)
+            .filter(|_| cx.settings.has_dns);
         let plan = plan::container(
             &cx.host.cluster,
             cx.state,
             &self.instance,
             &self.record,
             &self.service,
-            Fittings { shared, addresses, resolv_conf },
+            Fittings { shared, addresses, name_server },
         );
         let op = cx.orders.issue(Subject::Launch(self.id().clone()), |op| Effect::Create {
             op,

@@ -2,7 +2,7 @@
 //!
 //! | declared TCP ports | ready when it listens on | else after |
 //! |---|---|---|
-//! | some | all of them | 5 s |
+//! | some | all of them; one, while no other replica serves | 5 s |
 //! | none | any port | 1 s |
 //!
 //! While the serving replicas have a port open that this one lacks, the wait is three quarters of the
@@ -108,7 +108,8 @@ impl Task {
                 && self.record.spec.services.values().all(|it| it.container.network_mode != sidecar)
                 && self.ports_of_siblings(cx).difference(open).any(counts)
         };
-        self.listens() || (age >= least && !is_behind())
+        let is_needed = !open.is_empty() && self.serving_siblings(cx).next().is_none();
+        self.listens() || is_needed || (age >= least && !is_behind())
     }
 
     fn listens(&self) -> bool {

@@ -1,6 +1,8 @@
 //! From an instance and its revision to plans with every engine name resolved.
 
 use crate::bridge::Terms;
+
+use crate::resolver::resolv_conf;
 use crate::{BridgePlan, ContainerPlan, Endpoint, NetworkPlan, PlannedMount, VolumePlan};
 use jaco_model::entity::{ImagePin, Instance, RevisionRecord, Slot};
 use jaco_model::name;
@@ -31,8 +33,8 @@ pub(crate) struct Fittings {
     pub(crate) shared: Shared,
     /// Its address by the engine's network name.
     pub(crate) addresses: BTreeMap<String, Ipv4Addr>,
-    /// Its `/etc/resolv.conf`.
-    pub(crate) resolv_conf: Option<String>,
+    /// The address of this node's responder, unless names are left to the engine.
+    pub(crate) name_server: Option<Ipv4Addr>,
 }
 
 /// The container of an instance.
@@ -45,7 +47,8 @@ pub(crate) fn container(
     fittings: Fittings,
 ) -> ContainerPlan {
     let spec = &service.container;
-    let Fittings { shared, addresses, resolv_conf } = fittings;
+    let endpoints = endpoints(instance, &record.spec, spec, &fittings);
+    let Fittings { shared, name_server, .. } = fittings;
     ContainerPlan {
         instance: instance.id.clone(),
         image: image_name(&instance.image),
@@ -53,11 +56,12 @@ pub(crate) fn container(
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
         mounts: planned_mounts(instance, &record.spec, spec),
-        endpoints: endpoints(instance, &record.spec, spec, &addresses),
+        endpoints,
         network_of: shared.network,
         ipc_of: shared.ipc,
         pid_of: shared.pid,
-        resolv_conf,
+        name_server,
+        resolv_conf: name_server.and_then(|server| resolv_conf(server, &record.spec, service)),
         publish: published(service),
     }
 }
@@ -224,20 +228,24 @@ fn endpoints(
     instance: &Instance,
     spec: &DeploymentSpec,
     container: &ContainerSpec,
-    addresses: &BTreeMap<String, Ipv4Addr>,
+    fittings: &Fittings,
 ) -> Vec<Endpoint> {
     if container.network_mode != NetworkMode::Networks {
         return Vec::new();
     }
     let plan = |(position, attachment): (usize, &NetworkAttachment)| {
-        let mut aliases = vec![instance.service.to_string(), instance.id.replica.to_string()];
-        aliases.extend(attachment.aliases.iter().cloned());
+        let mut aliases = vec![instance.id.replica.to_string()];
+        // The engine's resolver would answer these with local containers, ready or not.
+        if fittings.name_server.is_none() {
+            aliases.push(instance.service.to_string());
+            aliases.extend(attachment.aliases.iter().cloned());
+        }
         aliases.sort();
         aliases.dedup();
         let first = container.mac_address.clone().filter(|_| position == 0);
         let network = spec.scope_of(&attachment.network).engine_name();
         Endpoint {
-            address: addresses.get(&network).copied(),
+            address: fittings.addresses.get(&network).copied(),
             network,
             aliases,
             mac_address: attachment.mac_address.clone().or(first),

@@ -193,7 +193,10 @@ impl Entry {
 
     fn due(&self, settings: &Settings) -> Option<Mono> {
         let since = self.differs_since.filter(|_| !self.flying)?;
-        Some(since.plus(settings.report_window).max(self.gap_over(settings)))
+        // Traffic and the next step of a rollout wait for this one.
+        let is_urgent = self.shown.is_some_and(|(state, _)| state.is_ready());
+        let window = if is_urgent { settings.report_window / 10 } else { settings.report_window };
+        Some(since.plus(window).max(self.gap_over(settings)))
     }
 
     /// Whether it may go along with a report that is due now.

@@ -4,6 +4,8 @@ use jaco_model::NodeId;
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_state::State;
 
+use std::net::Ipv4Addr;
+
 /// Where the file is in a container.
 const PATH: &str = "/etc/resolv.conf";
 
@@ -13,23 +15,27 @@ const OPTIONS: [&str; 3] = ["ndots:0", "timeout:2", "attempts:3"];
 /// Namespaces that are followed from guest to host.
 const HOPS: usize = 8;
 
-/// The text of the file; `None` when the engine is to write its own: without a network of the
-/// address plan, or with a file that the user mounts. Servers that the user chose are asked by the
-/// responder on the gateway, for names that are not its own.
-pub(crate) fn resolv_conf(
+/// The gateway of a container's first network; `None` without a network of the address plan. Servers
+/// that the user chose are asked by the responder there, for names that are not its own.
+pub(crate) fn name_server(
     state: &State,
     node: &NodeId,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
+) -> Option<Ipv4Addr> {
+    let first = host_of(spec, service)?.container.networks.first()?;
+    Some(state.block(&spec.scope_of(&first.network), node)?.gateway())
+}
+
+/// The text of the file; `None` if the user mounts one.
+pub(crate) fn resolv_conf(
+    server: Ipv4Addr,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
 ) -> Option<String> {
     let container = &host_of(spec, service)?.container;
-    let mounts = service.container.mounts.iter();
-    if mounts.map(|mount| &mount.target).any(|path| path == PATH) {
-        return None;
-    }
-    let first = container.networks.first()?;
-    let gateway = state.block(&spec.scope_of(&first.network), node)?.gateway();
-    Some(text(&gateway.to_string(), container))
+    let is_mounted = service.container.mounts.iter().any(|mount| mount.target == PATH);
+    (!is_mounted).then(|| text(&server.to_string(), container))
 }
 
 /// The service whose network namespace a service uses: often its own.

@@ -23,6 +23,9 @@ pub(crate) struct Tries {
     pub(crate) refusals: u32,
 }
 
+/// The time after which Docker, too, takes a start for a success.
+const STEADY: Duration = Duration::from_secs(10);
+
 /// What follows the end of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sequel {
@@ -91,7 +94,12 @@ impl Tries {
             return Sequel::Exhausted(most);
         }
         self.attempts += 1;
-        Sequel::Again(self.starts.next_delay())
+        // A single crash is no loop: there is nothing to back off from.
+        let is_single = self.starts.failures() == 0
+            && ready >= STEADY
+            && policy.delay.std() <= settings.retry.0;
+        let delay = self.starts.next_delay();
+        Sequel::Again(if is_single { Duration::ZERO } else { delay })
     }
 
     /// When a failed attempt to get a container is repeated.

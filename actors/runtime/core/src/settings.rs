@@ -73,7 +73,7 @@ impl Default for Settings {
             pull_limit: Duration::from_secs(600),
             report_window: Duration::from_millis(100),
             report_gap: Duration::from_secs(1),
-            report_burst: 4,
+            report_burst: 6,
             settle: Duration::from_secs(5),
             patience: Duration::from_secs(30),
             retry: (Duration::from_secs(1), Duration::from_secs(300)),

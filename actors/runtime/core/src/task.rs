@@ -305,6 +305,8 @@ impl Task {
             self.started_at = self.started_at.or(facts.started_at_ms.map(WallMs));
         }
         self.checks.healthcheck.clone_from(&facts.slow_healthcheck);
+
+        self.checks.limit = facts.healthcheck_limit;
         self.checks.hear(facts.health, Some((&facts.health_output, facts.failing_streak)));
     }
 
@@ -360,8 +362,9 @@ impl Task {
         match &self.phase {
             Phase::Pulling { since, .. } => Some(since.plus(settings.pull_limit)),
             Phase::Waiting { until } | Phase::Backoff { until } => Some(*until),
+            Phase::Verifying { .. } if self.checks.is_overdue => self.checks.deadline(),
             Phase::Verifying { since } => {
-                let limit = since.plus(self.service.start_limit.std());
+                let limit = since.plus(self.checks.start_limit(&self.service).std());
                 Some(self.checks.deadline().map_or(limit, |probe| probe.min(limit)))
             }
             Phase::Ready { .. } => self.checks.deadline(),

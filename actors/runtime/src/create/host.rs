@@ -47,7 +47,10 @@ pub(super) fn host_config(
     };
     if !matches!(spec.network_mode, NetworkMode::Service(_)) {
         host.extra_hosts = unless_empty(&spec.extra_hosts);
-        host.dns = unless_empty(&spec.dns);
+        host.dns = plan
+            .name_server
+            .map(|server| vec![server.to_string()])
+            .or_else(|| unless_empty(&spec.dns));
         host.dns_options = unless_empty(&spec.dns_opt);
         host.dns_search = unless_empty(&spec.dns_search);
     }

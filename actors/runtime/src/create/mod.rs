@@ -129,8 +129,9 @@ pub fn create_request(
     let network = network::network(t, plan, spec)?;
     let host_config = host::host_config(t, plan, spec, &network)?;
     let name = plan.instance.to_string();
-    let hostname = network::own_names(t, spec)
-        .then(|| spec.hostname.clone().unwrap_or_else(|| hostname_of(&name)));
+    let hostname = network::own_names(t, spec).then(|| {
+        spec.hostname.clone().unwrap_or_else(|| hostname_of(plan.instance.replica.as_str()))
+    });
     let body = ContainerCreateBody {
         domainname: hostname.as_ref().and(spec.domainname.clone()),
         hostname,
@@ -176,9 +177,9 @@ fn entrypoint(spec: &ContainerSpec, image: &ImageDefaults) -> Option<Vec<String>
     }
 }
 
-/// The kernel takes at most 64 bytes; names of containers may be longer.
+/// The kernel takes at most 64 bytes, and resolvers take what follows a dot for a search domain.
 fn hostname_of(name: &str) -> String {
-    name.chars().take(63).collect::<String>().trim_end_matches(['-', '.', '_']).to_owned()
+    name.chars().take(63).collect::<String>().trim_end_matches(['-', '.', '_']).replace('.', "-")
 }
 
 fn environment(variables: &BTreeMap<String, String>) -> Vec<String> {

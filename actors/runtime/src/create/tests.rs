@@ -113,7 +113,7 @@ fn healthchecks_replace_adjust_or_disable() {
 
 #[test]
 fn a_long_name_is_no_hostname() {
-    assert_eq!(hostname_of("shop-web-0.g3"), "shop-web-0.g3");
+    assert_eq!(hostname_of("shop-api.v2-0"), "shop-api-v2-0");
     let long = format!("{}.g3", "x".repeat(62));
     assert_eq!(hostname_of(&long), "x".repeat(62));
 }
@@ -176,6 +176,7 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
         ipc_of: None,
         pid_of: None,
         resolv_conf: None,
+        name_server: None,
         publish: Vec::new(),
     }
 }

@@ -223,6 +223,7 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
         ipc_of: None,
         pid_of: None,
         resolv_conf: None,
+        name_server: None,
         publish: Vec::new(),
     }
 }

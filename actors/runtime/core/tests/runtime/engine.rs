@@ -100,6 +100,12 @@ impl FakeEngine {
         container.facts.fixed_addresses = networks.iter().filter_map(fixed).collect();
         container.networks = networks;
         container.has_check = service.container.healthcheck.is_some();
+
+        if service.name.as_str() == "slow" {
+            // Its image has a HEALTHCHECK with a long start period.
+            container.has_check = true;
+            container.facts.healthcheck_limit = jaco_model::Millis::secs(100);
+        }
         Ok((id, Vec::new()))
     }
 

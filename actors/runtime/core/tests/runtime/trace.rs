@@ -38,6 +38,9 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
             format!("exec {container} {} within {timeout}", hook.command.join(" "))
         }
         Effect::Probe { address, .. } => format!("probe {address}"),
+        Effect::CountConnections { container, ports, from, .. } if ports.is_empty() => {
+            format!("count connections of {container} from {from:?}")
+        }
         Effect::CountConnections { container, ports, from, .. } => {
             format!("count connections of {container} at {ports:?} from {from:?}")
         }
