@@ -39,7 +39,7 @@ impl<'a> Pass<'a> {
             };
             if node.is_some_and(stays) {
                 // It leaves a drained node after the replicas of all deployments.
-                self.unsettled |= node.is_some_and(|node| node.drain.is_some());
+                self.contends |= node.is_some_and(|node| node.drain.is_some());
                 taken.insert(slot.slot.clone());
                 kept.push(slot);
             } else {

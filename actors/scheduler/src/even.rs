@@ -98,7 +98,7 @@ impl<'a> Pass<'a> {
 }
 
 /// Whether replicas are the same to their clients on any node.
-fn is_stateless(service: &Service<'_>) -> bool {
+pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
     let (spec, weight) = (service.spec, service.weight());
     let joins = |other: &jaco_model::spec::ServiceSpec| need::joined(other).contains(&spec.name);
     // A move starts the new one first.

@@ -4,7 +4,7 @@
 //! the next steps. Stop-first: when the successor is staged, that is, its container is made and the
 //! node holds it back.
 
-use crate::judge::Verdict;
+use crate::judge::{Verdict, may_be_migrating};
 use crate::pass::Pass;
 use crate::replace::max_unavailable;
 use crate::service::Service;
@@ -63,7 +63,7 @@ impl<'a> Pass<'a> {
         match &slot.verdict {
             // What does not serve anyway need not wait for its successor.
             _ if !slot.old_is_ready() => Some(Loser::Old),
-            Verdict::Failed(_) => Some(Loser::New),
+            Verdict::Failed(_) => (!may_be_migrating(service.spec, new)).then_some(Loser::New),
             _ if is_staged(self.state, slot, new) => {
                 service.take_ready(max_unavailable(service, policy)).then_some(Loser::Old)
             }

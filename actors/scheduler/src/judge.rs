@@ -13,6 +13,7 @@ use crate::memory::Watch;
 use crate::slots::is_alive;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
+use jaco_model::spec::ServiceSpec;
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_state::State;
 use std::time::Duration;
@@ -98,6 +99,10 @@ pub(crate) fn judge(instance: &Instance, watch: Watch, limits: Limits, now: Mono
     }
     let (limit, on_limit) = match Phase::of(status) {
         Phase::Preparing => (PULL_DEADLINE, Verdict::Failed(not_pulled(instance))),
+        // Its node keeps the limit of a running process: only that knows the image's own health check.
+        Phase::Starting if has_started(status) => {
+            return Verdict::Waiting { until: None };
+        }
         Phase::Starting => (start_limit.std(), Verdict::Failed(not_ready(status, start_limit))),
         Phase::Ready => (monitor.std(), Verdict::Proven),
         Phase::Down => return Verdict::Waiting { until: None },
@@ -107,7 +112,7 @@ pub(crate) fn judge(instance: &Instance, watch: Watch, limits: Limits, now: Mono
 }
 
 /// Whether its history shows a time of readiness that was long enough, by one clock.
-fn stood_before(status: &InstanceStatus, monitor: Millis) -> bool {
+pub(crate) fn stood_before(status: &InstanceStatus, monitor: Millis) -> bool {
     let mut ready_since = None;
     for step in &status.history {
         if let Some(since) = ready_since.take()
@@ -120,6 +125,16 @@ fn stood_before(status: &InstanceStatus, monitor: Millis) -> bool {
         }
     }
     false
+}
+
+/// Returns whether an instance with data runs, without a crash, and is not ready yet. It may be changing
+/// its data into a form that the old version cannot read.
+pub(crate) fn may_be_migrating(spec: &ServiceSpec, instance: &Instance) -> bool {
+    spec.writes_data() && has_started(&instance.status) && instance.status.restarts == 0
+}
+
+fn has_started(status: &InstanceStatus) -> bool {
+    status.state == InstanceState::Starting && status.started_at.is_some()
 }
 
 /// The number of times its process has ended.

@@ -108,10 +108,12 @@ fn take_one<T>(list: &mut Vec<T>, is_it: impl Fn(&T) -> bool) {
 }
 
 impl Ledger {
-    /// Counts what changed up to `state`.
-    pub(crate) fn follow(&mut self, state: &State) {
+    /// Counts what changed up to `state`. Returns the deployments of which any instance did.
+    pub(crate) fn follow(&mut self, state: &State) -> BTreeSet<DeploymentName> {
         let before = std::mem::replace(&mut self.state, state.clone());
+        let mut deployments = BTreeSet::new();
         for (old, new) in state.instances_since(&before) {
+            deployments.extend(new.or(old).map(|changed| changed.deployment.clone()));
             if let (Some(old), Some(new)) = (old, new)
                 && place_of(old) == place_of(new)
             {
@@ -127,6 +129,8 @@ impl Ledger {
                 self.note_replacement(&changed.id.replica);
             }
         }
+
+        deployments
     }
 
     pub(crate) fn has_replacements(&self) -> bool {

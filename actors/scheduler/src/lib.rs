@@ -21,6 +21,8 @@ mod service;
 mod slots;
 
 mod counts;
+
+mod crash_loop;
 mod depends;
 mod even;
 mod explain;

@@ -27,6 +27,8 @@ pub(crate) struct Plan {
     pub(crate) audit_events: Vec<Command>,
     /// Deployments that are not yet as wanted, and when to look again without being told.
     pub(crate) unsettled: BTreeMap<DeploymentName, Option<Mono>>,
+    /// Those of them that a change of any other deployment may help.
+    pub(crate) contending: Vec<DeploymentName>,
     /// How many deployments were visited.
     pub(crate) n_visited: usize,
 }
@@ -44,18 +46,31 @@ pub(crate) fn plan(
     let mut pass = Pass::new(state, settings, ledger, memory, now);
     let mut unsettled = BTreeMap::new();
     let mut n_visited = 0;
+    let mut contending = Vec::new();
     for name in names {
         if pass.n_steps() >= steps_max {
             break;
         }
         n_visited += 1;
+        let n_before = pass.n_steps() + pass.rollbacks.len();
         pass.visit(name);
-        if pass.unsettled || pass.wake.is_some() {
+        // A step may be dropped, and then nothing marks its deployment as changed.
+        if pass.contends || pass.n_steps() + pass.rollbacks.len() > n_before {
+            contending.push(name.clone());
+        }
+        if pass.unsettled || pass.contends || pass.wake.is_some() {
             unsettled.insert(name.clone(), pass.wake);
         }
     }
     let audit_events = pass.rebalance();
-    Plan { steps: pass.steps, rollbacks: pass.rollbacks, audit_events, unsettled, n_visited }
+    Plan {
+        steps: pass.steps,
+        rollbacks: pass.rollbacks,
+        audit_events,
+        unsettled,
+        contending,
+        n_visited,
+    }
 }
 
 /// A pass at work.
@@ -75,6 +90,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) stopping: BTreeSet<ServiceKey>,
     /// Whether the visited deployment is not yet as wanted.
     pub(crate) unsettled: bool,
+    /// The visited deployment waits for something that others hold, such as room on a node.
+    pub(crate) contends: bool,
     wake: Option<Mono>,
     steps: Vec<Step>,
     rollouts: BTreeMap<ServiceKey, Rollout>,
@@ -101,6 +118,7 @@ impl<'a> Pass<'a> {
             evictions: BTreeMap::new(),
             stopping: BTreeSet::new(),
             unsettled: false,
+            contends: false,
             wake: None,
             steps: Vec::new(),
             rollouts: BTreeMap::new(),
@@ -112,7 +130,7 @@ impl<'a> Pass<'a> {
     fn visit(&mut self, name: &DeploymentName) {
         self.before = self.memory.take(name);
         self.timers = Timers::default();
-        (self.unsettled, self.wake) = (false, None);
+        (self.unsettled, self.contends, self.wake) = (false, false, None);
         let Some(deployment) = self.state.deployments.get(name).map(shared) else {
             self.memory.forget(name);
             return;

@@ -94,6 +94,7 @@ impl<'a> Pass<'a> {
             }
             let node = service.slots[index].outdated.last().map(|old| &old.node);
             let drained = node.filter(|node| self.is_drained(node));
+            self.contends |= drained.is_some();
             if drained.is_none_or(|node| self.n_evictions(node) < EVICTIONS_MAX)
                 && self.start_replacement(service, index, policy)
             {

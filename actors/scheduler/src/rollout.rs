@@ -12,7 +12,7 @@
 //! is read from their instances, so that another leader goes on where this one stopped.
 
 use crate::handover::is_staged;
-use crate::judge::{Limits, Verdict, exits, judge, others_start};
+use crate::judge::{Limits, Verdict, exits, judge, may_be_migrating, others_start};
 use crate::pass::Pass;
 use crate::service::Service;
 use crate::slots::SlotView;
@@ -137,13 +137,24 @@ impl<'a> Pass<'a> {
         policy: &UpdatePolicy,
         fault: Fault,
     ) {
-        let wants_back = policy.failure_action == FailureAction::Rollback && !rollout.is_rollback;
+        let wants_back = policy.failure_action == FailureAction::Rollback
+            && !rollout.is_rollback
+            && !self.has_migration(service);
         rollout.reason = Some(fault);
         if wants_back && self.rollback_target(service, rollout).is_some() {
             rollout.state = RolloutState::Aborted;
         } else {
             self.pause(service, rollout);
         }
+    }
+
+    /// Returns whether any service of the revision may be migrating: a rollback would stop them all.
+    fn has_migration(&self, service: &Service<'a>) -> bool {
+        service.record.spec.services.values().any(|spec| {
+            let mut instances =
+                self.state.instances_of_service(&(service.key.0.clone(), spec.name.clone()));
+            instances.any(|it| it.revision == service.record.number && may_be_migrating(spec, it))
+        })
     }
 
     fn pause(&mut self, service: &Service<'a>, rollout: &mut Rollout) {

@@ -1,6 +1,6 @@
 //! [`Scheduler`]: when a pass runs, and what becomes of its proposals.
 //!
-//! Changes are gathered for 50 ms, at most for 1 s. A pass starts only when everything proposed
+//! Changes are gathered for 10 ms, at most for 100 ms. A pass starts only when everything proposed
 //! before was answered and the state has moved on, so that no decision is taken twice. Without
 //! anything unsettled there is no timer but that of addresses that nobody uses any more: an idle
 //! cluster neither wakes nor writes.
@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Quiet time after a change before a pass looks at it, and the longest wait in a steady stream.
-const DEBOUNCE: Duration = Duration::from_millis(50);
-const DEBOUNCE_MAX: Duration = Duration::from_secs(1);
+const DEBOUNCE: Duration = Duration::from_millis(10);
+const DEBOUNCE_MAX: Duration = Duration::from_millis(100);
 
 /// How often unsettled deployments are looked at without being told.
 const SAFETY_TICK: Duration = Duration::from_secs(30);
@@ -53,10 +53,14 @@ pub struct Scheduler {
     trigger: Option<Trigger>,
     /// Unsettled deployments and when to look again.
     unsettled: BTreeMap<DeploymentName, Option<Mono>>,
+    /// Those of them that every pass looks at. The others wait for their own changes and timers.
+    contending: BTreeSet<DeploymentName>,
     releases: Releases,
     /// `None` when people raise the level.
     levels: Option<Levels>,
     looked_at: Mono,
+    /// The last pass over all unsettled deployments.
+    reviewed_at: Mono,
     in_flight: BTreeMap<OpId, Proposal>,
     /// The applied index that the state must have passed before the next pass.
     seen_index: Option<u64>,
@@ -93,9 +97,11 @@ impl Scheduler {
             left: BTreeSet::new(),
             trigger: None,
             unsettled: BTreeMap::new(),
+            contending: BTreeSet::new(),
             releases: Releases::default(),
             levels: settings.raises_level.then(Levels::default),
             looked_at: Mono(0),
+            reviewed_at: Mono(0),
             in_flight: BTreeMap::new(),
             seen_index: None,
             ops: OpIds::default(),
@@ -131,6 +137,7 @@ impl Scheduler {
         self.dirty = Dirty::All;
         self.left.clear();
         self.unsettled.clear();
+        self.contending.clear();
         self.in_flight.clear();
         self.seen_index = None;
         self.backoff.reset();
@@ -165,18 +172,22 @@ impl Scheduler {
 
     fn pass(&mut self, now: Now) -> Vec<Effect> {
         let state = Arc::clone(&self.state);
-        let names = self.names(&state);
+        let reported = self.ledger.follow(&state);
+        self.mark(Dirty::Deployments(reported));
+        let names = self.names(&state, now.mono);
         self.trigger = None;
         self.looked_at = now.mono;
         self.dirty = Dirty::Deployments(BTreeSet::new());
-        self.ledger.follow(&state);
+
         let Scheduler { settings, ledger, memory, .. } = self;
         let plan = plan(&state, settings, ledger, memory, now, &names, STEPS_MAX);
-        let Plan { mut steps, rollbacks, audit_events, unsettled, n_visited } = plan;
+        let Plan { mut steps, rollbacks, audit_events, unsettled, contending, n_visited } = plan;
         let (visited, left) = names.split_at(n_visited);
         for name in visited {
             self.unsettled.remove(name);
+            self.contending.remove(name);
         }
+        self.contending.extend(contending);
         self.unsettled.extend(unsettled);
         self.left = left.iter().cloned().collect();
         let n_first = first_batch(&steps);
@@ -219,10 +230,17 @@ impl Scheduler {
     }
 
     /// What changed, and what waits: room that one deployment leaves another may take.
-    fn names(&self, state: &State) -> Vec<DeploymentName> {
+    fn names(&mut self, state: &State, now: Mono) -> Vec<DeploymentName> {
+        let is_tick = now >= self.reviewed_at.plus(SAFETY_TICK);
+        if is_tick {
+            self.reviewed_at = now;
+        }
+        let due =
+            self.unsettled.iter().filter(|(_, wake)| is_tick || wake.is_some_and(|at| at <= now));
+        let waiting = due.map(|(name, _)| name).chain(&self.contending);
         let mut names: BTreeSet<_> = match &self.dirty {
             Dirty::All => state.deployments.keys().collect(),
-            Dirty::Deployments(dirty) => dirty.iter().chain(self.unsettled.keys()).collect(),
+            Dirty::Deployments(dirty) => dirty.iter().chain(waiting).collect(),
         };
         names.retain(|name| !self.left.contains(*name));
         self.left.iter().chain(names).cloned().collect()

@@ -121,6 +121,7 @@ impl<'a> Pass<'a> {
         self.judge_losses(&mut service);
         self.roll(&mut service);
         self.fill_slots(&mut service);
+        self.move_crash_loops(&mut service);
         self.even_out(&mut service);
         self.explain(&service);
     }
@@ -162,7 +163,7 @@ impl<'a> Pass<'a> {
     fn explain(&mut self, service: &Service<'a>) {
         for slot in &service.slots {
             let known: Option<&Fault> = slot.replica.and_then(|replica| replica.waiting.as_ref());
-            self.unsettled |= slot.why.is_some();
+            self.contends |= slot.why.is_some();
             // A placement clears the reason by itself.
             if known != slot.why.as_ref() && !(slot.placed && slot.why.is_none()) {
                 let waiting = slot.why.clone();

@@ -14,7 +14,7 @@ use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving};
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
-use jaco_scheduler::{Input, Preview};
+use jaco_scheduler::{Dirty, Input, Preview};
 use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -136,6 +136,11 @@ impl Story {
                 let commands = self.world.pass();
                 world::describe(&self.world, &commands)
             }
+            // After reports, which mark no deployment.
+            "react" => {
+                let commands = self.world.pass_over(Dirty::Deployments([].into()));
+                world::describe(&self.world, &commands)
+            }
             "settle" => {
                 let from = self.world.commands.len();
                 self.world.converge();
@@ -223,7 +228,7 @@ impl Story {
         world::describe(world, &commands)
     }
 
-    /// `report shop-web-0.g1 running [code[/reason]] [restarted]`
+    /// `report shop-web-0.g1 running [code[/reason]] [restarted]…`
     fn report(&mut self, words: &[&str]) -> String {
         let id: InstanceId = words[0].parse().unwrap();
         let states = [
@@ -237,7 +242,7 @@ impl Story {
             InstanceState::Stopped,
         ];
         let state = states.into_iter().find(|state| state.as_str() == words[1]).unwrap();
-        let restarts = u32::from(words.contains(&"restarted"));
+        let restarts = words.iter().map(|word| u32::from(*word == "restarted")).sum();
         let code = words.iter().skip(2).find(|word| **word != "restarted");
         let fault = code.map(|code| match code.split_once('/') {
             Some((code, reason)) => world::fault(code, Some(reason)),

@@ -416,7 +416,7 @@ fn dirty(events: &[Event]) -> Dirty {
             Event::DeploymentChanged(name) => {
                 deployments.insert(name.clone());
             }
-            // Each pass looks at all unsettled deployments, so a report need not name its own.
+            // The scheduler finds changed instances by itself, as the difference of two states.
             Event::InstanceChanged { .. }
             | Event::CertificateChanged { .. }
             | Event::Audited(_)

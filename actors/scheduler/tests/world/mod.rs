@@ -141,8 +141,13 @@ impl World {
 
     /// One pass on the present state; its commands are applied at once. Returns them.
     pub(crate) fn pass(&mut self) -> Vec<Command> {
+        self.pass_over(Dirty::All)
+    }
+
+    /// As [`World::pass`], when the scheduler is told of these changes alone.
+    pub(crate) fn pass_over(&mut self, dirty: Dirty) -> Vec<Command> {
         let state = Arc::new(self.state.clone());
-        let input = Input::StateChanged { state, dirty: Dirty::All };
+        let input = Input::StateChanged { state, dirty };
         let mut effects = self.scheduler.step(self.moment(), input);
         if effects.is_empty() {
             self.now += 50;
