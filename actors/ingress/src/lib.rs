@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acme;
+mod hold;
 mod http;
 mod l4;
 

@@ -63,6 +63,7 @@ impl World {
             name,
             endpoints: backends.iter().map(endpoint).collect(),
             wanted: 2,
+            awaits_successor: false,
             drain_timeout,
         };
         let target = PortTarget {

@@ -1,7 +1,7 @@
 //! Which replicas of a service may take requests, and where they are.
 
 use crate::table::{Endpoint, Service};
-use jaco_model::entity::{Desired, Instance, NodeStatus, Scope};
+use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
@@ -29,6 +29,7 @@ pub(crate) fn service_of(
     let key = (spec.name.clone(), service.name.clone());
     let mut endpoints = Vec::new();
     let mut meant_to_run = 0_u32;
+
     for replica in state.replicas_of(&key) {
         for instance in state.instances_of(&replica.id) {
             if instance.desired == Desired::Run {
@@ -42,10 +43,25 @@ pub(crate) fn service_of(
     Service {
         deployment: spec.name.clone(),
         name: service.name.clone(),
+        awaits_successor: endpoints.is_empty()
+            && wanted != Some(0)
+            && state.replicas_of(&key).any(|replica| is_being_replaced(state, replica)),
         endpoints,
         wanted: wanted.unwrap_or(meant_to_run),
         drain_timeout: service.drain_timeout,
     }
+}
+
+/// Returns whether a slot's instance was retired, and nothing has gone wrong with the next one so far.
+fn is_being_replaced(state: &State, replica: &Replica) -> bool {
+    use InstanceState::{Pending, Pulling, Starting};
+    let with = |desired| state.instances_of(&replica.id).filter(move |it| it.desired == desired);
+    replica.waiting.is_none()
+        && (!replica.past.is_empty() || with(Desired::Stop).next().is_some())
+        && with(Desired::Run).all(|next| {
+            next.status.fault.is_none()
+                && matches!(jaco_state::shown_state(state, next), Pending | Pulling | Starting)
+        })
 }
 
 /// An instance that may take requests, with its address.

@@ -210,6 +210,8 @@ pub struct Service {
     pub name: ServiceName,
     /// Eligible replicas by instance, in order.
     pub endpoints: Vec<Endpoint>,
+    /// There is no endpoint, but the successor of one is starting: clients are held until it serves.
+    pub awaits_successor: bool,
     /// Replicas that are meant to run; for people.
     pub wanted: u32,
     /// Longest wait for what runs when a replica goes.

@@ -12,6 +12,7 @@ use super::secure::Tls;
 use super::tunnel;
 use super::upgrade::Upgrade;
 use super::{expect, gzip, headers};
+use crate::hold::hold_while;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{
     self, ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderValue,
@@ -54,7 +55,7 @@ impl Visit {
         let options = &route.spec.options;
         let no_route = || Refusal::new(StatusCode::NOT_FOUND, "no_route");
         let target = route.spec.target.as_ref().ok_or_else(no_route)?;
-        let crew = known.crew(&self.table, self.shared()).ok_or_else(Refusal::no_upstream)?;
+        let crew = self.crew(known).await.ok_or_else(Refusal::no_upstream)?;
         let is_http2 = match target.protocol {
             UpstreamProtocol::H2c | UpstreamProtocol::Grpc => true,
             UpstreamProtocol::Http | UpstreamProtocol::Https => self.asked.is_grpc,
@@ -103,6 +104,17 @@ impl Visit {
         self.upstream = Some(clock.mono().since(sent));
         self.served = Some((crew.clone(), answered.at));
         self.relay(route, answered, upgrade, &crew, ask)
+    }
+
+    /// The replicas of a route, after the wait for a successor if there is none.
+    async fn crew(&self, known: &Known) -> Option<Rc<Crew>> {
+        let crew = known.crew(&self.table, self.shared())?;
+        if !crew.awaits_successor() {
+            return Some(crew);
+        }
+        let newest = || known.crew(&self.shared().table.load(), self.shared());
+        hold_while(|| newest().is_some_and(|crew| crew.awaits_successor())).await;
+        newest()
     }
 
     /// A request whose body keeps to what the route allows.

@@ -116,6 +116,10 @@ impl Crew {
         &self.service.endpoints
     }
 
+    pub(super) fn awaits_successor(&self) -> bool {
+        self.service.awaits_successor
+    }
+
     /// Where the replica of this index is.
     pub(super) fn address(&self, at: usize, port: u16) -> SocketAddr {
         let endpoint = self.service.endpoints.get(at);

@@ -4,6 +4,7 @@ use super::copy;
 use super::counters::add;
 use super::header::header;
 use super::listener::{Listener, Seat};
+use crate::hold::hold_while;
 use jaco_ingress_core::{PortTarget, Service, idle_timeout};
 use jaco_model::spec::Protocol;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
@@ -61,6 +62,8 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
 
 async fn talk(listener: Rc<Listener>, client: TcpStream, peer: SocketAddr) {
     let counters = listener.counters.clone();
+
+    hold_while(|| listener.target().is_some_and(|(_, service)| service.awaits_successor)).await;
     let Some((target, service)) = listener.target() else {
         add(&counters.no_upstream, 1);
         return reset(&client);

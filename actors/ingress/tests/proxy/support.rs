@@ -104,6 +104,7 @@ pub(crate) fn table(
         name: service.clone(),
         endpoints: addresses.iter().enumerate().map(endpoint).collect(),
         wanted: 1,
+        awaits_successor: false,
         drain_timeout: Millis::secs(30),
     };
     table.services.insert((deployment.clone(), service.clone()), Arc::new(replicas));

@@ -77,8 +77,7 @@ impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let found = PARTS.iter().find(|(name, _)| *name == text);
-        found.map(|(_, part)| *part).ok_or_else(|| format!("there is no part {text}"))
+        crate::part_named(&PARTS, text)
     }
 }
 

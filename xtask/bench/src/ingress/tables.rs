@@ -112,6 +112,7 @@ fn replicas(name: ServiceName) -> Service {
         name,
         endpoints: vec![endpoint],
         wanted: 1,
+        awaits_successor: false,
         drain_timeout: Millis::secs(30),
     }
 }
