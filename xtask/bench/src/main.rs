@@ -67,6 +67,12 @@ fn again_as_release() -> Result<ExitCode> {
     Err(command.args(std::env::args_os().skip(1)).exec()).context("cannot start cargo")
 }
 
+/// Parses the value of `--part`.
+fn part_named<P: Copy>(parts: &[(&str, P)], text: &str) -> Result<P, String> {
+    let found = parts.iter().find(|(name, _)| *name == text);
+    found.map(|(_, part)| *part).ok_or_else(|| format!("there is no part {text}"))
+}
+
 /// Place for the files of a suite, among all that is built.
 fn scratch(suite: &str) -> Result<PathBuf> {
     let program = std::env::current_exe()?;

@@ -1,10 +1,13 @@
-//! `cargo xtask bench scheduling`: decisions in clusters of several sizes, without hosts.
+//! `cargo xtask bench scheduling`: rollouts beside Swarm, and decisions in clusters of several sizes.
 //!
-//! The scheduler and the state machine are those of the daemon. Nodes do as they are told at once, so
+//! Decisions need no hosts. The scheduler and the state machine are those of the daemon. Nodes do as they are told at once, so
 //! that only the time of decisions is counted.
 
+mod downtime;
+mod rollouts;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +15,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use jaco_kit_core::{Core, Mono, Now, Wall};
+use jaco_lab::site::PROBE_IMAGE;
+use jaco_lab::{Artifact, Host, Lab, LabOptions, build_binary, ensure_tools, probe_binary};
 use jaco_manifest::parse_document;
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport};
 use jaco_model::entity::{
@@ -30,7 +35,7 @@ use serde_json::json;
 use super::measure::{ms, rss_mb, stopwatch};
 use super::{Figure, Goal, Sink};
 
-/// Placing replicas: all at once, and one more among many.
+/// Placing replicas, rollouts beside Docker Swarm, and the downtime of one replica beside Docker.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "scheduling")]
 pub(crate) struct Scheduling {
@@ -40,6 +45,26 @@ pub(crate) struct Scheduling {
     /// only up to so many nodes (default 5000)
     #[argh(option, default = "5_000")]
     nodes: usize,
+    /// measure only this part: placement, rollouts or downtime; may be given several times
+    #[argh(option, from_str_fn(part))]
+    part: Vec<Part>,
+    /// a jaco binary to measure instead of a fresh release
+    #[argh(option)]
+    jaco: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    Placement,
+    Rollouts,
+    Downtime,
+}
+
+const PARTS: [(&str, Part); 3] =
+    [("placement", Part::Placement), ("rollouts", Part::Rollouts), ("downtime", Part::Downtime)];
+
+fn part(text: &str) -> Result<Part, String> {
+    super::part_named(&PARTS, text)
 }
 
 /// Nodes of each cluster, and the goals for placing all replicas and for one change, in milliseconds.
@@ -57,14 +82,28 @@ const CHANGES: usize = 9;
 
 impl Scheduling {
     pub(crate) fn run(self) -> Result<ExitCode> {
-        if cfg!(debug_assertions) {
+        if cfg!(debug_assertions) && (self.part.is_empty() || self.part.contains(&Part::Placement))
+        {
             return super::again_as_release();
         }
-        let mut sink = Sink::new(self.json)?;
-        for (n_nodes, all, one) in SIZES.into_iter().filter(|(nodes, ..)| *nodes <= self.nodes) {
-            measure(n_nodes, all, one, &mut sink)?;
-        }
+        Sink::new(self.json.clone())?.measure(&PARTS, &self.part, |part, sink| match part {
+            Part::Placement => {
+                let mut sizes = SIZES.into_iter().filter(|(nodes, ..)| *nodes <= self.nodes);
+                sizes.try_for_each(|(n_nodes, all, one)| measure(n_nodes, all, one, sink))
+            }
+            Part::Rollouts => self.on_lab(3, |jaco, hosts| rollouts::measure(jaco, hosts, sink)),
+            Part::Downtime => self.on_lab(1, |jaco, hosts| downtime::measure(jaco, hosts, sink)),
+        })?;
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn on_lab(&self, hosts: u8, measure: impl FnOnce(&Path, &[Host]) -> Result<()>) -> Result<()> {
+        ensure_tools()?;
+        let release = Artifact { package: "jaco", is_static: true, is_release: true };
+        let jaco = self.jaco.clone().map_or_else(|| build_binary(release), Ok)?;
+        let lab = Lab::up(LabOptions::new("bench-scheduling", hosts))?;
+        lab.import_probe_everywhere(&probe_binary()?, PROBE_IMAGE)?;
+        measure(&jaco, lab.hosts()).and(lab.down())
     }
 }
 

@@ -228,7 +228,7 @@ impl Loss {
     }
 }
 
-pub(super) fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
+pub(crate) fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
     until(what, LIMIT, || {
         let holds = holds()?;
         if !holds {
@@ -246,6 +246,6 @@ fn running<'a, O: Orchestrator>(hosts: impl IntoIterator<Item = &'a Host>) -> Re
     hosts.into_iter().map(on).sum()
 }
 
-pub(super) fn count(list: &Value, holds: impl Fn(&&Value) -> bool) -> usize {
+pub(crate) fn count(list: &Value, holds: impl Fn(&&Value) -> bool) -> usize {
     list.as_array().into_iter().flatten().filter(holds).count()
 }

@@ -40,7 +40,7 @@ const SERVICES: usize = 6;
 
 /// A cluster; dropping it ends the daemons and forgets their state.
 #[derive(Debug)]
-pub(super) struct Jaco {
+pub(crate) struct Jaco {
     members: Vec<Member>,
     /// The time of each join, from the command's start to its end.
     pub(super) joins: Vec<Duration>,
@@ -54,7 +54,7 @@ struct Member {
 
 impl Jaco {
     /// Begins a cluster on the first host and joins the others.
-    pub(super) fn start(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
+    pub(crate) fn start(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
         let mut jaco = Jaco { members: Vec::new(), joins: Vec::new() };
         for host in hosts {
             forget(host)?;
@@ -132,11 +132,16 @@ impl Jaco {
     }
 
     /// Applies services, given as in a compose file, and waits until they are as wanted.
-    pub(super) fn apply(&self, name: &str, services: Value, waits: bool) -> Result<()> {
+    pub(crate) fn apply(&self, name: &str, services: Value, waits: bool) -> Result<()> {
+        self.apply_compose(name, json!({ "services": services }), waits)
+    }
+
+    /// As [`Jaco::apply`], with a whole compose file.
+    pub(crate) fn apply_compose(&self, name: &str, mut compose: Value, waits: bool) -> Result<()> {
         let directory = self.member(0)?.host.data_dir().join(name);
         fs::create_dir_all(&directory)?;
+        compose["name"] = json!(name);
         // JSON is YAML.
-        let compose = json!({ "name": name, "services": services });
         fs::write(directory.join("compose.yaml"), compose.to_string())?;
         let path = directory.to_str().context("the lab's path is not UTF-8")?;
         let detach = if waits { &[][..] } else { &["--detach"] };

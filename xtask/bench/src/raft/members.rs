@@ -61,7 +61,7 @@ pub(super) fn losses(bench: &Bench, sink: &mut Sink) -> Result<()> {
 }
 
 /// Without a figure of our own the peer's is told instead.
-pub(super) fn beside_swarm(name: String, ours: Option<f64>, theirs: f64, goal: Goal) -> Figure {
+pub(crate) fn beside_swarm(name: String, ours: Option<f64>, theirs: f64, goal: Goal) -> Figure {
     Figure {
         name: if ours.is_some() { name } else { format!("Docker Swarm: {name}") }.into(),
         value: ours.unwrap_or(theirs),

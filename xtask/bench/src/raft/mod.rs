@@ -8,15 +8,14 @@ mod commits;
 mod etcd;
 mod failover;
 mod grpc;
-mod hosts;
+pub(crate) mod hosts;
 mod http;
-mod jaco;
+pub(crate) mod jaco;
 mod load;
-mod members;
+pub(crate) mod members;
 mod overload;
-mod rollouts;
 mod size;
-mod swarm;
+pub(crate) mod swarm;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -37,7 +36,7 @@ pub(crate) struct Raft {
     /// also write the lines to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// measure only this part: commits, hosts, join, loss, overload, pair, rest, rollouts or
+    /// measure only this part: commits, hosts, join, loss, overload, pair, rest or
     /// snapshot; may be given several times
     #[argh(option)]
     part: Vec<Part>,
@@ -80,18 +79,16 @@ enum Part {
     Overload,
     Pair,
     Rest,
-    Rollouts,
     Snapshot,
 }
 
 /// All parts, the quick ones first.
-const PARTS: [(&str, Part); 9] = [
+const PARTS: [(&str, Part); 8] = [
     ("join", Part::Join),
     ("commits", Part::Commits),
     ("rest", Part::Rest),
     ("snapshot", Part::Snapshot),
     ("loss", Part::Loss),
-    ("rollouts", Part::Rollouts),
     ("pair", Part::Pair),
     ("hosts", Part::Hosts),
     ("overload", Part::Overload),
@@ -101,8 +98,7 @@ impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let found = PARTS.iter().find(|(name, _)| *name == text);
-        found.map(|(_, part)| *part).ok_or_else(|| format!("there is no part {text}"))
+        crate::part_named(&PARTS, text)
     }
 }
 
@@ -164,7 +160,6 @@ impl Bench {
             Part::Loss => members::losses(self, sink),
             Part::Overload => overload::measure(self, sink),
             Part::Pair => hosts::measure_pair(self, sink),
-            Part::Rollouts => rollouts::measure(self, sink),
             Part::Rest => size::at_rest(self, sink),
             Part::Snapshot => size::snapshot(self, sink),
         }

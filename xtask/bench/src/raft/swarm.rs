@@ -19,7 +19,7 @@ const PORT: u16 = 2377;
 
 /// A swarm of managers only.
 #[derive(Debug)]
-pub(super) struct Swarm {
+pub(crate) struct Swarm {
     hosts: Vec<Host>,
     /// The time that each join took.
     pub(super) joins: Vec<Duration>,
@@ -28,7 +28,7 @@ pub(super) struct Swarm {
 
 impl Swarm {
     /// Makes the first host's engine a manager and joins the others to it.
-    pub(super) fn start(hosts: &[Host]) -> Result<Swarm> {
+    pub(crate) fn start(hosts: &[Host]) -> Result<Swarm> {
         let (first, others) = hosts.split_first().context("a swarm without hosts")?;
         let listen = |host: &Host| {
             json!({
@@ -66,7 +66,7 @@ impl Drop for Swarm {
 }
 
 /// The id of the test workload's image. Given a tag, Swarm asks a registry at every start.
-pub(super) fn probe_image(host: &Host) -> Result<Value> {
+pub(crate) fn probe_image(host: &Host) -> Result<Value> {
     Ok(host.engine().get(&format!("/images/{PROBE_IMAGE}/json"))?["Id"].take())
 }
 

@@ -1,6 +1,7 @@
 //! The time to start, scale and update a service, beside Docker Swarm. Both have their defaults, but
 //! Swarm updates start-first and has an overlay network with DNS round robin, as JACO does.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,36 +9,46 @@ use jaco_lab::Host;
 use jaco_lab::site::PROBE_IMAGE;
 use serde_json::json;
 
-use super::Bench;
-use super::hosts::{count, wait};
-use super::jaco::Jaco;
-use super::members::beside_swarm;
-use super::swarm::{Swarm, probe_image};
 use crate::measure::{rest, stopwatch};
+use crate::raft::hosts::{count, wait};
+use crate::raft::jaco::Jaco;
+use crate::raft::members::beside_swarm;
+use crate::raft::swarm::{Swarm, probe_image};
 use crate::{Goal, Sink};
 
 /// Each change: its name, the replicas and the version after it.
-const CHANGES: [(&str, usize, &str); 5] = [
+const CHANGES: [(&str, usize, &str); 7] = [
     ("3 replicas", 3, "1"),
     ("from 3 to 30 replicas", 30, "1"),
     ("rolling update of 30 replicas", 30, "2"),
     ("from 30 to 60 replicas", 60, "2"),
     ("from 60 to 0 replicas", 0, "2"),
+    ("from 0 to 3 replicas", 3, "2"),
+    ("rolling update of 3 replicas with a health check of 30 s", 3, CHECKED),
 ];
+
+/// The environment of a second service, which calls `web` by name ten times a second.
+const CALLER: [&str; 2] = ["PROBE_PEER=http://web:8080/", "PROBE_EVERY_MS=100"];
+
+/// The version that has a health check, at Docker's default interval.
+const CHECKED: &str = "checked";
+
+fn check_of(version: &str) -> &'static [&'static str] {
+    if version == CHECKED {
+        &["CMD", "/probe", "check", "http://127.0.0.1:8080/health"]
+    } else {
+        &["NONE"]
+    }
+}
 
 /// Longer than the `monitor` window of both.
 const BETWEEN: Duration = Duration::from_secs(7);
 
-pub(super) fn measure(bench: &Bench, sink: &mut Sink) -> Result<()> {
-    let hosts = bench.hosts(3)?;
+pub(super) fn measure(jaco: &Path, hosts: &[Host], sink: &mut Sink) -> Result<()> {
     let theirs = of_swarm(hosts)?;
-    let ours = bench
-        .jaco
-        .as_deref()
-        .map(|binary| of_jaco(&Jaco::start(binary, hosts)?, hosts))
-        .transpose()?;
+    let ours = of_jaco(&Jaco::start(jaco, hosts)?, hosts)?;
     for (index, (name, ..)) in CHANGES.into_iter().enumerate() {
-        let ours = ours.as_ref().map(|times| times[index]);
+        let ours = Some(ours[index]);
         sink.put(&beside_swarm(name.to_owned(), ours, theirs[index], Goal::MostOfPeer(0.8)))?;
     }
     Ok(())
@@ -46,8 +57,20 @@ pub(super) fn measure(bench: &Bench, sink: &mut Sink) -> Result<()> {
 fn of_jaco(jaco: &Jaco, hosts: &[Host]) -> Result<Vec<f64>> {
     time_changes(hosts, |replicas, version| {
         let (deploy, labels) = (json!({ "replicas": replicas }), json!({ "version": version }));
-        let web = json!({ "image": PROBE_IMAGE, "pull_policy": "never", "deploy": deploy, "labels": labels });
-        jaco.apply("rollouts", json!({ "web": web }), false)
+        let web = json!({
+            "image": PROBE_IMAGE,
+            "pull_policy": "never",
+            "deploy": deploy,
+            "labels": labels,
+            "healthcheck": { "test": check_of(version) },
+        });
+        let caller = json!({
+            "image": PROBE_IMAGE,
+            "pull_policy": "never",
+            "command": ["worker"],
+            "environment": CALLER,
+        });
+        jaco.apply("rollouts", json!({ "web": web, "caller": caller }), false)
     })
 }
 
@@ -56,11 +79,22 @@ fn of_swarm(hosts: &[Host]) -> Result<Vec<f64>> {
     let (engine, image) = (hosts[0].engine(), probe_image(&hosts[0])?);
     let network =
         engine.post("/networks/create", &json!({ "Name": "web", "Driver": "overlay" }))?;
+    let caller = json!({
+        "ContainerSpec": { "Image": image, "Args": ["worker"], "Env": CALLER },
+        "Networks": [{ "Target": network["Id"] }],
+    });
+    let caller =
+        json!({ "Name": "caller", "TaskTemplate": caller, "EndpointSpec": { "Mode": "dnsrr" } });
+    engine.post("/services/create", &caller)?;
     time_changes(hosts, |replicas, version| {
         let service = json!({
             "Name": "web",
             "TaskTemplate": {
-                "ContainerSpec": { "Image": image, "Labels": { "version": version } },
+                "ContainerSpec": {
+                    "Image": image,
+                    "Labels": { "version": version },
+                    "Healthcheck": { "Test": check_of(version) },
+                },
                 "Networks": [{ "Target": network["Id"] }],
             },
             "Mode": { "Replicated": { "Replicas": replicas } },
@@ -77,6 +111,8 @@ fn of_swarm(hosts: &[Host]) -> Result<Vec<f64>> {
 
 /// Seconds from each change until the engines run as many containers of its version.
 fn time_changes(hosts: &[Host], apply: impl Fn(usize, &str) -> Result<()>) -> Result<Vec<f64>> {
+    // The caller runs before the first change.
+    apply(0, "1")?;
     let time = |(name, replicas, version): (&str, usize, &str)| {
         rest(BETWEEN);
         let since = stopwatch();

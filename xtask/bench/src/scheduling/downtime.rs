@@ -1,0 +1,124 @@
+//! The time without an answer when a single replica with a volume and a published port is changed or
+//! killed, beside `docker stop` and `docker run`, and beside Docker's `--restart always`.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_lab::Host;
+use jaco_lab::site::PROBE_IMAGE;
+use serde_json::json;
+
+use crate::measure::{rest, stopwatch};
+use crate::raft::jaco::Jaco;
+use crate::{Figure, Goal, Sink};
+
+const PORT: u16 = 8000;
+
+/// The median of this many changes and kills counts.
+const ROUNDS: usize = 5;
+
+/// Both take a process that has run for ten seconds for a good one.
+const STEADY: Duration = Duration::from_secs(8);
+
+/// The time for which the port is asked, the pause between two requests, and the limit of each.
+const WATCH: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(10);
+const PATIENCE: Duration = Duration::from_millis(30);
+
+pub(super) fn measure(jaco: &Path, hosts: &[Host], sink: &mut Sink) -> Result<()> {
+    let host = hosts.first().context("a lab without hosts")?;
+    let ports = format!("{PORT}:8080");
+    let docker = |line: String| run(&mut host.docker(line.split(' ')));
+    docker("network create plain".to_owned())?;
+    let theirs = medians(host, |version| {
+        if version > 0 {
+            docker(format!("stop v{}", version - 1))?;
+        }
+        let options = format!("--restart always --network plain -v data:/data -p {ports}");
+        docker(format!("run -d --name v{version} {options} {PROBE_IMAGE}"))
+    })?;
+    docker(format!("stop v{ROUNDS}"))?;
+    let jaco = Jaco::start(jaco, hosts)?;
+    let ours = medians(host, |version| {
+        let db = json!({
+            "image": PROBE_IMAGE,
+            "pull_policy": "never",
+            "environment": { "VERSION": version },
+            "volumes": ["data:/data"],
+            "ports": [ports],
+        });
+        jaco.apply_compose(
+            "single",
+            json!({ "services": { "db": db }, "volumes": { "data": {} } }),
+            false,
+        )
+    })?;
+    for (index, name) in
+        ["downtime of a change", "downtime of a killed process"].into_iter().enumerate()
+    {
+        let (value, peer) = (ours[index], Some(("Docker", theirs[index])));
+        sink.put(&Figure {
+            name: name.into(),
+            value,
+            unit: "s",
+            peer,
+            goal: Goal::MostOfPeer(1.2),
+        })?;
+    }
+    Ok(())
+}
+
+/// Seconds of downtime by a change and by a kill.
+fn medians(host: &Host, deploy: impl Fn(usize) -> Result<()>) -> Result<[f64; 2]> {
+    deploy(0)?;
+    rest(STEADY);
+    let (mut changed, mut killed) = (Vec::new(), Vec::new());
+    for version in 1..=ROUNDS {
+        changed.push(longest_silence(host, || deploy(version))?);
+        rest(STEADY);
+        killed.push(longest_silence(host, || kill(host))?);
+    }
+    Ok([changed, killed].map(|mut all| all.select_nth_unstable(ROUNDS / 2).1.as_secs_f64()))
+}
+
+/// Kills the process itself: Docker does not restart a container after `docker kill`.
+fn kill(host: &Host) -> Result<()> {
+    let running = host.engine().get("/containers/json")?;
+    let seen = host.engine().inspect(running[0]["Id"].as_str().context("nothing runs")?)?;
+    let pid = seen["State"]["Pid"].as_u64().filter(|pid| *pid > 0).context("it has no process")?;
+    run(Command::new("kill").args(["-KILL", &pid.to_string()]))
+}
+
+fn longest_silence(host: &Host, act: impl FnOnce() -> Result<()>) -> Result<Duration> {
+    let address = SocketAddr::from((host.address(), PORT));
+    let watch = std::thread::spawn(move || {
+        let (since, mut answered) = (stopwatch(), vec![Duration::ZERO]);
+        while since() < WATCH {
+            answered.extend(ask(address).ok().map(|()| since()));
+            rest(PAUSE);
+        }
+        answered.push(since());
+        answered.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max()
+    });
+    act()?;
+    let silence = watch.join().ok().flatten().context("the client panicked")?;
+    ask(address).context("the port does not answer again")?;
+    Ok(silence)
+}
+
+fn ask(address: SocketAddr) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(b"GET /health HTTP/1.1\r\nHost: db\r\n\r\n")?;
+    stream.read_exact(&mut [0])
+}
+
+fn run(command: &mut Command) -> Result<()> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
