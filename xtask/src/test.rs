@@ -2,9 +2,11 @@
 
 use std::process::{Command, ExitCode, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use argh::FromArgs;
-use jaco_lab::{Artifact, build_binary, ensure_test_tools, ensure_tools, first_release};
+use jaco_lab::{
+    Artifact, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools, first_release,
+};
 
 use crate::parts::Parts;
 use crate::run::{cargo, exit_code};
@@ -61,10 +63,7 @@ impl Test {
         let has_nextest = has_nextest()?;
         let tests: &[&str] = if self.engines { &ENGINES } else { &["--workspace"] };
         println!("==> build the tests");
-        let built = runner(has_nextest, &[tests, &["--no-run"]].concat(), &[])?.status()?;
-        ensure!(built.success(), "the tests cannot be built: {built}");
-        // After the tests, whose many crates keep all cores busy while the libraries are built.
-        let jaco = build_binary(Artifact { package: "jaco", is_static: false, is_release: false })?;
+        let jaco = build_jaco_and_tests()?;
         parts.end("build");
         if self.filters.is_empty() && !self.engines {
             // On its own: in one build with the rest, the product would have the mistakes too.

@@ -17,7 +17,7 @@ pub struct Container {
     pub service: String,
     /// `running`, `exited` and so on.
     pub state: String,
-    /// Whether the engine's own health check says so.
+    /// It passes the engine's own health check, or has none.
     pub healthy: bool,
     /// Its address on its first network; empty when it does not run.
     pub address: String,
@@ -60,7 +60,8 @@ impl Container {
             id: text(&row["Id"]).context("no id")?,
             service: label("jaco.service")?,
             state: text(&row["State"]).context("no state")?,
-            healthy: text(&row["Status"]).is_some_and(|status| status.ends_with("(healthy)")),
+            healthy: text(&row["Status"])
+                .is_some_and(|status| status.ends_with("(healthy)") || !status.contains("health")),
             address: address.unwrap_or_default(),
         })
     }

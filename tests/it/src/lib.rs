@@ -12,6 +12,7 @@ pub mod gate;
 pub mod ground;
 pub mod holes;
 mod http;
+mod image;
 mod load;
 pub mod matrix;
 mod node;
@@ -31,6 +32,7 @@ pub use cluster::{
     Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
 };
 pub use container::Container;
+pub use image::with_libraries;
 pub use load::{Client, Watch};
 pub use node::{Caller, IMAGE, Node, row_of};
 pub use pause::{pause, unix_ms};
@@ -38,7 +40,7 @@ pub use random::Random;
 pub use run::Run;
 pub use shape::{has_keys, list, only};
 pub use siege::{Toll, siege};
-pub use stack::{Stack, probe, quick_update, resident};
+pub use stack::{Stack, checked, probe, quick_update, resident};
 pub use storm::{Bounds, Summary, storm};
-pub use traffic::{served_stack, without_a_gap};
+pub use traffic::{import_client, served_stack, without_a_gap};
 pub use writers::{Ledger, while_written};

@@ -42,8 +42,7 @@ pub fn echo(more: &Value) -> Value {
             "PROBE_TCP_PORT": TCP_PORT.to_string(),
             "PROBE_UDP_PORT": UDP_PORT.to_string(),
         },
-        // Many containers on few processors: each check is a program that starts.
-        "healthcheck": { "interval": "2s" },
+
     }));
     for (key, value) in more.as_object().into_iter().flatten() {
         service[key] = value.clone();

@@ -162,7 +162,8 @@ impl Node {
     }
 
     /// The test workload's binary on this machine.
-    pub(crate) fn probe(&self) -> &Path {
+    #[must_use]
+    pub fn probe(&self) -> &Path {
         &self.programs.probe
     }
 

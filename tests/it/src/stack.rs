@@ -56,13 +56,23 @@ impl Stack {
     }
 }
 
-/// A service that runs the probe and is healthy within half a second; `more` is laid over it.
+/// A service that runs the probe; `more` is laid over it.
 #[must_use]
 pub fn probe(more: Value) -> Value {
     let service = json!({
         "image": IMAGE,
         "pull_policy": "never",
         "stop_grace_period": "2s",
+        "deploy": { "update_config": quick_update() },
+    });
+    over(service, more)
+}
+
+/// The same with a health check that passes within half a second. Each check is a `docker exec`, and ten
+/// such containers keep a processor busy.
+#[must_use]
+pub fn checked(more: Value) -> Value {
+    let check = json!({
         "healthcheck": {
             "test": ["CMD", "/probe", "check", "http://127.0.0.1:8080/health"],
             "interval": "500ms",
@@ -71,12 +81,11 @@ pub fn probe(more: Value) -> Value {
             "start_period": "10s",
             "start_interval": "200ms",
         },
-        "deploy": { "update_config": quick_update() },
     });
-    over(service, more)
+    over(probe(check), more)
 }
 
-/// The same that stays on its node when that is lost, so that nothing may touch it.
+/// A [`probe`] that stays on its node when that is lost, so that nothing may touch it.
 #[must_use]
 pub fn resident(more: Value) -> Value {
     over(probe(json!({ "x-jaco": { "on_node_loss": { "action": "wait" } } })), more)

@@ -4,31 +4,70 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use jaco_lab::Program;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::image::with_libraries;
 use crate::stack::probe;
 
 /// The route's domain and the published port.
 const DOMAIN: &str = "shop.test";
 const PORT: u16 = 8000;
 
+/// The image of `client`: an nginx, and the probe.
+const CLIENT_IMAGE: &str = "jaco-nginx:dev";
+
+/// Port 80 looks `web` up once, at the start, and port 81 asks the engine's resolver. No request is
+/// tried twice, so that none of its failures is hidden.
+const NGINX_CONF: &str = "
+daemon off; master_process off; user root; pid /nginx.pid;
+events {}
+http {
+    access_log off;
+    proxy_next_upstream off;
+    proxy_http_version 1.1;
+    server { listen 80; location / { proxy_pass http://web:8080; } }
+    server { listen 81; resolver 127.0.0.11; set $web web; location / { proxy_pass http://$web:8080; } }
+}";
+
+/// Gives every engine the image that [`served_stack`] needs.
+///
+/// # Errors
+/// When there is no nginx to be had.
+pub fn import_client(c: &Cluster) -> Result<()> {
+    let mut files = with_libraries(Program::fetch("nginx", "nginx")?.path(), "nginx")?;
+    let texts = [
+        ("etc/nginx/nginx.conf", NGINX_CONF),
+        ("etc/passwd", "root:x:0:0::/:\n"),
+        ("etc/group", "root:x:0:\n"),
+        ("var/lib/nginx/.keep", ""),
+    ];
+    files.extend(texts.map(|(path, text)| (path.to_owned(), text.into())));
+    files.push(("probe".to_owned(), std::fs::read(c.probe())?));
+    c.lab().import_files_everywhere(&files, CLIENT_IMAGE)
+}
+
 /// The deployment `shop`: `web` without a health check behind a route and a published port, and a
 /// `client` on each node. `web` exits at once on SIGTERM.
 #[must_use]
 pub fn served_stack(replicas: usize) -> Value {
     let web = probe(json!({
-        "healthcheck": null,
         "ports": [format!("{PORT}:8080")],
         "deploy": { "replicas": replicas },
         "x-jaco": { "routes": [{ "domain": DOMAIN, "port": 8080, "tls": "off" }] },
     }));
-    let client = probe(json!({ "healthcheck": null, "deploy": { "mode": "global" } }));
+    let client = probe(json!({
+        "image": CLIENT_IMAGE,
+        "entrypoint": ["/nginx", "-e", "stderr"],
+        "depends_on": ["web"],
+        "deploy": { "mode": "global" },
+    }));
     json!({ "services": { "web": web, "client": client } })
 }
 
 /// Runs `work` while one node asks `web` of [`served_stack`] 40 times a second by each way: the
-/// route, the published port, and its name from a container.
+/// route, the published port, its name from a container, and an nginx in that container.
 ///
 /// # Errors
 /// Those of `work`, or when a request fails.
@@ -43,10 +82,12 @@ pub fn without_a_gap(
         probe.args(["client", "load", "fresh", "4", "40", "200", &url, DOMAIN]);
         probe.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map(|load| (url, load))
     };
+    let inside = || host.docker(["exec", "-i", &client.id, "/probe"]);
     let loads = [
         start(host.command(c.probe()), "http://127.0.0.1/".to_owned())?,
         start(host.command(c.probe()), format!("http://127.0.0.1:{PORT}/"))?,
-        start(host.docker(["exec", "-i", &client.id, "/probe"]), "http://web:8080/".to_owned())?,
+        start(inside(), "http://web:8080/".to_owned())?,
+        start(inside(), "http://127.0.0.1/?nginx".to_owned())?,
     ];
     let worked = work(c);
     let tallies = loads.map(|(url, mut load)| {

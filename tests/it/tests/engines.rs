@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::ground::{Ground, Spot};
 use jaco_it::reach::{TCP_PORT, UDP_PORT, check_matrix};
-use jaco_it::{Cluster, Container, Run, Stack, Watch, probe, row_of, with_engines};
+use jaco_it::{Cluster, Container, Run, Stack, Watch, checked, row_of, with_engines};
 use jaco_lab::{EngineRelease, until};
 use serde_json::{Value, json};
 
@@ -46,7 +46,7 @@ fn service(color: &str) -> Value {
         "PROBE_UDP_PORT": UDP_PORT.to_string(),
         "PROBE_TIMEOUT_MS": "800",
     });
-    probe(json!({ "environment": environment, "deploy": { "replicas": 3 } }))
+    checked(json!({ "environment": environment, "deploy": { "replicas": 3 } }))
 }
 
 fn stack(name: &str) -> Result<Stack> {
@@ -104,7 +104,7 @@ fn ports_are_published_and_none_is_none(c: &Cluster) -> Result<()> {
     let port = json!({ "target": 8080, "published": 18080, "mode": "host" });
     let door = json!({ "ports": [port], "deploy": everywhere });
     let alone = json!({ "network_mode": "none", "deploy": everywhere });
-    let services = json!({ "door": probe(door), "alone": probe(alone) });
+    let services = json!({ "door": checked(door), "alone": checked(alone) });
     let stack = Stack::new("ports", json!({ "services": services }))?;
     c.node(0).ok(&["apply", &stack.path()])?;
     for node in c.nodes() {
@@ -137,7 +137,7 @@ fn files_and_volumes_are_there(c: &Cluster) -> Result<()> {
             "deploy": { "mode": "global" },
         });
         json!({
-            "services": { "store": probe(more) },
+            "services": { "store": checked(more) },
             "volumes": { "data": {} },
         })
     };

@@ -35,7 +35,7 @@ fn apply_on_second(c: &Cluster, others: &[usize], name: &str, compose: Value) ->
 }
 
 fn service(options: &Value) -> Value {
-    probe(json!({ "healthcheck": null, "x-jaco": options }))
+    probe(json!({ "x-jaco": options }))
 }
 
 fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{IMAGE, Node, Stack, list, probe, quick_update, with_node};
+use jaco_it::{IMAGE, Node, Stack, checked, list, quick_update, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -24,7 +24,8 @@ fn job(ms: u32, code: u8, more: Value) -> Value {
 }
 
 fn web(color: &str, more: Value) -> Value {
-    let mut web = probe(json!({ "environment": { "COLOR": color }, "deploy": { "replicas": 2 } }));
+    let mut web =
+        checked(json!({ "environment": { "COLOR": color }, "deploy": { "replicas": 2 } }));
     for (key, value) in more.as_object().into_iter().flatten() {
         web[key] = value.clone();
     }
@@ -131,7 +132,7 @@ fn processes_that_end_are_treated_by_their_policy() -> Result<()> {
 #[test]
 fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
     with_node("sick", |c| {
-        let web = probe(json!({ "ports": ["18080:8080"] }));
+        let web = checked(json!({ "ports": ["18080:8080"] }));
         let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
         c.ok(&["apply", &stack.path()])?;
         let before = c.container("shop", "web")?;
@@ -173,7 +174,7 @@ fn dependencies_are_waited_for() -> Result<()> {
             "depends_on": { "database": { "condition": "service_healthy" } },
         });
         let services = json!({
-            "app": probe(app), "database": probe(database), "cache": probe(json!({})),
+            "app": checked(app), "database": checked(database), "cache": checked(json!({})),
             "migrate": job(500, 0, migrate),
         });
         let stack = Stack::new("shop", json!({ "services": services }))?;

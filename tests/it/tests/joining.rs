@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use jaco_it::{Cluster, Run, Stack, Watch, list, pause, probe, row_of, with_cluster};
+use jaco_it::{Cluster, Run, Stack, Watch, checked, list, pause, row_of, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -116,7 +116,7 @@ fn one_token_lets_one_in(c: &mut Cluster) -> Result<()> {
 #[test]
 fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
     with_cluster("leave", 3, 3, |c| {
-        let web = probe(json!({ "deploy": { "replicas": 3 } }));
+        let web = checked(json!({ "deploy": { "replicas": 3 } }));
         let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
         c.node(0).ok(&["apply", &stack.path()])?;
         let holder = what_is_pinned_holds_its_node(c)?;
@@ -144,7 +144,7 @@ fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
 
 /// Gives the node that holds the volume.
 fn what_is_pinned_holds_its_node(c: &Cluster) -> Result<usize> {
-    let store = probe(json!({ "volumes": ["data:/data"] }));
+    let store = checked(json!({ "volumes": ["data:/data"] }));
     let compose = json!({ "services": { "store": store }, "volumes": { "data": {} } });
     let stack = Stack::new("pinned", compose)?;
     c.node(1).ok(&["apply", &stack.path()])?;

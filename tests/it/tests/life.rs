@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, Node, Stack, has_keys, list, only, probe, with_node};
+use jaco_it::{Container, Node, Stack, checked, has_keys, list, only, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn shop(color: &str, replicas: u32) -> Value {
         "depends_on": { "store": { "condition": "service_healthy" } },
     });
     json!({
-        "services": { "web": probe(web), "store": probe(json!({ "volumes": ["data:/data"] })) },
+        "services": { "web": checked(web), "store": checked(json!({ "volumes": ["data:/data"] })) },
         "volumes": { "data": {} },
     })
 }

@@ -169,7 +169,7 @@ fn a_host_is_emptied_for_maintenance(c: &Cluster, home: usize) -> Result<()> {
     ensure!(labelled["labels"] == json!({ "disk": "ssd" }), "{labelled:#}");
 
     // A global service of another deployment leaves last, though nothing of its own changes.
-    let agent = probe(json!({ "healthcheck": null, "deploy": { "mode": "global" } }));
+    let agent = probe(json!({ "deploy": { "mode": "global" } }));
     ask.ok(&["apply", &Stack::new("agents", json!({ "services": { "agent": agent } }))?.path()])?;
     let refused = ask.json(&["node", "drain", host])?.exits(1)?.error()?;
     ensure!(refused["code"] == "in_use" && refused["details"]["by"] == "shop-db-0", "{refused:#}");

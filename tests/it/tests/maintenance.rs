@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Stack, pause, served_stack, with_cluster, without_a_gap};
+use jaco_it::{
+    Cluster, Run, Stack, import_client, pause, served_stack, with_cluster, without_a_gap,
+};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -12,6 +14,7 @@ const SOON: Duration = Duration::from_secs(40);
 #[test]
 fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result<()> {
     with_cluster("maintenance", 5, 3, |c| {
+        import_client(c)?;
         let stack = Stack::new("shop", served_stack(3))?;
         roll_and_scale(c, &stack)?;
         maintain(c, &stack, 3)?;
@@ -23,6 +26,18 @@ fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result
 
 fn roll_and_scale(c: &mut Cluster, stack: &Stack) -> Result<()> {
     c.node(0).ok(&["apply", &stack.path()])?;
+    let nginx = c.node(0).container("shop", "client")?;
+    // Longer than the old replica is left alone, so it has to be waited for.
+    let slow = [
+        "exec",
+        "-e",
+        "PROBE_TIMEOUT_MS=20000",
+        &nginx.id,
+        "/probe",
+        "check",
+        "http://127.0.0.1/delay?ms=6000",
+    ];
+    let mut slow = c.node(0).host().docker(slow).spawn()?;
     let mut next = served_stack(3);
     next["services"]["web"]["environment"] = json!({ "VERSION": "2" });
     stack.write(next)?;
@@ -30,13 +45,17 @@ fn roll_and_scale(c: &mut Cluster, stack: &Stack) -> Result<()> {
         for change in [
             ["apply", &stack.path()],
             ["scale", "shop/web=6"],
+            ["scale", "shop/web=1"],
             ["scale", "shop/web=3"],
             ["rollback", "shop"],
         ] {
             c.node(0).ok(&change)?;
         }
         until_web(c, "the end of the old replicas", |nodes| nodes.len() == 3)
-    })
+    })?;
+    ensure!(slow.wait()?.success(), "a slow request by name was cut off");
+    ensure!(c.node(0).container("shop", "client")? == nginx, "nginx was restarted");
+    Ok(())
 }
 
 fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
@@ -92,7 +111,12 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
     without_a_gap(c, 1, "a move by label", |c| {
         c.node(0).ok(&["node", "label", &host, "--apply-now"])?;
         until_web(c, "the move", |nodes| !nodes.contains(&0))
-    })
+    })?;
+    // No replica is left on this node, and the engine's resolver finds them all the same.
+    let nginx = c.node(0).container("shop", "client")?;
+    let mut ask =
+        c.node(0).host().docker(["exec", &nginx.id, "/probe", "check", "http://127.0.0.1:81/"]);
+    Run::of(&mut ask)?.exits(0).map(drop)
 }
 
 /// Waits for a condition on the nodes of the running containers of `web`.

@@ -157,12 +157,7 @@ fn not_told_for_long(
 /// The probe (static glibc), getent (dynamic glibc) and a program of musl.
 fn client_files(c: &Cluster) -> Result<Vec<(String, Vec<u8>)>> {
     let mut files = vec![("probe".to_owned(), fs::read(c.probe())?)];
-    let listed = Run::of(Command::new("ldd").arg("/usr/bin/getent"))?.exits(0)?.stdout;
-    let libraries = listed.split_whitespace().filter(|word| word.starts_with('/'));
-    for path in libraries.chain(["/usr/bin/getent"]) {
-        files.push((path.trim_start_matches('/').to_owned(), fs::read(path)?));
-    }
-    files.push(("etc/nsswitch.conf".to_owned(), b"hosts: files dns\n".to_vec()));
+    files.extend(jaco_it::with_libraries(Path::new("/usr/bin/getent"), "usr/bin/getent")?);
     let directory = tempfile::tempdir()?;
     let (source, program) = (directory.path().join("resolve.c"), directory.path().join("resolve"));
     fs::write(&source, RESOLVE)?;

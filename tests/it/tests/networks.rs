@@ -1,12 +1,13 @@
 //! Several networks in one deployment, closed ones, and names that differ by a separator only.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::ground::Spot;
 use jaco_it::matrix::{Matrix, echo};
 use jaco_it::reach::UDP_PORT;
-use jaco_it::{Cluster, Run, Stack, pause, with_cluster};
+use jaco_it::{Cluster, Container, Run, Stack, pause, with_cluster};
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: [&str; 4] = ["a", "a-b", "closed", "multi"];
@@ -25,6 +26,10 @@ fn at_home(networks: &[&str]) -> Value {
 #[test]
 fn each_network_is_a_world_of_its_own() -> Result<()> {
     with_cluster("networks", 2, 2, |c| {
+        for node in c.nodes() {
+            // As on Red Hat's systems.
+            Run::of(node.host().command("sh").args(["-c", "echo 1 | tee /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/conf/default/rp_filter"]))?.exits(0)?;
+        }
         // Whichever network its default route leads through, one of its neighbours is elsewhere.
         let (web, edge, db) =
             (service(&["front"]), at_home(&["front", "back"]), service(&["back"]));
@@ -71,7 +76,32 @@ fn all(m: &mut Matrix<'_>) -> Result<()> {
         host.stop_engine()?;
         host.start_engine()
     })?;
+    callers_are_seen_under_their_names(m.cluster)?;
     nothing_goes_by_ipv6(m.cluster, &m.ground.spots)
+}
+
+/// On one bridge, between two bridges and across the mesh, whichever network has the default route.
+fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
+    let containers = c.containers("multi")?;
+    let ask = |(node, container): &(usize, Container), verb: &str, what: &str| {
+        let words = ["exec", &container.id, "/probe", "client", verb, what];
+        anyhow::Ok(Run::of(&mut c.node(*node).host().docker(words))?.exits(0)?.stdout)
+    };
+    let of = |service| containers.iter().filter(move |(_, it)| it.service == service);
+    for (from, to) in [("edge", "web"), ("edge", "db"), ("web", "edge"), ("db", "edge")] {
+        let named = ask(of(to).next().context("no container")?, "resolve", from)?;
+        let named = named.lines().map(str::parse).collect::<Result<Vec<Ipv4Addr>, _>>()?;
+        for caller in of(from) {
+            for slot in ask(caller, "resolve", to)?.lines() {
+                let peer = ask(caller, "get", &format!("http://{slot}:8080/peer"))?;
+                ensure!(
+                    named.contains(&peer.trim().parse()?),
+                    "{to} sees {from} at {peer}, not {named:?}"
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Containers that have link-local addresses all the same reach nobody but those on their bridge.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, IMAGE, Node, Stack, pause, probe, with_node};
+use jaco_it::{Container, IMAGE, Node, Stack, checked, pause, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -14,8 +14,8 @@ const SOON: Duration = Duration::from_secs(60);
 
 /// A deployment with two services, and its containers.
 fn settled(c: &Node) -> Result<Vec<Container>> {
-    let web = probe(json!({ "deploy": { "replicas": 3 } }));
-    let store = probe(json!({ "volumes": ["data:/data"] }));
+    let web = checked(json!({ "deploy": { "replicas": 3 } }));
+    let store = checked(json!({ "volumes": ["data:/data"] }));
     let services = json!({ "web": web, "store": store });
     let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
     c.ok(&["apply", &stack.path()])?;

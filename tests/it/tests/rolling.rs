@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Client, Stack, Watch, probe, with_node};
+use jaco_it::{Client, Stack, Watch, checked, with_node};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -12,7 +12,7 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
     with_node("rolling", |c| {
         let web = |color: &str| {
             let more = json!({ "environment": { "COLOR": color }, "deploy": { "replicas": 3 } });
-            json!({ "services": { "web": probe(more) } })
+            json!({ "services": { "web": checked(more) } })
         };
         let stack = Stack::new("shop", web("blue"))?;
         c.ok(&["apply", &stack.path()])?;
@@ -45,7 +45,7 @@ fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
                 "volumes": ["data:/data"],
                 "ports": ["18080:8080"],
             });
-            json!({ "services": { "store": probe(more) }, "volumes": { "data": {} } })
+            json!({ "services": { "store": checked(more) }, "volumes": { "data": {} } })
         };
         let stack = Stack::new("shop", store("blue"))?;
         c.ok(&["apply", &stack.path()])?;
@@ -67,7 +67,7 @@ fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
 fn a_published_port_answers_on_the_hosts_address() -> Result<()> {
     with_node("port", |c| {
         let web = json!({ "ports": ["18080:8080"], "environment": { "COLOR": "blue" } });
-        let stack = Stack::new("shop", json!({ "services": { "web": probe(web) } }))?;
+        let stack = Stack::new("shop", json!({ "services": { "web": checked(web) } }))?;
         c.ok(&["apply", &stack.path()])?;
         let address = c.host().address();
         let color = c.get(&format!("http://{address}:18080/env?name=COLOR"))?;

@@ -16,6 +16,8 @@ fn databases_workers_and_members_are_updated() -> Result<()> {
     with_node("updates", |node| {
         members_find_each_other_before_they_are_healthy(node)?;
         a_database_serves_until_its_successor_is_prepared(node)?;
+        requests_are_held_while_the_only_replica_is_replaced(node)?;
+        a_late_starter_with_data_is_left_running(node)?;
         a_worker_is_signalled_once_although_the_daemon_restarts(node)?;
         a_failed_revision_keeps_its_reason_and_its_last_words(node)
     })
@@ -24,7 +26,7 @@ fn databases_workers_and_members_are_updated() -> Result<()> {
 /// One service `app` without a health check, and with a volume: it is replaced stop-first.
 fn compose(more: Value) -> Value {
     let mut app = probe(more);
-    app["healthcheck"] = json!({ "disable": true });
+
     app["volumes"] = json!(["data:/data"]);
     json!({ "services": { "app": app }, "volumes": { "data": {} } })
 }
@@ -33,9 +35,7 @@ fn compose(more: Value) -> Value {
 fn members_find_each_other_before_they_are_healthy(node: &Node) -> Result<()> {
     let member = |other: &str| {
         let test = ["CMD", "/probe", "check", &format!("http://{other}:8080/")];
-        probe(
-            json!({ "healthcheck": { "test": test, "interval": "1h", "start_interval": null, "start_period": null } }),
-        )
+        probe(json!({ "healthcheck": { "test": test, "interval": "1h" } }))
     };
     let stack = Stack::new("kv", json!({ "services": { "a": member("b"), "b": member("a") } }))?;
     node.ok(&["apply", &stack.path(), "--timeout", "30s"]).map(drop)
@@ -64,6 +64,41 @@ fn a_database_serves_until_its_successor_is_prepared(node: &Node) -> Result<()> 
     let _idle = TcpStream::connect((node.host().address(), 5432))?;
     node.ok(&apply)?;
     ensure!(!node.containers("db")?.contains(&old), "the second apply replaced nothing");
+    Ok(())
+}
+
+fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<()> {
+    let route = json!({ "domain": "blog.test", "port": 8080, "tls": "off" });
+    let stack = Stack::new("blog", compose(json!({ "x-jaco": { "routes": [route] } })))?;
+    node.ok(&["apply", &stack.path()])?;
+    let mut load = node.host().command(node.probe());
+    load.args(["client", "load", "post", "4", "40", "4", "http://127.0.0.1/upload", "blog.test"]);
+    let load = load.env("PROBE_TIMEOUT_MS", "20000").stdout(Stdio::piped()).spawn()?;
+    node.ok(&["restart", "blog"])?;
+    let tally = load.wait_with_output()?;
+    ensure!(tally.status.success(), "{}", String::from_utf8_lossy(&tally.stdout));
+    Ok(())
+}
+
+/// It may be migrating its data: the rollout pauses, and completes by itself.
+fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
+    let stack = Stack::new("late", compose(json!({})))?;
+    node.ok(&["apply", &stack.path()])?;
+    let ready = json!({ "http": { "port": 8080, "path": "/ready" } });
+    stack.write(compose(json!({
+        "environment": { "PROBE_READY_AFTER_MS": "5000" },
+        "x-jaco": { "probe": ready, "start_limit": "2s" },
+    })))?;
+    let said = node.jaco(&["apply", &stack.path()])?.exits(1)?.stderr;
+    ensure!(said.contains("left running"), "{said}");
+    let status = until("the end of the pause", SOON, || {
+        Ok(Some(node.ok(&["status", "late"])?)
+            .filter(|it| it["deployments"][0]["state"] == "active"))
+    })?;
+    ensure!(
+        status["deployments"][0]["revision"] == 2 && status["replicas"][0]["restart_count"] == 0,
+        "{status:#}"
+    );
     Ok(())
 }
 
@@ -103,10 +138,22 @@ fn a_failed_revision_keeps_its_reason_and_its_last_words(node: &Node) -> Result<
     node.ok(&["apply", &stack.path()])?;
     stack.write(compose(json!({ "command": ["job", "0", "3"] })))?;
     let said = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
-    for part in ["crash-app-0.g2", "process ended with code 3", "probe: job done"] {
-        ensure!(said.contains(part), "{said}");
+    let mut texts = vec![said];
+    for (words, path) in [
+        (["history", "crash"], "/1/failure"),
+        (["status", "crash"], "/deployments/0/failure"),
+        (["why", "crash-app-0"], "/failure"),
+    ] {
+        texts.push(node.jaco(&words)?.exits(0)?.stdout);
+        let failure = node.ok(&words)?.pointer(path).cloned().unwrap_or_default();
+        ensure!(
+            failure["exit_code"] == "3" && failure["host"] == node.name(),
+            "{words:?}: {failure:#}"
+        );
+        texts.push(failure.to_string());
     }
-    let failure = &node.ok(&["history", "crash"])?[1]["failure"];
-    ensure!(failure["exit_code"] == "3" && failure["host"] == node.name(), "{failure:#}");
+    for part in ["crash-app-0.g2", "process ended with code 3", "probe: job done"] {
+        ensure!(texts.iter().all(|text| text.contains(part)), "{part}: {texts:#?}");
+    }
     Ok(())
 }

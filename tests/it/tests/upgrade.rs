@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, jaco_binary, pause, probe, resident, with_cluster_of};
+use jaco_it::{Cluster, Container, Stack, checked, jaco_binary, pause, resident, with_cluster_of};
 use jaco_lab::{first_release, until};
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ const LOAD: &str = "8";
 fn stack() -> Result<Stack> {
     let mut web = resident(json!({ "deploy": { "replicas": 3 } }));
     web["x-jaco"]["routes"] = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
-    let store = probe(json!({ "volumes": ["data:/data"] }));
+    let store = checked(json!({ "volumes": ["data:/data"] }));
     let services = json!({ "web": web, "store": store });
     Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))
 }

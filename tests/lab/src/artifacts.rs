@@ -22,6 +22,8 @@ pub struct Artifact<'a> {
     pub is_release: bool,
 }
 
+const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
 /// A cargo command with the toolchain that runs this program.
 ///
 /// `cargo run` names the running package in the environment, and build scripts of dependencies (that
@@ -54,21 +56,40 @@ pub fn probe_binary() -> Result<PathBuf> {
 /// # Errors
 /// When cargo fails; its messages have gone to stderr.
 pub fn build_binary(artifact: Artifact<'_>) -> Result<PathBuf> {
-    build_in(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), None, artifact)
+    build_in(Path::new(WORKSPACE), None, artifact)
 }
 
-/// The same in another checkout, with another place for what is built.
+/// Builds `jaco` together with the tests of the workspace and returns its path. Built alone, it would have
+/// other features in some dependencies, and all that uses those would be compiled twice.
+///
+/// # Errors
+/// As [`build_binary`].
+pub fn build_jaco_and_tests() -> Result<PathBuf> {
+    run_build(build_command(Path::new(WORKSPACE)).args(["--workspace", "--tests"]), "jaco")
+}
+
+fn build_command(workspace: &Path) -> Command {
+    let mut command = cargo();
+    command.current_dir(workspace).stderr(Stdio::inherit());
+    command.args(["build", "--quiet", "--message-format=json-render-diagnostics"]);
+    command
+}
+
+fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
+    let output = command.args(["--bin", binary]).output().context("cannot start cargo")?;
+    ensure!(output.status.success(), "cargo build of {binary}: {}", output.status);
+    executable(&String::from_utf8_lossy(&output.stdout), binary)
+        .with_context(|| format!("cargo named no binary of {binary}"))
+}
+
+/// Builds a binary in another checkout, with another place for what is built.
 pub(crate) fn build_in(
     workspace: &Path,
     target: Option<&Path>,
     artifact: Artifact<'_>,
 ) -> Result<PathBuf> {
-    let mut command = cargo();
-    command
-        .current_dir(workspace)
-        .args(["build", "--quiet", "--message-format=json-render-diagnostics"])
-        .args(["--package", artifact.package, "--bin", artifact.package])
-        .stderr(Stdio::inherit());
+    let mut command = build_command(workspace);
+    command.args(["--package", artifact.package]);
     if let Some(target) = target {
         command.env("CARGO_TARGET_DIR", target);
         // Link-time optimisation as in this workspace: else not one package could be shared.
@@ -81,10 +102,7 @@ pub(crate) fn build_in(
         command.args(["--target", STATIC_TARGET]);
         command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags());
     }
-    let output = command.output().context("cannot start cargo")?;
-    ensure!(output.status.success(), "cargo build of {}: {}", artifact.package, output.status);
-    executable(&String::from_utf8_lossy(&output.stdout))
-        .with_context(|| format!("cargo named no binary of {}", artifact.package))
+    run_build(&mut command, artifact.package)
 }
 
 /// Compiler flags of a static binary, after those that the caller's environment asks for.
@@ -95,11 +113,11 @@ pub fn static_flags() -> String {
 }
 
 /// The last executable in cargo's messages: dependencies come first.
-fn executable(messages: &str) -> Option<PathBuf> {
+fn executable(messages: &str, name: &str) -> Option<PathBuf> {
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut paths =
-        messages.filter_map(|message| Some(message.get("executable")?.as_str()?.into()));
-    paths.next_back()
+        messages.filter_map(|message| Some(PathBuf::from(message.get("executable")?.as_str()?)));
+    paths.find(|path| path.ends_with(name))
 }
 
 #[cfg(test)]
@@ -111,7 +129,7 @@ mod tests {
         let messages = "{\"reason\":\"compiler-artifact\",\"executable\":null}\n\
                         {\"reason\":\"compiler-artifact\",\"executable\":\"/t/probe\"}\n\
                         {\"reason\":\"build-finished\",\"success\":true}\n";
-        assert_eq!(executable(messages), Some("/t/probe".into()));
-        assert_eq!(executable(""), None);
+        assert_eq!(executable(messages, "probe"), Some("/t/probe".into()));
+        assert_eq!(executable(messages, "jaco"), None);
     }
 }

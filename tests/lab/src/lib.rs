@@ -47,7 +47,9 @@ mod run;
 mod wait;
 
 pub use api::{Engine, Response};
-pub use artifacts::{Artifact, STATIC_TARGET, build_binary, cargo, probe_binary, static_flags};
+pub use artifacts::{
+    Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, cargo, probe_binary, static_flags,
+};
 pub use daemon::Daemon;
 pub use debian::Program;
 pub use disk::SmallDisk;

@@ -54,7 +54,12 @@ fn serve_request(
     if request.expects_continue {
         writer.write_all(format!("{}\r\n", status_line(100)).as_bytes())?;
     }
-    let outcome = routes::answer(&mut request, shared)?;
+    let outcome = match request.path.as_str() {
+        "/peer" => {
+            Outcome::Reply(Response::text(200, writer.peer_addr()?.ip().to_canonical().to_string()))
+        }
+        _ => routes::answer(&mut request, shared)?,
+    };
     let head_only = request.method == "HEAD";
     let drained = drain(&mut request.body)?;
     let keep_alive = request.keep_alive && drained;
