@@ -234,12 +234,9 @@ fn endpoints(
         return Vec::new();
     }
     let plan = |(position, attachment): (usize, &NetworkAttachment)| {
-        let mut aliases = vec![instance.id.replica.to_string()];
-        // The engine's resolver would answer these with local containers, ready or not.
-        if fittings.name_server.is_none() {
-            aliases.push(instance.service.to_string());
-            aliases.extend(attachment.aliases.iter().cloned());
-        }
+        // A container that is attached by hand has only the engine's resolver to find a service.
+        let mut aliases = vec![instance.service.to_string(), instance.id.replica.to_string()];
+        aliases.extend(attachment.aliases.iter().cloned());
         aliases.sort();
         aliases.dedup();
         let first = container.mac_address.clone().filter(|_| position == 0);

@@ -166,7 +166,7 @@ async fn a_container_lives_from_create_to_remove() {
 async fn commands_run_in_it(bench: &mut Bench, id: &str) {
     let get = ["/probe", "client", "get", "http://127.0.0.1:8080/env?name=HOSTNAME"];
     let ran = exec(bench, id, &get, Millis::secs(30)).await.unwrap();
-    assert_eq!((ran.exit_code, ran.output.as_str()), (0, "shop-web-0.g1"));
+    assert_eq!((ran.exit_code, ran.output.as_str()), (0, "shop-web-0"));
     let ran = exec(bench, id, &["/probe", "job", "0", "7"], Millis::secs(30)).await.unwrap();
     assert_eq!(ran.exit_code, 7);
     let late = exec(bench, id, &["/probe", "job", "600000", "0"], Millis::secs(2)).await;
