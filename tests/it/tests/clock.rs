@@ -112,12 +112,11 @@ fn nothing_goes_by_a_leaders_wrong_clock() -> Result<()> {
         }
         let leader = c.leader(&ALL)?;
         clocks.set(leader, OFF[2])?;
-        let daemon = c.node_mut(leader).daemon();
-        daemon.kill()?;
-        daemon.start_again()?;
+        c.node_mut(leader).daemon().kill()?;
         let others: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
-        // A daemon that starts quickly may win the election that its own end caused.
-        c.leader(&ALL)?;
+        // Before it is back: a daemon that starts quickly may win the election itself.
+        c.leader(&others)?;
+        c.node_mut(leader).daemon().start_again()?;
         all_is_well(c, &others, "a host came back ten years ahead")?;
         clocks.set(leader, 0)?;
         c.healthy(&ALL)?;
