@@ -111,7 +111,6 @@ pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked
     Ok(Checked { loaded, outcome, documents })
 }
 
-/// The caller's environment; only what `--env KEY` names is used.
 fn process_env() -> Variables {
     std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
@@ -232,6 +231,7 @@ pub(crate) fn accept(globals: &Globals, flags: &InputFlags) -> Result<Checked, F
     for text in &checked.loaded.notices {
         notice(globals, &format!("notice: {text}"));
     }
+    tell_reach(globals, &checked.outcome);
     warn(globals, &checked.outcome.problems);
     if !checked.loaded.name.explicit {
         notice(
@@ -240,6 +240,22 @@ pub(crate) fn accept(globals: &Globals, flags: &InputFlags) -> Result<Checked, F
         );
     }
     Ok(checked)
+}
+
+/// Names what a deployment reaches beyond its own containers and networks.
+fn tell_reach(globals: &Globals, outcome: &Outcome) {
+    let privileged =
+        outcome.privileged.iter().map(|(name, fields)| format!("{name}: {}", fields.join(", ")));
+    let networks =
+        outcome.spec.iter().flat_map(|spec| spec.cluster_networks()).map(|scope| scope.network);
+    for (title, items) in [
+        ("Privileged", privileged.collect::<Vec<_>>()),
+        ("Networks shared with other deployments", networks.collect()),
+    ] {
+        if !items.is_empty() {
+            notice(globals, &format!("{title}: {}", items.join("; ")));
+        }
+    }
 }
 
 /// The directories that the daemon lets services bind; the default ones while none answers.

@@ -6,7 +6,7 @@ use crate::daemon::join::Joined;
 use crate::daemon::overlay::forwarders;
 use crate::daemon::why;
 use jaco_api::{
-    Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership, ResolvedImage,
+    Admission, Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership, ResolvedImage,
 };
 use jaco_ingress::acme::Resolvers;
 use jaco_kit::Clock;
@@ -56,7 +56,7 @@ pub(crate) struct DaemonBackend {
     boards: Boards,
     engine: Arc<OnceLock<DriverHandle>>,
     clock: Clock,
-    bind_paths: Vec<String>,
+    admission: Admission,
     dns_providers: Vec<String>,
     /// Name servers that orders of certificates ask.
     resolvers: Resolvers,
@@ -77,7 +77,11 @@ impl DaemonBackend {
         config: &Config,
         file: Option<PathBuf>,
     ) -> DaemonBackend {
-        let (bind_paths, counts) = (config.admission.bind_paths.clone(), config.metrics.enabled);
+        let admission = Admission {
+            bind_paths: config.admission.bind_paths.clone(),
+            requires_label: config.admission.require_label,
+            own_paths: vec![config.data_dir.clone(), config.unix_socket.clone()],
+        };
         let dns_providers = config.acme_dns.keys().cloned().collect();
         let resolvers = Resolvers::chosen(forwarders(&config.dns.forwarders));
         DaemonBackend {
@@ -85,10 +89,10 @@ impl DaemonBackend {
             boards,
             engine,
             clock,
-            bind_paths,
+            admission,
             dns_providers,
             resolvers,
-            counts,
+            counts: config.metrics.enabled,
             raises_level: config.auto_feature_level,
             file,
         }
@@ -264,8 +268,8 @@ impl Backend for DaemonBackend {
         self.counts.then(|| crate::daemon::metrics::text(&self.boards))
     }
 
-    fn free_bind_paths(&self) -> Vec<String> {
-        self.bind_paths.clone()
+    fn admission(&self) -> Admission {
+        self.admission.clone()
     }
 
     fn settings(&self, shared: &config::Settings) -> Result<SettingsView, Fault> {

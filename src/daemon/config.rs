@@ -193,4 +193,7 @@ pub(crate) struct IsolationKeys {
 pub(crate) struct Admission {
     /// Host directories that a service may bind without the privileged gate.
     pub(crate) bind_paths: Vec<String>,
+
+    /// A privileged service needs the label `jaco.io/allow-privileged`.
+    pub(crate) require_label: bool,
 }

@@ -113,10 +113,12 @@ fn compile(api: &Api, documents: &DocumentsRequest) -> Answer<Accepted> {
         }
     }
     let (compose, overlay) = parse(documents)?;
+    let admission = api.backend.admission();
     let outcome = jaco_manifest::compile(&Input {
         overlay: overlay.as_ref(),
         name: Some(&documents.name),
-        bind_paths: api.backend.free_bind_paths(),
+        bind_paths: admission.bind_paths.clone(),
+        requires_label: admission.requires_label,
         secrets: documents.secrets.clone(),
         configs: documents.configs.clone(),
         ..Input::new(&compose, FILES.map(str::to_owned).to_vec())
@@ -141,6 +143,7 @@ fn compile(api: &Api, documents: &DocumentsRequest) -> Answer<Accepted> {
         return Err(Fault::new(ErrorCode::UnknownConfig, message).with("config", name).into());
     }
     if let Some(spec) = &spec {
+        admission.check_mounts(spec)?;
         crate::certificate::check(spec, api.backend.now())?;
     }
     match spec {

@@ -151,8 +151,8 @@ pub trait Backend: Send + Sync + 'static {
     /// What this node counts, as text for Prometheus; `None` when that is switched off.
     fn metrics(&self) -> Option<String>;
 
-    /// Host directories that a service may bind without the privileged gate.
-    fn free_bind_paths(&self) -> Vec<String>;
+    /// The rules for what a manifest may reach on its hosts.
+    fn admission(&self) -> crate::Admission;
 
     /// The settings that a cluster can decide, as they hold on this node under the given ones of the
     /// cluster.

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod admission;
 mod answer;
 mod apply;
 mod backend;
@@ -38,6 +39,7 @@ mod upkeep;
 mod wait;
 mod why;
 
+pub use admission::Admission;
 pub use backend::{
     Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership, ResolvedImage,
 };

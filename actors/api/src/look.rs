@@ -50,7 +50,7 @@ pub(crate) async fn cluster(api: Data<Api>) -> Answer<HttpResponse> {
         Membership::Member { leader, .. } => leader,
     };
     let state = api.backend.state().borrow().clone();
-    let free_bind_paths = api.backend.free_bind_paths();
+    let free_bind_paths = api.backend.admission().bind_paths;
     let contacts = api.backend.contacts();
     let features = features(&state, api.backend.raises_level());
     let view = cluster_view(&state, leader.as_ref(), &contacts);

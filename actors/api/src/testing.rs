@@ -112,8 +112,8 @@ impl Backend for Unborn {
         Some("# nothing\n".to_owned())
     }
 
-    fn free_bind_paths(&self) -> Vec<String> {
-        Vec::new()
+    fn admission(&self) -> crate::Admission {
+        crate::Admission::default()
     }
 
     fn settings(&self, _: &BTreeMap<String, String>) -> Result<SettingsView, Fault> {

@@ -21,21 +21,21 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+mod variables;
+
 pub use files::{FileKind, Files, MemFiles};
 pub use interpolate::Variables;
 pub use name::NameChoice;
 pub use resolved::check_resolved;
 
-use crate::node::{Node, Position, Value};
-use crate::problem::{Problem, Problems, Reason};
+use crate::node::{Node, Value};
+use crate::problem::Problems;
 use crate::yaml::{MAX_NODES, syntax};
 use compose::{Scope, load_compose};
-use env::{EnvFormat, parse_env};
-use files::resolve;
-use jaco_model::ErrorCode;
-use session::{STDIN, Session};
+use session::Session;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use variables::Project;
 
 /// What the command line says about the files. Relative paths start at `current_dir`.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +56,7 @@ pub struct LoadOptions {
     pub env_files: Vec<PathBuf>,
     /// `--env`, in order: `KEY=VALUE`, or `KEY` to take it from `process_env`.
     pub env: Vec<String>,
-    /// The caller's environment; only what `--env KEY` names is used.
+    /// The caller's environment.
     pub process_env: Variables,
     /// `--strict`: warnings are errors.
     pub strict: bool,
@@ -120,7 +120,8 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         Some(parent) if parent.is_absolute() => parent.to_owned(),
         _ => options.current_dir.clone(),
     };
-    let variables = variables(session, options, &located, &compose_dir);
+    let Project { variables, inherited } =
+        variables::read(session, options, &located, &compose_dir)?;
     let overlay = located.overlay.map(|mut overlay| {
         session.interpolate(&mut overlay.root, &variables, "environment");
         overlay
@@ -129,12 +130,24 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     let mut chain: Vec<PathBuf> = located.compose.iter().map(|(path, _)| path.clone()).collect();
     let mut compose = load_compose(session, &located.compose, "", &scope, &mut chain)?;
     let overlay_root = overlay.as_ref().map(|overlay| &overlay.root);
-    let enabled = profiles(options, overlay_root, &compose);
+    let enabled = profiles(options, &variables, overlay_root, &compose);
+    session.used.insert(PROFILES.to_owned());
     let disabled_services = drop_disabled(&mut compose, &enabled);
     fold::fold(session, &mut compose, &compose_dir, &variables);
     if session::count(&compose) > MAX_NODES {
         let message = "more than 100 000 keys and values after `extends` and `include`";
         session.error(syntax(compose.at, message));
+    }
+    let inherited: Vec<&str> = inherited.intersection(&session.used).map(String::as_str).collect();
+    if !inherited.is_empty() {
+        session
+            .notices
+            .push(format!("variables taken from the environment: {}", inherited.join(", ")));
+    }
+    if !disabled_services.is_empty() {
+        session
+            .notices
+            .push(format!("left out without their --profile: {}", disabled_services.join(", ")));
     }
     let name = name::choose(session, options, overlay_root, &compose, &compose_dir)?;
     let (overlay_file, overlay) = overlay.map(|overlay| (overlay.path, overlay.root)).unzip();
@@ -152,84 +165,20 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     })
 }
 
-/// All variables of interpolation, later sources over earlier ones.
-fn variables(
-    session: &mut Session<'_>,
-    options: &LoadOptions,
-    located: &locate::Located,
-    compose_dir: &Path,
-) -> Variables {
-    let mut variables = Variables::new();
-    for (path, at) in env_files(session, options, located, compose_dir) {
-        if let Some((file, text)) = session.text(&path, at, "environment") {
-            let entries = parse_env(&text, file, EnvFormat::Usual, &mut session.problems);
-            variables.extend(entries.into_iter().map(|entry| (entry.key, entry.value)));
-        }
-    }
-    for item in &options.env {
-        let (key, value) = match item.split_once('=') {
-            Some((key, value)) => (key, Some(value.to_owned())),
-            None => (item.as_str(), options.process_env.get(item).cloned()),
-        };
-        let at = session.place(compose_dir);
-        if key.is_empty() || interpolate::name_len(key) != key.len() {
-            let message = format!("`{}` is not a variable name", key.escape_debug());
-            session
-                .error(Problem::new(ErrorCode::Usage, at, "--env", message).with("flag", "--env"));
-        } else if let Some(value) = value {
-            variables.insert(key.to_owned(), value);
-        } else {
-            let message = format!("{key} is not set in this process");
-            session.warn(Problem::invalid(at, "--env", Reason::Required, message));
-        }
-    }
-    variables
-}
-
-/// The environment files, each with the place that names it.
-fn env_files(
-    session: &mut Session<'_>,
-    options: &LoadOptions,
-    located: &locate::Located,
-    compose_dir: &Path,
-) -> Vec<(PathBuf, Position)> {
-    if !options.env_files.is_empty() {
-        let at = session.place(compose_dir);
-        let resolved = |path: &PathBuf| (resolve(&options.current_dir, path), at);
-        return options.env_files.iter().map(resolved).collect();
-    }
-    let overlay = located.overlay.as_ref().map(|overlay| &overlay.root);
-    if let Some(node) = overlay.and_then(|overlay| overlay.get("environment")) {
-        return include::files(session, node, "environment").unwrap_or_default();
-    }
-    // Only the variables are wanted here; the files are read again, from memory, for their content.
-    let mut named = None;
-    for (path, at) in &located.compose {
-        let before = session.problems.errors.len();
-        let root = session.document(path, *at, "");
-        session.problems.errors.truncate(before);
-        if let Some(node) = root.as_ref().and_then(|root| root.get("x-jaco")?.get("environment")) {
-            named = Some(node.clone());
-        }
-    }
-    if let Some(node) = named {
-        return include::files(session, &node, "x-jaco.environment").unwrap_or_default();
-    }
-    let default = compose_dir.join(".env");
-    let is_stdin = options.path == Path::new(STDIN);
-    let is_wanted = overlay.is_none() && options.env.is_empty() && !is_stdin;
-    if !is_wanted || session.kind(&default) != FileKind::File {
-        return Vec::new();
-    }
-    let notice = format!("variables read from {}", session.display(&default));
-    session.notices.push(notice);
-    let at = session.place(&default);
-    vec![(default, at)]
-}
+/// The variable that enables profiles unless `--profile` does.
+const PROFILES: &str = "COMPOSE_PROFILES";
 
 /// Profiles from the overlay, `x-jaco` and the command line.
-fn profiles(options: &LoadOptions, overlay: Option<&Node>, compose: &Node) -> BTreeSet<String> {
+fn profiles(
+    options: &LoadOptions,
+    variables: &Variables,
+    overlay: Option<&Node>,
+    compose: &Node,
+) -> BTreeSet<String> {
     let mut enabled: BTreeSet<String> = options.profiles.iter().cloned().collect();
+    if let Some(listed) = variables.get(PROFILES).filter(|_| enabled.is_empty()) {
+        enabled.extend(listed.split(',').map(|name| name.trim().to_owned()));
+    }
     let extension = compose.get("x-jaco");
     for node in [overlay, extension].into_iter().flatten() {
         enabled.extend(texts(node.get("profiles")));

@@ -16,8 +16,8 @@ pub use acme::{
     ClockSuspicion, OrderState,
 };
 pub use address::{
-    Block, DEFAULT_NETWORK, IMPLICIT_KEY, Ipam, MeshFacts, MeshKind, Quarantine, Scope,
-    ScopeRecord, SlotAddress,
+    Block, CLUSTER_OWNER, DEFAULT_NETWORK, IMPLICIT_KEY, Ipam, MeshFacts, MeshKind, Quarantine,
+    Scope, ScopeRecord, SlotAddress,
 };
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,

@@ -8,13 +8,14 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
-//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses |
+//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
+//! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels |
 
 use crate::command::{Command, Sight};
 use crate::spec::RouteTimeouts;
 
 /// The newest level that this program knows.
-pub const NEWEST: u32 = 3;
+pub const NEWEST: u32 = 4;
 
 /// The first level at which every member knows [`Command::SetClockBack`].
 pub const CLOCK_STEPS_BACK: u32 = 2;
@@ -43,8 +44,12 @@ pub const REBALANCING: u32 = 3;
 /// The first level at which slots have addresses, and every node translates them.
 pub const SLOT_ADDRESSES: u32 = 3;
 
+/// The first level at which every node has a content store, and runs all that docker compose does.
+pub const COMPOSE: u32 = 4;
+
 /// Programs by version: the first one that knows a level.
-const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3)];
+const SINCE: [((u32, u32, u32), u32); 4] =
+    [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3), ((0, 4, 0), 4)];
 
 /// The newest level that a program of this version knows, such as `v0.2.0`. Versions that are not
 /// out yet know at least all that is known here.
@@ -81,6 +86,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
     if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
         return Some(("partition: stop", LEASES));
     }
+    if apply.spec.cluster_networks().next().is_some() {
+        return Some(("a network of the cluster", COMPOSE));
+    }
     if apply.spec.volumes.values().any(|volume| volume.shared) {
         return Some(("shared of a volume", 2));
     }
@@ -96,7 +104,7 @@ mod tests {
     #[test]
     fn versions_have_levels() {
         for (version, level) in
-            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", 3), ("", 1)]
+            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", 4), ("", 1)]
         {
             assert_eq!(of_version(version), level, "{version}");
         }

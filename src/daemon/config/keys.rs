@@ -87,6 +87,7 @@ pub(super) const KEYS: &[Key] = &[
     used("acme_enabled", Kind::Bool, "true"),
     used("acme_skip_staging", Kind::Bool, "false"),
     used("admission.bind_paths", Kind::BindPaths, "/srv,/mnt,/media"),
+    used("admission.require_label", Kind::Bool, "false"),
     used("advertise_addr", Kind::Text, ""),
     later("audit.file", Kind::Path, ""),
     later("audit.max_age", Kind::Duration(DAY, 365 * DAY), "30d"),

@@ -18,12 +18,13 @@ use std::path::{Path, PathBuf};
 pub(crate) type Settings = BTreeMap<String, String>;
 
 /// Keys that a cluster can decide, and whether a running daemon takes them over.
-const SHARED: [(&str, bool); 14] = [
+const SHARED: [(&str, bool); 15] = [
     ("acme_ca", false),
     ("acme_email", false),
     ("acme_enabled", false),
     ("acme_skip_staging", false),
     ("admission.bind_paths", false),
+    ("admission.require_label", false),
     ("auto_feature_level", true),
     ("history_limit", true),
     ("ingress.access_log", false),

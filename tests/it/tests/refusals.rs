@@ -56,11 +56,27 @@ fn left(c: &Node) -> Result<BTreeSet<String>> {
     Ok(lists.iter().filter_map(Value::as_array).flatten().map(name).collect())
 }
 
+fn the_administrator_may_do_all_but_mount_the_daemons_data(c: &mut Node) -> Result<()> {
+    let compose = |more| json!({ "services": { "web": probe(more) } });
+    let stack = Stack::new("shop", compose(json!({ "cap_add": ["SYS_PTRACE"] })))?;
+    let said = c.jaco(&["apply", &stack.path()])?.exits(0)?.stderr;
+    ensure!(said.contains("Privileged: web: cap_add"), "{said}");
+    let link = stack.dir().join("link");
+    std::os::unix::fs::symlink(c.daemon().data_dir(), &link)?;
+    stack.write(compose(json!({ "volumes": [format!("{}/keys:/keys:ro", link.display())] })))?;
+    let refused = c.fails(1, &["apply", &stack.path()])?;
+    ensure!(refused["code"] == "forbidden", "{refused:#}");
+    Ok(())
+}
+
 #[test]
 fn refused_manifests_leave_nothing_behind() -> Result<()> {
     with_node("refusals", |c| {
-        let stack = Stack::new("shop", json!({ "services": { "web": probe(json!({})) } }))?;
-        c.ok(&["apply", &stack.path()])?;
+        the_administrator_may_do_all_but_mount_the_daemons_data(c)?;
+        // Some of the cases lack nothing but the label.
+        c.ok(&["cluster", "set", "admission.require_label=true"])?;
+        c.daemon().stop()?;
+        c.daemon().start_again()?;
         let index = c.settled_index()?;
         let before = left(c)?;
         for (n, (name, case)) in cases()?.iter().enumerate() {

@@ -52,8 +52,30 @@ fn a_shared_network_is_open_to_its_guests_and_nothing_else_is() -> Result<()> {
         ensure!(kept.code == Some(1) && kept.stderr.contains("in_use"), "{kept:?}");
         c.node(0).ok(&["delete", "guest", "--yes"])?;
         c.node(0).ok(&["delete", "shop", "--yes"])?;
-        Ok(())
+        a_network_of_the_cluster_is_open_to_all_who_name_it(c)
     })
+}
+
+/// It is made at its first use, and outlives the deployment that used it first.
+fn a_network_of_the_cluster_is_open_to_all_who_name_it(c: &Cluster) -> Result<()> {
+    for (name, network, host) in
+        [("first", "proxy", 1), ("blog", "proxy", 2), ("wiki", "proxy", 1), ("other", "backup", 1)]
+    {
+        let placement = json!({ "constraints": [format!("node.hostname == node-{host}")] });
+        let service = probe(json!({ "networks": [network], "deploy": { "placement": placement } }));
+        let compose =
+            json!({ "services": { name: service }, "networks": { network: { "external": true } } });
+        c.node(0).ok(&["apply", &Stack::new(name, compose)?.path()])?;
+    }
+    c.node(0).ok(&["delete", "first", "--yes"])?;
+    let ask = |from, verb, what: &str| {
+        c.node(0).exec(&c.node(0).container(from, from)?.id, &["client", verb, what])
+    };
+    let slot = ask("wiki", "resolve", "blog")?.exits(0)?.stdout;
+    let page = format!("http://{}:8080/", slot.trim());
+    ask("wiki", "get", &page)?.exits(0)?;
+    ask("other", "resolve", "blog")?.exits(1)?;
+    ask("other", "get", &page)?.exits(1).map(drop)
 }
 
 /// A deployment on every node in the shared network; its own name servers do not hide names.

@@ -61,22 +61,34 @@ impl Program {
     /// # Errors
     /// When it is not there yet and cannot be downloaded.
     pub fn pebble() -> Result<Program> {
-        let root = Path::new(DATA_ROOT).join("packages/pebble-forky");
-        let path = root.join("usr/bin/pebble");
+        Program::of_forky("pebble", "usr/bin/pebble")
+    }
+
+    /// Docker Compose 2, whose `config` needs no engine.
+    ///
+    /// # Errors
+    /// As [`Program::pebble`].
+    pub fn compose() -> Result<Program> {
+        Program::of_forky("docker-compose", "usr/libexec/docker/cli-plugins/docker-compose")
+    }
+
+    fn of_forky(wanted: &str, file: &str) -> Result<Program> {
+        let root = Path::new(DATA_ROOT).join(format!("packages/{wanted}-forky"));
+        let path = root.join(file);
         let make = |trial: &Path| {
             let apt = Apt::new(trial, "forky")?;
             apt.run(&["update"])?;
-            apt.run(&["install", "--download-only", "--yes", "pebble"])?;
+            apt.run(&["install", "--download-only", "--yes", "--no-install-recommends", wanted])?;
             // Alone: it needs no library but the machine's.
             for package in apt.downloaded()? {
                 let name = package.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                if name.starts_with("pebble_") {
+                if name.starts_with(&format!("{wanted}_")) {
                     run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(trial))?;
                 }
             }
             fs::remove_dir_all(trial.join("apt")).context("what apt downloaded")
         };
-        once(&root, "Pebble of Debian forky", || path.is_file(), make)?;
+        once(&root, &format!("{wanted} of Debian forky"), || path.is_file(), make)?;
         Ok(Program { path, root: None })
     }
 

@@ -69,6 +69,8 @@ pub fn ensure_test_tools() -> Result<()> {
     ensure(&TEST_PROGRAMS)?;
     // Kept for all later runs; a test that finds them missing would make them too.
     Program::pebble()?;
+
+    Program::compose()?;
     UNPACKED.iter().try_for_each(|(package, name)| Program::fetch(package, name).map(|_| ()))
 }
 

@@ -50,6 +50,9 @@ fn own<'a>(owner: &'a DeploymentSpec, scope: &Scope) -> Option<&'a NetworkSpec> 
 
 fn joined(state: &State, spec: &DeploymentSpec, key: &str, name: &str) -> Result<(), Fault> {
     let scope = spec.scope_of(key);
+    if scope.is_of_cluster() {
+        return Ok(());
+    }
     let unknown = |message: String| {
         Fault::new(ErrorCode::UnknownNetwork, message).with("network", name).with("key", key)
     };

@@ -59,6 +59,7 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let objects = objects::decode_declared(cx, &fields);
     let mut drafts = decode_services(cx, input, &fields);
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
+    super::graph::let_awaited_services_end(&mut drafts);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = storage::volumes(cx, &name, volumes, &services);
@@ -277,7 +278,7 @@ fn admit(
             continue;
         }
         let label = service.container.labels.get(ALLOW_LABEL).map(String::as_str);
-        if label != Some("true") {
+        if input.requires_label && label != Some("true") {
             let place = compiled.places.get(name).cloned().unwrap_or_default();
             let list = fields.join(", ");
             let message = format!("needs the label {ALLOW_LABEL}: \"true\" for {list}");

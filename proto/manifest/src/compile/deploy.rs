@@ -173,7 +173,7 @@ fn limits(cx: &mut Cx, item: &Item<'_>) -> Limits {
 }
 
 fn memory_limit(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
-    let bytes = item.size(cx)?;
+    let bytes = item.size(cx).filter(|bytes| *bytes != 0)?;
     if bytes < 6 << 20 {
         cx.fail(&item.place, Reason::Range, "Docker needs a memory limit of at least 6m");
     }
@@ -240,7 +240,7 @@ fn restart_policy(cx: &mut Cx, item: &Item<'_>) -> RestartPolicy {
 
 /// The service's own `restart`.
 pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<RestartPolicy> {
-    let item = service.get("restart")?;
+    let item = service.unless_empty(cx, "restart")?;
     let text = item.text(cx)?;
     let (word, attempts) = match text.split_once(':') {
         Some((word, attempts)) => (word, Some(attempts)),

@@ -60,6 +60,20 @@ fn check(cx: &mut Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Service
     true
 }
 
+/// Gives `restart: on-failure` to a service without `restart` whose completion another one waits for.
+pub(super) fn let_awaited_services_end(drafts: &mut [Draft]) {
+    let dependencies = drafts.iter().flat_map(|draft| &draft.depends_on).map(|spot| &spot.value);
+    let awaited = dependencies.filter(|it| it.condition == Condition::ServiceCompletedSuccessfully);
+    let awaited: BTreeSet<_> = awaited.map(|it| it.service.clone()).collect();
+    for draft in
+        drafts.iter_mut().filter(|draft| awaited.contains(&draft.name) && never_ends(draft))
+    {
+        draft
+            .restart
+            .get_or_insert_with(|| super::deploy::default_restart(RestartCondition::OnFailure));
+    }
+}
+
 fn never_ends(draft: &Draft) -> bool {
     let job = draft.deploy.is_job() || draft.options.is_job();
     !job && restart(draft).condition == RestartCondition::Any

@@ -32,7 +32,7 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Healthcheck> {
         test: test.unwrap_or(HealthcheckTest::Inherit),
         interval: fields.duration(cx, "interval"),
         timeout: fields.duration(cx, "timeout"),
-        retries: fields.count(cx, "retries", 1),
+        retries: fields.count(cx, "retries", 0).filter(|retries| *retries > 0),
         start_period: fields.duration(cx, "start_period"),
         start_interval: fields.duration(cx, "start_interval"),
     })

@@ -18,7 +18,7 @@ itself uses; `jaco validate -v` prints the same for the fields of your files, ne
 | resolved | used up by the command line; the daemon never sees it |
 | no effect | accepted; it has no meaning here |
 | ignored | a warning says why |
-| privileged | needs the label `jaco.io/allow-privileged: \"true\"` on the service |
+| privileged | named by `plan` and `apply`, and audited |
 | refused | an error; the note says what to do instead |
 
 Keys that start with `x-` are allowed at every level and ignored, except `x-jaco`.

@@ -90,6 +90,8 @@ pub struct Input<'a> {
     pub disabled: BTreeSet<String>,
     /// `admission.bind_paths` of the cluster.
     pub bind_paths: Vec<String>,
+    /// `admission.require_label` of the cluster.
+    pub requires_label: bool,
     /// Content of secrets that routes refer to, as far as it is known; see [`Outcome::wanted`].
     pub secrets: BTreeMap<String, SecretText>,
     /// Content of configs that routes refer to, likewise; see [`Outcome::wanted_configs`].
@@ -108,6 +110,7 @@ impl<'a> Input<'a> {
             look: None,
             disabled: BTreeSet::new(),
             bind_paths: DEFAULT_BIND_PATHS.map(str::to_owned).to_vec(),
+            requires_label: false,
             secrets: BTreeMap::new(),
             configs: BTreeMap::new(),
         }

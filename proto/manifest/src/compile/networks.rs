@@ -7,6 +7,7 @@ use super::security::joined_service;
 use super::service::Join;
 use crate::Reason;
 use jaco_model::DeploymentName;
+use jaco_model::entity::CLUSTER_OWNER;
 use jaco_model::name::is_deployment_name;
 use jaco_model::spec::{NetworkAttachment, NetworkMode, NetworkSpec, Sharing};
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,13 +130,13 @@ pub(super) fn decode_declared(
     let mut networks = BTreeMap::new();
     let Some(item) = root.get("networks") else { return networks };
     for (key, place, value) in item.entries(cx) {
-        let network = declared(cx, &place, &value);
+        let network = declared(cx, key, &place, &value);
         networks.insert(canonical_key(key).to_owned(), Spot::new(network, &place));
     }
     networks
 }
 
-fn declared(cx: &mut Cx, place: &Place, item: &Item<'_>) -> NetworkSpec {
+fn declared(cx: &mut Cx, key: &str, place: &Place, item: &Item<'_>) -> NetworkSpec {
     let fields = item.map(cx, &NETWORK);
     check_driver(cx, &fields);
     let (block_prefix, shared) = decode_extension(cx, &fields);
@@ -144,7 +145,7 @@ fn declared(cx: &mut Cx, place: &Place, item: &Item<'_>) -> NetworkSpec {
     if external.is_none()
         && let Some(item) = fields.get("name")
     {
-        cx.warn(&item.place, "ignored: a network is named after its deployment and key");
+        cx.warn(&item.place, "ignored: this network is the deployment's own; with `external: true` others can join it");
     }
     if external.is_some() {
         for key in ["internal", "labels", "x-jaco"] {
@@ -156,20 +157,29 @@ fn declared(cx: &mut Cx, place: &Place, item: &Item<'_>) -> NetworkSpec {
     }
     NetworkSpec {
         internal: fields.boolean(cx, "internal").unwrap_or_default(),
-        external: external.map(|old_name| full_name(cx, place, name.or(old_name))),
+        external: external.map(|old_name| {
+            full_name(cx, place, name.or(old_name).unwrap_or_else(|| key.to_owned()))
+        }),
         labels: fields.pairs(cx, "labels"),
         block_prefix,
         shared,
     }
 }
 
-/// The name of another deployment's network, checked as far as that can be done without a cluster.
-fn full_name(cx: &mut Cx, place: &Place, name: Option<String>) -> String {
-    const FORM: &str = "an external network is another deployment's: name: <deployment>/<network>";
-    let Some(name) = name else {
-        cx.fail(place, Reason::Required, FORM);
-        return String::new();
-    };
+/// An external network as `<owner>/<network>`, checked as far as that can be done without a cluster.
+fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
+    const FORM: &str = "expected the name of a network of the cluster, or <deployment>/<network>";
+    if matches!(name.as_str(), "host" | "none" | "bridge") {
+        let message = format!(
+            "not supported: {name} is Docker's own network; use network_mode host or none, or another name"
+        );
+        cx.fail(place, Reason::Unsupported, message);
+    }
+    let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b));
+    if is_plain && !name.starts_with("jaco_") {
+        return format!("{CLUSTER_OWNER}/{name}");
+    }
     let owner = match name.split_once('/') {
         Some((owner, key)) if !key.is_empty() && !key.contains('/') => Some(owner),
         Some(_) => None,

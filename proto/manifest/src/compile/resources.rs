@@ -23,7 +23,7 @@ const ULIMIT: Schema = compose(&[h("hard"), h("soft")]);
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, deploy: &Deploy) -> Resources {
     let limits = &deploy.limits;
     let nano_cpus = fields.get("cpus").and_then(|item| item.nano_cpus(cx));
-    let memory = fields.size(cx, "mem_limit");
+    let memory = fields.size(cx, "mem_limit").filter(|bytes| *bytes != 0);
     let reserved = fields.size(cx, "mem_reservation");
     let pids = fields.int(cx, "pids_limit", -1..=i64::MAX);
     let older_reserved = reserved.and_then(|bytes| u64::try_from(bytes).ok());

@@ -227,6 +227,15 @@ impl<'n> Fields<'n> {
         self.get(key)?.word(cx)
     }
 
+    /// A field for which empty text means the default, as `user: ${RUN_AS:-}` gives it.
+    pub(super) fn unless_empty(&self, cx: &mut Cx, key: &str) -> Option<Item<'_>> {
+        self.get(key).filter(|item| !item.is_scalar() || item.text(cx) != Some(""))
+    }
+
+    pub(super) fn word_unless_empty(&self, cx: &mut Cx, key: &str) -> Option<String> {
+        self.unless_empty(cx, key)?.word(cx)
+    }
+
     pub(super) fn boolean(&self, cx: &mut Cx, key: &str) -> Option<bool> {
         self.get(key)?.boolean(cx)
     }

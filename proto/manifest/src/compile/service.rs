@@ -93,7 +93,7 @@ pub(super) fn decode(
         restart: deploy::decode_restart(cx, &fields),
         options: cluster,
         routes: service_routes,
-        container_name: fields.word(cx, "container_name"),
+        container_name: fields.word_unless_empty(cx, "container_name"),
         container,
         name,
         place: key_place.clone(),
@@ -135,7 +135,7 @@ fn check_image(cx: &mut Cx, place: &Place, fields: &Fields<'_>, is_map: bool) {
     let Some(build) = fields.get("build") else {
         return cx.fail(place, Reason::Required, "image is required");
     };
-    let message = "not supported: images are never built here; build it, `jaco image push` it, \
+    let message = "not supported: images are never built here; build it, push it to a registry, \
                    and name it in image";
     cx.fail(&build.place, Reason::Unsupported, message);
 }

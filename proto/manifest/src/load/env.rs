@@ -5,6 +5,8 @@ use crate::node::{FileId, Position};
 use crate::problem::{Problem, Problems};
 use crate::yaml::syntax;
 
+use std::collections::BTreeSet;
+
 /// Most bytes that the values of one file may grow to by references.
 const MAX_VALUES: usize = 4 << 20;
 
@@ -31,11 +33,13 @@ pub(crate) struct EnvEntry {
     pub(crate) at: Position,
 }
 
-/// Reads all entries in order; faults and warnings go to `problems`.
+/// Reads all entries in order; the variables they refer to go to `used`, faults to `problems`.
 pub(crate) fn parse_env(
     text: &str,
     file: FileId,
     format: EnvFormat,
+    outer: &Variables,
+    used: &mut BTreeSet<String>,
     problems: &mut Problems,
 ) -> Vec<EnvEntry> {
     let text = text.replace("\r\n", "\n");
@@ -45,7 +49,9 @@ pub(crate) fn parse_env(
         column: 1,
         file,
         format,
-        seen: Variables::new(),
+        outer,
+        seen: outer.clone(),
+        used,
         room: MAX_VALUES,
     };
     let mut entries = Vec::new();
@@ -69,8 +75,10 @@ struct Reader<'a> {
     column: u32,
     file: FileId,
     format: EnvFormat,
-    /// Earlier keys of this file, the only ones a reference may name.
+    outer: &'a Variables,
+    /// Earlier keys of this file, under `outer`.
     seen: Variables,
+    used: &'a mut BTreeSet<String>,
     room: usize,
 }
 
@@ -88,24 +96,32 @@ impl<'a> Reader<'a> {
             self.skip_blanks();
         }
         let at = self.position();
-        let key_len = self.rest.find(['=', '\n', ' ', '\t']).unwrap_or(self.rest.len());
+        let signs: &[char] = if self.format == EnvFormat::Usual { &['=', ':'] } else { &['='] };
+        let ends_key = |c: char| c.is_ascii_whitespace() || signs.contains(&c);
+        let key_len = self.rest.find(ends_key).unwrap_or(self.rest.len());
         let key = self.advance(key_len);
         self.skip_blanks();
         if !self.is_key(key) {
             let message = format!("`{}` is not a variable name", key.escape_debug());
             return Err(Box::new(syntax(at, message)));
         }
-        if !self.rest.starts_with('=') {
+        if !self.rest.starts_with(signs) {
             if !self.at_end_or_comment() {
                 return Err(Box::new(syntax(at, format!("expected `=` after {key}"))));
             }
-            problems.warnings.push(syntax(at, format!("{key} has no value and is skipped")));
-            return Ok(None);
+            self.used.insert(key.to_owned());
+            return Ok(self.outer.get(key).map(|value| EnvEntry {
+                key: key.to_owned(),
+                value: value.clone(),
+                at,
+            }));
         }
         self.advance(1);
         let value = self.value(problems)?;
         self.room = self.room.saturating_sub(value.len());
-        self.seen.insert(key.to_owned(), value.clone());
+        if !self.outer.contains_key(key) {
+            self.seen.insert(key.to_owned(), value.clone());
+        }
         Ok(Some(EnvEntry { key: key.to_owned(), value, at }))
     }
 
@@ -132,8 +148,8 @@ impl<'a> Reader<'a> {
         let value = match self.rest.chars().next() {
             Some('\'') => {
                 self.advance(1);
-                let end = self.rest.find('\'').ok_or_else(|| unterminated(at))?;
-                self.advance(end).to_owned()
+                let end = single_quoted_len(self.rest).ok_or_else(|| unterminated(at))?;
+                self.advance(end).replace("\\'", "'")
             }
             Some('"') => {
                 self.advance(1);
@@ -144,7 +160,7 @@ impl<'a> Reader<'a> {
             _ => {
                 let end = unquoted_len(self.rest, self.line_end());
                 let raw = self.advance(end).trim_end_matches([' ', '\t']);
-                return self.expand(&template(raw), at, problems);
+                return self.expand(raw, at, problems);
             }
         };
         self.advance(1);
@@ -156,15 +172,18 @@ impl<'a> Reader<'a> {
     }
 
     fn expand(
-        &self,
+        &mut self,
         template: &str,
         at: Position,
         problems: &mut Problems,
     ) -> Result<String, Box<Problem>> {
         let expanded = expand(template, &self.seen, self.room)
             .map_err(|failure| Box::new(syntax(at, failure.message)))?;
-        for (name, _) in expanded.unset {
-            let message = format!("{name} is not set by an earlier line of this file");
+        self.used.extend(expanded.used);
+        if !expanded.unset.is_empty() {
+            // Without the name, which may be the end of a password.
+            let message =
+                "a variable in this value is not set and becomes empty; single quotes keep a `$`";
             problems.warnings.push(syntax(at, message));
         }
         Ok(expanded.text)
@@ -220,15 +239,14 @@ fn unquoted_len(text: &str, line_end: usize) -> usize {
     (0..line_end).find(is_comment).unwrap_or(line_end)
 }
 
-/// An unquoted value as a template in which only `${…}` is a reference: passwords and hashes
-/// with a lone `$` are common in such files.
-fn template(raw: &str) -> String {
-    let mut out = String::new();
-    let mut chars = raw.chars().peekable();
-    while let Some(c) = chars.next() {
-        push_dollar_aware(&mut out, c, chars.peek().copied());
-    }
-    out
+/// The offset of the first `'` that no backslash escapes.
+fn single_quoted_len(text: &str) -> Option<usize> {
+    let mut is_escaped = false;
+    text.bytes().position(|byte| {
+        let ends = byte == b'\'' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        ends
+    })
 }
 
 /// The template of a double-quoted value and the offset of the closing quote.
@@ -250,17 +268,10 @@ fn double_quoted(text: &str) -> Option<(String, usize)> {
                     _ => "$$",
                 });
             }
-            (c, next) => push_dollar_aware(&mut out, c, next),
+            (c, _) => out.push(c),
         }
     }
     None
-}
-
-fn push_dollar_aware(out: &mut String, c: char, next: Option<char>) {
-    if c == '$' && next != Some('{') {
-        out.push('$');
-    }
-    out.push(c);
 }
 
 #[cfg(test)]
@@ -269,7 +280,14 @@ mod tests {
 
     fn read(text: &str, format: EnvFormat) -> (String, Vec<String>) {
         let mut problems = Problems::default();
-        let entries = parse_env(text, FileId(0), format, &mut problems);
+        let entries = parse_env(
+            text,
+            FileId(0),
+            format,
+            &Variables::new(),
+            &mut BTreeSet::new(),
+            &mut problems,
+        );
         let entries: Vec<_> =
             entries.iter().map(|entry| format!("{}={:?}", entry.key, entry.value)).collect();
         let faults =
@@ -286,7 +304,7 @@ mod tests {
             ("A='lit $B ${C}\n2'\nB=1", r#"A="lit $B ${C}\n2" B="1""#),
             (r#"A="a\n\t\"\$x\\" # c"#, r#"A="a\n\t\"$x\\""#),
             ("A=1\nB=${A}${A}\nC=\"${A:-x}${NO:-y}\"\nD='${A}'", r#"A="1" B="11" C="1y" D="${A}""#),
-            ("H=$2a$10$abc$$d", r#"H="$2a$10$abc$$d""#),
+            ("A=1\nH=$2a$10$A$$d", r#"A="1" H="$2a$101$d""#),
             ("A=\nB=''", r#"A="" B="""#),
             ("exports=1", r#"exports="1""#),
             ("A=x=y", r#"A="x=y""#),
@@ -312,8 +330,7 @@ mod tests {
                 "f:5:3: `${` without its closing brace",
                 "f:6:2: expected `=` after E",
                 "f:7:3: a quote without its closing quote",
-                "f:2:1: BARE has no value and is skipped",
-                "f:4:3: NO is not set by an earlier line of this file",
+                "f:4:3: a variable in this value is not set and becomes empty; single quotes keep a `$`",
             ]
         );
     }

@@ -1,6 +1,7 @@
 //! `env_file` and `label_file` folded into the service, and variables without a value filled in.
 
-use super::env::{EnvEntry, EnvFormat, parse_env};
+use super::env::{EnvEntry, EnvFormat};
+use super::extends::text_of;
 use super::files::{FileKind, resolve};
 use super::interpolate::Variables;
 use super::merge::{Bare, pairs};
@@ -10,7 +11,6 @@ use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Reason};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
 /// Folds the files of every service; relative paths start at `directory`.
 pub(crate) fn fold(
@@ -19,7 +19,7 @@ pub(crate) fn fold(
     directory: &Path,
     variables: &Variables,
 ) {
-    let mut folder = Folder { session, directory, variables, read: BTreeMap::new() };
+    let mut folder = Folder { session, directory, variables };
     for_each_entry(root, "services", |service| {
         if matches!(service.value.value, Value::Map(_)) {
             folder.service(service);
@@ -31,8 +31,6 @@ struct Folder<'f, 'a> {
     session: &'f mut Session<'a>,
     directory: &'f Path,
     variables: &'f Variables,
-    /// Many services share one file; it is parsed once.
-    read: BTreeMap<(PathBuf, bool), Rc<Vec<EnvEntry>>>,
 }
 
 /// One item of `env_file`.
@@ -60,7 +58,7 @@ impl Folder<'_, '_> {
             }
         }
         if let Some(environment) = get_mut(node, "environment") {
-            self.fill(environment, &format!("{path}.environment"));
+            self.fill(environment);
         }
     }
 
@@ -148,13 +146,17 @@ impl Folder<'_, '_> {
         wanted: Vec<Wanted>,
     ) {
         let mut folded: BTreeMap<String, (String, Position)> = BTreeMap::new();
+        // References see the project's variables first, then the service's own, then earlier files.
+        let mut outer = written(node.get("environment"));
+        outer.extend(self.variables.clone());
         for file in wanted {
-            let entries = self.entries(&file);
+            let entries = self.entries(&file, &outer);
             if !self.session.charge_nodes(2 * entries.len(), file.at) {
                 return;
             }
-            for entry in entries.iter() {
-                folded.insert(entry.key.clone(), (entry.value.clone(), entry.at));
+            for EnvEntry { key, value, at } in entries {
+                outer.entry(key.clone()).or_insert_with(|| value.clone());
+                folded.insert(key, (value, at));
             }
         }
         if folded.is_empty() {
@@ -185,59 +187,59 @@ impl Folder<'_, '_> {
         put(node, Entry { key: to.to_owned(), key_at, value });
     }
 
-    fn entries(&mut self, file: &Wanted) -> Rc<Vec<EnvEntry>> {
-        let id = (file.path.clone(), file.format == EnvFormat::Raw);
-        if let Some(entries) = self.read.get(&id) {
-            return Rc::clone(entries);
-        }
+    fn entries(&mut self, file: &Wanted, outer: &Variables) -> Vec<EnvEntry> {
         let is_missing = || self.session.kind(&file.path) == FileKind::Missing;
-        if file.is_lost || (!file.required && is_missing()) {
-            return Rc::default();
+        let is_charged = |session: &mut Session<'_>| session.charge_nodes(outer.len(), file.at);
+        if file.is_lost || (!file.required && is_missing()) || !is_charged(self.session) {
+            return Vec::new();
         }
-        let entries = match self.session.text(&file.path, file.at, &file.field) {
-            Some((id, text)) => parse_env(&text, id, file.format, &mut self.session.problems),
-            None => return Rc::default(),
-        };
-        let entries = Rc::new(entries);
-        self.read.insert(id, Rc::clone(&entries));
-        entries
+        self.session
+            .env_file(&(file.path.clone(), file.at), &file.field, file.format, outer)
+            .unwrap_or_default()
     }
 
-    /// Gives `KEY` without a value the variable of that name.
-    fn fill(&mut self, environment: &mut Node, field: &str) {
+    /// Gives `KEY` without a value the variable of that name, and leaves it out if there is none.
+    fn fill(&mut self, environment: &mut Node) {
         match &mut environment.value {
-            Value::Map(entries) => {
-                for entry in entries.iter_mut().filter(|entry| entry.value.is_null()) {
-                    let text = self.variable(&entry.key, entry.key_at, field);
+            Value::Map(entries) => entries.retain_mut(|entry| {
+                if entry.value.is_null() {
+                    let Some(text) = self.variable(&entry.key) else { return false };
                     entry.value.value = Value::Scalar { text, plain: false };
                 }
-            }
-            Value::List(items) => {
-                for item in items {
-                    let at = item.at;
-                    if let Value::Scalar { text, plain } = &mut item.value
-                        && !text.is_empty()
-                        && !text.contains('=')
-                    {
-                        let value = self.variable(text, at, field);
-                        *text = format!("{text}={value}");
-                        *plain = *plain && crate::emit::is_plain(text);
-                    }
+                true
+            }),
+            Value::List(items) => items.retain_mut(|item| {
+                if let Value::Scalar { text, plain } = &mut item.value
+                    && !text.is_empty()
+                    && !text.contains('=')
+                {
+                    let Some(value) = self.variable(text) else { return false };
+                    *text = format!("{text}={value}");
+                    *plain = *plain && crate::emit::is_plain(text);
                 }
-            }
+                true
+            }),
             Value::Null | Value::Scalar { .. } => {}
         }
     }
 
-    fn variable(&mut self, key: &str, at: Position, field: &str) -> String {
-        if let Some(value) = self.variables.get(key) {
-            return value.clone();
-        }
-        let message = format!("{key} has no value and no variable of that name; it becomes empty");
-        let path = format!("{field}.{key}");
-        self.session.warn(Problem::invalid(at, path, Reason::Required, message));
-        String::new()
+    fn variable(&mut self, key: &str) -> Option<String> {
+        self.session.used.insert(key.to_owned());
+        self.variables.get(key).cloned()
     }
+}
+
+/// The variables that a service's `environment` gives a value.
+fn written(environment: Option<&Node>) -> Variables {
+    let Some(Value::Map(entries)) =
+        environment.map(|node| pairs(node.clone(), Bare::Variable).value)
+    else {
+        return Variables::new();
+    };
+    entries
+        .into_iter()
+        .filter_map(|entry| Some((entry.key, text_of(Some(&entry.value))?.0)))
+        .collect()
 }
 
 fn put(node: &mut Node, entry: Entry) {

@@ -1,11 +1,11 @@
 //! `include`: other compose files whose resources join this one's.
 
 use super::compose::{Scope, load_compose};
-use super::env::{EnvFormat, parse_env};
 use super::files::resolve;
-use super::interpolate::Variables;
+use super::merge::merge;
 use super::paths::take;
 use super::session::Session;
+use super::variables::{default_env_file, read_under};
 use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Reason};
 use std::collections::BTreeMap;
@@ -70,7 +70,12 @@ fn one(
         (None, Some(parent)) => parent.to_owned(),
         (None, None) => return None,
     };
-    let variables = variables(session, item.get("env_file"), field, scope.variables)?;
+    let env_field = format!("{field}.env_file");
+    let env_files = match item.get("env_file") {
+        Some(node) => files(session, node, &env_field)?,
+        None => default_env_file(session, &directory),
+    };
+    let variables = read_under(session, &env_files, &env_field, scope.variables)?;
     for (path, at) in &paths {
         if chain.contains(path) {
             let shown = session.display(path);
@@ -89,26 +94,6 @@ fn one(
     let result = load_compose(session, &paths, field, &scope, chain);
     chain.truncate(depth);
     result
-}
-
-/// The variables for an included file: those of the files it names, under those of the caller.
-fn variables(
-    session: &mut Session<'_>,
-    node: Option<&Node>,
-    field: &str,
-    outer: &Variables,
-) -> Option<Variables> {
-    let mut variables = Variables::new();
-    if let Some(node) = node {
-        let field = format!("{field}.env_file");
-        for (path, at) in files(session, node, &field)? {
-            let (file, text) = session.text(&path, at, &field)?;
-            let entries = parse_env(&text, file, EnvFormat::Usual, &mut session.problems);
-            variables.extend(entries.into_iter().map(|entry| (entry.key, entry.value)));
-        }
-    }
-    variables.extend(outer.iter().map(|(key, value)| (key.clone(), value.clone())));
-    Some(variables)
 }
 
 fn paths(
@@ -147,7 +132,7 @@ pub(crate) fn files(
     Some(paths)
 }
 
-/// Adds the resources of an included document; one name may not mean two things.
+/// Adds the resources of an included document; the including file's own values go over them.
 fn import(session: &mut Session<'_>, root: &mut Node, mut included: Node) {
     if let Some(extension) = included.entry("x-jaco") {
         let message = "x-jaco of an included file has no effect";
@@ -187,14 +172,13 @@ fn add(session: &mut Session<'_>, own: &mut Vec<Entry>, entries: Vec<Entry>, sec
     let index: BTreeMap<String, usize> =
         own.iter().enumerate().map(|(at, entry)| (entry.key.clone(), at)).collect();
     for entry in entries {
-        match index.get(&entry.key).and_then(|at| own.get(*at)) {
+        match index.get(&entry.key).and_then(|at| own.get_mut(*at)) {
             None => own.push(entry),
             Some(earlier) if earlier.value.same(&entry.value) => {}
             Some(earlier) => {
-                let other = session.problems.file(earlier.key_at.file);
-                let message = format!("also defined, differently, in {other}");
-                let path = format!("{section}.{}", entry.key);
-                session.error(Problem::invalid(entry.key_at, path, Reason::Conflict, message));
+                let mut path = vec![section.to_owned(), entry.key];
+                earlier.value =
+                    merge(entry.value, earlier.value.clone(), &mut path, &session.marks);
             }
         }
     }

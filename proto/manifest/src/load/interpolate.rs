@@ -17,6 +17,9 @@ pub(crate) struct Expanded {
     pub(crate) text: String,
     /// Variables without a value and without a default, and the byte offset of their `$`.
     pub(crate) unset: Vec<(String, usize)>,
+
+    /// The variables that were looked up.
+    pub(crate) used: Vec<String>,
 }
 
 /// Why a text cannot be expanded.
@@ -26,14 +29,13 @@ pub(crate) struct Failure {
     pub(crate) offset: usize,
     pub(crate) message: String,
     pub(crate) variable: Option<String>,
-    pub(crate) suggestion: Option<&'static str>,
 }
 
 /// Expands `text`; the result may have at most `room` bytes.
 pub(crate) fn expand(text: &str, variables: &Variables, room: usize) -> Result<Expanded, Failure> {
-    let mut expander = Expander { variables, room, unset: Vec::new() };
+    let mut expander = Expander { variables, room, unset: Vec::new(), used: Vec::new() };
     let text = expander.run(text, 0, 0)?;
-    Ok(Expanded { text, unset: expander.unset })
+    Ok(Expanded { text, unset: expander.unset, used: expander.used })
 }
 
 /// How many bytes at the start of `text` form a variable name; 0 for none.
@@ -48,6 +50,8 @@ struct Expander<'a> {
     variables: &'a Variables,
     room: usize,
     unset: Vec<(String, usize)>,
+
+    used: Vec<String>,
 }
 
 /// The part of `${NAME<op>word}` after the name.
@@ -78,14 +82,15 @@ impl Expander<'_> {
                 tail
             } else if name > 0 {
                 let (name, tail) = after.split_at(name);
+                self.used.push(name.to_owned());
                 match self.variables.get(name) {
                     Some(value) => out.push_str(value),
                     None => self.unset.push((name.to_owned(), dollar)),
                 }
                 tail
             } else {
-                let message = "`$` stands before neither a name nor a brace";
-                return Err(Failure { suggestion: Some("$$"), ..failure(dollar, message) });
+                out.push('$');
+                after
             };
             if out.len() > self.room {
                 return Err(failure(dollar, "the values make the document too large"));
@@ -122,6 +127,7 @@ impl Expander<'_> {
                 });
             }
         };
+        self.used.push(name.to_owned());
         let value = self.variables.get(name).filter(|value| !or_empty || !value.is_empty());
         let word_base = dollar + 2 + body.len() - word.len();
         match (operator, value) {
@@ -150,7 +156,7 @@ impl Expander<'_> {
 }
 
 fn failure(offset: usize, message: impl Into<String>) -> Failure {
-    Failure { offset, message: message.into(), variable: None, suggestion: None }
+    Failure { offset, message: message.into(), variable: None }
 }
 
 /// Splits what follows `${` at the brace that closes it. Plain braces count too, so that a
@@ -199,6 +205,7 @@ mod tests {
             ("${NO:-{\"k\": \"}\"}", "{\"k\": \"}\""),
             ("${NO:-{\"k\": {}}}!", "{\"k\": {}}!"),
             ("${NO:-a:b?c+d-e # f}", "a:b?c+d-e # f"),
+            ("$(date) $? $1 ^x$", "$(date) $? $1 ^x$"),
             ("$DOLLAR", "$A ${A}"),
             ("${A:-${broken}", "`${`"),
             ("日本${A}語", "日本a語"),
@@ -213,8 +220,6 @@ mod tests {
     #[test]
     fn faults_point_at_their_dollar() {
         for (text, offset, message) in [
-            ("cost: 5$", 8 - 1, "neither"),
-            ("a $1", 2, "neither"),
             ("${}", 0, "needs a name"),
             ("${ A}", 0, "needs a name"),
             ("x${A!}", 1, "unknown form"),

@@ -37,8 +37,15 @@ pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Mark
             Node { value: Value::List(merge_lists(base, over, key)), at }
         }
         (value @ (Value::Map(_) | Value::List(_)), Value::Null) => Node { value, at },
+
+        // Under `environment` and `labels` a key without a value has a meaning of its own.
+        (value, Value::Null) if !is_pair(path) => Node { value, at },
         (_, value) => Node { value, at: over.at },
     }
+}
+
+fn is_pair(path: &[String]) -> bool {
+    path.split_last().is_some_and(|(_, parent)| matches!(rule(parent), Rule::Pairs(_)))
 }
 
 /// Removes what is tagged `!reset`, after all merging.

@@ -1,5 +1,6 @@
 //! What one load has read so far: sources, faults, merge tags and the budgets that bound it.
 
+use super::env::{EnvEntry, EnvFormat, parse_env};
 use super::files::{FileKind, Files};
 use super::interpolate::{Variables, expand};
 use crate::node::{FileId, Node, Position, Value};
@@ -39,6 +40,8 @@ pub(crate) struct Session<'a> {
     pub(crate) problems: Problems,
     pub(crate) notices: Vec<String>,
     pub(crate) marks: Marks,
+    /// The variables that the files refer to.
+    pub(crate) used: BTreeSet<String>,
     sources: Vec<Source>,
     by_path: BTreeMap<PathBuf, FileId>,
     parsed: BTreeMap<FileId, Node>,
@@ -55,6 +58,7 @@ impl<'a> Session<'a> {
             problems: Problems::default(),
             notices: Vec::new(),
             marks: Marks::new(),
+            used: BTreeSet::new(),
             sources: Vec::new(),
             by_path: BTreeMap::new(),
             parsed: BTreeMap::new(),
@@ -165,6 +169,18 @@ impl<'a> Session<'a> {
                 None
             }
         }
+    }
+
+    /// Reads an environment or label file, whose references see `outer` before its own lines.
+    pub(crate) fn env_file(
+        &mut self,
+        (path, at): &(PathBuf, Position),
+        field: &str,
+        format: EnvFormat,
+        outer: &Variables,
+    ) -> Option<Vec<EnvEntry>> {
+        let (file, text) = self.text(path, *at, field)?;
+        Some(parse_env(&text, file, format, outer, &mut self.used, &mut self.problems))
     }
 
     fn decoded(
@@ -292,6 +308,7 @@ impl<'a> Session<'a> {
         match expand(text, variables, self.expanded_left) {
             Ok(expanded) => {
                 self.expanded_left = self.expanded_left.saturating_sub(expanded.text.len());
+                self.used.extend(expanded.used);
                 for (name, offset) in expanded.unset {
                     if !self.warned_unset.insert(name.clone()) {
                         continue;
@@ -307,7 +324,7 @@ impl<'a> Session<'a> {
                 let at = self.dollar_at(at, text, failure.offset);
                 let code = ErrorCode::InterpolationFailed;
                 let mut problem = Problem::new(code, at, path, failure.message);
-                problem.suggestion = failure.suggestion.map(str::to_owned);
+
                 if let Some(variable) = failure.variable {
                     problem = problem.with("variable", variable);
                 }

@@ -15,6 +15,10 @@ pub const DEFAULT_NETWORK: &str = "default";
 /// Compose key of the implicit network in specs and in the engine's names.
 pub const IMPLICIT_KEY: &str = "_default";
 
+/// The owner of networks that belong to the cluster, which every deployment may join. No deployment
+/// can have this name.
+pub const CLUSTER_OWNER: &str = "jaco";
+
 /// One network of one deployment: containers of a scope reach each other, scopes never do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Scope {
@@ -29,6 +33,11 @@ impl Scope {
     pub fn new(deployment: DeploymentName, key: &str) -> Scope {
         let network = if key == IMPLICIT_KEY { DEFAULT_NETWORK } else { key };
         Scope { deployment, network: network.to_owned() }
+    }
+
+    /// Returns whether it belongs to the cluster, and not to a deployment.
+    pub fn is_of_cluster(&self) -> bool {
+        self.deployment.as_str() == CLUSTER_OWNER
     }
 
     /// The network's key in the specs of its deployment.
@@ -63,6 +72,11 @@ impl DeploymentSpec {
             Some((owner, key)) => Scope::new(DeploymentName::new(owner), key),
             None => Scope::new(self.name.clone(), key),
         }
+    }
+
+    /// The networks of the cluster that it declares.
+    pub fn cluster_networks(&self) -> impl Iterator<Item = Scope> {
+        self.networks.keys().map(|key| self.scope_of(key)).filter(Scope::is_of_cluster)
     }
 
     /// Returns whether a service, or a sidecar in its namespace, may change its routes. A VPN client

@@ -1,0 +1,58 @@
+//! The node's rules for what a manifest may reach on its hosts.
+
+use jaco_model::spec::{DeploymentSpec, MountKind};
+use jaco_model::{ErrorCode, Fault};
+use std::path::{Path, PathBuf};
+
+/// The settings under `admission`, and the daemon's own paths.
+#[derive(Clone, Debug, Default)]
+pub struct Admission {
+    /// Host directories that a service may bind without counting as privileged.
+    pub bind_paths: Vec<String>,
+    /// A privileged service needs the label `jaco.io/allow-privileged`.
+    pub requires_label: bool,
+    /// The data directory and the socket, which no service may mount.
+    pub own_paths: Vec<PathBuf>,
+}
+
+impl Admission {
+    /// Refuses mounts of the daemon's own paths, with the links of this host followed. This guards
+    /// against mistakes: an administrator may still mount a directory above them.
+    pub(crate) fn check_mounts(&self, spec: &DeploymentSpec) -> Result<(), Fault> {
+        let own: Vec<PathBuf> = self.own_paths.iter().map(|path| resolved(path)).collect();
+        for service in spec.services.values() {
+            let mut sources =
+                service.container.mounts.iter().filter_map(|mount| match &mount.kind {
+                    MountKind::Bind { source, .. } => Some(source),
+                    MountKind::Volume { volume, .. } => {
+                        spec.volumes.get(volume)?.driver_opts.get("device")
+                    }
+                    MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => {
+                        None
+                    }
+                });
+            let is_own = |source: &&String| {
+                source.starts_with('/')
+                    && own.iter().any(|own| resolved(Path::new(source)).starts_with(own))
+            };
+            if let Some(source) = sources.find(is_own) {
+                let message = format!(
+                    "service {} mounts {source}, which holds the daemon's own data, keys or socket",
+                    service.name
+                );
+                return Err(Fault::new(ErrorCode::Forbidden, message)
+                    .with("service", &service.name)
+                    .with("hint", "mount another directory"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The path without links, as far as it exists.
+fn resolved(path: &Path) -> PathBuf {
+    let real = |above: &Path| {
+        Some(std::fs::canonicalize(above).ok()?.join(path.strip_prefix(above).ok()?))
+    };
+    path.ancestors().find_map(real).unwrap_or_else(|| path.to_owned())
+}

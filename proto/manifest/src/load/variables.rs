@@ -1,0 +1,131 @@
+//! The variables of interpolation: environment files, the caller's process, and `--env`.
+
+use super::env::EnvFormat;
+use super::extends::text_of;
+use super::files::{FileKind, resolve};
+use super::interpolate::{Variables, expand, name_len};
+use super::locate::Located;
+use super::session::{STDIN, Session};
+use super::{LoadOptions, include};
+use crate::node::{Node, Position};
+use crate::problem::{Problem, Reason};
+use crate::yaml::MAX_BYTES;
+use jaco_model::ErrorCode;
+use jaco_model::name::normalise_deployment_name;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// The variables of a project, and the names of those that the caller's process gave.
+pub(super) struct Project {
+    pub(super) variables: Variables,
+    pub(super) inherited: BTreeSet<String>,
+}
+
+/// Reads all sources, later ones over earlier ones. `None` if a file cannot be read: every variable
+/// would be reported missing, and hide the cause.
+pub(super) fn read(
+    session: &mut Session<'_>,
+    options: &LoadOptions,
+    located: &Located,
+    directory: &Path,
+) -> Option<Project> {
+    let roots = roots(session, located);
+    let extension = roots.iter().rev().find_map(|root| root.get("x-jaco")?.get("environment"));
+    let overlay = located.overlay.as_ref().and_then(|overlay| overlay.root.get("environment"));
+    let named = overlay
+        .map(|node| (node, "environment"))
+        .or(extension.map(|node| (node, "x-jaco.environment")));
+    // A project that names its environment gives the same result in every shell.
+    let mut outer = if named.is_some() { Variables::new() } else { options.process_env.clone() };
+    let flags = flags(session, options, directory);
+    let inherited = outer.keys().filter(|key| !flags.contains_key(*key)).cloned().collect();
+    outer.extend(flags);
+    let files = match named {
+        _ if !options.env_files.is_empty() => {
+            let at = session.place(directory);
+            options.env_files.iter().map(|path| (resolve(&options.current_dir, path), at)).collect()
+        }
+        Some((node, field)) => include::files(session, node, field)?,
+        None if options.path == Path::new(STDIN) => Vec::new(),
+        None => default_env_file(session, directory),
+    };
+    let mut variables = read_under(session, &files, "environment", &outer)?;
+    if let Some(name) = options.name.clone().or_else(|| project_name(&roots, &variables, directory))
+    {
+        variables.entry("COMPOSE_PROJECT_NAME".to_owned()).or_insert(name);
+    }
+    Some(Project { variables, inherited })
+}
+
+/// The variables of some files, later ones over earlier ones, and `outer` over them all.
+pub(super) fn read_under(
+    session: &mut Session<'_>,
+    files: &[(PathBuf, Position)],
+    field: &str,
+    outer: &Variables,
+) -> Option<Variables> {
+    let mut variables = outer.clone();
+    for file in files {
+        let entries = session.env_file(file, field, EnvFormat::Usual, &variables)?;
+        let own = entries.into_iter().filter(|entry| !outer.contains_key(&entry.key));
+        variables.extend(own.map(|entry| (entry.key, entry.value)));
+    }
+    Some(variables)
+}
+
+/// The `.env` of a directory, if there is one.
+pub(super) fn default_env_file(
+    session: &mut Session<'_>,
+    directory: &Path,
+) -> Vec<(PathBuf, Position)> {
+    let path = directory.join(".env");
+    if session.kind(&path) != FileKind::File {
+        return Vec::new();
+    }
+    let notice = format!("variables read from {}", session.display(&path));
+    if !session.notices.contains(&notice) {
+        session.notices.push(notice);
+    }
+    let at = session.place(&path);
+    vec![(path, at)]
+}
+
+/// The compose files before interpolation. Their faults are reported when they are read for their content.
+fn roots(session: &mut Session<'_>, located: &Located) -> Vec<Node> {
+    let before = session.problems.errors.len();
+    let roots =
+        located.compose.iter().filter_map(|(path, at)| session.document(path, *at, "")).collect();
+    session.problems.errors.truncate(before);
+    roots
+}
+
+fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> Variables {
+    let mut variables = Variables::new();
+    for item in &options.env {
+        let (key, value) = match item.split_once('=') {
+            Some((key, value)) => (key, Some(value.to_owned())),
+            None => (item.as_str(), options.process_env.get(item).cloned()),
+        };
+        let at = session.place(directory);
+        if key.is_empty() || name_len(key) != key.len() {
+            let message = format!("`{}` is not a variable name", key.escape_debug());
+            session
+                .error(Problem::new(ErrorCode::Usage, at, "--env", message).with("flag", "--env"));
+        } else if let Some(value) = value {
+            variables.insert(key.to_owned(), value);
+        } else {
+            let message = format!("{key} is not set in this process");
+            session.warn(Problem::invalid(at, "--env", Reason::Required, message));
+        }
+    }
+    variables
+}
+
+fn project_name(roots: &[Node], variables: &Variables, directory: &Path) -> Option<String> {
+    match roots.iter().rev().find_map(|root| text_of(root.get("name"))) {
+        Some((text, _)) => Some(expand(&text, variables, MAX_BYTES).ok()?.text),
+        None => {
+            normalise_deployment_name(directory.file_name()?.to_str()?).map(|name| name.to_string())
+        }
+    }
+}
