@@ -174,16 +174,38 @@ impl Problems {
     }
 
     /// Sorts by file, line and column, drops repeats, and cuts to [`Problems::MAX_REPORTED`].
+    /// The last problem of a list that was cut says so.
     pub fn finish(&mut self) {
+        const CUT: &str = " (the list ends here; there are more)";
         for list in [&mut self.errors, &mut self.warnings] {
             list.sort_by(|a, b| (a.at, &a.path, &a.message).cmp(&(b.at, &b.path, &b.message)));
             list.dedup();
+            let is_cut = list.len() > Problems::MAX_REPORTED;
             list.truncate(Problems::MAX_REPORTED);
+            if let Some(last) = list.last_mut().filter(|it| is_cut && !it.message.ends_with(CUT)) {
+                last.message.push_str(CUT);
+            }
         }
     }
 
     /// All errors as faults of the API, in order.
     pub fn faults(&self) -> Vec<Fault> {
         self.errors.iter().map(|problem| problem.fault(self.file(problem.at.file))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_that_is_cut_says_so_once() {
+        let at = |line| Position { line, ..Position::default() };
+        let errors = (1..60).map(|line| Problem::invalid(at(line), "", Reason::Type, "bad"));
+        let mut problems = Problems { errors: errors.collect(), ..Problems::default() };
+        problems.finish();
+        problems.finish();
+        let last = problems.errors.last().unwrap().text("f");
+        assert_eq!(last, "f:50:0: bad (the list ends here; there are more)");
     }
 }

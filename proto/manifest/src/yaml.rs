@@ -5,11 +5,13 @@
 //! so that a small file cannot ask for much memory. What a field means is not known here.
 
 mod builder;
+mod repair;
 
 use crate::node::{FileId, Node, Position};
 use crate::problem::{Problem, Problems};
 use jaco_model::ErrorCode;
 use saphyr_parser::{Event, Input, Parser};
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -24,6 +26,9 @@ pub const MAX_DEPTH: usize = 64;
 const MAX_INDICATORS: usize = 6 * MAX_NODES;
 /// Documents up to this many bytes cannot make the parser hold much.
 const MAX_UNMETERED: usize = 256 << 10;
+/// Most times that one document is repaired and read again.
+const MAX_REPAIRS: usize = 256;
+const NOT_UTF8: &str = "not UTF-8 text; save the file as UTF-8";
 const TOO_DENSE: &str = "more than 600 000 brackets, commas, colons and quotes in one value";
 const TOO_MANY_NODES: &str = "more than 100 000 keys and values after alias expansion";
 /// Longest key in characters; long enough for any label, short enough for a simple key.
@@ -74,7 +79,25 @@ pub fn parse_document_of(text: &str, file_names: &[&str], file: FileId) -> Resul
 
 /// Parses the bytes of one file.
 pub(crate) fn parse(bytes: &[u8], file: FileId) -> Result<Parsed, Problem> {
-    let text = decode(bytes, file)?;
+    let mut text = decode(bytes, file)?;
+    let mut result = parse_strictly(&text, file);
+    for round in 1..=MAX_REPAIRS {
+        let Err(problem) = &result else { break };
+        let repaired = repair::repair(&text, problem).filter(|_| round * text.len() <= MAX_BYTES);
+        let Some((repaired, last_line)) = repaired else { break };
+        let next = parse_strictly(&repaired, file);
+        // A quote or bracket that is never closed is best told where it first showed.
+        let is_futile =
+            |next: &Problem| next.at.line <= last_line && repair::repair(&repaired, next).is_none();
+        if next.as_ref().is_err_and(is_futile) {
+            break;
+        }
+        (text, result) = (repaired.into(), next);
+    }
+    result.map_err(|problem| repair::explain(&text, problem))
+}
+
+fn parse_strictly(text: &str, file: FileId) -> Result<Parsed, Problem> {
     let meter = Meter::default();
     if text.len() <= MAX_UNMETERED {
         return drive(Parser::new_from_str(text), file, &meter);
@@ -153,20 +176,38 @@ impl Iterator for Metered<'_> {
 }
 
 /// The text of a file: size, encoding and binary content checked, a byte order mark dropped.
-pub(crate) fn decode(bytes: &[u8], file: FileId) -> Result<&str, Problem> {
+pub(crate) fn decode(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem> {
     if bytes.len() > MAX_BYTES {
         let message = format!("file of {} bytes; the limit is 4 MiB", bytes.len());
         return Err(syntax(position(file, 1, 0), message));
     }
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        let valid = bytes.get(..error.valid_up_to()).unwrap_or_default();
-        syntax(end_of(file, &String::from_utf8_lossy(valid)), "not UTF-8 text")
-    })?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes, file)?.into(),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes, file)?.into(),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => utf8(rest, file)?,
+    };
     match text.split_once('\0') {
         Some((before, _)) => Err(syntax(end_of(file, before), "binary file: it has a NUL byte")),
         None => Ok(text),
     }
+}
+
+/// Decodes UTF-8; comment lines may be in any encoding.
+fn utf8(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem> {
+    for (index, line) in bytes.split(|byte| *byte == b'\n').enumerate() {
+        if let Some(chunk) = line.utf8_chunks().next().filter(|chunk| !chunk.invalid().is_empty())
+            && !chunk.valid().trim_start().starts_with('#')
+        {
+            return Err(syntax(position(file, index + 1, chunk.valid().chars().count()), NOT_UTF8));
+        }
+    }
+    Ok(String::from_utf8_lossy(bytes))
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, file: FileId) -> Result<String, Problem> {
+    let (pairs, rest) = bytes.as_chunks();
+    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| syntax(position(file, 1, 0), NOT_UTF8))
 }
 
 /// The position just after `text`, which starts at the beginning of a file.

@@ -1,10 +1,12 @@
 //! Golden scripts in `testdata/load`: files and a command line, then what loading makes of them.
 //! `UPDATE_GOLDEN=1` rewrites what comes after `----`.
 
+use super::files::resolve;
 use super::*;
 use crate::emit::emit;
 use proptest::prelude::*;
 use std::fmt::Write as _;
+use std::path::Path;
 
 /// Where every case runs.
 const HERE: &str = "/home/u/shop";

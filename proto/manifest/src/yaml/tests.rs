@@ -64,6 +64,9 @@ fn refusals_have_positions() {
         ("{a: 1}: b\n", "f:1:1: a key must be text"),
         ("a: \"x\\0y\"\n", "f:1:4: text with a NUL"),
         ("a: [1, 2\n", "f:"),
+        ("a:\u{a0}x\nb: 1\n", "f:2:2: line 1 has a no-break space"),
+        ("a:\n  b: \"x\n  c: \"y\"\n", "f:2:6: "),
+        ("a:\n  b: [\n  x\n  ]\n  b: 1\n", "f:5:3: a: duplicate key"),
         ("a: 'x\n", "f:"),
         ("!reset a: 1\n", "f:1:1: a merge tag belongs before a value"),
         ("\"\\u0007\": 1\n", "f:1:1: a key has a control character"),
@@ -77,7 +80,7 @@ fn refusals_have_positions() {
 #[test]
 fn bytes_that_are_no_text() {
     let fault = |bytes: &[u8]| parse(bytes, FileId(0)).unwrap_err().text("f");
-    assert_eq!(fault(b"a: 1\nb: \xff\n"), "f:2:4: not UTF-8 text");
+    assert_eq!(fault(b"a: 1\nb: \xff\n"), "f:2:4: not UTF-8 text; save the file as UTF-8");
     assert_eq!(fault(b"a: 1\nb: \0\n"), "f:2:4: binary file: it has a NUL byte");
     assert_eq!(fault(b"\x7fELF\x02\x01\x01\0"), "f:1:8: binary file: it has a NUL byte");
     assert!(fault(&vec![b'a'; MAX_BYTES + 1]).contains("the limit is 4 MiB"));
@@ -89,6 +92,16 @@ fn byte_order_mark_line_ends_and_empty_files() {
     for text in ["", "\n", "# only a comment\n", "---\n", "\u{feff}"] {
         assert_eq!(check(text), "null\n", "{text:?}");
     }
+}
+
+#[test]
+fn other_encodings() {
+    let read = |bytes: &[u8]| emit(&parse(bytes, FileId(0)).unwrap().root);
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<u8> = "\u{feff}a: é\r\n".encode_utf16().flat_map(unit).collect();
+        assert_eq!(read(&bytes), "a: é\n");
+    }
+    assert_eq!(read(b"# caf\xe9\na: 1\n"), "a: 1\n");
 }
 
 #[test]

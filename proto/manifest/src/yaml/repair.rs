@@ -1,0 +1,74 @@
+//! Spellings that YAML 1.2 forbids and docker compose reads, rewritten where the parser stops.
+//!
+//! A repair keeps every line's number and every value; columns in a repaired line may move.
+
+use crate::problem::Problem;
+
+/// One step of added indentation.
+const PAD: &str = "        ";
+
+/// The document with the place of a fault rewritten, and the last line that this touches.
+pub(super) fn repair(text: &str, problem: &Problem) -> Option<(String, u32)> {
+    let (line, column) = (problem.at.line as usize, problem.at.column as usize);
+    let start: usize = text.split_inclusive('\n').take(line - 1).map(str::len).sum();
+    let (offset, _) = text.get(start..)?.char_indices().nth(column - 1)?;
+    let (before, rest) = text.split_at(start + offset);
+    let is_in_brackets =
+        before.trim_end().ends_with(['[', '{', ',']) || rest.starts_with([']', '}']);
+    let (old, new) = match problem.message.as_str() {
+        "invalid indentation"
+        | "invalid indentation in flow construct"
+        | "tab cannot be used as indentation" => ("", PAD.to_owned()),
+        "tabs disallowed within this context (block indentation)" if is_in_brackets => {
+            return Some((format!("{}{PAD}{rest}", text.get(..start)?), problem.at.line));
+        }
+        "comments must be separated from other tokens by whitespace"
+        | "':' must be followed by a valid YAML whitespace" => ("", " ".to_owned()),
+        "plain scalar cannot start with '-' followed by ,[]{}" => ("-", "'-'".to_owned()),
+        "invalid indentation in quoted scalar" => {
+            let old = quoted(rest)?;
+            (old, old.replace('\n', &format!("\n{PAD}")))
+        }
+        "while parsing a quoted scalar, found unknown escape character" => {
+            let old = quoted(rest)?;
+            let parts: Vec<_> = old.split(r"\\").map(|part| part.replace(r"\'", "'")).collect();
+            (old, parts.join(r"\\"))
+        }
+        _ => return None,
+    };
+    let after = rest.strip_prefix(old).filter(|_| old != new)?;
+    let last_line = u32::try_from(line + old.matches('\n').count()).ok()?;
+    Some((format!("{before}{new}{after}"), last_line))
+}
+
+/// The quoted scalar at the start of `text`, without its closing quote.
+fn quoted(text: &str) -> Option<&str> {
+    let mut chars = text.char_indices().peekable();
+    let (_, quote) = chars.next()?;
+    while let Some((at, c)) = chars.next() {
+        match (quote, c) {
+            ('"', '\\') => _ = chars.next(),
+            ('\'', '\'') if chars.next_if(|(_, next)| *next == '\'').is_some() => {}
+            _ if c == quote => return text.get(..at),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Names a no-break space, which nobody can see, where one stands in for a blank before a fault.
+pub(super) fn explain(text: &str, mut problem: Problem) -> Problem {
+    let is_suspect = |line: &str| {
+        let line = line.trim_start_matches([' ', '-']);
+        let value = line.split_once(':').map_or("", |(_, value)| value);
+        !line.starts_with('#') && [line, value].iter().any(|part| part.starts_with('\u{a0}'))
+    };
+    if let Some(index) = text.lines().take(problem.at.line as usize).position(is_suspect) {
+        problem.message = format!(
+            "line {} has a no-break space (U+00A0); type a plain space there ({})",
+            index + 1,
+            problem.message
+        );
+    }
+    problem
+}
