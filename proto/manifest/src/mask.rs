@@ -1,22 +1,14 @@
 //! Hides values that look secret before a document is shown.
 
-use crate::node::{Node, Value};
+use crate::node::{Entry, Node, Value};
 
 /// What stands in place of a hidden value.
 pub const MASKED: &str = "***";
 
-/// Replaces the values of environment variables whose names look secret in every service of a
-/// compose document, and secrets that are written out. Returns whether anything was hidden.
+/// Replaces, in a compose document, the values of variables whose names look secret, passwords
+/// within addresses, and secrets that are written out. Returns whether anything was hidden.
 pub fn mask(document: &mut Node) -> bool {
-    let mut hidden = mask_secrets(document);
-    let services = entry_mut(document, "services");
-    let services = services.and_then(entries_mut).into_iter().flatten();
-    for service in services {
-        if let Some(environment) = entry_mut(service, "environment") {
-            hidden |= mask_environment(environment);
-        }
-    }
-    hidden
+    mask_secrets(document) | mask_values(document, false)
 }
 
 fn mask_secrets(document: &mut Node) -> bool {
@@ -35,30 +27,55 @@ pub fn looks_secret(name: &str) -> bool {
     ["PASS", "SECRET", "TOKEN", "KEY"].iter().any(|word| name.contains(word))
 }
 
-/// Hides values in both forms: a map, and a list of `KEY=value`.
-fn mask_environment(environment: &mut Node) -> bool {
+/// Hides passwords in addresses and, among variables, `KEY: value` and `KEY=value`.
+fn mask_values(node: &mut Node, are_variables: bool) -> bool {
+    let is_secret = |name: &str| are_variables && looks_secret(name);
     let mut hidden = false;
-    match &mut environment.value {
-        Value::Map(entries) => {
-            for entry in entries.iter_mut().filter(|entry| looks_secret(&entry.key)) {
-                entry.value.value = masked();
-                hidden = true;
-            }
+    match &mut node.value {
+        Value::Null => {}
+        Value::Scalar { text, .. } => {
+            let shown = match text.split_once('=') {
+                Some((name, _)) if is_secret(name) => {
+                    without_passwords(&format!("{name}={MASKED}"))
+                }
+                Some(_) | None => without_passwords(text),
+            };
+            hidden = shown != *text;
+            *text = shown;
         }
         Value::List(items) => {
-            for item in items {
-                let Value::Scalar { text, .. } = &mut item.value else { continue };
-                let Some((name, _)) = text.split_once('=').filter(|(name, _)| looks_secret(name))
-                else {
-                    continue;
-                };
-                *text = format!("{name}={MASKED}");
-                hidden = true;
+            items.iter_mut().for_each(|it| hidden |= mask_values(it, are_variables))
+        }
+        Value::Map(entries) => {
+            for Entry { key, value, .. } in entries {
+                // Extensions hold the anchors that `environment` is made of.
+                let has_variables = matches!(key.as_str(), "environment" | "args")
+                    || (key.starts_with("x-") && key != "x-jaco");
+                if is_secret(key) && value.text().is_some() {
+                    value.value = masked();
+                    hidden = true;
+                }
+                hidden |= mask_values(value, are_variables || has_variables);
             }
         }
-        Value::Null | Value::Scalar { .. } => {}
     }
     hidden
+}
+
+/// The text with the password of every `scheme://user:password@host` hidden.
+fn without_passwords(text: &str) -> String {
+    let hide = |part: &str| {
+        let (login, _) = part.split(char::is_whitespace).next()?.rsplit_once('@')?;
+        let (user, _) = login.split_once(':').filter(|(user, _)| !user.contains('/'))?;
+        Some(format!("{user}:{MASKED}{}", part.strip_prefix(login)?))
+    };
+    let mut parts: Vec<String> = text.split("://").map(str::to_owned).collect();
+    for part in parts.iter_mut().skip(1) {
+        if let Some(shown) = hide(part) {
+            *part = shown;
+        }
+    }
+    parts.join("://")
 }
 
 fn masked() -> Value {
@@ -93,6 +110,21 @@ mod tests {
         assert!(mask(&mut document));
         let shown = emit(&document);
         assert!(!shown.contains("hush") && shown.contains("./x"), "{shown}");
+    }
+
+    #[test]
+    fn passwords_in_addresses_and_anchors_are_hidden() {
+        let text = "x-env: &env {DB_PASS: hush, URL: 'pg://u:hush@/hush@db/x'}\n\
+                    services: {keycloak: {image: 'a:1@sha256:0', environment: *env, \
+                    command: 'run redis://:hush@cache http://web:80 a@b', \
+                    build: {args: [KEY=hush]}}}";
+        let mut document = parse_document(text, "compose.yaml").unwrap();
+        assert!(mask(&mut document));
+        let shown = emit(&document);
+        assert!(!shown.contains("hush"), "{shown}");
+        for kept in ["pg://u:***@db/x", "a:1@sha256:0", "@cache http://web:80 a@b"] {
+            assert!(shown.contains(kept), "{shown}");
+        }
     }
 
     #[test]
