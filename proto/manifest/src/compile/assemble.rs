@@ -54,12 +54,13 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let written = top::written_name(cx, &overlay, &extension, &fields);
     let named = top::deployment_name(cx, input.name, written.as_ref(), input.directory);
     let (name, name_derived) = named.unwrap_or_else(|| (DeploymentName::new("unnamed"), false));
-    let declared = networks::decode_declared(cx, &fields);
+    let mut declared = networks::decode_declared(cx, &fields);
     let volumes = volumes::decode_declared(cx, &fields, &name);
     let objects = objects::decode_declared(cx, &fields);
     let mut drafts = decode_services(cx, input, &fields);
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
-    super::graph::let_awaited_services_end(&mut drafts);
+    networks::resolve_builtin(cx, &mut declared, &mut drafts);
+    graph::let_awaited_services_end(&mut drafts);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = storage::volumes(cx, &name, volumes, &services);
@@ -130,6 +131,7 @@ fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<D
     let context = MountContext { look: input.look };
     let mut drafts: Vec<Draft> = Vec::new();
     let mut folded: BTreeMap<String, String> = BTreeMap::new();
+    cx.containers = super::security::containers(item.node);
     for (key, place, value) in item.entries(cx) {
         if let Some(other) = folded.insert(key.to_ascii_lowercase(), key.to_owned()) {
             let message = format!("differs from service {other} only by case");

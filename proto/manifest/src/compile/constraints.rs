@@ -12,7 +12,7 @@ const KEYS: [&str; 5] =
 /// Decodes the key `constraints`.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Constraint> {
     let Some(item) = fields.get("constraints") else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| constraint(cx, item)).collect()
+    item.filled(cx).iter().filter_map(|item| constraint(cx, item)).collect()
 }
 
 fn constraint(cx: &mut Cx, item: &Item<'_>) -> Option<Constraint> {
@@ -29,39 +29,56 @@ fn constraint(cx: &mut Cx, item: &Item<'_>) -> Option<Constraint> {
     };
     let (key, value) = (key.trim(), value.trim());
     let key = constraint_key(cx, item, key)?;
+    let lower = value.to_ascii_lowercase();
+    // Swarm compares without case, and calls architectures as `uname` does.
+    let value = match (&key, lower.as_str()) {
+        (ConstraintKey::Arch, "x86_64") => "amd64",
+        (ConstraintKey::Arch, "aarch64") => "arm64",
+        (ConstraintKey::Arch | ConstraintKey::Os | ConstraintKey::Role, lower) => lower,
+        (ConstraintKey::Hostname | ConstraintKey::Id | ConstraintKey::Label(_), _) => value,
+    };
     if key == ConstraintKey::Role {
-        check_role(cx, item, value);
+        check_role(cx, item, equal, value);
     }
     Some(Constraint { key, equal, value: value.to_owned() })
 }
 
 fn constraint_key(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<ConstraintKey> {
-    if key.starts_with("engine.labels.") {
-        let message = "not supported: engine labels are not read; use node.labels";
-        cx.fail(&item.place, Reason::Unsupported, message);
-        return None;
+    if let Some(label) = label(cx, item, key) {
+        return Some(ConstraintKey::Label(label));
     }
-    Some(match key {
+    Some(match key.to_ascii_lowercase().as_str() {
         "node.hostname" => ConstraintKey::Hostname,
         "node.id" => ConstraintKey::Id,
         "node.role" => ConstraintKey::Role,
         "node.platform.os" => ConstraintKey::Os,
         "node.platform.arch" => ConstraintKey::Arch,
-        _ => match key.strip_prefix("node.labels.").filter(|label| !label.is_empty()) {
-            Some(label) => ConstraintKey::Label(label.to_owned()),
-            None => {
-                cx.unknown_word(&item.place, key, &[&KEYS[..], &["node.labels.<label>"]].concat());
-                return None;
-            }
-        },
+        _ => {
+            cx.unknown_word(&item.place, key, &[&KEYS[..], &["node.labels.<label>"]].concat());
+            return None;
+        }
     })
 }
 
-fn check_role(cx: &mut Cx, item: &Item<'_>, value: &str) {
+/// The label of `node.labels.<label>` or `engine.labels.<label>`.
+fn label(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<String> {
+    let after = |prefix: &str| {
+        let (head, label) = key.split_at_checked(prefix.len())?;
+        (head.eq_ignore_ascii_case(prefix) && !label.is_empty()).then(|| label.to_owned())
+    };
+    let Some(label) = after("engine.labels.") else { return after("node.labels.") };
+    cx.warn(&item.place, format!("engine labels are not read; give the nodes the label {label}"));
+    Some(label)
+}
+
+fn check_role(cx: &mut Cx, item: &Item<'_>, equal: bool, value: &str) {
     if !matches!(value, "manager" | "worker") {
-        return cx.unknown_word(&item.place, value, &["manager", "worker"]);
+        cx.unknown_word(&item.place, value, &["manager", "worker"]);
+    } else if equal == (value == "worker") {
+        let message = "only nodes that do not vote count as workers, and a small cluster may have \
+                       none; use a node label";
+        cx.warn(&item.place, message);
     }
-    cx.warn(&item.place, "node.role: voters count as manager, other nodes as worker");
 }
 
 /// Decodes the key `preferences`.
@@ -73,10 +90,10 @@ pub(super) fn decode_preferences(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Prefer
 fn preference(cx: &mut Cx, item: &Item<'_>) -> Option<Preference> {
     let spread = item.map(cx, &PREFERENCE).require(cx, "spread")?;
     let text = spread.word(cx)?;
-    let label = text.strip_prefix("node.labels.").filter(|label| !label.is_empty());
-    if label.is_none() {
-        let message = format!("expected node.labels.<label>, got \"{text}\"");
-        cx.fail(&spread.place, Reason::Format, message);
+    let label = label(cx, &spread, &text);
+    // Replicas are spread over nodes anyway. Swarm passes over anything else, too.
+    if label.is_none() && !matches!(text.as_str(), "node.id" | "node.hostname") {
+        cx.warn(&spread.place, format!("ignored: expected node.labels.<label>, got \"{text}\""));
     }
-    Some(Preference { label: label?.to_owned() })
+    Some(Preference { label: label? })
 }

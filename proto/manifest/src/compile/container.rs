@@ -28,7 +28,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> ContainerSpec {
         labels: labels(cx, fields),
         annotations: fields.pairs(cx, "annotations"),
         user: fields.word_unless_empty(cx, "user"),
-        group_add: fields.strings(cx, "group_add"),
+        group_add: fields.strings_unless_empty(cx, "group_add"),
         working_dir: fields.word_unless_empty(cx, "working_dir"),
         hostname: fields.unless_empty(cx, "hostname").and_then(|item| hostname(cx, &item)),
         domainname: fields.word_unless_empty(cx, "domainname"),
@@ -62,6 +62,10 @@ fn image(cx: &mut Cx, fields: &Fields<'_>) -> String {
     }
     if text.starts_with("http://") || text.starts_with("https://") {
         cx.fail(&item.place, Reason::Format, "an image reference has no scheme");
+    } else if text.ends_with(':') {
+        let message =
+            format!("\"{text}\" has an empty tag; write one, or set its variable in .env");
+        cx.fail(&item.place, Reason::Format, message);
     } else if !text.chars().all(legal) || text.ends_with([':', '@', '/']) || name.is_empty() {
         let message = format!("\"{text}\" is not an image reference such as nginx:1.27");
         cx.fail(&item.place, Reason::Format, message);
@@ -80,11 +84,10 @@ fn image(cx: &mut Cx, fields: &Fields<'_>) -> String {
 }
 
 fn pull_policy(cx: &mut Cx, fields: &Fields<'_>) -> PullPolicy {
-    let Some(item) = fields.get("pull_policy") else { return PullPolicy::default() };
+    let Some(item) = fields.unless_empty(cx, "pull_policy") else { return PullPolicy::default() };
     let Some(text) = item.text(cx) else { return PullPolicy::default() };
     if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") {
-        let message = "not supported: digests are pinned; apply again to look for a newer image";
-        cx.fail(&item.place, Reason::Unsupported, message);
+        cx.warn(&item.place, "the tag is looked up at every apply, and at no other time");
         return PullPolicy::default();
     }
     let words = [
@@ -99,6 +102,9 @@ fn pull_policy(cx: &mut Cx, fields: &Fields<'_>) -> PullPolicy {
 
 fn platform(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
+    if matches!(text.as_str(), "amd64" | "x86_64" | "arm64" | "aarch64" | "arm") {
+        return Some(format!("linux/{text}"));
+    }
     let parts = text.split('/').count();
     if !(1..=3).contains(&parts) || text.split('/').any(str::is_empty) {
         let message = format!("expected os/arch such as linux/amd64, got \"{text}\"");
@@ -113,8 +119,8 @@ fn platform(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
 fn environment(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
     let Some(item) = fields.get("environment") else { return BTreeMap::new() };
     let environment = item.pairs(cx);
-    for key in environment.keys().filter(|key| key.contains([' ', '=', '\0'])) {
-        let message = format!("\"{key}\" is not a variable name");
+    for key in environment.keys().filter(|key| key.ends_with(' ')) {
+        let message = format!("\"{key}\" is not a variable name; remove the blank at its end");
         cx.fail(&item.place, Reason::Format, message);
     }
     environment
@@ -148,7 +154,7 @@ fn extra_hosts(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
     let Some(item) = fields.get("extra_hosts") else { return Vec::new() };
     let mut hosts = Vec::new();
     if item.is_list() {
-        for entry in item.list(cx) {
+        for entry in item.filled(cx) {
             let Some(text) = entry.text(cx) else { continue };
             let pair = text.split_once('=').or_else(|| text.split_once(':'));
             let Some((host, address)) = pair else {
@@ -156,7 +162,7 @@ fn extra_hosts(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
                 cx.fail(&entry.place, Reason::Format, message);
                 continue;
             };
-            hosts.extend(extra_host(cx, &entry, host, address));
+            hosts.extend(address.split(',').filter_map(|one| extra_host(cx, &entry, host, one)));
         }
         return hosts;
     }
@@ -170,6 +176,10 @@ fn extra_hosts(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
 
 fn extra_host(cx: &mut Cx, item: &Item<'_>, host: &str, address: &str) -> Option<String> {
     let bare = address.trim().trim_start_matches('[').trim_end_matches(']');
+    if bare.is_empty() {
+        cx.warn(&item.place, format!("ignored: {host} has no address"));
+        return None;
+    }
     if bare != "host-gateway" && bare.parse::<std::net::IpAddr>().is_err() {
         let message = format!("\"{bare}\" is neither an address nor host-gateway");
         cx.fail(&item.place, Reason::Format, message);
@@ -180,14 +190,16 @@ fn extra_host(cx: &mut Cx, item: &Item<'_>, host: &str, address: &str) -> Option
 
 fn dns(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
     let Some(item) = fields.get("dns") else { return Vec::new() };
+    let mut servers = Vec::new();
     for server in item.one_or_many() {
-        let Some(text) = server.text(cx) else { continue };
+        let Some(text) = server.text(cx).filter(|text| !text.is_empty()) else { continue };
+        servers.push(text.to_owned());
         if text.parse::<std::net::IpAddr>().is_err() {
             let message = format!("a name server is an address, got \"{text}\"");
             cx.fail(&server.place, Reason::Format, message);
         }
     }
-    item.one_or_many().iter().filter_map(|item| item.string(&mut Cx::default())).collect()
+    servers
 }
 
 /// Six pairs of hex digits.
@@ -235,9 +247,9 @@ fn decode_hook(cx: &mut Cx, item: &Item<'_>) -> Option<Hook> {
     let fields = item.map(cx, &HOOK);
     Some(Hook {
         command: fields.require(cx, "command")?.command(cx)?,
-        user: fields.word(cx, "user"),
+        user: fields.word_unless_empty(cx, "user"),
         privileged: fields.boolean(cx, "privileged").unwrap_or_default(),
-        working_dir: fields.word(cx, "working_dir"),
+        working_dir: fields.word_unless_empty(cx, "working_dir"),
         environment: fields.pairs(cx, "environment"),
     })
 }
@@ -250,13 +262,13 @@ fn logging(cx: &mut Cx, fields: &Fields<'_>) -> Logging {
     }
     let default = Logging::default();
     Logging {
-        driver: fields.word(cx, "driver").unwrap_or(default.driver),
+        driver: fields.word_unless_empty(cx, "driver").unwrap_or(default.driver),
         options: fields.pairs(cx, "options"),
     }
 }
 
 fn check_isolation(cx: &mut Cx, fields: &Fields<'_>) {
-    let Some(item) = fields.get("isolation") else { return };
+    let Some(item) = fields.unless_empty(cx, "isolation") else { return };
     if item.text(cx).is_some_and(|text| text != "default") {
         let message = "not supported: only Windows has it; leave it out";
         cx.fail(&item.place, Reason::Unsupported, message);

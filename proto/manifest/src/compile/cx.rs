@@ -5,6 +5,7 @@ use super::suggest::nearest;
 use crate::node::{Entry, Node, Position, Value};
 use crate::{Problem, Problems, Reason};
 use jaco_model::ErrorCode;
+use std::collections::BTreeMap;
 
 /// What became of one field that was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub(super) struct Cx {
     pub(super) warnings: Vec<Problem>,
     pub(super) later: Vec<Problem>,
     pub(super) fields: Vec<Field>,
+    /// Services by their `container_name`.
+    pub(super) containers: BTreeMap<String, String>,
     expanded: usize,
     overflowed: bool,
 }
@@ -139,7 +142,8 @@ impl Cx {
             note: key.note,
             at: place.at,
         });
-        if is_blank(&entry.value) && !key.legacy {
+        let is_off = is_blank(&entry.value) || matches!(entry.value.text(), Some("" | "false"));
+        if is_off && !key.legacy {
             return;
         }
         match key.treatment {

@@ -74,12 +74,7 @@ fn condition(cx: &mut Cx, service: &str, item: &Item<'_>) -> Option<Condition> {
 /// Decodes `links`: `service[:alias]`.
 pub(super) fn decode_links(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<Link>> {
     let Some(item) = fields.get("links") else { return Vec::new() };
-    let entries = item.list(cx);
-    if !entries.is_empty() {
-        let message = "read as an alias on shared networks and depends_on; prefer those";
-        cx.warn(&item.place, message);
-    }
-    entries.iter().filter_map(|entry| link(cx, entry)).collect()
+    item.list(cx).iter().filter_map(|entry| link(cx, entry)).collect()
 }
 
 fn link(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<Link>> {

@@ -39,6 +39,15 @@ const UPDATE: Schema = compose(&[
     h("parallelism"),
 ]);
 const RESTART: Schema = compose(&[h("condition"), h("delay"), h("max_attempts"), h("window")]);
+/// The words of Swarm, and those of `restart`, which docker compose takes here as well.
+const CONDITIONS: [(&str, RestartCondition); 6] = [
+    ("any", RestartCondition::Any),
+    ("on-failure", RestartCondition::OnFailure),
+    ("none", RestartCondition::None),
+    ("always", RestartCondition::Any),
+    ("unless-stopped", RestartCondition::Any),
+    ("no", RestartCondition::None),
+];
 
 /// What `deploy.mode` says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,7 +114,7 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Deploy {
     let Some(item) = service.get("deploy") else { return Deploy::default() };
     let fields = item.map(cx, &DEPLOY);
     let mut deploy = Deploy {
-        mode: fields.get("mode").and_then(|item| mode(cx, &item)),
+        mode: fields.unless_empty(cx, "mode").and_then(|item| mode(cx, &item)),
         replicas: fields.get("replicas").and_then(|item| Some(item.spot(item.count(cx, 0)?))),
         labels: fields.pairs(cx, "labels"),
         limits: fields.get("resources").map(|item| limits(cx, &item)).unwrap_or_default(),
@@ -126,7 +135,7 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Deploy {
 }
 
 fn check_endpoint_mode(cx: &mut Cx, fields: &Fields<'_>) {
-    let Some(item) = fields.get("endpoint_mode") else { return };
+    let Some(item) = fields.unless_empty(cx, "endpoint_mode") else { return };
     if item.choice(cx, &[("dnsrr", false), ("vip", true)]) == Some(true) {
         cx.warn(&item.place, "ignored: names resolve to the addresses of all ready replicas");
     }
@@ -172,7 +181,9 @@ fn limits(cx: &mut Cx, item: &Item<'_>) -> Limits {
     limits
 }
 
-fn memory_limit(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
+/// A limit in bytes; 0 and -1 are none.
+pub(super) fn memory_limit(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
+    item.text(cx).filter(|text| *text != "-1")?;
     let bytes = item.size(cx).filter(|bytes| *bytes != 0)?;
     if bytes < 6 << 20 {
         cx.fail(&item.place, Reason::Range, "Docker needs a memory limit of at least 6m");
@@ -206,9 +217,11 @@ fn policy(cx: &mut Cx, item: &Item<'_>) -> Policy {
     Policy {
         parallelism: fields.count(cx, "parallelism", 0),
         delay: fields.duration(cx, "delay"),
-        order: fields.get("order").and_then(|item| Some(item.spot(item.choice(cx, &orders)?))),
+        order: fields
+            .unless_empty(cx, "order")
+            .and_then(|item| Some(item.spot(item.choice(cx, &orders)?))),
         monitor: fields.duration(cx, "monitor"),
-        failure_action: fields.choice(cx, "failure_action", &actions),
+        failure_action: fields.choice_unless_empty(cx, "failure_action", &actions),
         max_failure_ppm: fields.get("max_failure_ratio").and_then(|item| item.ppm(cx)),
     }
 }
@@ -225,12 +238,7 @@ pub(super) fn default_restart(condition: RestartCondition) -> RestartPolicy {
 
 fn restart_policy(cx: &mut Cx, item: &Item<'_>) -> RestartPolicy {
     let fields = item.map(cx, &RESTART);
-    let conditions = [
-        ("any", RestartCondition::Any),
-        ("on-failure", RestartCondition::OnFailure),
-        ("none", RestartCondition::None),
-    ];
-    let condition = fields.choice(cx, "condition", &conditions);
+    let condition = fields.choice_unless_empty(cx, "condition", &CONDITIONS);
     let mut policy = default_restart(condition.unwrap_or(RestartCondition::Any));
     policy.delay = fields.duration(cx, "delay").unwrap_or(policy.delay);
     policy.max_attempts = fields.count(cx, "max_attempts", 0).filter(|attempts| *attempts > 0);
@@ -247,10 +255,10 @@ pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<Restar
         None => (text, None),
     };
     let condition = match word {
-        "always" | "unless-stopped" => RestartCondition::Any,
+        "always" | "unless-stopped" | "any" => RestartCondition::Any,
         "on-failure" => RestartCondition::OnFailure,
         // The unquoted word is a boolean in older YAML and reaches us as that.
-        "no" | "false" | "off" => RestartCondition::None,
+        "no" | "none" | "false" | "off" => RestartCondition::None,
         _ => {
             let words = ["no", "always", "on-failure", "unless-stopped"];
             cx.unknown_word(&item.place, word, &words);

@@ -2,6 +2,7 @@
 
 use super::cx::{Cx, Fields, Item};
 use super::schema::{Schema, compose, h};
+use super::units::split_device;
 use crate::Reason;
 use jaco_model::spec::{DeviceMapping, DeviceRequest, Resources};
 
@@ -12,7 +13,7 @@ const REQUEST: Schema =
 /// Adds `devices` and `gpus` of a service.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, resources: &mut Resources) {
     if let Some(item) = fields.get("devices") {
-        for device in item.list(cx) {
+        for device in item.filled(cx) {
             decode_device(cx, &device, resources);
         }
     }
@@ -42,14 +43,11 @@ fn decode_device(cx: &mut Cx, item: &Item<'_>, resources: &mut Resources) {
 
 /// `/dev/host[:/dev/container][:rwm]`.
 fn short(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<DeviceMapping> {
-    let parts: Vec<&str> = text.split(':').collect();
-    let (source, target, permissions) = match parts.as_slice() {
-        [source] => (*source, *source, "rwm"),
-        [source, second] if second.starts_with('/') => (*source, *second, "rwm"),
-        [source, second] => (*source, *source, *second),
-        [source, target, permissions] => (*source, *target, *permissions),
-        _ => ("", "", ""),
-    };
+    if text.starts_with(':') {
+        cx.warn(&item.place, "ignored: the device of the host is empty");
+        return None;
+    }
+    let [source, target, permissions] = split_device(text).unwrap_or_default();
     mapping(cx, item, source.to_owned(), target.to_owned(), permissions.to_owned())
 }
 
@@ -96,7 +94,7 @@ pub(super) fn request(cx: &mut Cx, item: &Item<'_>) -> DeviceRequest {
         cx.fail(&item.place, Reason::Conflict, "count and device_ids exclude each other");
     }
     DeviceRequest {
-        driver: fields.word(cx, "driver"),
+        driver: fields.word_unless_empty(cx, "driver"),
         count: count.or(device_ids.is_empty().then_some(-1)),
         device_ids,
         capabilities: fields.strings(cx, "capabilities"),
@@ -105,5 +103,5 @@ pub(super) fn request(cx: &mut Cx, item: &Item<'_>) -> DeviceRequest {
 }
 
 fn count(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
-    if item.text(cx)? == "all" { Some(-1) } else { item.int(cx, 1..=1024) }
+    if matches!(item.text(cx)?, "all" | "-1") { Some(-1) } else { item.int(cx, 1..=1024) }
 }

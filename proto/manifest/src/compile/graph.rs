@@ -82,7 +82,7 @@ fn never_ends(draft: &Draft) -> bool {
 fn missing(cx: &Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Services<'_>) -> Problem {
     let target = &spot.value.service;
     let message = if services.is_disabled(target) {
-        format!("{target} is disabled by its profiles; enable one or set required: false")
+        format!("{target} is disabled by its profiles; pass --profile, or set required: false")
     } else {
         format!("no service \"{target}\" in this deployment")
     };

@@ -22,11 +22,8 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Healthcheck> {
     if fields.is_empty() {
         return None;
     }
-    let test = fields.get("test").and_then(|item| test(cx, &item));
+    let test = fields.unless_empty(cx, "test").and_then(|item| test(cx, &item));
     let disabled = fields.boolean(cx, "disable").unwrap_or_default();
-    if disabled && matches!(test, Some(HealthcheckTest::Command(_) | HealthcheckTest::Shell(_))) {
-        cx.fail(&item.place, Reason::Conflict, "test and disable: true exclude each other");
-    }
     let test = if disabled { Some(HealthcheckTest::Disabled) } else { test };
     Some(Healthcheck {
         test: test.unwrap_or(HealthcheckTest::Inherit),
@@ -48,22 +45,20 @@ fn test(cx: &mut Cx, item: &Item<'_>) -> Option<HealthcheckTest> {
         });
     }
     let words = item.strings(cx);
-    let Some((kind, rest)) = words.split_first() else {
-        if item.is_list() {
-            cx.fail(&item.place, Reason::Format, "test must not be an empty list");
-        }
-        return None;
-    };
+    let (kind, rest) = words.split_first()?;
     match (kind.as_str(), rest) {
-        ("NONE", []) => Some(HealthcheckTest::Disabled),
+        ("NONE", _) => Some(HealthcheckTest::Disabled),
         ("CMD", [_, ..]) => Some(HealthcheckTest::Command(rest.to_vec())),
         ("CMD-SHELL", [line]) => Some(HealthcheckTest::Shell(line.clone())),
-        ("CMD", []) => {
-            cx.fail(&item.place, Reason::Format, "CMD needs a program");
-            None
+        ("CMD-SHELL", [_, _, ..]) => {
+            let message =
+                "the shell runs only the first word after CMD-SHELL; join them, or use CMD";
+            cx.warn(&item.place, message);
+            let shell = ["/bin/sh", "-c"].map(str::to_owned);
+            Some(HealthcheckTest::Command([&shell, rest].concat()))
         }
-        ("CMD-SHELL", _) => {
-            cx.fail(&item.place, Reason::Format, "CMD-SHELL takes exactly one line");
+        ("CMD" | "CMD-SHELL", []) => {
+            cx.fail(&item.place, Reason::Format, format!("{kind} needs a program"));
             None
         }
         _ => {

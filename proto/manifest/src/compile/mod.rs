@@ -52,7 +52,7 @@ mod service_keys;
 mod storage;
 mod suggest;
 mod top;
-mod units;
+pub(crate) mod units;
 mod volumes;
 
 pub use admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};

@@ -2,9 +2,9 @@
 
 use super::container::mac_address;
 use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::schema::{Schema, closed, compose, h, r, s, w};
+use super::schema::{Schema, closed, compose, h, hn, r, s, w};
 use super::security::joined_service;
-use super::service::Join;
+use super::service::{Draft, Join};
 use crate::Reason;
 use jaco_model::DeploymentName;
 use jaco_model::entity::CLUSTER_OWNER;
@@ -36,7 +36,7 @@ const NETWORK: Schema = compose(&[
     h("internal"),
     w("ipam", ONE_POOL),
     h("labels"),
-    h("name"),
+    hn("name", "only with external"),
     h("x-jaco"),
 ]);
 const EXTENSION: Schema = closed(&[h("block_prefix"), h("shared")]);
@@ -55,9 +55,11 @@ pub(super) fn decode_mode(
     fields: &Fields<'_>,
     joins: &mut Vec<Spot<Join>>,
 ) -> NetworkMode {
-    let Some(item) = fields.get("network_mode") else { return NetworkMode::Networks };
+    let Some(item) = fields.unless_empty(cx, "network_mode") else { return NetworkMode::Networks };
     let Some(text) = item.text(cx) else { return NetworkMode::Networks };
-    if let Some(networks) = fields.get("networks").filter(|_| text != "default") {
+    let has_any = |it: &Item<'_>| !it.node.items().is_empty() || !it.node.entries().is_empty();
+    let is_default = matches!(text, "default" | "bridge");
+    if let Some(networks) = fields.get("networks").filter(|it| has_any(it) && !is_default) {
         let message = "networks and network_mode exclude each other";
         cx.fail(&networks.place, Reason::Conflict, message);
     }
@@ -67,17 +69,12 @@ pub(super) fn decode_mode(
     match text {
         "none" => NetworkMode::None,
         "host" => NetworkMode::Host,
-        "default" => NetworkMode::Networks,
-        "bridge" | "nat" => {
-            let message = "not supported: it bypasses isolation; leave it out or use networks";
-            cx.fail(&item.place, Reason::Unsupported, message);
-            NetworkMode::Networks
-        }
+        _ if is_default => NetworkMode::Networks,
         _ if text.starts_with("container:") || text.starts_with("service:") => {
             NetworkMode::Networks
         }
         _ => {
-            cx.unknown_word(&item.place, text, &["none", "host", "service:<name>"]);
+            cx.unknown_word(&item.place, text, &["bridge", "none", "host", "service:<name>"]);
             NetworkMode::Networks
         }
     }
@@ -116,8 +113,8 @@ fn attachment(cx: &mut Cx, key: &str, item: &Item<'_>) -> NetworkAttachment {
         aliases: fields.strings(cx, "aliases"),
         priority: fields.int(cx, "priority", i64::MIN..=i64::MAX).unwrap_or_default(),
         gw_priority: fields.int(cx, "gw_priority", i64::MIN..=i64::MAX).unwrap_or_default(),
-        interface_name: fields.word(cx, "interface_name"),
-        mac_address: fields.get("mac_address").and_then(|item| mac_address(cx, &item)),
+        interface_name: fields.word_unless_empty(cx, "interface_name"),
+        mac_address: fields.unless_empty(cx, "mac_address").and_then(|item| mac_address(cx, &item)),
         ..named(key)
     }
 }
@@ -138,28 +135,32 @@ pub(super) fn decode_declared(
 
 fn declared(cx: &mut Cx, key: &str, place: &Place, item: &Item<'_>) -> NetworkSpec {
     let fields = item.map(cx, &NETWORK);
-    check_driver(cx, &fields);
     let (block_prefix, shared) = decode_extension(cx, &fields);
     let external = fields.get("external").and_then(|item| external(cx, &item));
-    let name = fields.word(cx, "name");
-    if external.is_none()
-        && let Some(item) = fields.get("name")
-    {
-        cx.warn(&item.place, "ignored: this network is the deployment's own; with `external: true` others can join it");
-    }
-    if external.is_some() {
-        for key in ["internal", "labels", "x-jaco"] {
-            if let Some(item) = fields.get(key) {
-                let message = "an external network is as its owner declares it; leave this out";
-                cx.fail(&item.place, Reason::Conflict, message);
-            }
+    let name = fields.word_unless_empty(cx, "name");
+    if let Some(old_name) = external {
+        if let Some(item) = fields.get("x-jaco") {
+            let message = "an external network is as its owner declares it; leave this out";
+            cx.fail(&item.place, Reason::Conflict, message);
         }
+        if let Some(item) = fields.get("internal").filter(|item| item.boolean(cx) == Some(true)) {
+            cx.warn(&item.place, "ignored: an external network is as its owner declares it");
+        }
+        let name = name.or(old_name).unwrap_or_else(|| key.to_owned());
+        return NetworkSpec {
+            external: Some(full_name(cx, place, name)),
+            ..NetworkSpec::default()
+        };
+    }
+    check_driver(cx, &fields);
+    if let Some(item) = fields.get("name").filter(|_| name.is_some()) {
+        let message = "ignored: this network is the deployment's own; with `external: true` others \
+                       can join it";
+        cx.warn(&item.place, message);
     }
     NetworkSpec {
         internal: fields.boolean(cx, "internal").unwrap_or_default(),
-        external: external.map(|old_name| {
-            full_name(cx, place, name.or(old_name).unwrap_or_else(|| key.to_owned()))
-        }),
+        external: None,
         labels: fields.pairs(cx, "labels"),
         block_prefix,
         shared,
@@ -169,11 +170,8 @@ fn declared(cx: &mut Cx, key: &str, place: &Place, item: &Item<'_>) -> NetworkSp
 /// An external network as `<owner>/<network>`, checked as far as that can be done without a cluster.
 fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
     const FORM: &str = "expected the name of a network of the cluster, or <deployment>/<network>";
-    if matches!(name.as_str(), "host" | "none" | "bridge") {
-        let message = format!(
-            "not supported: {name} is Docker's own network; use network_mode host or none, or another name"
-        );
-        cx.fail(place, Reason::Unsupported, message);
+    if builtin(&name).is_some() {
+        return name;
     }
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b));
@@ -191,11 +189,51 @@ fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
     name
 }
 
+/// The mode that one of Docker's own networks stands for.
+fn builtin(name: &str) -> Option<NetworkMode> {
+    match name {
+        "host" => Some(NetworkMode::Host),
+        "none" => Some(NetworkMode::None),
+        "bridge" => Some(NetworkMode::Networks),
+        _ => None,
+    }
+}
+
+/// Turns attachments to Docker's own networks into the `network_mode` of the same name.
+pub(super) fn resolve_builtin(
+    cx: &mut Cx,
+    declared: &mut BTreeMap<String, Spot<NetworkSpec>>,
+    drafts: &mut [Draft],
+) {
+    let mode_of = |network: &Spot<NetworkSpec>| builtin(network.value.external.as_deref()?);
+    for draft in drafts.iter_mut().filter(|it| it.container.network_mode == NetworkMode::Networks) {
+        if draft.networks.is_empty() {
+            draft.networks.push(Spot::new(named(DEFAULT), &draft.place));
+        }
+        let is_alone = draft.networks.len() == 1;
+        for Spot { value, place } in &mut draft.networks {
+            match declared.get(&value.network).and_then(mode_of) {
+                None => {}
+                Some(NetworkMode::Networks) => DEFAULT.clone_into(&mut value.network),
+                Some(mode) if is_alone => draft.container.network_mode = mode,
+                Some(_) => {
+                    let message = "Docker's networks host and none exclude all others; keep one";
+                    DEFAULT.clone_into(&mut value.network);
+                    cx.fail(place, Reason::Conflict, message);
+                }
+            }
+        }
+        let mut seen = BTreeSet::new();
+        draft.networks.retain(|spot| seen.insert(spot.value.network.clone()));
+    }
+    declared.retain(|_, network| mode_of(network).is_none());
+}
+
 /// `true`, or the old map with a name. Outer `None`: not external.
 pub(super) fn external(cx: &mut Cx, item: &Item<'_>) -> Option<Option<String>> {
     const EXTERNAL: Schema = compose(&[h("name")]);
     if item.is_map() {
-        return Some(item.map(cx, &EXTERNAL).word(cx, "name"));
+        return Some(item.map(cx, &EXTERNAL).word_unless_empty(cx, "name"));
     }
     item.boolean(cx)?.then_some(None)
 }

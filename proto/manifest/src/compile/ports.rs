@@ -2,9 +2,11 @@
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::schema::{Schema, closed, compose, h};
+use super::units::split_port;
 use crate::Reason;
 use jaco_model::Millis;
 use jaco_model::spec::{PortMode, PortOptions, PortPolicy, PortSpec, Protocol, ProxyVersion};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
@@ -21,7 +23,7 @@ const PORT: Schema = compose(&[
 const EXTENSION: Schema =
     closed(&[h("idle_timeout"), h("lb"), h("max_connections"), h("proxy_protocol")]);
 /// More ports than that in one entry are a mistake.
-const RANGE_MAX: usize = 1_000;
+const RANGE_MAX: usize = 1_024;
 
 type Range = RangeInclusive<u16>;
 
@@ -33,29 +35,26 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<PortSpec>> {
         let expanded = if entry.is_map() { long(cx, &entry) } else { short(cx, &entry) };
         ports.extend(expanded.unwrap_or_default().into_iter().map(|port| entry.spot(port)));
     }
+    let mut seen = BTreeSet::new();
+    ports.retain(|Spot { value: port, .. }| {
+        port.published.is_none()
+            || seen.insert((port.host_ip, port.published, port.target, port.protocol))
+    });
     ports
 }
 
 /// `[HOST_IP:][PUBLISHED:]TARGET[/tcp|udp]`.
 fn short(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
     let text = item.word(cx)?;
-    let (ports, protocol) = text.rsplit_once('/').unwrap_or((&text, "tcp"));
+    let [host_ip, published, target, protocol] = split_port(&text);
     let protocol = protocol_of(cx, item, protocol)?;
-    let (head, target) = match ports.rsplit_once(':') {
-        Some((head, target)) => (Some(head), target),
-        None => (None, ports),
-    };
-    let (host_ip, published) = match head.map(|head| head.rsplit_once(':').unwrap_or(("", head))) {
-        None => (None, ""),
-        Some((ip, published)) => (Some(ip).filter(|ip| !ip.is_empty()), published),
-    };
     let host_ip = match host_ip {
-        Some(text) => Some(address(cx, item, text)?),
-        None => None,
+        "" => None,
+        text => Some(address(cx, item, text)?),
     };
     let target = range(cx, item, target)?;
     let published = match published {
-        "" => None,
+        "" | "0" => None,
         text => Some(range(cx, item, text)?),
     };
     let template = PortSpec {
@@ -75,7 +74,7 @@ fn long(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
     let fields = item.map(cx, &PORT);
     let target = fields.require(cx, "target")?.port(cx)?;
     let (mut protocol, mut host_ip, mut published) = (Protocol::Tcp, None, None);
-    if let Some(item) = fields.get("protocol") {
+    if let Some(item) = fields.unless_empty(cx, "protocol") {
         let text = item.text(cx)?;
         protocol = protocol_of(cx, &item, text)?;
     }
@@ -83,19 +82,21 @@ fn long(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
         let text = item.text(cx)?;
         host_ip = Some(address(cx, &item, text)?);
     }
-    if let Some(item) = fields.get("published") {
+    if let Some(item) =
+        fields.get("published").filter(|it| !matches!(it.node.text(), Some("" | "0")))
+    {
         let text = item.text(cx)?;
         published = Some(range(cx, &item, text)?);
     }
     let modes = [("ingress", PortMode::Ingress), ("host", PortMode::Host)];
     let template = PortSpec {
-        name: fields.get("name").and_then(|item| name(cx, &item)),
+        name: fields.unless_empty(cx, "name").and_then(|item| name(cx, &item)),
         target,
         published: None,
         protocol,
         host_ip,
-        mode: fields.choice(cx, "mode", &modes).unwrap_or(PortMode::Ingress),
-        app_protocol: fields.word(cx, "app_protocol"),
+        mode: fields.choice_unless_empty(cx, "mode", &modes).unwrap_or(PortMode::Ingress),
+        app_protocol: fields.word_unless_empty(cx, "app_protocol"),
         options: options(cx, &fields, protocol),
     };
     expand(cx, item, &template, target..=target, published)
@@ -116,11 +117,9 @@ fn expand(
         return Some(target.map(port).collect());
     };
     if target.len() == 1 && published.len() > 1 {
-        let message = "not supported: a range of host ports onto one target; name one host port";
-        cx.fail(&item.place, Reason::Unsupported, message);
-        return None;
-    }
-    if target.len() != published.len() {
+        let message = format!("published on {}, the first port of the range", published.start());
+        cx.warn(&item.place, message);
+    } else if target.len() != published.len() {
         let message = format!(
             "both ranges must have the same length, got {} host ports for {} targets",
             published.len(),
@@ -191,8 +190,8 @@ fn name(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '-';
     if text.len() > 62 || !text.chars().all(legal) || text.starts_with('-') || text.ends_with('-') {
-        let message = format!("\"{text}\" cannot be part of an SRV record");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.warn(&item.place, "ignored: an SRV record needs a name of letters, digits and dashes");
+        return None;
     }
     Some(text)
 }

@@ -244,7 +244,10 @@ fn policy(
         Some(_) => UpdateOrder::StopFirst,
         None => UpdateOrder::StartFirst,
     };
-    let explicit = written.order.as_ref();
+    let is_possible = |order: &&Spot<_>| {
+        order.value == UpdateOrder::StopFirst || !(facts.local_volume || facts.host_port)
+    };
+    let explicit = written.order.as_ref().filter(is_possible);
     let order = explicit.map_or(default, |order| order.value);
     let parallelism = written.parallelism.unwrap_or(1);
     let all = match facts.mode {
@@ -268,16 +271,20 @@ fn policy(
     }
 }
 
-/// A written start-first must be possible.
+/// Tells where a written start-first is impossible.
 fn check_orders(cx: &mut Cx, draft: &Draft, options: &Options, facts: &Facts) {
     for policy in [&draft.deploy.update, &draft.deploy.rollback] {
         let Some(order) = policy.order.as_ref() else { continue };
         if order.value == UpdateOrder::StopFirst {
             continue;
         }
-        if facts.local_volume || facts.host_port || value(&options.singleton) == Some(true) {
-            let what = facts.exclusive().unwrap_or("something exclusive");
-            let message = format!("start-first is impossible with {what}; use stop-first");
+        if let Some(what) = facts.exclusive().filter(|_| facts.local_volume || facts.host_port) {
+            cx.warn(
+                &order.place,
+                format!("start-first is impossible with {what}; stop-first is used"),
+            );
+        } else if value(&options.singleton) == Some(true) {
+            let message = "start-first is impossible with singleton: true; use stop-first";
             cx.fail(&order.place, Reason::Conflict, message);
         }
     }

@@ -1,7 +1,7 @@
 //! Limits and reservations: `deploy.resources` first, then the service's own older fields.
 
 use super::cx::{Cx, Fields, Item};
-use super::deploy::Deploy;
+use super::deploy::{Deploy, memory_limit};
 use super::devices;
 use super::schema::{Schema, compose, h};
 use crate::Reason;
@@ -23,7 +23,7 @@ const ULIMIT: Schema = compose(&[h("hard"), h("soft")]);
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, deploy: &Deploy) -> Resources {
     let limits = &deploy.limits;
     let nano_cpus = fields.get("cpus").and_then(|item| item.nano_cpus(cx));
-    let memory = fields.size(cx, "mem_limit").filter(|bytes| *bytes != 0);
+    let memory = fields.get("mem_limit").and_then(|item| memory_limit(cx, &item));
     let reserved = fields.size(cx, "mem_reservation");
     let pids = fields.int(cx, "pids_limit", -1..=i64::MAX);
     let older_reserved = reserved.and_then(|bytes| u64::try_from(bytes).ok());
@@ -48,7 +48,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, deploy: &Deploy) -> Resou
         cpu_rt_period: microseconds(cx, fields, "cpu_rt_period"),
         cpu_rt_runtime: microseconds(cx, fields, "cpu_rt_runtime"),
         cpu_shares: fields.int(cx, "cpu_shares", 0..=262_144),
-        cpuset: fields.get("cpuset").and_then(|item| cpuset(cx, &item)),
+        cpuset: fields.unless_empty(cx, "cpuset").and_then(|item| cpuset(cx, &item)),
         shm_size: fields.size(cx, "shm_size"),
         ulimits: ulimits(cx, fields),
         oom_score_adj: fields.int(cx, "oom_score_adj", -1000..=1000),
@@ -84,11 +84,6 @@ fn check(cx: &mut Cx, fields: &Fields<'_>, resources: &Resources) {
         let written = fields.get("mem_reservation").or_else(|| fields.get("deploy"));
         let place = written.map_or_else(|| fields.place.clone(), |item| item.place);
         cx.fail(&place, Reason::Conflict, "reserves more memory than the limit allows");
-    }
-    if memory < 6 << 20
-        && let Some(item) = fields.get("mem_limit")
-    {
-        cx.fail(&item.place, Reason::Range, "Docker needs a memory limit of at least 6m");
     }
 }
 

@@ -40,8 +40,8 @@ impl<'n> Item<'n> {
     pub(super) fn boolean(&self, cx: &mut Cx) -> Option<bool> {
         let text = self.text(cx)?;
         match text.to_ascii_lowercase().as_str() {
-            "true" | "yes" | "on" => Some(true),
-            "false" | "no" | "off" => Some(false),
+            "true" | "yes" | "y" | "on" => Some(true),
+            "false" | "no" | "n" | "off" => Some(false),
             _ => {
                 let message = format!("expected true or false, got \"{text}\"");
                 cx.fail(&self.place, Reason::Type, message);
@@ -154,6 +154,11 @@ impl<'n> Item<'n> {
         found
     }
 
+    /// The elements of a list without the empty ones, which unset variables leave behind.
+    pub(super) fn filled(&self, cx: &mut Cx) -> Vec<Item<'n>> {
+        self.list(cx).into_iter().filter(|item| item.node.text() != Some("")).collect()
+    }
+
     /// A list of texts.
     pub(super) fn strings(&self, cx: &mut Cx) -> Vec<String> {
         self.list(cx).iter().filter_map(|item| item.string(cx)).collect()
@@ -170,7 +175,12 @@ impl<'n> Item<'n> {
             return Some(self.strings(cx));
         }
         match units::split_command(self.text(cx)?) {
-            Ok(words) => Some(words),
+            Ok(split) => {
+                if let Some(warning) = split.warning {
+                    cx.warn(&self.place, warning);
+                }
+                Some(split.words)
+            }
             Err(error) => {
                 cx.fail(&self.place, Reason::Format, error.to_string());
                 None
@@ -181,7 +191,7 @@ impl<'n> Item<'n> {
     /// A map, or a list of `key=value`. A key without a value reads as empty.
     pub(super) fn pairs(&self, cx: &mut Cx) -> BTreeMap<String, String> {
         if self.is_list() {
-            return self.list(cx).iter().filter_map(|item| item.pair(cx)).collect();
+            return self.filled(cx).iter().filter_map(|item| item.pair(cx)).collect();
         }
         if self.is_scalar() {
             self.wrong_kind(cx, "a map or a list");
@@ -228,12 +238,21 @@ impl<'n> Fields<'n> {
     }
 
     /// A field for which empty text means the default, as `user: ${RUN_AS:-}` gives it.
-    pub(super) fn unless_empty(&self, cx: &mut Cx, key: &str) -> Option<Item<'_>> {
+    pub(super) fn unless_empty(&self, cx: &mut Cx, key: &str) -> Option<Item<'n>> {
         self.get(key).filter(|item| !item.is_scalar() || item.text(cx) != Some(""))
     }
 
     pub(super) fn word_unless_empty(&self, cx: &mut Cx, key: &str) -> Option<String> {
         self.unless_empty(cx, key)?.word(cx)
+    }
+
+    pub(super) fn choice_unless_empty<T: Copy>(
+        &self,
+        cx: &mut Cx,
+        key: &str,
+        words: &[(&str, T)],
+    ) -> Option<T> {
+        self.unless_empty(cx, key)?.choice(cx, words)
     }
 
     pub(super) fn boolean(&self, cx: &mut Cx, key: &str) -> Option<bool> {
@@ -258,6 +277,10 @@ impl<'n> Fields<'n> {
 
     pub(super) fn strings(&self, cx: &mut Cx, key: &str) -> Vec<String> {
         self.get(key).map(|item| item.strings(cx)).unwrap_or_default()
+    }
+
+    pub(super) fn strings_unless_empty(&self, cx: &mut Cx, key: &str) -> Vec<String> {
+        self.strings(cx, key).into_iter().filter(|text| !text.is_empty()).collect()
     }
 
     pub(super) fn one_or_more_strings(&self, cx: &mut Cx, key: &str) -> Vec<String> {

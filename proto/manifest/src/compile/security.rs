@@ -3,8 +3,10 @@
 use super::cx::{Cx, Fields, Item, Spot};
 use super::service::Join;
 use crate::Reason;
+use crate::node::{Entry, Node};
 use jaco_model::ServiceName;
 use jaco_model::spec::{Isolation, Security};
+use std::collections::BTreeMap;
 
 /// Decodes the walls around a container; what weakens them is judged by admission.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, joins: &mut Vec<Spot<Join>>) -> Security {
@@ -12,23 +14,23 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, joins: &mut Vec<Spot<Join
         privileged: fields.boolean(cx, "privileged").unwrap_or_default(),
         cap_add: capabilities(cx, fields, "cap_add"),
         cap_drop: capabilities(cx, fields, "cap_drop"),
-        security_opt: fields.strings(cx, "security_opt"),
+        security_opt: fields.strings_unless_empty(cx, "security_opt"),
         sysctls: fields.pairs(cx, "sysctls"),
         ipc: isolation(cx, fields, "ipc", joins),
         pid: isolation(cx, fields, "pid", joins),
         uts_host: host_only(cx, fields, "uts"),
         userns_host: host_only(cx, fields, "userns_mode"),
         cgroup_host: fields
-            .choice(cx, "cgroup", &[("private", false), ("host", true)])
+            .choice_unless_empty(cx, "cgroup", &[("private", false), ("host", true)])
             .unwrap_or_default(),
-        cgroup_parent: fields.word(cx, "cgroup_parent"),
+        cgroup_parent: fields.word_unless_empty(cx, "cgroup_parent"),
     }
 }
 
 /// Upper case without the `CAP_` that some write.
 fn capabilities(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Vec<String> {
     let Some(item) = fields.get(key) else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| capability(cx, item)).collect()
+    item.filled(cx).iter().filter_map(|item| capability(cx, item)).collect()
 }
 
 fn capability(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
@@ -56,7 +58,7 @@ fn isolation(
     key: &'static str,
     joins: &mut Vec<Spot<Join>>,
 ) -> Isolation {
-    let Some(item) = fields.get(key) else { return Isolation::Default };
+    let Some(item) = fields.unless_empty(cx, key) else { return Isolation::Default };
     let Some(text) = item.text(cx) else { return Isolation::Default };
     if let Some(service) = joined_service(cx, &item, key, text, joins) {
         return Isolation::Service(service);
@@ -83,7 +85,13 @@ fn isolation(
     }
 }
 
-/// Reads `service:<name>`; refuses `container:<name>`.
+/// The services of a file by their `container_name`.
+pub(super) fn containers(services: &Node) -> BTreeMap<String, String> {
+    let named = |it: &Entry| Some((it.value.get("container_name")?.text()?.into(), it.key.clone()));
+    services.entries().iter().filter_map(named).collect()
+}
+
+/// Reads `service:<name>`, and `container:<name>` with a `container_name` of this deployment.
 pub(super) fn joined_service(
     cx: &mut Cx,
     item: &Item<'_>,
@@ -91,12 +99,18 @@ pub(super) fn joined_service(
     text: &str,
     joins: &mut Vec<Spot<Join>>,
 ) -> Option<ServiceName> {
-    if text.starts_with("container:") {
-        let message = "not supported: containers come and go; use service:<name>";
-        cx.fail(&item.place, Reason::Unsupported, message);
-        return None;
-    }
-    let name = text.strip_prefix("service:")?;
+    let name = match text.strip_prefix("container:").map(|name| (name, cx.containers.get(name))) {
+        Some((_, Some(service))) => service.clone(),
+        Some((name, None)) => {
+            let message = format!(
+                "not supported: no service here has container_name \"{name}\"; \
+                 add that service to this deployment and use service:<name>"
+            );
+            cx.fail(&item.place, Reason::Unsupported, message);
+            return None;
+        }
+        None => text.strip_prefix("service:")?.to_owned(),
+    };
     if name.is_empty() {
         cx.fail(&item.place, Reason::Format, "expected service:<name>");
         return None;
@@ -107,7 +121,7 @@ pub(super) fn joined_service(
 }
 
 fn host_only(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> bool {
-    fields.choice(cx, key, &[("host", true)]).unwrap_or_default()
+    fields.choice_unless_empty(cx, key, &[("host", true)]).unwrap_or_default()
 }
 
 const CAPABILITIES: &[&str] = &[

@@ -30,7 +30,7 @@ pub fn duration(text: &str) -> Option<Millis> {
 }
 
 /// `1g`, `512m`, `10MiB`, `1.5gb`, or bytes. Units are powers of 1024, as Docker reads them.
-pub(super) fn size(text: &str) -> Option<i64> {
+pub(crate) fn size(text: &str) -> Option<i64> {
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(lower.len());
     let (number, unit) = lower.split_at(digits);
@@ -90,9 +90,43 @@ fn scaled(number: &str, factor: u128) -> Option<u128> {
     Some(parts.checked_mul(factor)? / places)
 }
 
+/// Address, published port, target and protocol of `[[address:]published:]target[/protocol]`.
+pub(crate) fn split_port(text: &str) -> [&str; 4] {
+    let (numbers, protocol) = text.rsplit_once('/').unwrap_or((text, ""));
+    let (host, target) = numbers.rsplit_once(':').unwrap_or(("", numbers));
+    let (address, published) = host.rsplit_once(':').unwrap_or(("", host));
+    [address, published, target, if protocol.is_empty() { "tcp" } else { protocol }]
+}
+
+/// Source, target and permissions of `source[:target][:permissions]`.
+pub(crate) fn split_device(text: &str) -> Option<[&str; 3]> {
+    Some(match *text.split(':').collect::<Vec<_>>() {
+        [source] | [source, ""] => [source, source, "rwm"],
+        [source, target] if target.starts_with('/') => [source, target, "rwm"],
+        [source, permissions] => [source, source, permissions],
+        [source, target, permissions] => [source, target, permissions],
+        _ => return None,
+    })
+}
+
+/// A command line in words.
+#[derive(Debug)]
+pub(crate) struct Split {
+    pub(crate) words: Vec<String>,
+    /// A warning, where the words may not be the ones that were meant.
+    pub(crate) warning: Option<&'static str>,
+}
+
+const ENDS_AT_OPERATOR: &str = "no shell reads this line, so it ends before the first operator \
+                                such as && or |; write sh -c '…' to run all of it";
+const KEEPS_OPERATOR: &str = "an unquoted ; & | < or > stays in its word, while docker compose \
+                              ends the command there; quote the word";
+const KEEPS_BACKSLASH: &str = "a backslash in double quotes stays, while docker compose drops it; \
+                               double it, or write a list";
+
 /// Why a command line cannot be split into words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SplitError {
+pub(crate) enum SplitError {
     /// A quote is opened and never closed.
     OpenQuote(char),
     /// The last character escapes nothing.
@@ -109,15 +143,25 @@ impl std::fmt::Display for SplitError {
 }
 
 /// Splits like a POSIX shell: blanks, both quotes and backslashes; nothing is expanded.
-pub(super) fn split_command(line: &str) -> Result<Vec<String>, SplitError> {
-    let mut words = Vec::new();
+/// An operator that stands alone ends the command, as with docker compose.
+pub(crate) fn split_command(line: &str) -> Result<Split, SplitError> {
+    const OPERATORS: [&str; 10] = ["&&", "||", "&", "|", ";", "<", ">", ">>", "2>", "2>&1"];
+    let (mut words, mut warning) = (Vec::new(), None);
     let mut word: Option<String> = None;
-    let mut chars = line.chars().peekable();
-    while let Some(c) = chars.next() {
+    let mut chars = line.chars();
+    loop {
+        let mut ahead = chars.as_str().split(char::is_whitespace);
+        if word.is_none() && ahead.next().is_some_and(|next| OPERATORS.contains(&next)) {
+            return Ok(Split { words, warning: Some(ENDS_AT_OPERATOR) });
+        }
+        let Some(c) = chars.next() else { break };
+        if ";&|<>".contains(c) {
+            warning = Some(KEEPS_OPERATOR);
+        }
         match c {
             ' ' | '\t' | '\n' | '\r' => words.extend(word.take()),
             '\'' => single_quoted(&mut chars, word.get_or_insert_default())?,
-            '"' => double_quoted(&mut chars, word.get_or_insert_default())?,
+            '"' => double_quoted(&mut chars, word.get_or_insert_default(), &mut warning)?,
             '\\' => match chars.next() {
                 Some('\n') => {}
                 Some(c) => word.get_or_insert_default().push(c),
@@ -127,7 +171,7 @@ pub(super) fn split_command(line: &str) -> Result<Vec<String>, SplitError> {
         }
     }
     words.extend(word);
-    Ok(words)
+    Ok(Split { words, warning })
 }
 
 fn single_quoted(
@@ -146,6 +190,7 @@ fn single_quoted(
 fn double_quoted(
     chars: &mut impl Iterator<Item = char>,
     word: &mut String,
+    warning: &mut Option<&'static str>,
 ) -> Result<(), SplitError> {
     while let Some(c) = chars.next() {
         match c {
@@ -153,7 +198,12 @@ fn double_quoted(
             '\\' => match chars.next() {
                 Some(c @ ('"' | '\\' | '$' | '`')) => word.push(c),
                 Some('\n') => {}
-                Some(c) => word.extend(['\\', c]),
+                // The end of a continued line that YAML has folded.
+                Some(' ') if word.ends_with(' ') => word.push(' '),
+                Some(c) => {
+                    *warning = Some(KEEPS_BACKSLASH);
+                    word.extend(['\\', c]);
+                }
                 None => break,
             },
             c => word.push(c),
@@ -219,7 +269,7 @@ mod tests {
 
     #[test]
     fn command_lines() {
-        let words = |line| split_command(line);
+        let words = |line| split_command(line).map(|split| split.words);
         assert_eq!(words("a 'b c' \"d \\\" e\" f\\ g").unwrap(), ["a", "b c", "d \" e", "f g"]);
         assert_eq!(words("sh -c '' \n x").unwrap(), ["sh", "-c", "", "x"]);
         assert_eq!(words("  ").unwrap(), Vec::<String>::new());

@@ -48,7 +48,7 @@ pub(super) fn plain(deployment: &DeploymentName, key: &str) -> VolumeSpec {
 fn declared(cx: &mut Cx, key: &str, item: &Item<'_>, deployment: &DeploymentName) -> VolumeSpec {
     let fields = item.map(cx, &VOLUME);
     let external = fields.get("external").and_then(|item| external(cx, &item));
-    let name = fields.word(cx, "name");
+    let name = fields.word_unless_empty(cx, "name");
     let mut volume = plain(deployment, key);
     if let Some(old_name) = external {
         volume.external = true;
@@ -57,7 +57,7 @@ fn declared(cx: &mut Cx, key: &str, item: &Item<'_>, deployment: &DeploymentName
     } else if let Some(name) = name {
         volume.name = name;
     }
-    volume.driver = fields.word(cx, "driver").unwrap_or(volume.driver);
+    volume.driver = fields.word_unless_empty(cx, "driver").unwrap_or(volume.driver);
     volume.driver_opts = fields.pairs(cx, "driver_opts");
     volume.labels = fields.pairs(cx, "labels");
     decode_extension(cx, &fields, &mut volume);

@@ -10,7 +10,9 @@ fn broken_manifests_say_exactly_what_is_wrong() {
     let mut faults = Vec::new();
     for case in &cases {
         let actual = broken(case);
-        assert!(actual.starts_with("error["), "{} has no error:\n{actual}", case.name());
+        if !actual.starts_with("error[") {
+            faults.push(format!("{} has no error:\n{actual}", case.name()));
+        }
         faults.extend(case.check(&actual).err());
     }
     assert!(faults.is_empty(), "{} differ:\n{}", faults.len(), faults.join("\n"));
