@@ -20,7 +20,6 @@ mod resolved;
 mod session;
 #[cfg(test)]
 mod tests;
-
 mod variables;
 
 pub use files::{FileKind, Files, MemFiles};
@@ -29,11 +28,11 @@ pub use name::NameChoice;
 pub use resolved::check_resolved;
 
 use crate::node::{Node, Value};
-use crate::problem::Problems;
+use crate::problem::{Problem, Problems, Reason};
 use crate::yaml::{MAX_NODES, syntax};
 use compose::{Scope, load_compose};
 use session::Session;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use variables::Project;
 
@@ -120,7 +119,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         Some(parent) if parent.is_absolute() => parent.to_owned(),
         _ => options.current_dir.clone(),
     };
-    let Project { variables, inherited } =
+    let Project { variables, inherited, name: project_name } =
         variables::read(session, options, &located, &compose_dir)?;
     let overlay = located.overlay.map(|mut overlay| {
         session.interpolate(&mut overlay.root, &variables, "environment");
@@ -132,7 +131,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     let overlay_root = overlay.as_ref().map(|overlay| &overlay.root);
     let enabled = profiles(options, &variables, overlay_root, &compose);
     session.used.insert(PROFILES.to_owned());
-    let disabled_services = drop_disabled(&mut compose, &enabled);
+    let disabled_services = drop_disabled(session, &mut compose, &enabled);
     fold::fold(session, &mut compose, &compose_dir, &variables);
     if session::count(&compose) > MAX_NODES {
         let message = "more than 100 000 keys and values after `extends` and `include`";
@@ -144,12 +143,18 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
             .notices
             .push(format!("variables taken from the environment: {}", inherited.join(", ")));
     }
-    if !disabled_services.is_empty() {
-        session
-            .notices
-            .push(format!("left out without their --profile: {}", disabled_services.join(", ")));
+    note_unpublished(session, &compose);
+    if compose.get("name").and_then(Node::text) == Some("") {
+        paths::take(&mut compose, "name");
     }
     let name = name::choose(session, options, overlay_root, &compose, &compose_dir)?;
+    if let Some(asked) =
+        project_name.filter(|it| options.name.is_none() && it != name.name.as_str())
+    {
+        let notice =
+            format!("COMPOSE_PROJECT_NAME does not name the deployment; --name {asked} does");
+        session.notices.push(notice);
+    }
     let (overlay_file, overlay) = overlay.map(|overlay| (overlay.path, overlay.root)).unzip();
     Some(Loaded {
         name,
@@ -187,28 +192,51 @@ fn profiles(
 }
 
 fn texts(node: Option<&Node>) -> impl Iterator<Item = String> {
-    let items = match node.map(|node| &node.value) {
-        Some(Value::List(items)) => items.as_slice(),
-        Some(Value::Null | Value::Scalar { .. } | Value::Map(_)) | None => &[],
-    };
-    items.iter().filter_map(|item| extends::text_of(Some(item))).map(|(text, _)| text)
+    node.into_iter().flat_map(Node::items).filter_map(Node::text).map(str::to_owned)
 }
 
 /// Removes the services none of whose profiles is enabled; their names, sorted.
-fn drop_disabled(compose: &mut Node, enabled: &BTreeSet<String>) -> Vec<String> {
-    let mut disabled = Vec::new();
-    if let Some(Node { value: Value::Map(services), .. }) = paths::get_mut(compose, "services") {
-        services.retain(|service| {
-            let mut wanted = texts(service.value.get("profiles")).peekable();
-            let is_enabled = wanted.peek().is_none()
-                || enabled.contains("*")
-                || wanted.any(|profile| enabled.contains(&profile));
-            if !is_enabled {
-                disabled.push(service.key.clone());
-            }
-            is_enabled
-        });
+fn drop_disabled(
+    session: &mut Session<'_>,
+    compose: &mut Node,
+    enabled: &BTreeSet<String>,
+) -> Vec<String> {
+    let Some(Node { value: Value::Map(services), at }) = paths::get_mut(compose, "services") else {
+        return Vec::new();
+    };
+    let mut disabled = BTreeMap::new();
+    services.retain(|service| {
+        let wanted: Vec<String> = texts(service.value.get("profiles")).collect();
+        // docker compose enables the profile without a name when no other one is.
+        let is_on =
+            |name: &String| enabled.contains(name) || (name.is_empty() && enabled.is_empty());
+        let is_enabled = wanted.is_empty() || enabled.contains("*") || wanted.iter().any(is_on);
+        if !is_enabled {
+            let hint = format!("{} (--profile {})", service.key, wanted.join(" or "));
+            disabled.insert(service.key.clone(), hint);
+        }
+        is_enabled
+    });
+    let (names, hints): (Vec<_>, Vec<_>) = disabled.into_iter().unzip();
+    if services.is_empty() && !names.is_empty() {
+        let message = format!("every service needs a profile: {}", hints.join(", "));
+        session.error(Problem::invalid(*at, "services", Reason::Required, message));
+    } else if !names.is_empty() {
+        session.notices.push(format!("left out: {}", hints.join(", ")));
     }
-    disabled.sort();
-    disabled
+    names
+}
+
+/// Tells of ports without a host side, for which Docker would pick one.
+fn note_unpublished(session: &mut Session<'_>, compose: &Node) {
+    for service in compose.get("services").into_iter().flat_map(Node::entries) {
+        let ports = service.value.get("ports").into_iter().flat_map(Node::items);
+        let closed = ports.map(merge::port_parts).filter(|[_, host, ..]| matches!(*host, "" | "0"));
+        session.notices.extend(closed.take(1).map(|[_, _, port, _]| {
+            format!(
+                "{}: a port without a host side is not published; \"{port}:{port}\" is",
+                service.key
+            )
+        }));
+    }
 }

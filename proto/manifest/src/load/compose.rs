@@ -4,9 +4,9 @@ use super::extends::extend;
 use super::include::include;
 use super::interpolate::Variables;
 use super::merge::{drop_resets, merge};
-use super::paths::rewrite;
+use super::paths::{for_each_entry, rewrite};
 use super::session::Session;
-use crate::node::{Node, Position, Value};
+use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Reason};
 use std::path::{Path, PathBuf};
 
@@ -67,8 +67,31 @@ pub(crate) fn read_compose(
         session.error(Problem::invalid(root.at, "", Reason::Type, message));
         return None;
     }
+    for_each_entry(&mut root, "services", |service| type_scalars(session, service));
     // Names of environment files are read before there are variables.
     session.interpolate(&mut root, variables, "x-jaco.environment");
     rewrite(session, &mut root, directory, target);
     Some(root)
+}
+
+/// Writes unquoted booleans among variables and labels in lower case, as docker compose does.
+/// Numbers keep their spelling, because `UMASK: 022` never means 18.
+fn type_scalars(session: &mut Session<'_>, service: &mut Entry) {
+    for field in ["environment", "labels"] {
+        for_each_entry(&mut service.value, field, |entry| {
+            let Value::Scalar { text, plain: true } = &mut entry.value.value else { return };
+            let is_number = text.starts_with(|c: char| c.is_ascii_digit())
+                && (text.replace('_', "").parse::<f64>().is_ok() || text.starts_with("0x"));
+            let is_shortest = text.parse::<f64>().is_ok_and(|it| it.to_string() == *text)
+                || text.parse::<u64>().is_ok_and(|it| it.to_string() == *text);
+            if matches!(text.as_str(), "True" | "TRUE" | "False" | "FALSE") {
+                text.make_ascii_lowercase();
+            } else if is_number && !is_shortest {
+                let path = format!("services.{}.{field}.{}", service.key, entry.key);
+                let message = "passed as written, while docker compose rewrites such a number \
+                               (022 as 18, 1.10 as 1.1); put the value you mean in quotes";
+                session.warn(Problem::invalid(entry.value.at, path, Reason::Type, message));
+            }
+        });
+    }
 }

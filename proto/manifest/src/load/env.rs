@@ -1,10 +1,9 @@
 //! The format of environment and label files.
 
-use super::interpolate::{Variables, expand, name_len};
+use super::interpolate::{Variables, expand};
 use crate::node::{FileId, Position};
 use crate::problem::{Problem, Problems};
 use crate::yaml::syntax;
-
 use std::collections::BTreeSet;
 
 /// Most bytes that the values of one file may grow to by references.
@@ -12,6 +11,9 @@ const MAX_VALUES: usize = 4 << 20;
 
 /// Longest key in bytes: what a YAML key may have, since these become such keys.
 const MAX_KEY: usize = 256;
+
+/// White space within a line; text copied from a web page has no-break spaces.
+const BLANKS: [char; 3] = [' ', '\t', '\u{a0}'];
 
 /// How values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +44,7 @@ pub(crate) fn parse_env(
     used: &mut BTreeSet<String>,
     problems: &mut Problems,
 ) -> Vec<EnvEntry> {
-    let text = text.replace("\r\n", "\n");
+    let text = text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n");
     let mut reader = Reader {
         rest: &text,
         line: 1,
@@ -97,7 +99,7 @@ impl<'a> Reader<'a> {
         }
         let at = self.position();
         let signs: &[char] = if self.format == EnvFormat::Usual { &['=', ':'] } else { &['='] };
-        let ends_key = |c: char| c.is_ascii_whitespace() || signs.contains(&c);
+        let ends_key = |c: char| c.is_whitespace() || signs.contains(&c);
         let key_len = self.rest.find(ends_key).unwrap_or(self.rest.len());
         let key = self.advance(key_len);
         self.skip_blanks();
@@ -126,7 +128,7 @@ impl<'a> Reader<'a> {
     }
 
     fn is_key(&self, key: &str) -> bool {
-        let inner = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
+        let inner = |c: char| c.is_alphanumeric() || "_.-[]".contains(c);
         if key.len() > MAX_KEY {
             return false;
         }
@@ -134,7 +136,7 @@ impl<'a> Reader<'a> {
             EnvFormat::Labels => {
                 !key.is_empty() && key.bytes().all(|b| b.is_ascii_graphic() && b != b'#')
             }
-            EnvFormat::Usual | EnvFormat::Raw => name_len(key) > 0 && key.bytes().all(inner),
+            EnvFormat::Usual | EnvFormat::Raw => !key.is_empty() && key.chars().all(inner),
         }
     }
 
@@ -159,14 +161,17 @@ impl<'a> Reader<'a> {
             }
             _ => {
                 let end = unquoted_len(self.rest, self.line_end());
-                let raw = self.advance(end).trim_end_matches([' ', '\t']);
+                let raw = self.advance(end).trim_end_matches(BLANKS);
                 return self.expand(raw, at, problems);
             }
         };
         self.advance(1);
         self.skip_blanks();
         if !self.at_end_or_comment() {
-            return Err(Box::new(syntax(self.position(), "text after the closing quote")));
+            return Err(Box::new(syntax(
+                self.position(),
+                "text after the closing quote; quote the whole value",
+            )));
         }
         Ok(value)
     }
@@ -198,7 +203,7 @@ impl<'a> Reader<'a> {
     }
 
     fn skip_blanks(&mut self) {
-        let blanks = self.rest.len() - self.rest.trim_start_matches([' ', '\t']).len();
+        let blanks = self.rest.len() - self.rest.trim_start_matches(BLANKS).len();
         self.advance(blanks);
     }
 
@@ -307,6 +312,7 @@ mod tests {
             ("A=1\nH=$2a$10$A$$d", r#"A="1" H="$2a$101$d""#),
             ("A=\nB=''", r#"A="" B="""#),
             ("exports=1", r#"exports="1""#),
+            ("# old Mac\rA=1\rB=2\r", r#"A="1" B="2""#),
             ("A=x=y", r#"A="x=y""#),
         ] {
             assert_eq!(read(text, EnvFormat::Usual), (entries.to_owned(), vec![]), "{text}");
@@ -320,13 +326,13 @@ mod tests {
     #[test]
     fn faults_have_positions_and_reading_goes_on() {
         let (entries, faults) =
-            read("1A=x\nBARE\nA=\"x\" y\nC=${NO}\nD=${\n E F=1\nG='x", EnvFormat::Usual);
+            read("A/=x\nBARE\nA=\"x\" y\nC=${NO}\nD=${\n E F=1\nG='x", EnvFormat::Usual);
         assert_eq!(entries, r#"C="""#);
         assert_eq!(
             faults,
             [
-                "f:1:1: `1A` is not a variable name",
-                "f:3:7: text after the closing quote",
+                "f:1:1: `A/` is not a variable name",
+                "f:3:7: text after the closing quote; quote the whole value",
                 "f:5:3: `${` without its closing brace",
                 "f:6:2: expected `=` after E",
                 "f:7:3: a quote without its closing quote",

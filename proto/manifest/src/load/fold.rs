@@ -102,7 +102,7 @@ impl Folder<'_, '_> {
                 Value::Scalar { text, .. } => text.as_str(),
                 Value::Null | Value::List(_) | Value::Map(_) => "",
             };
-            let fault = match (entry.key.as_str(), text) {
+            let fault = match (entry.key.as_str(), text.to_ascii_lowercase().as_str()) {
                 ("path", _) if !text.is_empty() => {
                     path = Some((text, entry.value.at));
                     continue;

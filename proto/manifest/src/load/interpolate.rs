@@ -17,7 +17,6 @@ pub(crate) struct Expanded {
     pub(crate) text: String,
     /// Variables without a value and without a default, and the byte offset of their `$`.
     pub(crate) unset: Vec<(String, usize)>,
-
     /// The variables that were looked up.
     pub(crate) used: Vec<String>,
 }
@@ -50,7 +49,6 @@ struct Expander<'a> {
     variables: &'a Variables,
     room: usize,
     unset: Vec<(String, usize)>,
-
     used: Vec<String>,
 }
 

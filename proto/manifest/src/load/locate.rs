@@ -3,7 +3,7 @@
 use super::files::{FileKind, resolve};
 use super::include::files;
 use super::session::{STDIN, Session};
-use super::{LoadOptions, Overlay};
+use super::{LoadOptions, Overlay, variables};
 use crate::node::{Node, Position, Value};
 use crate::problem::{Problem, Reason};
 use jaco_model::ErrorCode;
@@ -25,6 +25,8 @@ pub(crate) struct Located {
     /// In merge order, each with the place that names it; never empty.
     pub(crate) compose: Vec<(PathBuf, Position)>,
     pub(crate) overlay: Option<Overlay>,
+    /// The directory whose `COMPOSE_FILE` named the files.
+    pub(crate) listed_in: Option<PathBuf>,
 }
 
 /// What PATH itself turned out to be.
@@ -61,23 +63,19 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
         Some(overlay) => (overlay, false),
         None => (None, false),
     };
-    let compose = match given {
-        Given::Compose(path) => {
-            let at = session.place(&path);
-            let mut compose = vec![(path, at)];
-            for path in flag_compose {
-                let at = session.place(&path);
-                compose.push((path, at));
-            }
-            compose
-        }
-        Given::Directory(_) | Given::Overlay(_) if !flag_compose.is_empty() => {
-            let place = |path: PathBuf| (path.clone(), session.place(&path));
-            flag_compose.into_iter().map(place).collect()
-        }
+    let (paths, listed_in) = match given {
+        Given::Compose(path) => ([vec![path], flag_compose].concat(), None),
+        Given::Directory(_) | Given::Overlay(_) if !flag_compose.is_empty() => (flag_compose, None),
         Given::Directory(_) | Given::Overlay(_) => {
-            beside(session, overlay.as_ref(), &directory, named.as_deref())?
+            let paths = listed(session, options, overlay.as_ref(), &directory);
+            let listed_in = (!paths.is_empty()).then(|| directory.clone());
+            (paths, listed_in)
         }
+    };
+    let compose = if paths.is_empty() {
+        beside(session, overlay.as_ref(), &directory, named.as_deref())?
+    } else {
+        paths.into_iter().map(|path| (path.clone(), session.place(&path))).collect()
     };
     note_overrides(session, &compose);
     if is_broken {
@@ -87,7 +85,7 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
         }
         return None;
     }
-    Some(Located { compose, overlay })
+    Some(Located { compose, overlay, listed_in })
 }
 
 fn given(session: &mut Session<'_>, options: &LoadOptions) -> Option<Given> {
@@ -96,7 +94,9 @@ fn given(session: &mut Session<'_>, options: &LoadOptions) -> Option<Given> {
     }
     let path = resolve(session.current_dir(), &options.path);
     match session.kind(&path) {
-        FileKind::Directory => Some(Given::Directory(path)),
+        FileKind::Directory => {
+            Some(Given::Directory(project_above(session, options, &path).unwrap_or(path)))
+        }
         FileKind::File | FileKind::Other => {
             let at = session.place(&path);
             let root = session.document(&path, at, "")?;
@@ -108,6 +108,48 @@ fn given(session: &mut Session<'_>, options: &LoadOptions) -> Option<Given> {
             None
         }
     }
+}
+
+/// The nearest project above the current directory, if that is none itself.
+fn project_above(session: &mut Session<'_>, options: &LoadOptions, path: &Path) -> Option<PathBuf> {
+    if path != options.current_dir || !options.compose.is_empty() || options.overlay.is_some() {
+        return None;
+    }
+    let is_project =
+        |it: &&Path| has_any(session, it, &COMPOSE_NAMES) || has_any(session, it, &OVERLAY_NAMES);
+    let found = path.ancestors().find(is_project)?;
+    if found == path || !variables::compose_files(session, options, path).is_empty() {
+        return None;
+    }
+    session.notices.push(format!("using the project in {}", found.display()));
+    Some(found.to_owned())
+}
+
+fn has_any(session: &Session<'_>, directory: &Path, names: &[&str]) -> bool {
+    names.iter().any(|name| session.kind(&directory.join(name)) == FileKind::File)
+}
+
+/// The files of `COMPOSE_FILE`, unless the overlay names files or variables itself.
+fn listed(
+    session: &mut Session<'_>,
+    options: &LoadOptions,
+    overlay: Option<&Overlay>,
+    directory: &Path,
+) -> Vec<PathBuf> {
+    if overlay.is_some_and(|it| it.root.get("compose").or(it.root.get("environment")).is_some()) {
+        return Vec::new();
+    }
+    let paths = variables::compose_files(session, options, directory);
+    let Some(first) = paths.first() else { return paths };
+    // The first file's directory names the deployment, and with it the volumes.
+    if first.parent() != Some(directory) && has_any(session, directory, &COMPOSE_NAMES) {
+        let notice = "COMPOSE_FILE leads to another project and is ignored; use --compose";
+        session.notices.push(notice.to_owned());
+        return Vec::new();
+    }
+    let shown: Vec<String> = paths.iter().map(|path| session.display(path)).collect();
+    session.notices.push(format!("files of COMPOSE_FILE: {}", shown.join(", ")));
+    paths
 }
 
 /// Compose has a map of services, an overlay a list of them. A file without services is told by

@@ -4,6 +4,7 @@
 //! one target, a port, a secret) replace each other; a few lists, such as `command`, are replaced
 //! whole. `!reset` drops a field, `!override` replaces it whole.
 
+use crate::compile::units::split_port;
 use crate::emit::emit;
 use crate::node::{Entry, Node, Position, Value};
 use crate::yaml::{Mark, Marks};
@@ -22,7 +23,8 @@ pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Mark
         Rule::Pairs(bare) => (pairs(base, bare), pairs(over, bare)),
         Rule::Names => (names(base, path), names(over, path)),
         Rule::Items(_) => (one_item(base), one_item(over)),
-        Rule::Usual | Rule::Replace => (base, over),
+        Rule::Forms(unify) if base.kind() != over.kind() => (unify(base), unify(over)),
+        Rule::Usual | Rule::Forms(_) | Rule::Replace => (base, over),
     };
     let at = base.at;
     match (base.value, over.value) {
@@ -30,14 +32,10 @@ pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Mark
             Node { value: Value::Map(merge_maps(base, over, path, marks)), at }
         }
         (Value::List(base), Value::List(over)) => {
-            let key = match rule {
-                Rule::Items(key) => key,
-                Rule::Usual | Rule::Pairs(_) | Rule::Names | Rule::Replace => whole,
-            };
+            let key = if let Rule::Items(key) = rule { key } else { whole };
             Node { value: Value::List(merge_lists(base, over, key)), at }
         }
         (value @ (Value::Map(_) | Value::List(_)), Value::Null) => Node { value, at },
-
         // Under `environment` and `labels` a key without a value has a meaning of its own.
         (value, Value::Null) if !is_pair(path) => Node { value, at },
         (_, value) => Node { value, at: over.at },
@@ -86,6 +84,8 @@ enum Rule {
     Names,
     /// A list, or one item of it; items with the same key replace each other.
     Items(fn(&Node) -> String),
+    /// As usual, once values of two forms are brought into one.
+    Forms(fn(Node) -> Node),
 }
 
 fn rule(path: &[String]) -> Rule {
@@ -102,6 +102,8 @@ fn rule(path: &[String]) -> Rule {
         }
         ["services", _, "annotations" | "sysctls"] | [.., "labels"] => Rule::Pairs(Bare::Empty),
         ["services", _, "depends_on" | "networks"] => Rule::Names,
+        ["services", _, "extra_hosts"] => Rule::Forms(host_lines),
+        ["services", _, "build"] => Rule::Forms(build_map),
         ["services", _, "ports"] => Rule::Items(port_key),
         ["services", _, "volumes"] => Rule::Items(volume_key),
         ["services", _, "devices"] => Rule::Items(device_key),
@@ -244,6 +246,28 @@ fn started(at: Position) -> Value {
     Value::Map(vec![Entry { key: "condition".to_owned(), key_at: at, value }])
 }
 
+/// A map of hosts as a list of `host=address`.
+fn host_lines(node: Node) -> Node {
+    let Value::Map(entries) = node.value else { return node };
+    let mut lines = Vec::new();
+    for Entry { key, value, .. } in entries {
+        for address in one_item(value).items() {
+            let text = format!("{key}={}", address.text().unwrap_or_default());
+            lines.push(Node { value: Value::Scalar { text, plain: false }, at: address.at });
+        }
+    }
+    Node { value: Value::List(lines), at: node.at }
+}
+
+/// A directory as `{context: <directory>}`.
+fn build_map(value: Node) -> Node {
+    if value.text().is_none() {
+        return value;
+    }
+    let at = value.at;
+    Node { value: Value::Map(vec![Entry { key: "context".to_owned(), key_at: at, value }]), at }
+}
+
 /// A lone item as a list of one.
 fn one_item(node: Node) -> Node {
     match node.value {
@@ -261,23 +285,19 @@ fn whole(node: &Node) -> String {
 
 /// A field of a long form as text; empty when absent.
 fn field<'n>(node: &'n Node, key: &str) -> &'n str {
-    match node.get(key).map(|node| &node.value) {
-        Some(Value::Scalar { text, .. }) => text,
-        Some(Value::Null | Value::List(_) | Value::Map(_)) | None => "",
-    }
+    node.get(key).and_then(Node::text).unwrap_or_default()
 }
 
-/// Target, protocol, address and published port.
 fn port_key(node: &Node) -> String {
-    let Value::Scalar { text, .. } = &node.value else {
+    port_parts(node).join(" ")
+}
+
+/// Address, published port, target and protocol of a port in either form.
+pub(super) fn port_parts(node: &Node) -> [&str; 4] {
+    node.text().map(split_port).unwrap_or_else(|| {
         let protocol = Some(field(node, "protocol")).filter(|p| !p.is_empty()).unwrap_or("tcp");
-        let (address, published) = (field(node, "host_ip"), field(node, "published"));
-        return format!("{}/{protocol} {address} {published}", field(node, "target"));
-    };
-    let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (host, target) = numbers.rsplit_once(':').unwrap_or(("", numbers));
-    let (address, published) = host.rsplit_once(':').unwrap_or(("", host));
-    format!("{target}/{protocol} {address} {published}")
+        [field(node, "host_ip"), field(node, "published"), field(node, "target"), protocol]
+    })
 }
 
 fn volume_key(node: &Node) -> String {

@@ -31,7 +31,7 @@ pub(crate) fn choose(
         (options.name.clone().map(|name| (name, nowhere(compose))), "--name"),
         (text_of(overlay.and_then(|overlay| overlay.get("deployment"))), "deployment"),
         (text_of(extension.and_then(|x| x.get("deployment"))), "x-jaco.deployment"),
-        (text_of(compose.get("name")), "name"),
+        (text_of(compose.get("name")).map(|(name, at)| (fitted(name), at)), "name"),
     ];
     for (choice, path) in written {
         if let Some((name, at)) = choice {
@@ -48,6 +48,20 @@ pub(crate) fn choose(
         return None;
     };
     Some(NameChoice { name, explicit: false })
+}
+
+/// A project's name as docker compose makes it: in lower case, without what it does not allow.
+pub(super) fn of_project(text: &str) -> String {
+    let illegal = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_');
+    text.to_ascii_lowercase().replace(illegal, "").trim_start_matches(['-', '_']).to_owned()
+}
+
+/// Compose's own `name` as a deployment name, if it gives one.
+fn fitted(name: String) -> String {
+    if is_deployment_name(&name) {
+        return name;
+    }
+    normalise_deployment_name(&of_project(&name)).map_or(name, |name| name.to_string())
 }
 
 fn explicit(session: &mut Session<'_>, name: &str, at: Position, path: &str) -> Option<NameChoice> {

@@ -68,6 +68,11 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// A session over the same files, whose faults nobody hears of.
+    pub(crate) fn scratch(&self) -> Session<'a> {
+        Session::new(self.files, self.current_dir)
+    }
+
     pub(crate) fn error(&mut self, problem: Problem) {
         if self.problems.errors.len() < MAX_KEPT {
             self.problems.errors.push(problem);

@@ -5,20 +5,24 @@ use super::extends::text_of;
 use super::files::{FileKind, resolve};
 use super::interpolate::{Variables, expand, name_len};
 use super::locate::Located;
+use super::name::of_project;
 use super::session::{STDIN, Session};
 use super::{LoadOptions, include};
 use crate::node::{Node, Position};
 use crate::problem::{Problem, Reason};
 use crate::yaml::MAX_BYTES;
 use jaco_model::ErrorCode;
-use jaco_model::name::normalise_deployment_name;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
 /// The variables of a project, and the names of those that the caller's process gave.
 pub(super) struct Project {
     pub(super) variables: Variables,
     pub(super) inherited: BTreeSet<String>,
+    /// `COMPOSE_PROJECT_NAME`, if the user set it.
+    pub(super) name: Option<String>,
 }
 
 /// Reads all sources, later ones over earlier ones. `None` if a file cannot be read: every variable
@@ -41,20 +45,18 @@ pub(super) fn read(
     let inherited = outer.keys().filter(|key| !flags.contains_key(*key)).cloned().collect();
     outer.extend(flags);
     let files = match named {
-        _ if !options.env_files.is_empty() => {
-            let at = session.place(directory);
-            options.env_files.iter().map(|path| (resolve(&options.current_dir, path), at)).collect()
-        }
+        _ if !options.env_files.is_empty() => flag_files(session, options, directory),
         Some((node, field)) => include::files(session, node, field)?,
         None if options.path == Path::new(STDIN) => Vec::new(),
-        None => default_env_file(session, directory),
+        None => default_env_file(session, located.listed_in.as_deref().unwrap_or(directory)),
     };
     let mut variables = read_under(session, &files, "environment", &outer)?;
+    let name = variables.get(PROJECT_NAME).filter(|name| !name.is_empty()).cloned();
     if let Some(name) = options.name.clone().or_else(|| project_name(&roots, &variables, directory))
     {
-        variables.entry("COMPOSE_PROJECT_NAME".to_owned()).or_insert(name);
+        variables.entry(PROJECT_NAME.to_owned()).or_insert(name);
     }
-    Some(Project { variables, inherited })
+    Some(Project { variables, inherited, name })
 }
 
 /// The variables of some files, later ones over earlier ones, and `outer` over them all.
@@ -123,9 +125,39 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
 
 fn project_name(roots: &[Node], variables: &Variables, directory: &Path) -> Option<String> {
     match roots.iter().rev().find_map(|root| text_of(root.get("name"))) {
-        Some((text, _)) => Some(expand(&text, variables, MAX_BYTES).ok()?.text),
-        None => {
-            normalise_deployment_name(directory.file_name()?.to_str()?).map(|name| name.to_string())
-        }
+        Some((text, _)) => Some(of_project(&expand(&text, variables, MAX_BYTES).ok()?.text)),
+        None => Some(of_project(directory.file_name()?.to_str()?)),
     }
+}
+
+/// The files that `COMPOSE_FILE` lists for a directory. Faults of environment files are reported
+/// when they are read for interpolation.
+pub(super) fn compose_files(
+    session: &Session<'_>,
+    options: &LoadOptions,
+    directory: &Path,
+) -> Vec<PathBuf> {
+    let mut session = session.scratch();
+    let mut files = flag_files(&mut session, options, directory);
+    if files.is_empty() {
+        files = default_env_file(&mut session, directory);
+    }
+    let mut outer = options.process_env.clone();
+    // The shell's setting is about the directory that the shell is in.
+    outer.retain(|key, _| key != "COMPOSE_FILE" || directory == options.current_dir);
+    let variables = read_under(&mut session, &files, "", &outer).unwrap_or(outer);
+    let get = |key: &str| variables.get(key).map(String::as_str).filter(|text| !text.is_empty());
+    let separator = get("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+    let listed = get("COMPOSE_FILE").into_iter().flat_map(|list| list.split(separator));
+    listed.map(|path| resolve(directory, Path::new(path))).collect()
+}
+
+/// The files of `--env-file`.
+fn flag_files(
+    session: &mut Session<'_>,
+    options: &LoadOptions,
+    directory: &Path,
+) -> Vec<(PathBuf, Position)> {
+    let at = session.place(directory);
+    options.env_files.iter().map(|path| (resolve(&options.current_dir, path), at)).collect()
 }
