@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod canonical;
 mod compile;
 mod emit;
 #[cfg(test)]
@@ -17,6 +18,7 @@ pub mod node;
 mod problem;
 mod yaml;
 
+pub use canonical::{canonical, to_json};
 pub use compile::{
     ALLOW_LABEL, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome, PathKind, Treatment,
     compile, gated_fields, parse_duration,

@@ -4,7 +4,7 @@
 //! defaults where the tables have them.
 
 use super::cx::MAPS;
-use super::schema::{Key, Treatment};
+use super::schema::{Key, Schema, Treatment};
 use super::{Input, compile};
 use crate::interface::check;
 use crate::node::FileId;
@@ -86,20 +86,26 @@ x-jaco:
   services: [{<<: *options}, {probe: *tcp}, {probe: *grpc}, {probe: *exec}]
 ";
 
-#[test]
-fn keys_of_manifests_stay() {
+/// Every map of a manifest: its file, its path and its keys.
+pub(super) fn maps() -> Vec<(&'static str, String, Schema)> {
     let read = |file| parse_document_of(COMPOSE, &FILES, FileId(file)).unwrap();
     let (document, other) = (read(0), read(1));
     let mut input = Input::new(&document, FILES.map(str::to_owned).to_vec());
     // jaco.yaml has the keys of the top-level x-jaco.
     input.overlay = other.get("x-jaco");
     compile(&input);
-
-    let mut lines = BTreeSet::new();
-    for (place, schema) in MAPS.take() {
+    let maps = MAPS.take().into_iter().map(|(place, schema)| {
         let path = place.path.split('.').map(general).collect::<Vec<_>>().join(".");
+        (FILES[usize::from(place.at.file.0)], path, schema)
+    });
+    maps.collect()
+}
+
+#[test]
+fn keys_of_manifests_stay() {
+    let mut lines = BTreeSet::new();
+    for (file, path, schema) in maps() {
         let shared = SHARED.iter().find_map(|map| Some(path[path.find(map)?..].to_owned()));
-        let file = FILES[usize::from(place.at.file.0)];
         let owner = shared.unwrap_or_else(|| format!("{file} {path}"));
         schema.keys.iter().for_each(|key| list_key(owner.trim_end(), key, &mut lines));
     }

@@ -1,7 +1,11 @@
 //! Keeps `docs/manual/compose-fields.md` in step with the key tables: the page is made of them.
+//!
+//! The forms of a field are those that `testdata/compose` compares with docker compose.
 
-use super::schema::{Key, Schema, Treatment};
-use super::{service_keys, top};
+use super::schema::{Key, Treatment};
+use super::{interface, service_keys};
+use crate::node::{FileId, Node};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/compose-fields.md");
@@ -9,8 +13,9 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/compo
 const INTRODUCTION: &str = "\
 # Compose fields
 
-What becomes of each field of a compose file. This page is made from the tables that the program
-itself uses; `jaco validate -v` prints the same for the fields of your files, nested ones included.
+The treatment of each field of a compose file, made from the program's own tables.
+`jaco validate -v` prints the same for your files. A test compares each form in this list with the
+result of `docker compose config`; `text` includes numbers and booleans.
 
 | treatment | meaning |
 |---|---|
@@ -24,6 +29,19 @@ itself uses; `jaco validate -v` prints the same for the fields of your files, ne
 Keys that start with `x-` are allowed at every level and ignored, except `x-jaco`.
 ";
 
+/// Accepted fields that docker compose 2.40 refuses.
+const UNKNOWN_TO_COMPOSE: [&str; 3] =
+    ["secrets.*.content", "services.*.build.no_cache_filter", "services.*.name"];
+
+#[test]
+fn every_accepted_field_is_compared_with_docker_compose() {
+    let cases = cases();
+    let accepted = fields().into_iter().filter(|(_, key)| key.treatment != Treatment::Refused);
+    let missing: Vec<_> =
+        accepted.map(|(path, _)| path).filter(|path| forms(&cases, path).is_empty()).collect();
+    assert_eq!(missing, UNKNOWN_TO_COMPOSE, "fields without a case in testdata/compose");
+}
+
 #[test]
 fn the_manual_lists_every_field() {
     let page = page();
@@ -36,8 +54,18 @@ fn the_manual_lists_every_field() {
 
 fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
-    section(&mut page, "Top level", &top::COMPOSE);
-    section(&mut page, "Services", &service_keys::SERVICE);
+    let cases = cases();
+    for (title, of_services) in [("Top level", false), ("Services", true)] {
+        write!(page, "\n## {title}\n\n| field | forms | treatment | note |\n|---|---|---|---|\n")
+            .unwrap();
+        for (path, key) in fields() {
+            let inner = path.strip_prefix("services.*.");
+            if inner.is_some() == of_services {
+                let name = format!("`{}`", inner.unwrap_or(&path));
+                line(&mut page, &[&name, &forms(&cases, &path), key.treatment.as_str(), note(key)]);
+            }
+        }
+    }
     page.push_str("\n## Old spellings\n\nRefused with `legacy_compose_field`.\n");
     page.push_str("\n| field | write instead |\n|---|---|\n");
     for key in service_keys::SERVICE.keys.iter().filter(|key| key.legacy) {
@@ -46,11 +74,48 @@ fn page() -> String {
     page
 }
 
-fn section(page: &mut String, title: &str, schema: &Schema) {
-    write!(page, "\n## {title}\n\n| field | treatment | note |\n|---|---|---|\n").unwrap();
-    for key in schema.keys.iter().filter(|key| !key.legacy) {
-        line(page, &[&format!("`{}`", key.name), key.treatment.as_str(), note(key)]);
+/// The keys of compose files by path, without old spellings and `x-jaco`.
+fn fields() -> BTreeMap<String, &'static Key> {
+    let maps = interface::maps().into_iter().filter(|(file, ..)| *file == "compose.yaml");
+    let keys = maps.flat_map(|(_, path, schema)| {
+        schema.keys.iter().map(move |key| (super::cx::join(&path, key.name), key))
+    });
+    keys.filter(|(path, key)| !key.legacy && !path.contains("x-jaco")).collect()
+}
+
+/// The compose files of all cases.
+fn cases() -> Vec<Node> {
+    let mut documents = Vec::new();
+    for entry in
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/compose")).unwrap()
+    {
+        let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+        for file in text.split("=== ").filter(|file| file.starts_with("compose")) {
+            let (_, body) = file.split_once('\n').unwrap();
+            documents.push(crate::yaml::parse(body.as_bytes(), FileId(0)).unwrap().root);
+        }
     }
+    documents
+}
+
+/// The forms that the values at a path have in some documents.
+fn forms(documents: &[Node], path: &str) -> String {
+    let mut nodes: Vec<&Node> = documents.iter().collect();
+    for part in path.replace("[]", ".[]").split('.') {
+        let above = nodes.into_iter();
+        nodes = match part {
+            "*" => above.flat_map(Node::entries).map(|entry| &entry.value).collect(),
+            "[]" => above.flat_map(Node::items).collect(),
+            key => above.filter_map(|node| node.get(key)).collect(),
+        };
+    }
+    let kind = |node: &Node| node.kind().trim_start_matches("a ");
+    let mut forms = BTreeSet::new();
+    for node in nodes {
+        forms.extend(node.items().iter().map(|item| format!("list of {}s", kind(item))));
+        forms.extend(matches!(kind(node), "map" | "text").then(|| kind(node).to_owned()));
+    }
+    Vec::from_iter(forms).join(", ")
 }
 
 /// The note; that of a gated field is the same for all.

@@ -1,69 +1,100 @@
-//! Projects of `testdata/compose` mean the same before and after `docker compose config` has resolved them.
+//! Projects of `testdata/compose` against `docker compose config`: the same long forms, and the
+//! same services from the files, from its output and from ours.
 
 use crate::support::{Case, PROJECT, compile_loaded, describe};
 use jaco_lab::Program;
-use jaco_manifest::{LoadOptions, MemFiles, load};
+use jaco_manifest::{
+    LoadOptions, Loaded, MemFiles, canonical, emit, load, parse_document, to_json,
+};
+use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 /// The caller's environment.
 const SHELL: [(&str, &str); 2] = [("FROM_SHELL", "shell"), ("BOTH", "shell")];
 
+/// The scalars of a document as `path = value`.
+type Lines = BTreeSet<String>;
+
 #[test]
 fn projects_resolve_as_with_docker_compose() {
     let cases = Case::all("compose");
     assert!(!cases.is_empty());
-    let mut differences = Vec::new();
-    for case in &cases {
-        let names = case.documents.iter().map(|(name, _)| name.as_str());
-        let merged: Vec<&str> = names.filter(|name| name.starts_with("compose")).collect();
-        let mut resolved = MemFiles::default();
-        resolved.add_directory(PROJECT);
-        resolved.add(Path::new(PROJECT).join("compose.yaml"), &*compose_config(case, &merged));
-        let (ours, theirs) =
-            (services(&case.files(), &merged, &[]), services(&resolved, &[], &["*"]));
-        let lines = ours.lines().zip(theirs.lines()).filter(|(ours, theirs)| ours != theirs);
-        differences.extend(
-            lines.take(5).map(|(ours, theirs)| format!("{}: {ours}, not {theirs}", case.name())),
-        );
-    }
-    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    let check = |case: &Case| match differences(case) {
+        Ok(text) => case.check(&text).err(),
+        Err(fault) => Some(format!("{}: {fault}", case.name())),
+    };
+    let faults: Vec<String> = cases.iter().filter_map(check).collect();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
-fn compose_config(case: &Case, merged: &[&str]) -> Vec<u8> {
+/// The differences from docker compose; a case lists the intended ones under `expected`.
+fn differences(case: &Case) -> Result<String, String> {
+    let theirs = compose_config(case)?;
+    let (loaded, spec) = resolve(case.files(), None)?;
+    let ours = canonical(&loaded);
+    let mut printed = lines(&to_json(&parse_document(&theirs, "config").unwrap()));
+    // The names that docker compose makes up for the engine's objects.
+    printed.retain(|line| !line.contains(&format!(".name = {}_", loaded.name.name)));
+    let mut text = String::new();
+    for (title, ours, other) in [
+        ("config", &lines(&to_json(&ours)), printed),
+        ("spec", &spec, resolve(case.files(), Some(&theirs))?.1),
+        ("read again", &spec, resolve(case.files(), Some(&emit(&ours)))?.1),
+    ] {
+        text.extend(ours.difference(&other).map(|line| format!("{title}, here: {line}\n")));
+        text.extend(other.difference(ours).map(|line| format!("{title}, there: {line}\n")));
+    }
+    Ok(text)
+}
+
+fn compose_config(case: &Case) -> Result<String, String> {
     let root = tempfile::tempdir().unwrap();
-    let project = root.path().join("app");
+    let project = root.path().canonicalize().unwrap().join("app");
     for (name, text) in &case.documents {
         let path = project.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
     let mut command = Program::compose().unwrap().command();
-    command.current_dir(project).env_clear().envs(SHELL);
     let output =
-        command.args(merged.iter().flat_map(|name| ["-f", name])).arg("config").output().unwrap();
-    assert!(
-        output.status.success(),
-        "{}: {}",
-        case.name(),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    output.stdout
+        command.current_dir(&project).env_clear().envs(SHELL).arg("config").output().unwrap();
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    Ok(String::from_utf8(output.stdout).unwrap().replace(project.to_str().unwrap(), "."))
 }
 
-/// The compiled services as lines of JSON.
-fn services(files: &MemFiles, merged: &[&str], profiles: &[&str]) -> String {
-    let options = LoadOptions {
+/// Loads a project, or a printed document in its place, and compiles its services.
+fn resolve(mut files: MemFiles, printed: Option<&str>) -> Result<(Loaded, Lines), String> {
+    let mut options = LoadOptions {
         path: PROJECT.into(),
         current_dir: PROJECT.into(),
-        compose: merged.iter().map(Into::into).collect(),
-        profiles: profiles.iter().map(ToString::to_string).collect(),
         process_env: SHELL.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         ..LoadOptions::default()
     };
-    let loaded =
-        load(&options, files).unwrap_or_else(|problems| panic!("{}", describe(&problems, &[])));
-    let outcome = compile_loaded(&loaded, files);
-    let spec = outcome.spec.unwrap_or_else(|| panic!("{}", describe(&outcome.problems, &[])));
-    serde_json::to_string_pretty(&spec.services).unwrap()
+    if let Some(printed) = printed {
+        options.path = Path::new(PROJECT).join("printed.yaml");
+        files.add(&options.path, printed);
+    }
+    let loaded = load(&options, &files).map_err(|problems| describe(&problems, &[]))?;
+    let outcome = compile_loaded(&loaded, &files);
+    let spec = outcome.spec.ok_or_else(|| describe(&outcome.problems, &[]))?;
+    Ok((loaded, lines(&serde_json::to_value(spec.services).unwrap())))
+}
+
+/// Flattens a document without its zero values, which docker compose does not print.
+fn lines(value: &Value) -> Lines {
+    let below = |key: String, inner| lines(inner).into_iter().map(move |it| format!(".{key}{it}"));
+    match value {
+        Value::Object(map) => map.iter().flat_map(|(key, it)| below(key.clone(), it)).collect(),
+        Value::Array(items) => {
+            items.iter().enumerate().flat_map(|(at, it)| below(at.to_string(), it)).collect()
+        }
+        Value::Null | Value::Bool(false) => Lines::new(),
+        _ if value == "" || value == "0" || value == 0 => Lines::new(),
+        Value::String(text) => [format!(" = {}", text.escape_debug())].into(),
+        Value::Bool(true) | Value::Number(_) => [format!(" = {value}")].into(),
+    }
 }

@@ -1,7 +1,7 @@
 //! Damaged manifests never panic: they compile, or say where they are wrong.
 
 use crate::support::{Case, compile_loaded, load_project};
-use jaco_manifest::{Input, compile, parse_document};
+use jaco_manifest::{Input, canonical, compile, parse_document};
 use proptest::prelude::*;
 use std::fmt::Write as _;
 
@@ -97,6 +97,7 @@ proptest! {
         let problems = match load_project(&files) {
             Err(problems) => problems,
             Ok(loaded) => {
+                canonical(&loaded);
                 let outcome = compile_loaded(&loaded, &files);
                 prop_assert_eq!(outcome.spec.is_some(), outcome.problems.errors.is_empty());
                 if outcome.spec.is_some() {

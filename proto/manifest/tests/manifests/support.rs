@@ -105,7 +105,6 @@ pub(crate) fn compile_loaded(loaded: &Loaded, files: &MemFiles) -> Outcome {
     input.overlay = loaded.overlay.as_ref();
     input.name = Some(loaded.name.name.as_str());
     input.look = Some(&look);
-
     // The stricter setting, under which the broken cases show each gated field.
     input.requires_label = true;
     input.disabled = loaded.disabled_services.iter().cloned().collect();
