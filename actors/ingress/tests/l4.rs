@@ -20,6 +20,7 @@ struct World {
     key: ListenKey,
     port: u16,
     options: PortOptions,
+    is_replacing: bool,
 }
 
 impl World {
@@ -33,7 +34,7 @@ impl World {
         let address = listener.local_addr().expect("an address");
         drop(listener);
         let key = ListenKey { kind: ListenKind::Port(protocol), address };
-        let world = World { l4, key, port: key.address.port(), options };
+        let world = World { l4, key, port: key.address.port(), options, is_replacing: false };
         world.serve(&[]);
         world.open();
         world
@@ -63,7 +64,7 @@ impl World {
             name,
             endpoints: backends.iter().map(endpoint).collect(),
             wanted: 2,
-            awaits_successor: false,
+            awaits_successor: self.is_replacing && backends.is_empty(),
             drain_timeout,
         };
         let target = PortTarget {
@@ -154,6 +155,23 @@ fn a_dead_replica_is_passed_over_and_none_is_a_reset() {
     let error = world.connect().read(&mut [0]).expect_err("no end of stream");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     assert_eq!(world.counts().no_upstream, 1);
+}
+
+#[test]
+fn a_connection_is_held_until_the_successor_serves() {
+    let world = World { is_replacing: true, ..World::new(Protocol::Tcp, PortOptions::default()) };
+    world.serve(&[]);
+    // Orders are carried out in turn: after this one the table is in use.
+    world.open();
+    let mut held = world.connect();
+    held.write_all(b"early").expect("room");
+    held.set_read_timeout(Some(AGAIN * 3)).expect("a timeout");
+    assert_eq!(held.read(&mut [0]).expect_err("silence").kind(), ErrorKind::WouldBlock);
+    held.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    world.echo(3);
+    world.serve(&[3]);
+    assert_eq!(said(&mut held, 6), b"\x03early");
+    assert_eq!(world.counts().no_upstream, 0);
 }
 
 #[test]
