@@ -247,14 +247,15 @@ impl Visit {
         headers::strip_hop(response.headers_mut());
         response.headers_mut().remove(header::ALT_SVC);
         headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
-        if let Some(seconds) = options.hsts.filter(|_| self.is_tls()) {
+        if let Some(seconds) = options.hsts.filter(|_| self.entry.is_https) {
             let name = header::STRICT_TRANSPORT_SECURITY;
             headers::set(response.headers_mut(), name, &format!("max-age={seconds}"));
         }
         if let Some(own) = &options.sticky
             && ask.wanted != Some(at)
             && let Some(mark) = crew.marks.get(at)
-            && let Ok(cookie) = HeaderValue::from_str(&sticky::cookie(own, mark, self.is_tls()))
+            && let Ok(cookie) =
+                HeaderValue::from_str(&sticky::cookie(own, mark, self.entry.is_https))
         {
             response.headers_mut().append(SET_COOKIE, cookie);
         }

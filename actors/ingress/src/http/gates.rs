@@ -29,7 +29,7 @@ impl Visit {
     /// To HTTPS, when there is a certificate.
     pub(super) fn secure(&self, route: &Route, request: &Request<Incoming>) -> Result<(), Refusal> {
         let (spec, options) = (&route.spec, &route.spec.options);
-        if self.is_tls() || spec.tls == TlsMode::Off {
+        if self.is_tls() || self.entry.is_https || spec.tls == TlsMode::Off {
             return Ok(());
         }
         if !self.shared().certificates.has(&spec.domain) {

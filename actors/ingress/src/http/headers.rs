@@ -100,6 +100,25 @@ pub(super) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> Ip
     fields::client(values.filter_map(|value| value.to_str().ok()), peer, trusted)
 }
 
+/// The scheme and port that the client itself connected to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Entry {
+    pub(super) is_https: bool,
+    pub(super) port: u16,
+}
+
+impl Entry {
+    /// The entry that a trusted proxy names, else this one. Each proxy of a chain may append a
+    /// value, so the first is the client's.
+    pub(super) fn forwarded(self, headers: &HeaderMap) -> Entry {
+        let first = |name| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
+        let Some(scheme) = first(X_FORWARDED_PROTO) else { return self };
+        let is_https = ["https", "wss"].iter().any(|secure| scheme.eq_ignore_ascii_case(secure));
+        let port = first(X_FORWARDED_PORT).and_then(|port| port.parse().ok());
+        Entry { is_https, port: port.unwrap_or(if is_https { 443 } else { 80 }) }
+    }
+}
+
 /// What a service is told of who asks, as it is written.
 #[derive(Debug)]
 pub(super) struct Said {
@@ -153,6 +172,7 @@ pub(super) fn forwarded(
 #[derive(Debug)]
 pub(super) struct Told {
     client: IpAddr,
+    entry: (&'static str, u16),
     peer: HeaderValue,
     host_value: HeaderValue,
     port: HeaderValue,
@@ -167,6 +187,7 @@ impl Told {
         let client = origin.client.to_string();
         Told {
             client: origin.client,
+            entry: (origin.scheme, origin.port),
             peer: value(origin.peer.to_string()),
             host_value: value(origin.host.to_owned()),
             port: value(origin.port.to_string()),
@@ -201,7 +222,7 @@ impl Told {
 
     /// Makes it what is said about this request.
     fn be_of(&mut self, origin: &Origin<'_>) {
-        if self.client != origin.client {
+        if self.client != origin.client || self.entry != (origin.scheme, origin.port) {
             *self = Told::new(origin);
         } else if self.host_value != *origin.host {
             let client = self.client_value.to_str().unwrap_or_default();

@@ -8,7 +8,7 @@ use super::client;
 use super::connection::Peer;
 use super::counters::{count, uncount};
 use super::driver::{Health, Shared};
-use super::headers;
+use super::headers::{self, Entry};
 use super::loads::{Crew, Known};
 use super::worker::Worker;
 use hyper::body::{Body as _, Incoming};
@@ -42,6 +42,7 @@ pub(super) struct Visit {
     pub(super) asked: Asked,
     pub(super) client: IpAddr,
     is_trusted: bool,
+    pub(super) entry: Entry,
     pub(super) host: String,
     pub(super) method: Method,
     uri: Uri,
@@ -121,7 +122,9 @@ impl Visit {
         let is_trusted = contains(trusted, direct);
         let mut client = direct;
         let mut given = None;
+        let mut entry = Entry { is_https: peer.tls.is_some(), port: peer.local.port() };
         if is_trusted {
+            entry = entry.forwarded(request.headers());
             client = headers::client(request.headers(), direct, trusted);
             given = request.headers().get(headers::X_REQUEST_ID);
         }
@@ -134,6 +137,7 @@ impl Visit {
             asked: Asked::new(request.headers(), id),
             client,
             is_trusted,
+            entry,
             host: String::new(),
             method: request.method().clone(),
             uri: request.uri().clone(),
@@ -164,7 +168,7 @@ impl Visit {
     }
 
     pub(super) fn scheme(&self) -> &'static str {
-        if self.is_tls() { "https" } else { "http" }
+        if self.entry.is_https { "https" } else { "http" }
     }
 
     async fn handle(&mut self, mut request: Request<Incoming>) -> Result<Response<Body>, Refusal> {
@@ -277,7 +281,7 @@ impl Visit {
             is_trusted: self.is_trusted,
             host: &self.host,
             scheme: self.scheme(),
-            port: self.peer.local.port(),
+            port: self.entry.port,
             id: self.asked.id(),
         }
     }

@@ -232,3 +232,31 @@ async fn grpc(
     let body = Full::new(body).with_trailers(async move { Some(Ok(trailers)) });
     Ok(Response::builder().header("content-type", "application/grpc").body(body.boxed()).unwrap())
 }
+
+#[tokio::test]
+async fn only_a_trusted_proxy_is_believed_to_have_ended_tls() {
+    let stranger = Proxy::start(|_| {});
+    let trusted =
+        Proxy::start(|config| config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()]);
+    let port = echo("127.0.0.1:0").await.port();
+    let mut secure = table(&[HERE], port, |spec| spec.options.hsts = Some(60));
+    certify(&mut secure, "a.test");
+    for (proxy, scheme, status) in
+        [(&stranger, "https", "308"), (&trusted, "http", "308"), (&trusted, "HTTPS, http", "200")]
+    {
+        proxy.serve(secure.clone());
+        let answer = proxy.ask("GET", "/", &format!("X-Forwarded-Proto: {scheme}\r\n")).await;
+        assert_eq!(answer.split(' ').nth(1), Some(status), "{answer}");
+        assert_eq!(answer.contains("max-age=60"), status == "200", "{answer}");
+    }
+    // One connection carries requests of both schemes.
+    trusted.serve(table(&[HERE], port, |_| {}));
+    let mut client = client(TcpStream::connect(trusted.http).await.unwrap()).await;
+    for (scheme, port) in [("https", 443), ("http", 80)] {
+        let mut request = get("http://a.test/");
+        request.headers_mut().insert("x-forwarded-proto", scheme.parse().unwrap());
+        let seen = text(client.send_request(request).await.unwrap()).await;
+        assert!(seen.contains(&format!("x-forwarded-proto: {scheme}\n")), "{seen}");
+        assert!(seen.contains(&format!("x-forwarded-port: {port}\n")), "{seen}");
+    }
+}
