@@ -99,7 +99,7 @@ pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked
         process_env: process_env(),
         strict: flags.strict,
     };
-    let loaded = jaco_manifest::load(&options, &OsFiles)?;
+    let mut loaded = jaco_manifest::load(&options, &OsFiles)?;
     let (outcome, Contents { secrets, configs }) = compile_with_contents(&loaded, bind_paths)?;
     let documents = DocumentsRequest {
         name: loaded.name.name.to_string(),
@@ -108,6 +108,7 @@ pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked
         secrets,
         configs,
     };
+    loaded.notices.extend_from_slice(&outcome.notices);
     Ok(Checked { loaded, outcome, documents })
 }
 

@@ -148,16 +148,19 @@ impl Site<'_> {
             ListenKind::Https => settings.https.contains(&key.address),
             ListenKind::Port(_) => false,
         });
+        match jaco_ingress::L4::start() {
+            Ok(l4) => {
+                config.passthrough = Some(l4.clone());
+                self.hub.equip(|overlay| overlay.ports = Some((l4, of_ports)));
+            }
+            Err(error) => tracing::error!(error = logging::chain(&error), "no published ports"),
+        }
         match jaco_ingress::Driver::spawn(config, move |input| post(&answers, input)) {
             Ok(driver) => {
                 passed.doors.into_iter().for_each(|(key, socket)| driver.adopt(key, socket));
                 self.hub.equip(|overlay| overlay.ingress = Some(driver));
             }
             Err(error) => tracing::error!(error = logging::chain(&error), "no ingress"),
-        }
-        match jaco_ingress::L4::start() {
-            Ok(l4) => self.hub.equip(|overlay| overlay.ports = Some((l4, of_ports))),
-            Err(error) => tracing::error!(error = logging::chain(&error), "no published ports"),
         }
         self.hub.show_meters();
         let driver = self.hub.clone();

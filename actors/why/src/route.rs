@@ -12,7 +12,7 @@ use jaco_model::entity::{Desired, Instance, Replica};
 use jaco_model::suggest::closest;
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
-use jaco_state::{RouteOf, owner_of, route_of_path, routes_of_host, shown_instance};
+use jaco_state::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host, shown_instance};
 
 /// The chain.
 pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
@@ -22,6 +22,9 @@ pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
     let routes = routes_of_host(view.state, host);
     let tls = routes.first().map(|(_, route)| &route.tls);
     door_links(view, &mut chain, tls);
+    if routes.is_empty() && fallbacks(view, &mut chain) {
+        return chain.end("has no route, and leads to the service that publishes the port");
+    }
     let found = route(view, &mut chain, host, path, &routes);
     let Some((spec, route)) = found else { return chain.end("") };
     match &route.target {
@@ -39,6 +42,23 @@ pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
         format!("{}/{} port {}", spec.name, target.service, target.port)
     });
     chain.end(format!("leads to {to}"))
+}
+
+/// Adds the services that publish port 80 or 443; returns whether there is one.
+fn fallbacks(view: View<'_>, chain: &mut Chain) -> bool {
+    let mut is_found = false;
+    for spec in routed_specs(view.state) {
+        for (name, service) in &spec.services {
+            let ports = service.ports.iter().filter(|port| port.is_fallback());
+            let ports: Vec<u16> = ports.filter_map(|port| port.published).collect();
+            if !ports.is_empty() {
+                let detail = format!("{}/{name} publishes {}", spec.name, list(ports));
+                is_found = chain.add("fallback", "state", Ok(detail));
+                replicas(view, chain, (&spec.name, name));
+            }
+        }
+    }
+    is_found
 }
 
 /// Adds which route it is, and says it.

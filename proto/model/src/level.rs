@@ -83,6 +83,10 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         }
         _ => return None,
     };
+    if apply.spec.services.values().flat_map(|service| &service.ports).any(|port| port.is_shared())
+    {
+        return Some(("a service on port 80, 443 or 53", COMPOSE));
+    }
     if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
         return Some(("partition: stop", LEASES));
     }

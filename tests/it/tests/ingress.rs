@@ -148,7 +148,8 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
     with_cluster("ports", 3, 3, |c| {
         let service = json!({
             "environment": { "PROBE_TCP_PORT": "9001", "PROBE_UDP_PORT": "9002" },
-            "ports": ["9101:9001", "9102:9002/udp", "127.0.0.1:9103:9001"],
+            "ports": ["9101:9001", "9102:9002/udp", "127.0.0.1:9103:9001",
+                "80:8080", "443:9001", "53:9002/udp"],
             "deploy": { "replicas": 2 },
         });
         let stack = Stack::new("shop", json!({ "services": { "web": probe(service) } }))?;
@@ -160,6 +161,8 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
                 ("tcp", format!("{outside}:9101")),
                 ("udp", "127.0.0.1:9102".to_owned()),
                 ("udp", format!("{outside}:9102")),
+                ("tcp", format!("{outside}:443")),
+                ("udp", format!("{outside}:53")),
                 ("tcp", "127.0.0.1:9103".to_owned()),
                 ("tcp", "[::1]:9101".to_owned()),
                 ("udp", "[::1]:9102".to_owned()),
@@ -168,6 +171,7 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
                     Ok((node.dial(protocol, &address)?.code == Some(0)).then_some(()))
                 })?;
             }
+            asked(node, "unclaimed.test", "/", 200)?;
             let closed = node.dial("tcp", &format!("{outside}:9103"))?;
             ensure!(closed.code != Some(0), "a port of 127.0.0.1 answers at {outside}");
         }

@@ -5,7 +5,6 @@
 
 use crate::endpoints::{Extra, service_of};
 use crate::listeners::{ListenKey, ListenKind};
-use crate::names::Names;
 use crate::pem::{OwnCertificates, own_certificate};
 use crate::request::comparable;
 use crate::table::{PortTarget, Route, ServedCertificate, Service, Site, Table, TicketSecret};
@@ -27,9 +26,12 @@ impl Table {
             before: &before.own_certificates,
             own: OwnCertificates::new(),
         };
+        let ports = ports(state, before);
+        let fallbacks = ports.iter().filter_map(|(key, port)| Site::of_fallback(*key, port));
+        let fallbacks = fallbacks.map(|site| reuse(before.sites.get(&site.domain), site));
         let mut table = Table {
-            sites: sites(state, before, &mut certificates),
-            ports: ports(state, before),
+            sites: fallbacks.chain(sites(state, before, &mut certificates)).collect(),
+            ports,
             tokens: state
                 .challenge_tokens
                 .iter()
@@ -113,7 +115,7 @@ fn fresh(
     Some(reuse(before.services.get(key), now))
 }
 
-fn sites(state: &State, before: &Table, certificates: &mut Certificates<'_>) -> Names<Arc<Site>> {
+fn sites(state: &State, before: &Table, certificates: &mut Certificates<'_>) -> Vec<Arc<Site>> {
     let mut by_domain: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
         for route in &spec.routes {

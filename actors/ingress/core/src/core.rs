@@ -111,7 +111,8 @@ impl IngressCore {
     }
 
     fn want(&mut self) -> Vec<Effect> {
-        let wanted = self.settings.fixed().chain(self.table.ports.keys().copied()).collect();
+        let ports = self.table.ports.keys().copied().filter(|key| !key.is_fallback());
+        let wanted = self.settings.fixed().chain(ports).collect();
         self.listeners.want(self.now, &wanted)
     }
 }

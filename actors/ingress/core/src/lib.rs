@@ -13,6 +13,7 @@ mod build;
 mod core;
 mod effect;
 mod endpoints;
+mod fallback;
 mod flood;
 mod frames;
 mod hpack;

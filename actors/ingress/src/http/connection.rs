@@ -7,6 +7,7 @@ use super::driver::{Config, Health, Phase};
 use super::headers::{self, Told};
 use super::http1;
 use super::http2;
+use super::passthrough;
 use super::pipeline;
 use super::preface;
 use super::proxied;
@@ -16,7 +17,6 @@ use hyper::body::Incoming;
 use hyper::header::CONNECTION;
 use hyper::{Request, Response, StatusCode, Version};
 use jaco_ingress_core::{ListenKind, ProxyEnds};
-use rustls::server::Acceptor;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::io;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 
 /// A fatal alert as a record of TLS (RFC 8446, 5.1 and 6).
@@ -171,11 +171,17 @@ async fn welcome(
         let ready = if is_http2 { Ready::Http2 } else { Ready::Http1 };
         return Some(ready(stream, peer));
     }
-    let handshake = in_time(worker, HANDSHAKE, handshake(worker, stream));
-    let Some(Ok((stream, default_domain))) = handshake.await else {
+    let handshake = in_time(worker, HANDSHAKE, async {
+        match passthrough::accept(&worker.shared, stream, ends, is_trusted, &mut seat).await? {
+            Some(start) => handshake(worker, start).await.map(Some),
+            None => Ok(None),
+        }
+    });
+    let Some(Ok(opened)) = handshake.await else {
         count(&counters.handshakes_failed);
         return None;
     };
+    let (stream, default_domain) = opened?;
     drop(young);
     let session = stream.get_ref().1;
     let name = session.server_name().map(str::to_ascii_lowercase);
@@ -238,9 +244,8 @@ async fn ends(
 /// that sends no name gets the default certificate, whose domain is returned.
 async fn handshake(
     worker: &Worker,
-    stream: TcpStream,
+    start: StartHandshake<TcpStream>,
 ) -> io::Result<(TlsStream<TcpStream>, Option<Box<str>>)> {
-    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let certificates = &worker.shared.certificates;
     let (is_known, default_domain) = match start.client_hello().server_name() {
         Some(name) => (certificates.find(name).is_some(), None),

@@ -11,7 +11,7 @@ use super::reading::Meters;
 use super::secure::Secure;
 use super::tickets::Tickets;
 use super::worker::{self, Order};
-use crate::socket_fault;
+use crate::{L4, socket_fault};
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
 use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, Site, Table};
@@ -71,6 +71,8 @@ pub struct Config {
     /// Who may vouch for replicas whose certificates are checked; `None` for those that the host
     /// trusts.
     pub upstream_roots: Option<rustls::RootCertStore>,
+    /// The balancer that takes over TLS connections for a service that publishes port 443.
+    pub passthrough: Option<L4>,
 }
 
 impl Config {
@@ -95,6 +97,7 @@ impl Config {
             slow_body: Duration::from_secs(300),
             replica_thinks: Duration::from_secs(1),
             upstream_roots: None,
+            passthrough: None,
         }
     }
 }

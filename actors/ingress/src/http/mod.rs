@@ -28,6 +28,7 @@ mod lent;
 mod line;
 mod loads;
 mod meter;
+mod passthrough;
 mod patience;
 mod pipeline;
 mod pool;

@@ -267,7 +267,8 @@ impl Visit {
                 return Err(misdirected());
             }
         }
-        let site = site.ok_or_else(none)?;
+        let fallback = || self.table.http_fallback(self.peer.local.ip()).filter(|_| !self.is_tls());
+        let site = site.or_else(fallback).ok_or_else(none)?;
         site.find(uri.path()).map_err(|fault| match fault {
             NotFound::NoRoute => none(),
             NotFound::BadPath => Refusal::bad("bad_path"),

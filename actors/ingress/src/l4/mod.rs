@@ -2,6 +2,7 @@
 
 mod copy;
 mod counters;
+mod dns_port;
 mod header;
 mod listener;
 mod sessions;
@@ -12,7 +13,7 @@ use counters::Counters;
 pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, Table};
 use jaco_kit::Seeds;
-use jaco_model::spec::Protocol;
+use jaco_model::spec::{PortSpec, Protocol};
 use listener::{Budget, Listener};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
@@ -23,6 +24,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+pub(crate) use tcp::Handover;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, LocalSet};
 
@@ -60,6 +62,7 @@ const IPV6_AGAIN: Duration = Duration::from_secs(30);
 enum Order {
     Open(ListenKey, Done),
     Close(ListenKey),
+    TakeOver(ListenKey, Handover),
     Serve(Arc<Table>),
     Stop(Duration, oneshot::Sender<()>),
 }
@@ -96,6 +99,11 @@ impl L4 {
     /// and must not block.
     pub fn open(&self, key: ListenKey, done: impl FnOnce(io::Result<()>) + Send + 'static) {
         self.order(Order::Open(key, Box::new(done)));
+    }
+
+    /// Leads a connection of the proxy to a replica of this port.
+    pub(crate) fn take_over(&self, key: ListenKey, handover: Handover) {
+        self.order(Order::TakeOver(key, handover));
     }
 
     /// Accepts nothing there any more. TCP connections go on for the service's `drain_timeout`.
@@ -159,6 +167,13 @@ impl Hands {
             match order {
                 Order::Open(key, done) => done(self.open(key)),
                 Order::Close(key) => self.close(key).await,
+                Order::TakeOver(key, handover) => {
+                    if self.open(key).is_ok()
+                        && let Some((listener, _)) = self.open.get(&key)
+                    {
+                        tokio::task::spawn_local(tcp::take_over(listener.clone(), handover));
+                    }
+                }
                 Order::Stop(within, done) => {
                     self.stop(within).await;
                     let _ = done.send(());
@@ -167,6 +182,11 @@ impl Hands {
                 Order::Serve(table) => {
                     for (listener, _) in self.open.values() {
                         listener.serve(table.clone());
+                    }
+                    let is_gone =
+                        |key: &ListenKey| key.is_fallback() && !table.ports.contains_key(key);
+                    while let Some(key) = self.open.keys().copied().find(is_gone) {
+                        self.close(key).await;
                     }
                     self.table = table;
                 }
@@ -183,10 +203,16 @@ impl Hands {
         };
         let (table, budget) = (self.table.clone(), self.budget.clone());
         let listener = Rc::new(Listener::new(key, table, self.seed, budget));
-        let mut tasks = vec![serve(listener.clone(), protocol, key.address)?];
-        if key.address.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
-            tasks.push(tokio::task::spawn_local(serve_ipv6(listener.clone(), protocol)));
-        }
+        let tasks = if key.is_fallback() {
+            Vec::new()
+        } else if key.address.ip() != IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
+            vec![serve(listener.clone(), protocol, key.address)?]
+        } else if key.address.port() == PortSpec::DNS {
+            vec![dns_port::serve(listener.clone(), protocol)?]
+        } else {
+            let ipv4 = serve(listener.clone(), protocol, key.address)?;
+            vec![ipv4, tokio::task::spawn_local(serve_ipv6(listener.clone(), protocol))]
+        };
         self.show(key, Some(listener.counters.clone()));
         self.open.insert(key, (listener, tasks));
         Ok(())

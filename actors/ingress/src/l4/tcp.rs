@@ -5,7 +5,7 @@ use super::counters::add;
 use super::header::header;
 use super::listener::{Listener, Seat};
 use crate::hold::hold_while;
-use jaco_ingress_core::{PortTarget, Service, idle_timeout};
+use jaco_ingress_core::{PortTarget, ProxyEnds, Service, idle_timeout};
 use jaco_model::spec::Protocol;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
@@ -49,8 +49,10 @@ pub(super) fn open(address: SocketAddr) -> io::Result<TcpListener> {
 pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
     loop {
         match socket.accept().await {
-            Ok((stream, peer)) => {
-                tokio::task::spawn_local(talk(listener.clone(), stream, peer));
+            Ok((stream, client)) => {
+                let Ok(local) = stream.local_addr() else { continue };
+                let ends = ProxyEnds { client, local };
+                tokio::task::spawn_local(talk(listener.clone(), stream, ends, Vec::new()));
             }
             Err(error) => {
                 tracing::debug!(%error, "connection to a port not accepted");
@@ -60,7 +62,27 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
     }
 }
 
-async fn talk(listener: Rc<Listener>, client: TcpStream, peer: SocketAddr) {
+/// A connection that the proxy has accepted and does not serve.
+pub(crate) struct Handover {
+    pub(crate) stream: std::net::TcpStream,
+    pub(crate) ends: ProxyEnds,
+    /// The bytes that were read from it; the replica gets them first.
+    pub(crate) read: Vec<u8>,
+    /// Counts the connection against its client's limit until it is dropped.
+    pub(crate) guard: Box<dyn Send>,
+}
+
+/// Serves a connection of the proxy as if it had come to this listener.
+pub(super) async fn take_over(listener: Rc<Listener>, handover: Handover) {
+    let Handover { stream, ends, read, guard } = handover;
+    if let Ok(stream) = TcpStream::from_std(stream) {
+        talk(listener, stream, ends, read).await;
+    }
+    drop(guard);
+}
+
+async fn talk(listener: Rc<Listener>, client: TcpStream, ends: ProxyEnds, read: Vec<u8>) {
+    let ProxyEnds { client: peer, local: asked } = ends;
     let counters = listener.counters.clone();
 
     hold_while(|| listener.target().is_some_and(|(_, service)| service.awaits_successor)).await;
@@ -82,9 +104,11 @@ async fn talk(listener: Rc<Listener>, client: TcpStream, peer: SocketAddr) {
         prepare(&client)?;
         prepare(&upstream)?;
         if let Some(version) = target.options.proxy_protocol {
-            let asked = client.local_addr()?;
             upstream.write_all(&header(version, Protocol::Tcp, peer, asked)).await?;
         }
+        upstream.write_all(&read).await?;
+        add(&counters.received, read.len());
+        drop(read);
         tokio::select! {
             ended = copy::both(&client, &upstream, &counters, idle) => ended,
             () = seat.over() => Err(io::ErrorKind::TimedOut.into()),

@@ -7,6 +7,7 @@ mod admission;
 mod balance;
 mod crowd;
 mod expect;
+mod fallback;
 mod floods;
 mod h2c;
 mod health_checks;

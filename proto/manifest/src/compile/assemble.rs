@@ -61,6 +61,7 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
     networks::resolve_builtin(cx, &mut declared, &mut drafts);
     graph::let_awaited_services_end(&mut drafts);
+    port_checks::share_with_daemon(cx, &mut drafts);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = storage::volumes(cx, &name, volumes, &services);
@@ -314,6 +315,7 @@ fn finish(
         spec: spec.filter(|_| problems.errors.is_empty()),
         name_derived,
         problems,
+        notices: cx.notices,
         fields,
         not_in_version: later,
         wanted: BTreeMap::new(),

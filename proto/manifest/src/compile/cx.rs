@@ -26,6 +26,7 @@ pub(super) struct Cx {
     pub(super) errors: Vec<Problem>,
     pub(super) warnings: Vec<Problem>,
     pub(super) later: Vec<Problem>,
+    pub(super) notices: Vec<String>,
     pub(super) fields: Vec<Field>,
     /// Services by their `container_name`.
     pub(super) containers: BTreeMap<String, String>,
@@ -86,6 +87,10 @@ impl Cx {
     pub(super) fn warn(&mut self, place: &Place, message: impl Into<String>) {
         let code = ErrorCode::ValidationFailed;
         self.warnings.push(Problem::new(code, place.at, &place.path, message));
+    }
+
+    pub(super) fn notice(&mut self, place: &Place, message: &str) {
+        self.notices.push(format!("{}: {message}", place.path));
     }
 
     /// The candidate nearest to a word. Faults far beyond what one run reports get none, because

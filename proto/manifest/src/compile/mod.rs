@@ -137,6 +137,8 @@ pub struct Outcome {
     pub name_derived: bool,
     /// Errors and warnings.
     pub problems: Problems,
+    /// Sentences for the user that are not about a fault.
+    pub notices: Vec<String>,
     /// What became of each field, in the order of the files.
     pub fields: Vec<Field>,
     /// What is valid and what this version does not run: `validate` passes, `apply` refuses.

@@ -1,4 +1,4 @@
-//! Host ports: reserved ones, and two publishers of one.
+//! Host ports: reserved ones, those shared with the daemon, and two publishers of one.
 
 use super::cx::{Cx, Place, Spot};
 use super::service::Draft;
@@ -7,8 +7,8 @@ use crate::Problem;
 use jaco_model::ErrorCode;
 use jaco_model::spec::{NetworkMode, PortMode, PortSpec, Protocol};
 
-/// Ingress, API, peers and WireGuard.
-const RESERVED: [u16; 5] = [80, 443, 7000, 7001, 51820];
+/// API, peers and WireGuard.
+const RESERVED: [u16; 3] = [7000, 7001, 51820];
 
 struct Claim<'d> {
     draft: &'d Draft,
@@ -16,10 +16,61 @@ struct Claim<'d> {
     port: u16,
 }
 
+/// Rewrites the ports that Docker cannot publish because the daemon listens on them.
+pub(super) fn share_with_daemon(cx: &mut Cx, drafts: &mut [Draft]) {
+    for draft in drafts {
+        for Spot { value: port, place } in &mut draft.ports {
+            if draft.container.network_mode == NetworkMode::Host {
+                share_in_host_network(cx, port, place);
+            } else {
+                share(cx, port, place);
+            }
+        }
+    }
+}
+
+fn share(cx: &mut Cx, port: &mut PortSpec, place: &Place) {
+    let Some(number) = port.published else { return };
+    if (number, port.protocol) == (PortSpec::HTTPS, Protocol::Udp) {
+        port.published = None;
+        cx.notice(place, "443/udp is not opened: the ingress has no HTTP/3, and clients use TCP");
+    }
+    if port.is_shared() && port.mode == PortMode::Host {
+        port.mode = PortMode::Ingress;
+        let share = if port.is_fallback() { "what no route claims" } else { "its traffic" };
+        let message = format!(
+            "port {number} is published with mode: ingress, because JACO listens on it too: every \
+             node passes on {share}, and the service sees a node's address instead of the client's"
+        );
+        cx.warn(place, message);
+    }
+    if port.is_fallback() && number == PortSpec::HTTP && !port.options.is_default() {
+        cx.warn(place, "x-jaco has no effect: port 80 gets requests, with X-Forwarded-For");
+    }
+}
+
+fn share_in_host_network(cx: &mut Cx, port: &mut PortSpec, place: &Place) {
+    let number = port.published.unwrap_or(port.target);
+    let bound = PortSpec { published: Some(number), ..port.clone() };
+    let condition = match number {
+        PortSpec::HTTP | PortSpec::HTTPS => "on a node with ingress.enabled: false",
+        _ if bound.is_shared() => "on single addresses, not on 0.0.0.0",
+        _ => return,
+    };
+    port.published = None;
+    if bound.is_shared() {
+        let message = format!(
+            "JACO listens on port {number}: with network_mode: host the service can bind it only \
+             {condition}; leave network_mode out to share the port"
+        );
+        cx.warn(place, message);
+    }
+}
+
 /// Checks the host ports of all enabled services.
 pub(super) fn check(cx: &mut Cx, services: &Services<'_>) {
     let claims: Vec<Claim<'_>> = services.iter().flat_map(claims_of).collect();
-    for claim in claims.iter().filter(|claim| is_reserved(claim)) {
+    for claim in claims.iter().filter(|claim| RESERVED.contains(&claim.port)) {
         cx.push(reserved(claim));
     }
     let mut by_port: Vec<&Claim<'_>> = claims.iter().collect();
@@ -40,12 +91,6 @@ fn claims_of(draft: &Draft) -> Vec<Claim<'_>> {
     let host = draft.container.network_mode == NetworkMode::Host;
     let port = |spot: &Spot<PortSpec>| spot.value.published.or(host.then_some(spot.value.target));
     draft.ports.iter().filter_map(|spot| Some(Claim { draft, spot, port: port(spot)? })).collect()
-}
-
-/// Port 53 belongs to the bridges' gateways, so only an address of one's own leaves them alone.
-fn is_reserved(claim: &Claim<'_>) -> bool {
-    let everywhere = claim.spot.value.host_ip.is_none_or(|ip| ip.is_unspecified());
-    RESERVED.contains(&claim.port) || (claim.port == 53 && everywhere)
 }
 
 /// `mode: host` ports of different services may live on different nodes.
@@ -70,8 +115,6 @@ fn reserved(claim: &Claim<'_>) -> Problem {
     let Place { at, path } = &claim.spot.place;
     let port = claim.port;
     let use_of = match port {
-        80 | 443 => "ingress; use a route or another host port",
-        53 => "names of containers; name a host_ip or use another host port",
         7000 => "the API; use another host port",
         7001 => "peers; use another host port",
         _ => "WireGuard; use another host port",

@@ -105,6 +105,26 @@ pub struct PortSpec {
     pub options: PortOptions,
 }
 
+impl PortSpec {
+    /// The port of HTTP, which the ingress has.
+    pub const HTTP: u16 = 80;
+    /// The port of HTTPS, which the ingress has.
+    pub const HTTPS: u16 = 443;
+    /// The port of DNS, which the gateway of each bridge has.
+    pub const DNS: u16 = 53;
+
+    /// Whether it has no socket of its own, and gets from the ingress what no route claims.
+    pub fn is_fallback(&self) -> bool {
+        self.protocol == Protocol::Tcp && matches!(self.published, Some(Self::HTTP | Self::HTTPS))
+    }
+
+    /// Whether it shares its number with a listener of the daemon: the ingress, or the DNS responder.
+    pub fn is_shared(&self) -> bool {
+        let is_everywhere = self.host_ip.is_none_or(|ip| ip.is_unspecified());
+        self.is_fallback() || (self.published == Some(Self::DNS) && is_everywhere)
+    }
+}
+
 /// How a published port is balanced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortOptions {

@@ -1,0 +1,66 @@
+//! Sorts connections to the HTTPS port by their server name (SNI): those that no route claims go
+//! unopened to the service that publishes port 443.
+
+use super::crowd::Seat;
+use super::driver::Shared;
+use crate::l4::Handover;
+use jaco_ingress_core::ProxyEnds;
+use rustls::server::{Accepted, Acceptor};
+use std::io;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
+
+/// Bytes that are read in search of a ClientHello.
+const HELLO_MAX: usize = 64 << 10;
+
+/// Reads the ClientHello. Returns `None` when the connection was handed over, with its seat.
+///
+/// # Errors
+/// When the connection ends before, or is not TLS and no service takes it.
+pub(super) async fn accept(
+    shared: &Shared,
+    mut stream: TcpStream,
+    ends: ProxyEnds,
+    is_trusted: bool,
+    seat: &mut Option<Seat>,
+) -> io::Result<Option<StartHandshake<TcpStream>>> {
+    let key = shared.table.load().tls_fallback(ends.local.ip());
+    let Some((key, balancer)) = key.zip(shared.config.passthrough.as_ref()) else {
+        return LazyConfigAcceptor::new(Acceptor::default(), stream).await.map(Some);
+    };
+    let is_claimed = |hello: &Accepted| match hello.client_hello().server_name() {
+        Some(name) => {
+            let name = name.trim_end_matches('.').to_ascii_lowercase();
+            shared.table.load().sites.host(&name).is_some()
+        }
+        // A proxy in front may ask for every route without a name.
+        None => is_trusted && shared.certificates.default_domain().is_some(),
+    };
+    let mut read = Vec::with_capacity(2_048);
+    if let Some(hello) = read_hello(&mut stream, &mut read).await?.filter(is_claimed) {
+        return Ok(Some(StartHandshake::from_parts(hello, stream)));
+    }
+    let (stream, guard) = (stream.into_std()?, Box::new(seat.take()));
+    balancer.take_over(key, Handover { stream, ends, read, guard });
+    Ok(None)
+}
+
+/// Keeps all that it reads in `read`. Returns `None` for another protocol.
+async fn read_hello(stream: &mut TcpStream, read: &mut Vec<u8>) -> io::Result<Option<Accepted>> {
+    let mut acceptor = Acceptor::default();
+    while read.len() < HELLO_MAX {
+        let count = stream.read_buf(read).await?;
+        if count == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let mut fresh = &read[read.len() - count..];
+        while !fresh.is_empty() && acceptor.read_tls(&mut fresh)? > 0 {}
+        match acceptor.accept() {
+            Ok(None) => {}
+            Ok(hello) => return Ok(hello),
+            Err(_) => break,
+        }
+    }
+    Ok(None)
+}
