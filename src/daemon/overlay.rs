@@ -73,7 +73,12 @@ impl Site<'_> {
             }
         }
         let isolation = &self.config.isolation;
+        let ingress = &self.config.ingress;
+        let is_public =
+            |at: &&SocketAddr| ingress.enabled && at.is_ipv4() && !at.ip().is_loopback();
+        let public = ingress.http_addr.iter().chain(&ingress.https_addr).filter(is_public);
         let mut options = jaco_firewall_core::Options {
+            ingress_ports: public.map(SocketAddr::port).collect(),
             host_ports: isolation.host_ports.iter().copied().collect(),
             block_metadata: isolation.block_metadata,
             ..jaco_firewall_core::Options::default()

@@ -4,8 +4,9 @@ use crate::chain::{Broken, Chain, Link};
 use crate::links::View;
 use crate::seat::Seat;
 use crate::subject::Port;
+use jaco_model::NodeId;
 use jaco_model::entity::{Block, Node, Scope};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Ports of nodes that containers never reach.
 const CONTROL_PORTS: [u16; 6] = [7000, 7001, 51820, 2375, 2376, 2377];
@@ -20,6 +21,10 @@ pub(crate) fn explain(
     at: Ipv4Addr,
     port: Option<&Port>,
 ) {
+    if port.is_some_and(|port| open_on_own_node(view, chain, source, at, port)) {
+        view.isolation_link(chain, source.node());
+        return;
+    }
     chain.add("target", "state", target(view, source, at, port));
     if !view.state.pool().contains(&at) {
         chain.add("network", "state", way_out(view, source));
@@ -33,6 +38,56 @@ pub(crate) fn explain(
             chain.add("way_out", "state", Ok(detail));
         }
     }
+}
+
+/// Adds the address of a domain, and returns it. Of several, that of the source's own node is taken:
+/// the strictest rules hold there.
+pub(crate) fn resolve(
+    view: View<'_>,
+    chain: &mut Chain,
+    node: Option<&NodeId>,
+    domain: &str,
+) -> Option<Ipv4Addr> {
+    let all = view.known.resolved.iter().flatten().flatten().filter_map(|address| match address {
+        IpAddr::V4(address) => Some(*address),
+        IpAddr::V6(_) => None,
+    });
+    let found = all.min_by_key(|at| node_at(view, *at).map(|owner| &owner.id) != node);
+    let link = found.map(|at| format!("{domain} resolves to {at}")).ok_or_else(|| {
+        let detail = format!("{domain} is no replica, and has no public IPv4 address");
+        Broken::new("dns", detail, "name a replica, or a domain with an A record")
+    });
+    chain.add("dns", "dns", link);
+    found
+}
+
+/// Adds the links to a port that the filter of the source's own node opens; `false` for any other.
+fn open_on_own_node(
+    view: View<'_>,
+    chain: &mut Chain,
+    source: &Seat<'_>,
+    at: Ipv4Addr,
+    port: &Port,
+) -> bool {
+    let (node, number) = (source.node(), port.number);
+    let is_gateway = view.state.blocks_on(node).any(|(_, block)| block.gateway() == at);
+    let is_own = node_at(view, at).is_some_and(|owner| owner.id == *node)
+        || (is_gateway && number != NAMES_PORT);
+    let table = view.facts(node).and_then(|facts| facts.filter.table.as_ref());
+    let Some(table) = table.filter(|_| is_own) else { return false };
+    let published =
+        if port.protocol == "udp" { &table.published_udp } else { &table.published_tcp };
+    let host = view.host(node);
+    if table.host_ports.contains(&number) {
+        let detail = format!("{at} is {host}, whose `isolation.host_ports` has {number}");
+        chain.add("target", &host, Ok(detail));
+    } else if published.contains(&number) {
+        chain.add("target", &host, Ok(format!("{at} is {host}, where {number} is public")));
+        chain.add("network", "state", way_out(view, source));
+    } else {
+        return false;
+    }
+    true
 }
 
 fn target(view: View<'_>, source: &Seat<'_>, at: Ipv4Addr, port: Option<&Port>) -> Link {

@@ -88,6 +88,12 @@ pub struct Table {
     pub allowed: Vec<bool>,
     /// Addresses of the flows that are fenced off.
     pub fenced: BTreeSet<Ipv4Addr>,
+    /// Ports of the host that are open to all its containers.
+    pub host_ports: BTreeSet<u16>,
+    /// TCP ports of the host that are open to containers with a way out.
+    pub published_tcp: BTreeSet<u16>,
+    /// UDP ports likewise.
+    pub published_udp: BTreeSet<u16>,
 }
 
 /// A node's part of the mesh.

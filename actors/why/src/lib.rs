@@ -34,7 +34,7 @@ use jaco_model::{Fault, NodeId};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use subject::Subject;
+use subject::{End, Subject};
 
 /// A question about one state.
 #[derive(Clone, Debug)]
@@ -69,10 +69,12 @@ impl Case {
         looks
     }
 
-    /// The host that a question about the front door is about: whoever explains resolves it.
+    /// The host that a question is about: whoever explains resolves it.
     pub fn host(&self) -> Option<&str> {
         match &self.subject {
-            Subject::Route { host, .. } | Subject::Cert { host } => Some(host),
+            Subject::Route { host, .. }
+            | Subject::Cert { host }
+            | Subject::Path { to: End::Domain(host), .. } => Some(host),
             _ => None,
         }
     }

@@ -61,7 +61,7 @@ enum Leads<'s> {
     Out(Seat<'s>, Ipv4Addr),
 }
 
-/// `None` while an end has no container.
+/// `None` while an end has no container or no address.
 fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
     let source = Seat::of(state, from.instance(state)?);
     Some(match to {
@@ -69,6 +69,7 @@ fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
             let target = Seat::of(state, slot.instance(state)?);
             Leads::To(Box::new(Way::of(source, target, None)))
         }
+        End::Domain(_) => return None,
         End::Address(called) => {
             let at = state
                 .slot_targets(source.node(), &BTreeMap::new())
@@ -85,6 +86,9 @@ fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
 
 /// Whom to ask what.
 pub(crate) fn looks(state: &State, from: &Slot, to: &End) -> BTreeMap<NodeId, Look> {
+    if let (End::Domain(_), Some(source)) = (to, from.instance(state)) {
+        return [(source.node.clone(), Look::default())].into();
+    }
     match leads(state, from, to) {
         None => BTreeMap::new(),
         Some(Leads::Out(source, at)) => {
@@ -115,6 +119,7 @@ pub(crate) fn explain(view: View<'_>, from: &Slot, to: &End, port: Option<&Port>
     let end = match to {
         End::Slot(slot) => slot.replica.to_string(),
         End::Address(address) => address.to_string(),
+        End::Domain(domain) => domain.clone(),
     };
     let suffix = port.map(|port| format!(":{}/{}", port.number, port.protocol));
     let suffix = suffix.unwrap_or_default();
@@ -124,6 +129,12 @@ pub(crate) fn explain(view: View<'_>, from: &Slot, to: &End, port: Option<&Port>
     if let End::Slot(slot) = to {
         container_link(view, &mut chain, "target", slot);
     }
+    let mut resolved = None;
+    if let End::Domain(domain) = to {
+        let node = from.instance(view.state).map(|source| &source.node);
+        resolved = address::resolve(view, &mut chain, node, domain).map(End::Address);
+    }
+    let to = resolved.as_ref().unwrap_or(to);
     match leads(view.state, from, to) {
         None => {}
         Some(Leads::Out(source, at)) => address::explain(view, &mut chain, &source, at, port),

@@ -33,6 +33,7 @@ pub(crate) struct Slot {
 pub(crate) enum End {
     Slot(Slot),
     Address(Ipv4Addr),
+    Domain(String),
 }
 
 /// A port and its protocol.
@@ -103,8 +104,10 @@ fn host_and_path(text: &str) -> Result<(String, String), Fault> {
 fn path(state: &State, from: &str, to: &str) -> Result<Subject, Fault> {
     let from = known_slot(state, from)?;
     let (to, port) = split_port(to)?;
+    let is_domain = to.contains('.') && !to.contains('/') && to.parse::<InstanceId>().is_err();
     let to = match to.parse::<Ipv4Addr>() {
         Ok(address) => End::Address(address),
+        Err(_) if is_domain && find_slot(state, to).is_none() => End::Domain(host_and_path(to)?.0),
         Err(_) => End::Slot(known_slot(state, to)?),
     };
     Ok(Subject::Path { from, to, port })

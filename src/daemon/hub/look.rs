@@ -83,7 +83,11 @@ async fn filter(look: &Look, fault: Option<String>) -> Filter {
 
 fn table(look: &Look, found: &Ruleset) -> Table {
     let ends = look.flows.iter().flat_map(|flow| [flow.from, flow.to]);
+    let [host_ports, published_tcp, published_udp] = found.open_ports();
     Table {
+        host_ports,
+        published_tcp,
+        published_udp,
         rules: found.rule_count(),
         allowed: look.flows.iter().map(|flow| found.allows(flow.from, flow.to)).collect(),
         fenced: ends.filter(|address| found.fences(*address)).collect(),

@@ -175,6 +175,11 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
             let closed = node.dial("tcp", &format!("{outside}:9103"))?;
             ensure!(closed.code != Some(0), "a port of 127.0.0.1 answers at {outside}");
         }
+        let (at, caller) = c.containers("shop")?.into_iter().next().context("no replica")?;
+        for (protocol, port) in [("tcp", 443), ("tcp", 9101), ("udp", 9102)] {
+            let own = format!("{}:{port}", c.node(at).host().address());
+            c.node(at).exec(&caller.id, &["client", "dial", protocol, &own, "hello"])?.exits(0)?;
+        }
         let other = json!({ "ports": ["9101:8080"] });
         let other = Stack::new("other", json!({ "services": { "web": probe(other) } }))?;
         let refused = c.node(1).jaco(&["apply", &other.path()])?;

@@ -51,7 +51,7 @@ pub fn ruleset(policy: &Policy) -> Ruleset {
         ("pre", chain(filter, Hook::Prerouting, RAW - 10, pre(policy, &lengths))),
         ("nat_pre", chain(ChainKind::Nat, Hook::Prerouting, DESTINATION_NAT - 1, nat_pre())),
         ("forward", chain(filter, Hook::Forward, FILTER - 5, forward(policy, &lengths))),
-        ("input", chain(filter, Hook::Input, FILTER - 5, input(policy))),
+        ("input", chain(filter, Hook::Input, FILTER - 5, input(policy, &lengths))),
         ("output", chain(filter, Hook::Output, FILTER - 5, output(policy))),
         ("nat_post", chain(ChainKind::Nat, Hook::Postrouting, SOURCE_NAT - 1, nat_post(policy))),
         ("clamp", chain(filter, Hook::Forward, MANGLE, clamp())),
@@ -136,7 +136,7 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
 }
 
 /// What containers and other nodes reach on this host.
-fn input(policy: &Policy) -> Vec<Rule> {
+fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let bridge = || Builder::ipv4().bridge(In);
     let own = [Part::InName, Part::Address(Destination)];
     let gateway = || bridge().listed(&own, sets::BRIDGE_GW);
@@ -144,15 +144,22 @@ fn input(policy: &Policy) -> Vec<Rule> {
     let port = |rule: Builder, protocol, set: &str| {
         rule.protocol(protocol).listed(&[Part::Port], set).accept()
     };
-    vec![
+    let mut rules = vec![
         bridge().established().accept(),
         gateway().protocol(UDP).port(53).accept(),
         gateway().protocol(TCP).port(53).accept(),
         gateway().echo_request().accept(),
-        port(bridge(), TCP, sets::PUBLISHED_TCP),
-        port(bridge(), UDP, sets::PUBLISHED_UDP),
         port(bridge(), TCP, sets::HOST_PORTS),
         port(bridge(), UDP, sets::HOST_PORTS),
+    ];
+    // A published port would be a way out of an internal network.
+    for &len in lengths {
+        let closed = bridge().listed(&[Part::Block(Source, len)], &sets::no_egress(len));
+        rules.push(closed.unlisted(&[Part::Address(Source)], sets::OPEN).drop("host"));
+    }
+    rules.extend([
+        port(bridge(), TCP, sets::PUBLISHED_TCP),
+        port(bridge(), UDP, sets::PUBLISHED_UDP),
         Builder::new().bridge(In).drop("host"),
         Builder::ipv4().mesh(In).established().accept(),
         node().protocol(UDP).port(PROBE_PORT).accept(),
@@ -165,7 +172,8 @@ fn input(policy: &Policy) -> Vec<Rule> {
             .not_loopback(In)
             .within(Destination, policy.pool)
             .drop("foreign_in"),
-    ]
+    ]);
+    rules
 }
 
 /// Nothing of the pool leaves this host in clear text.

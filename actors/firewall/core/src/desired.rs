@@ -5,7 +5,8 @@ use crate::prefix::Prefix;
 use crate::settings::Options;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, InstanceState, Node, Scope};
-use jaco_state::{Seats, State};
+use jaco_model::spec::{PortMode, PortSpec, Protocol};
+use jaco_state::{Seats, State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -42,6 +43,7 @@ pub(crate) fn policy(
         state.is_reachable(instance, me)
             || slot_targets.values().any(|to| own.values().any(|at| at == to))
     });
+    let published = |protocol| &published(state, me, protocol) - &options.control_ports;
     Some(Policy {
         slot_sources: slot_sources(state, me, in_use),
         slot_targets,
@@ -52,11 +54,29 @@ pub(crate) fn policy(
         bridges,
         scopes,
         node_addresses: state.nodes.values().flat_map(|node| addresses(node)).collect(),
+        published_tcp: &published(Protocol::Tcp) | &options.ingress_ports,
+        published_udp: published(Protocol::Udp),
         host_ports: options.host_ports.clone(),
         control_ports: options.control_ports.clone(),
         block_metadata: options.block_metadata,
         ..Policy::closed(plan.pool.into(), plan.mesh_range().into())
     })
+}
+
+/// The ports that services publish at this node's address. The others stay closed: a program of the
+/// host may listen on the same number.
+fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
+    let is_own = |ip| state.nodes.get(me).is_some_and(|node| addresses(node).any(|own| own == ip));
+    let is_open = |port: &&PortSpec| {
+        port.protocol == protocol
+            && !port.is_fallback()
+            && port.host_ip.is_none_or(|ip| ip.is_unspecified() || is_own(ip))
+    };
+    let all = routed_specs(state).flat_map(|spec| spec.services.values());
+    let balanced = all.flat_map(|it| &it.ports).filter(|port| port.mode == PortMode::Ingress);
+    let local = state.instances_on(me).filter_map(|instance| state.specs_of(instance));
+    let direct = local.flat_map(|(_, it)| &it.ports).filter(|port| port.mode == PortMode::Host);
+    balanced.chain(direct).filter(is_open).filter_map(|port| port.published).collect()
 }
 
 /// What containers in several networks need.

@@ -5,7 +5,7 @@
 
 use crate::expr::Expr;
 use crate::prefix::Prefix;
-use crate::sets::{FENCE, allow_len};
+use crate::sets::{FENCE, HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -131,6 +131,15 @@ impl Ruleset {
     pub fn fences(&self, address: Ipv4Addr) -> bool {
         let fence = self.sets.get(FENCE);
         fence.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
+    }
+
+    /// The ports of the host that are open to containers: the operator's, and those published for
+    /// TCP and for UDP.
+    pub fn open_ports(&self) -> [BTreeSet<u16>; 3] {
+        [HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP].map(|name| {
+            let elements = self.sets.get(name).into_iter().flat_map(|set| &set.elements);
+            elements.filter_map(|port| Some(u16::from_be_bytes(*port.first_chunk()?))).collect()
+        })
     }
 
     /// Elements in all sets.

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub struct Options {
     /// Ports of this host that containers may reach.
     pub host_ports: BTreeSet<u16>,
+    /// TCP ports on which the ingress of this node serves everybody.
+    pub ingress_ports: BTreeSet<u16>,
     /// Whether the metadata address of clouds is closed to containers.
     pub block_metadata: bool,
     /// Ports of nodes that containers must not reach.
@@ -18,6 +20,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             host_ports: BTreeSet::new(),
+            ingress_ports: BTreeSet::new(),
             block_metadata: false,
             control_ports: [7000, 7001, 51820, 2375, 2376, 2377].into(),
         }

@@ -40,6 +40,8 @@ fn facts(world: &World, node: &NodeId, look: &Look) -> Facts {
         filter: Filter {
             table: Some(Table {
                 rules: 61,
+                host_ports: [9100].into(),
+                published_tcp: [443].into(),
                 allowed: look.flows.iter().map(|flow| allows(world, *flow)).collect(),
                 ..Table::default()
             }),

@@ -147,7 +147,9 @@ fn may_enter(policy: &Policy, packet: &Packet, iif: &str) -> bool {
     let has_ports = [6, 17].contains(&packet.protocol);
     let is_dns = has_ports && packet.port == 53;
     let is_host_port = has_ports && policy.host_ports.contains(&packet.port);
-    is_gateway && (is_dns || is_echo) || is_published || is_host_port
+    let is_closed = policy.bridges.values().any(|b| b.internal && b.block.contains(packet.source))
+        && !policy.open.contains(&packet.source);
+    is_gateway && (is_dns || is_echo) || is_published && !is_closed || is_host_port
 }
 
 fn packets() -> impl Strategy<Value = Packet> {

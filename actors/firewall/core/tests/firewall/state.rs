@@ -10,8 +10,8 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, FailureAction, NetworkAttachment, NetworkSpec, NodeLossAction,
-    NodeLossPolicy, Placement, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec,
-    UpdateOrder, UpdatePolicy,
+    NodeLossPolicy, Placement, PortMode, PortOptions, PortSpec, Protocol, RestartCondition,
+    RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
 };
 use jaco_model::{
     ClusterId, DeploymentName, Generation, Identity, Millis, NodeId, NodeName, RequestId, Revision,
@@ -256,4 +256,32 @@ fn a_container_in_several_networks_may_use_its_default_route_for_all() {
     ended.status.state = InstanceState::Stopped;
     state.instances.insert(id, Arc::new(ended));
     assert!(policy_of(state).unwrap().detours.is_empty());
+}
+
+#[test]
+fn ports_that_are_published_at_the_nodes_address_are_open_to_containers() {
+    let ports = [
+        (8080, Protocol::Tcp, None, PortMode::Ingress),
+        (8081, Protocol::Udp, None, PortMode::Ingress),
+        (8082, Protocol::Tcp, None, PortMode::Host),
+        (8083, Protocol::Tcp, Some("127.0.0.1"), PortMode::Ingress),
+        (2375, Protocol::Tcp, None, PortMode::Ingress),
+    ];
+    let ports = ports.map(|(number, protocol, address, mode)| PortSpec {
+        name: None,
+        target: number,
+        published: Some(number),
+        protocol,
+        host_ip: address.map(ip),
+        mode,
+        app_protocol: None,
+        options: PortOptions::default(),
+    });
+    let Command::Apply(mut apply) = wish() else { panic!("not an apply") };
+    apply.spec.services.values_mut().for_each(|service| service.ports = ports.to_vec());
+    let mut commands = vec![init(Some(Ipam::default())), Command::Apply(apply)];
+    assert_eq!(policy_of(state(commands.clone())).unwrap().published_tcp, [8080].into());
+    commands.push(place());
+    let table = jaco_firewall_core::ruleset(&policy_of(state(commands)).unwrap());
+    assert_eq!(table.open_ports(), [[].into(), [8080, 8082].into(), [8081].into()]);
 }
