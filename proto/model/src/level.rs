@@ -87,6 +87,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
     {
         return Some(("a service on port 80, 443 or 53", COMPOSE));
     }
+    if apply.spec.routes.iter().any(|route| route.options.matches_characters) {
+        return Some(("a route whose path matches by characters", COMPOSE));
+    }
     if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
         return Some(("partition: stop", LEASES));
     }

@@ -10,6 +10,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct HostRoutes {
     by_path: Names<Arc<Route>>,
+    /// Those that match by characters, the longest path first.
+    by_characters: Vec<Arc<Route>>,
     /// `None` when no route has a guard that could be meant instead of another.
     spellings: Option<Box<Spellings>>,
 }
@@ -19,7 +21,7 @@ pub struct HostRoutes {
 struct Spellings {
     /// By path without regard to capitals.
     by_folded_path: Names<SameButCase>,
-    /// Those whose own path can be read in several ways. Hardly anybody writes one.
+    /// Those whose own path can be read in several ways, or matches by characters.
     ambiguous: Vec<Arc<Route>>,
     /// Whether a request without capitals can mean a route with some.
     has_capitals: bool,
@@ -48,9 +50,12 @@ impl HostRoutes {
         self.by_path.get(path)
     }
 
-    /// The route with the longest path at a segment's border, for a path that is normalised.
+    /// The route with the longest path that takes this one, which is normalised.
     pub fn prefix(&self, path: &str) -> Option<&Arc<Route>> {
-        self.by_path.prefix(path)
+        let whole = self.by_path.prefix(path);
+        let partial = self.by_characters.iter().find(|route| path.starts_with(&route.spec.path));
+        let Some(partial) = partial else { return whole };
+        whole.filter(|whole| whole.spec.path.len() > partial.spec.path.len()).or(Some(partial))
     }
 
     /// The routes by path.
@@ -120,7 +125,7 @@ impl HostRoutes {
         let ambiguous = self.spellings.iter().flat_map(|spellings| &spellings.ambiguous);
         for route in ambiguous {
             let path = reading.read(&route.spec.path).unwrap_or_default();
-            if is_below(read, path.trim_end_matches('/')) {
+            if takes(route, &path, read) {
                 longest.add(path.len(), route);
             }
         }
@@ -130,8 +135,9 @@ impl HostRoutes {
 
 impl Spellings {
     fn new(routes: &Names<Arc<Route>>) -> Spellings {
-        let (ambiguous, clear): (Vec<_>, Vec<_>) =
-            routes.iter().cloned().partition(|route| is_ambiguous(&route.spec.path));
+        let (ambiguous, clear): (Vec<_>, Vec<_>) = routes.iter().cloned().partition(|route| {
+            is_ambiguous(&route.spec.path) || route.spec.options.matches_characters
+        });
         let mut by_folded_path: Vec<SameButCase> = Vec::new();
         let mut sorted: Vec<_> =
             clear.into_iter().map(|route| (folded(&route.spec.path), route)).collect();
@@ -160,7 +166,7 @@ impl Spellings {
         }
         for route in &self.ambiguous {
             let path = folded(&reading.read(&route.spec.path).unwrap_or_default());
-            if is_below(&read, path.trim_end_matches('/')) {
+            if takes(route, &path, &read) {
                 longest.add(path.len(), route);
             }
         }
@@ -187,9 +193,12 @@ impl<'r> Longest<'r> {
     }
 }
 
-/// Whether a path is this one or lies below it.
-fn is_below(path: &str, prefix: &str) -> bool {
-    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Whether a route whose path is read as `prefix` takes a path. A reading may drop the last slash of
+/// either.
+fn takes(route: &Route, prefix: &str, path: &str) -> bool {
+    let is_open_ended = route.spec.options.matches_characters && !route.spec.path.ends_with('/');
+    path.strip_prefix(prefix.trim_end_matches('/'))
+        .is_some_and(|rest| is_open_ended || rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Of routes with one path the last is taken.
@@ -198,7 +207,10 @@ impl FromIterator<Arc<Route>> for HostRoutes {
         let by_path: Names<Arc<Route>> = routes.into_iter().collect();
         let is_guarded = by_path.len() > 1 && by_path.iter().any(|route| route.has_guards());
         let spellings = is_guarded.then(|| Box::new(Spellings::new(&by_path)));
-        HostRoutes { by_path, spellings }
+        let partial = by_path.iter().filter(|route| route.spec.options.matches_characters);
+        // A path sorts after its prefixes.
+        let by_characters = partial.rev().cloned().collect();
+        HostRoutes { by_path, by_characters, spellings }
     }
 }
 

@@ -171,13 +171,7 @@ impl Route {
 
     /// Whether something may keep a request from its service.
     pub fn has_guards(&self) -> bool {
-        let options = &self.spec.options;
-        options.basic_auth.is_some()
-            || options.rate_limit.is_some()
-            || options.maintenance.is_some()
-            || !(options.methods.is_empty()
-                && options.ip_allow.is_empty()
-                && options.ip_deny.is_empty())
+        self.spec.options.has_guards()
     }
 
     /// Whether it asks for a password that is not for its service.

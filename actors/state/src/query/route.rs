@@ -35,13 +35,10 @@ pub fn routes_of_host<'a>(state: &'a State, host: &str) -> Vec<RouteOf<'a>> {
     }
 }
 
-/// The route with the longest path at a segment's border.
+/// The route with the longest path that takes this one.
 pub fn route_of_path<'a>(routes: &[RouteOf<'a>], path: &str) -> Option<RouteOf<'a>> {
-    let holds = |prefix: &str| {
-        path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            || prefix.is_empty()
-    };
-    let fitting = routes.iter().filter(|(_, route)| holds(&route.path));
+    let holds = |it: &RouteSpec| it.path.is_empty() || it.options.covers(&it.path, path);
+    let fitting = routes.iter().filter(|(_, route)| holds(route));
     fitting.max_by_key(|(_, route)| route.path.len()).copied()
 }
 

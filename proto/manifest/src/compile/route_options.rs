@@ -87,6 +87,8 @@ fn small(cx: &mut Cx, fields: &Fields<'_>, decoded: &mut Decoded) {
     decoded.verify = fields.boolean(cx, "verify").unwrap_or_default();
     let options = &mut decoded.options;
     options.strip_path = fields.boolean(cx, "strip_path").unwrap_or_default();
+    let units = [("segments", false), ("characters", true)];
+    options.matches_characters = fields.choice(cx, "path_match", &units).unwrap_or_default();
     options.https_redirect = fields.boolean(cx, "https_redirect").unwrap_or(true);
     options.acme_passthrough = fields.boolean(cx, "acme_passthrough").unwrap_or_default();
     options.compress = fields.boolean(cx, "compress").unwrap_or_default();

@@ -4,7 +4,7 @@ use super::cx::{Cx, Item};
 use crate::Reason;
 
 /// An absolute prefix without query and `..`; `/` is every path.
-pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
+pub(super) fn decode(cx: &mut Cx, item: &Item<'_>, by_characters: bool) -> Option<String> {
     let text = item.text(cx)?;
     let fault = if !text.is_empty() && !text.starts_with('/') {
         Some("starts with /")
@@ -24,7 +24,7 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
                        everything below it";
         cx.warn(&item.place, message);
     }
-    Some(encoded(text.trim_end_matches('/')))
+    Some(encoded(if by_characters && text != "/" { text } else { text.trim_end_matches('/') }))
 }
 
 /// The text with the escapes that a browser makes (WHATWG URL, path percent-encode set); what is

@@ -92,7 +92,8 @@ pub(super) fn decode_of_service(
     item.list(cx).iter().filter_map(|item| route(cx, item, Some(service))).collect()
 }
 
-fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -> Option<Route> {
+/// Decodes one route; one with an `owner` names no service.
+pub(super) fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -> Option<Route> {
     let fields = item.map(cx, &ROUTE);
     let named = fields.get("service");
     if let (Some(_), Some(item)) = (owner, &named) {
@@ -109,7 +110,7 @@ fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -> Option<Ro
     let domain = domain::decode(cx, &domain_item)?;
     let path = fields.get("path");
     let path_text = match &path {
-        Some(item) => route_path::decode(cx, item)?,
+        Some(item) => route_path::decode(cx, item, decoded.options.matches_characters)?,
         None => String::new(),
     };
     let challenge = challenge(cx, &fields, &domain);

@@ -1,8 +1,8 @@
 //! Routes: which requests reach which port of which service, and what is done to them on the way.
 //!
 //! `proto/manifest` is the only maker: domains are lower case A-labels without a trailing dot,
-//! paths absolute without a trailing slash (the empty one takes all), header names lower case and
-//! legal, networks parsed.
+//! paths absolute (the empty one takes all) and, unless they match by characters, without a trailing
+//! slash, header names lower case and legal, networks parsed.
 
 use crate::{DeploymentName, Millis, ServiceName};
 use ipnet::IpNet;
@@ -91,6 +91,9 @@ pub enum Challenge {
 pub struct RouteOptions {
     /// Remove the path of the route before the request goes on.
     pub strip_path: bool,
+    /// The path may end within a segment of the request's: `/admin` takes `/administrator`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub matches_characters: bool,
     /// 308 to HTTPS once there is a certificate.
     pub https_redirect: bool,
     /// Before the first certificate: 503 instead of plain HTTP.
@@ -155,10 +158,27 @@ fn pages<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<u16, String>, D:
     pages.into_iter().map(|(key, page)| Ok((status(&key)?, page))).collect()
 }
 
+impl RouteOptions {
+    /// Whether a route with these options and the path `prefix` takes a path.
+    pub fn covers(&self, prefix: &str, path: &str) -> bool {
+        let is_border = |rest: &str| rest.is_empty() || rest.starts_with('/');
+        path.strip_prefix(prefix).is_some_and(|rest| self.matches_characters || is_border(rest))
+    }
+
+    /// Whether something may keep a request from its service.
+    pub fn has_guards(&self) -> bool {
+        self.basic_auth.is_some()
+            || self.rate_limit.is_some()
+            || self.maintenance.is_some()
+            || !(self.methods.is_empty() && self.ip_allow.is_empty() && self.ip_deny.is_empty())
+    }
+}
+
 impl Default for RouteOptions {
     fn default() -> RouteOptions {
         RouteOptions {
             strip_path: false,
+            matches_characters: false,
             https_redirect: true,
             tls_pending_refuse: false,
             acme_passthrough: false,

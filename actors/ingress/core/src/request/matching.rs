@@ -24,7 +24,7 @@ impl Table {
 /// The route of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found<'p> {
-    /// Its path decides: the longest one at a segment's border.
+    /// Its path decides: the longest one that fits.
     pub route: Arc<Route>,
     /// Routes whose guards hold as well, since some services would read the path as theirs.
     pub guards: Vec<Arc<Route>>,
@@ -48,13 +48,36 @@ impl Site {
         let is_bad = has_nul(sent) || is_maze(sent);
         let path = normalise(sent).filter(|_| !is_bad).ok_or(NotFound::BadPath)?;
         let route = self.routes.prefix(&path).ok_or(NotFound::NoRoute)?;
-        let guards = self.routes.guards(sent, &path, route).map_err(|Climbs| NotFound::BadPath)?;
-        // The service sees the rest alone, where less lies above.
-        let rest = path.get(route.spec.path.len()..).unwrap_or_default();
-        if route.spec.options.strip_path && climbs(rest) {
-            return Err(NotFound::BadPath);
+        let mut guards =
+            self.routes.guards(sent, &path, route).map_err(|Climbs| NotFound::BadPath)?;
+        if route.spec.options.strip_path {
+            self.check_stripped(route, &path, &mut guards).map_err(|Climbs| NotFound::BadPath)?;
         }
         Ok(Found { route: route.clone(), guards, path })
+    }
+
+    /// The service sees the rest of the path alone, where less lies above. And to it `/apiadmin`
+    /// without `/api` is the same as `/api/admin`, whose guards are added.
+    fn check_stripped(
+        &self,
+        route: &Arc<Route>,
+        path: &str,
+        guards: &mut Vec<Arc<Route>>,
+    ) -> Result<(), Climbs> {
+        let prefix = route.spec.path.trim_end_matches('/');
+        let rest = path.get(prefix.len()..).unwrap_or_default();
+        if rest.is_empty() || rest.starts_with('/') {
+            return if climbs(rest) { Err(Climbs) } else { Ok(()) };
+        }
+        let rest = format!("/{rest}");
+        let seen = normalise(&rest).filter(|_| !climbs(&rest)).ok_or(Climbs)?;
+        let same = format!("{prefix}{seen}");
+        for other in self.routes.guards(&same, &same, route)? {
+            if !guards.contains(&other) {
+                guards.push(other);
+            }
+        }
+        Ok(())
     }
 }
 
