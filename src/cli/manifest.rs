@@ -36,6 +36,8 @@ pub(crate) struct InputFlags {
     pub(crate) env: Vec<String>,
     /// `--strict`.
     pub(crate) strict: bool,
+    /// `--routes-from-labels`.
+    pub(crate) routes_from_labels: bool,
 }
 
 /// A deployment that passed every check that needs no server.
@@ -98,6 +100,7 @@ pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked
         env: flags.env.clone(),
         process_env: process_env(),
         strict: flags.strict,
+        routes_from_labels: flags.routes_from_labels,
     };
     let mut loaded = jaco_manifest::load(&options, &OsFiles)?;
     let (outcome, Contents { secrets, configs }) = compile_with_contents(&loaded, bind_paths)?;
@@ -322,6 +325,7 @@ macro_rules! input_flags {
             env_file: $verb.env_file.clone(),
             env: $verb.env.clone(),
             strict: $verb.strict,
+            routes_from_labels: $verb.routes_from_labels,
         }
     };
 }

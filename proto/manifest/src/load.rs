@@ -59,6 +59,8 @@ pub struct LoadOptions {
     pub process_env: Variables,
     /// `--strict`: warnings are errors.
     pub strict: bool,
+    /// `--routes-from-labels`: writes `routes_from: labels` into the compose tree.
+    pub routes_from_labels: bool,
 }
 
 /// A deployment's files, resolved.
@@ -133,6 +135,10 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     session.used.insert(PROFILES.to_owned());
     let disabled_services = drop_disabled(session, &mut compose, &enabled);
     fold::fold(session, &mut compose, &compose_dir, &variables);
+    if options.routes_from_labels {
+        let labels = Value::Scalar { text: "labels".to_owned(), plain: true };
+        compose.set(&["x-jaco", "routes_from"], labels);
+    }
     if session::count(&compose) > MAX_NODES {
         let message = "more than 100 000 keys and values after `extends` and `include`";
         session.error(syntax(compose.at, message));

@@ -83,6 +83,23 @@ impl Node {
         if let Value::Map(entries) = &self.value { entries } else { &[] }
     }
 
+    /// Writes a value at a path of keys, making the maps on the way, and returns the value before.
+    /// Nothing is written below a scalar or a list.
+    pub(crate) fn set(&mut self, path: &[&str], value: Value) -> Option<Value> {
+        let Some((key, rest)) = path.split_first() else {
+            return Some(std::mem::replace(&mut self.value, value));
+        };
+        if self.is_null() {
+            self.value = Value::Map(Vec::new());
+        }
+        let Value::Map(entries) = &mut self.value else { return None };
+        if entries.iter().all(|entry| entry.key != *key) {
+            let value = Node { value: Value::Null, at: self.at };
+            entries.push(Entry { key: (*key).to_owned(), key_at: self.at, value });
+        }
+        entries.iter_mut().find(|entry| entry.key == *key)?.value.set(rest, value)
+    }
+
     /// Whether two trees hold the same, wherever each was written.
     pub fn same(&self, other: &Node) -> bool {
         match (&self.value, &other.value) {

@@ -7,7 +7,7 @@ use crate::cli::progress::{Wanted, follow, limit};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{
-    AppliedView, ApplyRequest, DeploymentView, ResolveImage, RollbackView, WaitFor,
+    AppliedView, ApplyRequest, DeploymentView, ResolveImage, RollbackView, RouteRow, WaitFor,
 };
 use jaco_model::{ErrorCode, Millis};
 use std::io::{BufRead, IsTerminal};
@@ -41,6 +41,9 @@ pub(crate) struct Apply {
     /// warnings are errors
     #[argh(switch)]
     pub(crate) strict: bool,
+    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    #[argh(switch)]
+    routes_from_labels: bool,
     /// show what would happen, change nothing
     #[argh(switch)]
     dry_run: bool,
@@ -71,6 +74,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let checked = accept(globals, &flags)?;
     let client = Client::new(globals)?;
     confirm(globals, &client, &checked)?;
+    confirm_routes(globals, &client, &checked)?;
     let request = ApplyRequest {
         origin: manifest::origin(&checked),
         documents: checked.documents,
@@ -85,6 +89,37 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         false => "No changes".to_owned(),
     };
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
+}
+
+/// Asks for each new route from labels that the old proxy may have guarded in its own configuration.
+pub(crate) fn confirm_routes(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+) -> Result<(), Failure> {
+    let unconfirmed = &checked.outcome.unconfirmed_routes;
+    if unconfirmed.is_empty() || globals.yes {
+        return Ok(());
+    }
+    // Without a cluster every route is new.
+    let mut served: Vec<RouteRow> = client.look(&Call::get("/v1/routes")).unwrap_or_default();
+    served.retain(|route| route.port.is_some());
+    for (domain, path) in unconfirmed {
+        if served.iter().any(|route| route.domain == *domain && route.path == *path) {
+            continue;
+        }
+        let risk = format!(
+            "{domain}{path} becomes public without any password or address list of the old proxy's \
+             own configuration"
+        );
+        if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+            return Err(Failure::usage(format!("{risk}; check that, then pass --yes")));
+        }
+        if !yes(&format!("{risk}. Go on?")) {
+            return Err(Failure::Silent(1));
+        }
+    }
+    Ok(())
 }
 
 /// Reads `--resolve-image`.

@@ -37,6 +37,9 @@ pub(crate) struct Diff {
     /// warnings are errors
     #[argh(switch)]
     strict: bool,
+    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    #[argh(switch)]
+    routes_from_labels: bool,
     /// show values that look secret
     #[argh(switch)]
     reveal: bool,
@@ -111,6 +114,7 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
         env_file: verb.env_file.clone(),
         env: verb.env.clone(),
         strict: verb.strict,
+        routes_from_labels: verb.routes_from_labels,
     };
     let mut checked = accept(globals, &flags)?;
     let name = checked.documents.name.clone();

@@ -36,6 +36,9 @@ pub(crate) struct Plan {
     /// warnings are errors
     #[argh(switch)]
     strict: bool,
+    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    #[argh(switch)]
+    routes_from_labels: bool,
     /// when image tags are looked up: always, changed or never (default: always)
     #[argh(option, default = "String::from(\"always\")")]
     resolve_image: String,

@@ -42,11 +42,12 @@ const STOP_LIMIT: Millis = Millis::secs(300);
 /// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
     let checked = accept(globals, &Apply::of(verb.path.clone()))?;
+    let client = Client::new(globals)?;
+    super::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(&verb, &checked.loaded.compose_dir)?;
     let origin = manifest::origin(&checked);
     let request = ApplyRequest { documents: checked.documents, origin, ..ApplyRequest::default() };
     let session = Session { verb, dir, request, problems: checked.outcome.problems };
-    let client = Client::new(globals)?;
     if has_member(&client)? {
         return session.in_cluster(globals, &client);
     }

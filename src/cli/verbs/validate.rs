@@ -36,6 +36,9 @@ pub(crate) struct Validate {
     /// warnings are errors
     #[argh(switch)]
     strict: bool,
+    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    #[argh(switch)]
+    routes_from_labels: bool,
 }
 
 /// The verb's JSON.

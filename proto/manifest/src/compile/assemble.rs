@@ -80,6 +80,8 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
     let mut secrets = RouteSecrets::new(&input.secrets, &input.configs);
+    let from_labels = overlay.routes_from_labels || extension.routes_from_labels;
+    let routes = super::route_labels::add(cx, routes, from_labels, &services, input.compose);
     let routes = route_checks::check(cx, routes, &services, &objects, acme, &mut secrets);
     let acme_dns = providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
     port_checks::check(cx, &services);
@@ -316,6 +318,7 @@ fn finish(
         name_derived,
         problems,
         notices: cx.notices,
+        unconfirmed_routes: cx.unconfirmed_routes,
         fields,
         not_in_version: later,
         wanted: BTreeMap::new(),

@@ -27,6 +27,7 @@ pub(super) struct Cx {
     pub(super) warnings: Vec<Problem>,
     pub(super) later: Vec<Problem>,
     pub(super) notices: Vec<String>,
+    pub(super) unconfirmed_routes: Vec<(String, String)>,
     pub(super) fields: Vec<Field>,
     /// Services by their `container_name`.
     pub(super) containers: BTreeMap<String, String>,

@@ -35,6 +35,7 @@ mod route_access;
 mod route_checks;
 mod route_headers;
 mod route_keys;
+mod route_labels;
 #[cfg(test)]
 mod route_manual;
 mod route_options;
@@ -139,6 +140,8 @@ pub struct Outcome {
     pub problems: Problems,
     /// Sentences for the user that are not about a fault.
     pub notices: Vec<String>,
+    /// Domains and paths of routes from labels that the old proxy's own configuration may have guarded.
+    pub unconfirmed_routes: Vec<(String, String)>,
     /// What became of each field, in the order of the files.
     pub fields: Vec<Field>,
     /// What is valid and what this version does not run: `validate` passes, `apply` refuses.

@@ -36,6 +36,7 @@ macro_rules! cluster_keys {
             h("history"),
             c("profiles"),
             h("routes"),
+            h("routes_from"),
             h("services"),
         ])
     };
@@ -49,6 +50,7 @@ pub(super) struct Cluster {
     pub(super) deployment: Option<Spot<String>>,
     pub(super) history: Option<u32>,
     pub(super) routes: Vec<Route>,
+    pub(super) routes_from_labels: bool,
     pub(super) services: Vec<(Spot<String>, Options)>,
     /// Providers of DNS-01 by name.
     pub(super) providers: BTreeMap<String, Provider>,
@@ -79,6 +81,7 @@ fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Cluster {
         deployment: fields.get("deployment").and_then(|item| Some(item.spot(item.word(cx)?))),
         history,
         routes: routes::decode(cx, fields),
+        routes_from_labels: fields.choice(cx, "routes_from", &[("labels", ())]).is_some(),
         services: services(cx, fields),
         acme: fields.boolean(cx, "acme"),
         ..Cluster::default()

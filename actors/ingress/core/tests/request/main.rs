@@ -2,6 +2,7 @@
 
 mod choose;
 mod guards;
+mod labels;
 mod limits;
 mod matching;
 mod names;

@@ -1,0 +1,123 @@
+//! Labels of caddy-docker-proxy: `caddy` or `caddy_N` names sites, the labels below it are their
+//! directives. Blocks of one site are merged, so a directive holds for all services of the site.
+
+use super::CANDIDATES_MAX;
+use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, unknown};
+use crate::compile::service::Draft;
+use std::collections::BTreeMap;
+
+/// One label below one address of a site.
+struct Directive<'d> {
+    service: &'d Draft,
+    address: &'d str,
+    label: &'d str,
+    value: &'d str,
+}
+
+/// Whether a service names a site.
+pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+    service.labels().any(|(key, value)| is_site(key, value))
+}
+
+/// The candidates of all services.
+pub(super) fn read<'d>(all: &[Labelled<'d>]) -> Vec<Candidate<'d>> {
+    let mut sites: BTreeMap<String, Vec<Directive<'d>>> = BTreeMap::new();
+    let mut directives = all.iter().flat_map(directives);
+    for directive in directives.by_ref().take(10 * CANDIDATES_MAX) {
+        sites.entry(directive.host().to_ascii_lowercase()).or_default().push(directive);
+    }
+    let is_cut = directives.next().is_some();
+    let mut found = Vec::new();
+    for site in sites.values() {
+        let keys = if is_cut { Err("there are too many labels".to_owned()) } else { shared(site) };
+        let proxies = site.iter().filter(|it| it.words() == ["reverse_proxy"]);
+        match keys {
+            Ok(keys) => found.extend(proxies.map(|it| it.proxy(keys.clone()))),
+            Err(why) => found.extend(site.first().map(|it| it.candidate("", Err(why)))),
+        }
+    }
+    found
+}
+
+/// Blocks of global options and of snippets are no sites.
+fn is_site(key: &str, value: &str) -> bool {
+    unnumbered(key) == "caddy" && !value.is_empty() && !value.starts_with('(')
+}
+
+/// A word without the numbers that order it (`1_`) and keep it apart from its like (`_1`).
+fn unnumbered(word: &str) -> &str {
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    let word = word.split_once('_').filter(|it| is_number(it.0)).map_or(word, |it| it.1);
+    word.rsplit_once('_').filter(|it| is_number(it.1)).map_or(word, |it| it.0)
+}
+
+fn directives<'d>(service: &Labelled<'d>) -> impl Iterator<Item = Directive<'d>> {
+    let sites: BTreeMap<_, _> =
+        service.labels().filter(|(key, value)| is_site(key, value)).collect();
+    service.labels().flat_map(move |(label, value)| {
+        let site = label.split_once('.').and_then(|(block, _)| sites.get(block).copied());
+        let addresses = site.unwrap_or_default().split([',', ' ']).filter(|it| !it.is_empty());
+        addresses.map(move |address| Directive { service: service.draft, address, label, value })
+    })
+}
+
+/// The keys that all routes of a site have.
+fn shared(site: &[Directive<'_>]) -> Understood<Keys> {
+    let mut keys = Keys::default();
+    for directive in site {
+        let Directive { address, label, value, .. } = *directive;
+        if !address.ends_with(directive.host()) || directive.host().is_empty() {
+            return unknown(&format!("the address {address}"));
+        }
+        match directive.words()[..] {
+            ["reverse_proxy"] if upstream(value).is_some() => {}
+            ["encode"] => keys.set(&["compress"], "true")?,
+            ["tls"] if value.contains('@') => {}
+            ["basicauth" | "basic_auth"] if matches!(value, "" | "*" | "/*") => {
+                keys.set(&["basic_auth", "forward"], "true")?;
+            }
+            ["basicauth" | "basic_auth", user] => {
+                keys.set(&["basic_auth", "forward"], "true")?;
+                keys.set(&["basic_auth", "users", user], value)?;
+            }
+            _ => return unknown(label),
+        }
+    }
+    Ok(keys)
+}
+
+/// Path prefix, protocol and port of `[/prefix*] {{upstreams [protocol] [port]}}`.
+fn upstream(value: &str) -> Option<(&str, &str, &str)> {
+    let (matcher, template) = value.strip_suffix("}}")?.split_once("{{")?;
+    let path = if matcher.is_empty() { "" } else { matcher.trim().strip_suffix('*')? };
+    match template.split_whitespace().collect::<Vec<_>>()[..] {
+        ["upstreams"] | ["upstreams", "http"] => Some((path, "http", "80")),
+        ["upstreams", "https"] => Some((path, "https", "443")),
+        ["upstreams", port] => Some((path, "http", port)),
+        ["upstreams", protocol, port] => Some((path, protocol, port)),
+        _ => None,
+    }
+}
+
+impl<'d> Directive<'d> {
+    fn host(&self) -> &'d str {
+        let rest = self.address.split_once("://").map_or(self.address, |(_, rest)| rest);
+        rest.split([':', '/']).next().unwrap_or_default()
+    }
+
+    fn words(&self) -> Vec<&'d str> {
+        self.label.split('.').skip(1).map(unnumbered).collect()
+    }
+
+    fn proxy(&self, mut keys: Keys) -> Candidate<'d> {
+        let (path, protocol, port) = upstream(self.value).unwrap_or_default();
+        let set = keys.set(&["port"], port).and(keys.set(&["upstream_protocol"], protocol));
+        self.candidate(path, set.map(|()| keys))
+    }
+
+    fn candidate(&self, path: &str, keys: Understood<Keys>) -> Candidate<'d> {
+        let scheme = if self.address.starts_with("http://") { Scheme::Http } else { Scheme::Https };
+        let block = self.label.split('.').next().unwrap_or_default();
+        Candidate { scheme, ..Candidate::new(self.service, block, Some(self.host()), path, keys) }
+    }
+}

@@ -1,0 +1,66 @@
+//! Variables of nginx-proxy. Its passwords and its settings for single hosts are files of the proxy,
+//! so none of these routes is known to be whole.
+
+use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
+
+const HOST: &str = "VIRTUAL_HOST";
+const PASSWORDS: &str = "/etc/nginx/htpasswd";
+
+/// Whether a service names a host.
+pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+    variable(service, HOST).is_some()
+}
+
+/// The candidates of all services.
+pub(super) fn read<'d>(all: &[Labelled<'d>]) -> impl Iterator<Item = Candidate<'d>> {
+    let keeper = all.iter().find(|service| service.mounts(PASSWORDS)).map(|it| &it.draft.name);
+    all.iter().flat_map(move |service| {
+        let keys = match keeper {
+            Some(name) => Err(format!("{PASSWORDS} of {name} may hold a password for it")),
+            None => keys(service),
+        };
+        let hosts = split(variable(service, HOST).unwrap_or_default());
+        hosts.map(move |host| candidate(service, host, keys.clone()))
+    })
+}
+
+fn candidate<'d>(service: &Labelled<'d>, host: &str, keys: Understood<Keys>) -> Candidate<'d> {
+    let path = variable(service, "VIRTUAL_PATH").unwrap_or("/");
+    let mut made = Candidate::new(service.draft, HOST, Some(host), path, keys);
+    made.is_unconfirmed = true;
+    if !path.starts_with('/') {
+        // In nginx a regular expression goes before every prefix.
+        made.priority = i64::MAX;
+    }
+    if variable(service, "HTTPS_METHOD") == Some("nohttps") {
+        made.scheme = Scheme::Http;
+    }
+    made
+}
+
+fn keys(service: &Labelled<'_>) -> Understood<Keys> {
+    if let Some((label, _)) =
+        service.labels().find(|it| it.0.starts_with("com.github.nginx-proxy."))
+    {
+        return unknown(label);
+    }
+    let mut keys = Keys::default();
+    for (name, value) in &service.draft.container.environment {
+        match (name.as_str(), value.as_str()) {
+            // `VIRTUAL_ENV` is Python's.
+            (HOST | "VIRTUAL_PATH" | "VIRTUAL_PORT" | "VIRTUAL_ENV", _) | (_, "") => {}
+            ("VIRTUAL_DEST", "/") => keys.set(&["strip_path"], "true")?,
+            ("VIRTUAL_PROTO", "http" | "https") => keys.set(&["upstream_protocol"], value)?,
+            ("HTTPS_METHOD", "noredirect") => keys.set(&["https_redirect"], "false")?,
+            _ if name == "NETWORK_ACCESS" || name.starts_with("VIRTUAL_") => return unknown(name),
+            _ => {}
+        }
+    }
+    let only = service.only_port();
+    keys.set(&["port"], variable(service, "VIRTUAL_PORT").or(only.as_deref()).unwrap_or("80"))?;
+    Ok(keys)
+}
+
+fn variable<'d>(service: &Labelled<'d>, name: &str) -> Option<&'d str> {
+    service.draft.container.environment.get(name).map(|it| it.trim()).filter(|it| !it.is_empty())
+}

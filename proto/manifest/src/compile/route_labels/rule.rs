@@ -1,0 +1,106 @@
+//! Rules of Traefik's routers (versions 2 and 3), as alternatives of a host and a path prefix.
+//!
+//! Other matchers and negations count as true, so that the terms cover all that the rule matches.
+
+const DEPTH_MAX: usize = 16;
+const TERMS_MAX: usize = 100;
+const LENGTH_MAX: usize = 8 << 10;
+
+/// Requests for a host, or for any, whose path has a prefix.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Term<'r> {
+    pub(super) host: Option<&'r str>,
+    pub(super) path: &'r str,
+    /// The part of the rule that matches only some of them.
+    pub(super) unknown: Option<&'r str>,
+}
+
+/// The alternatives of a rule.
+pub(super) fn parse(rule: &str) -> Vec<Term<'_>> {
+    let mut parser = Parser(rule);
+    let terms = (rule.len() <= LENGTH_MAX).then(|| parser.any(0)).flatten();
+    terms.filter(|_| parser.0.trim().is_empty()).unwrap_or_else(|| everything("the syntax"))
+}
+
+fn everything(unknown: &str) -> Vec<Term<'_>> {
+    vec![Term { unknown: Some(unknown), ..Term::default() }]
+}
+
+impl<'r> Term<'r> {
+    /// The requests that are in both; `None` when there are none.
+    fn and(self, other: Term<'r>) -> Option<Term<'r>> {
+        let (short, long) =
+            if self.path.len() < other.path.len() { (self, other) } else { (other, self) };
+        let is_one_host = self.host.zip(other.host).is_none_or(|(a, b)| a.eq_ignore_ascii_case(b));
+        let literal = short.path.split('{').next().unwrap_or_default();
+        let has_pattern = (literal != short.path).then_some(short.path);
+        (is_one_host && (long.path.starts_with(literal) || long.path.contains('{'))).then_some(
+            Term {
+                host: self.host.or(other.host),
+                path: long.path,
+                unknown: self.unknown.or(other.unknown).or(has_pattern),
+            },
+        )
+    }
+}
+
+/// The text that is left.
+struct Parser<'r>(&'r str);
+
+impl<'r> Parser<'r> {
+    fn any(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        let mut terms = self.all(depth)?;
+        while terms.len() <= TERMS_MAX && self.eat("||") {
+            terms.extend(self.all(depth)?);
+        }
+        (terms.len() <= TERMS_MAX).then_some(terms)
+    }
+
+    fn all(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        let mut terms = self.one(depth)?;
+        while terms.len() <= TERMS_MAX && self.eat("&&") {
+            let more = self.one(depth)?;
+            terms = terms.iter().flat_map(|a| more.iter().filter_map(|b| a.and(*b))).collect();
+        }
+        Some(terms)
+    }
+
+    fn one(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        if depth > DEPTH_MAX {
+            return None;
+        }
+        if self.eat("!") {
+            return self.one(depth + 1).map(|_| everything("!"));
+        }
+        if self.eat("(") {
+            return self.any(depth + 1).filter(|_| self.eat(")"));
+        }
+        let name = self.until("(")?.trim();
+        let mut terms = Vec::new();
+        while terms.is_empty() || self.eat(",") {
+            let quote = ["`", "\""].into_iter().find(|quote| self.eat(quote))?;
+            terms.push(matcher(name, self.until(quote)?));
+        }
+        self.eat(")").then_some(terms)
+    }
+
+    fn eat(&mut self, token: &str) -> bool {
+        self.0.trim_start().strip_prefix(token).map(|rest| self.0 = rest).is_some()
+    }
+
+    fn until(&mut self, end: &str) -> Option<&'r str> {
+        let (text, rest) = self.0.split_once(end)?;
+        self.0 = rest;
+        Some(text)
+    }
+}
+
+fn matcher<'r>(name: &'r str, value: &'r str) -> Term<'r> {
+    let any = Term::default();
+    match name.to_ascii_lowercase().as_str() {
+        "host" | "hostheader" if !value.contains('*') => Term { host: Some(value), ..any },
+        "pathprefix" => Term { path: value, ..any },
+        "path" => Term { path: value, unknown: Some(name), ..any },
+        _ => Term { unknown: Some(name), ..any },
+    }
+}

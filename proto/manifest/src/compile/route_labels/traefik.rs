@@ -1,0 +1,249 @@
+//! Traefik's routers and services, and its static configuration as far as the compose file has it.
+
+use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
+use super::middleware::Chain;
+use super::{CANDIDATES_MAX, rule};
+use crate::compile::cx::Cx;
+use std::collections::BTreeMap;
+
+/// Values by key in lower case.
+pub(super) type Settings<'d> = BTreeMap<String, &'d str>;
+
+/// Beginnings of labels that are read, or have no bearing on an HTTP route.
+const KNOWN: [&str; 8] = [
+    "enable",
+    "docker.",
+    "swarm.",
+    "tcp.",
+    "udp.",
+    "http.routers.",
+    "http.services.",
+    "http.middlewares.",
+];
+
+/// The part of Traefik's configuration that all services share.
+pub(super) struct Traefik<'d> {
+    /// `None` for a name with two definitions.
+    middlewares: BTreeMap<String, Option<Settings<'d>>>,
+    /// Flags and variables of the proxy's own service.
+    flags: Settings<'d>,
+    /// Whether the flags are all of the static configuration.
+    is_in_sight: bool,
+}
+
+/// Whether a service has a rule for Traefik.
+pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+    let labels = labels(service);
+    !is_off(labels.get("enable")) && labels.keys().any(|key| key.rsplit('.').next() == Some("rule"))
+}
+
+impl<'d> Traefik<'d> {
+    pub(super) fn new(all: &[Labelled<'d>]) -> Traefik<'d> {
+        let (mut middlewares, mut flags, mut proxies) =
+            (BTreeMap::new(), Settings::new(), Vec::new());
+        for service in all {
+            for (name, settings) in named(&labels(service), "http.middlewares.") {
+                let known = middlewares.entry(name).or_insert_with(|| Some(settings.clone()));
+                known.take_if(|known| *known != settings);
+            }
+            let own = flags_of(service);
+            if own
+                .keys()
+                .any(|key| key.starts_with("providers.") || key.starts_with("entrypoints."))
+            {
+                flags.extend(own);
+                proxies.push(service);
+            }
+        }
+        let files = ["traefik.y", "traefik.toml", "/etc/traefik"];
+        let is_in_sight = matches!(proxies[..], [one] if !files.iter().any(|it| one.mounts(it)))
+            && !flags.keys().any(|key| key == "configfile" || key.ends_with(".constraints"));
+        Traefik { middlewares, flags, is_in_sight }
+    }
+
+    /// The candidates of one service.
+    pub(super) fn read(&self, cx: &mut Cx, service: &Labelled<'d>) -> Vec<Candidate<'d>> {
+        let labels = labels(service);
+        let default = |provider| self.flags.get(&format!("providers.{provider}.exposedbydefault"));
+        if is_off(labels.get("enable").or_else(|| default("docker").or(default("swarm")))) {
+            return Vec::new();
+        }
+        let place = &service.draft.place;
+        let is_rule = |key: &&String| key.rsplit('.').next() == Some("rule");
+        for key in labels.keys().filter(is_rule).filter(|key| !key.starts_with("http.routers.")) {
+            let message = format!("no route from traefik.{key}; write a route, or publish a port");
+            cx.warn(place, message);
+        }
+        let stray = labels.keys().find(|key| !KNOWN.iter().any(|known| key.starts_with(known)));
+        let backends = named(&labels, "http.services.");
+        let mut found = Vec::new();
+        for (name, router) in named(&labels, "http.routers.") {
+            let label = format!("traefik.http.routers.{name}");
+            if !router.contains_key("rule") {
+                cx.warn(place, format!("no route from {label}; give it a rule"));
+            } else if found.len() <= CANDIDATES_MAX {
+                let keys = match stray {
+                    Some(key) => unknown(&format!("traefik.{key}")),
+                    None => backend(service, &router, &backends),
+                };
+                found.extend(self.router(service, &label, &router, keys));
+            }
+        }
+        found
+    }
+
+    fn router(
+        &self,
+        service: &Labelled<'d>,
+        label: &str,
+        router: &Settings<'d>,
+        keys: Understood<Keys>,
+    ) -> Vec<Candidate<'d>> {
+        let get = |key: &str| router.get(key).copied();
+        let entries: Vec<&str> = split(get("entrypoints").unwrap_or("web,websecure")).collect();
+        let has_tls = !is_off(router.get("tls")) && router.keys().any(|key| key.starts_with("tls"));
+        let scheme = match entries[..] {
+            _ if has_tls => Scheme::Https,
+            ["websecure"] => Scheme::Https,
+            ["web"] => Scheme::Http,
+            _ => Scheme::Any,
+        };
+        let mut chain = Chain::new(&self.middlewares, keys.clone().unwrap_or_default());
+        let added = self.add_entry_points(&mut chain, get("entrypoints"));
+        let added = added.and_then(|()| chain.add(get("middlewares").unwrap_or_default()));
+        if chain.redirects && scheme == Scheme::Http {
+            // Routes with a certificate do that by themselves.
+            return Vec::new();
+        }
+        let checked = added.and(check_router(label, router)).and(keys);
+        let rule = get("rule").unwrap_or_default();
+        let priority = get("priority").and_then(|it| it.parse().ok()).filter(|it| *it != 0);
+        let priority = priority.unwrap_or(i64::try_from(rule.len()).unwrap_or(i64::MAX));
+        let candidate = |term: rule::Term<'_>| {
+            let keys = match term.unknown {
+                Some(part) => unknown(&format!("{part} in its rule")),
+                None => checked.clone().and_then(|_| chain.keys_for(term.path)),
+            };
+            let plain = Candidate::new(service.draft, label, term.host, term.path, keys);
+            Candidate { scheme, priority, is_unconfirmed: !self.is_in_sight, ..plain }
+        };
+        rule::parse(rule).into_iter().map(candidate).collect()
+    }
+
+    /// Adds the middlewares of a router's entry points; one that names none is on all.
+    fn add_entry_points(&self, chain: &mut Chain<'_>, names: Option<&str>) -> Understood {
+        let is_usual = |name: &&str| matches!(*name, "web" | "websecure");
+        if let Some(other) = names.into_iter().flat_map(split).find(|name| !is_usual(name)) {
+            return unknown(&format!("the entry point {other}"));
+        }
+        for (name, entry) in named(&self.flags, "entrypoints.") {
+            if names.is_some_and(|names| split(names).all(|own| own != name)) {
+                continue;
+            }
+            for (key, value) in entry {
+                let is_everywhere = || value.starts_with(':') || value.starts_with("0.0.0.0:");
+                if key.starts_with("http.middlewares") {
+                    chain.add(value)?;
+                } else if key == "http.tls.options" || (key == "address" && !is_everywhere()) {
+                    return unknown(&format!("--entrypoints.{name}.{key}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_router(label: &str, router: &Settings<'_>) -> Understood {
+    let read =
+        ["rule", "entrypoints", "middlewares", "priority", "service", "tls", "tls.certresolver"];
+    let is_known = |key: &str| read.contains(&key) || key.starts_with("tls.domains");
+    router
+        .keys()
+        .find(|key| !is_known(key))
+        .map_or(Ok(()), |key| unknown(&format!("{label}.{key}")))
+}
+
+/// The keys for the Traefik service that a router leads to.
+fn backend(
+    service: &Labelled<'_>,
+    router: &Settings<'_>,
+    backends: &BTreeMap<String, Settings<'_>>,
+) -> Understood<Keys> {
+    let chosen = match router.get("service") {
+        Some(name) => {
+            let missing = || format!("its service {name} is not defined in the same labels");
+            Some(backends.get_key_value(&local_name(name)).ok_or_else(missing)?)
+        }
+        None if backends.len() > 1 => return Err("it names none of its services".to_owned()),
+        None => backends.first_key_value(),
+    };
+    let (mut keys, mut port) = (Keys::default(), service.only_port());
+    if let Some((name, settings)) = chosen {
+        for (key, value) in settings {
+            match key.as_str() {
+                "loadbalancer.server.port" => port = Some((*value).to_owned()),
+                "loadbalancer.server.scheme" => keys.set(&["upstream_protocol"], value)?,
+                "loadbalancer.passhostheader" if is_true(value) => {}
+                "loadbalancer.passhostheader" => keys.set(&["host_header"], "upstream")?,
+                _ => return unknown(&format!("traefik.http.services.{name}.{key}")),
+            }
+        }
+    }
+    let port = port.ok_or("traefik.http.services.NAME.loadbalancer.server.port is missing")?;
+    keys.set(&["port"], &port)?;
+    Ok(keys)
+}
+
+/// A name without the provider, if that is the one of labels.
+pub(super) fn local_name(name: &str) -> String {
+    name.trim_end_matches("@docker").trim_end_matches("@swarm").to_ascii_lowercase()
+}
+
+pub(super) fn is_true(value: &str) -> bool {
+    ["true", "t", "1"].iter().any(|word| value.eq_ignore_ascii_case(word))
+}
+
+fn is_off(value: Option<&&str>) -> bool {
+    value.is_some_and(|value| !is_true(value))
+}
+
+/// The labels for Traefik, without `traefik.`.
+fn labels<'d>(service: &Labelled<'d>) -> Settings<'d> {
+    let own =
+        |key: &str| Some(key.trim().to_ascii_lowercase().strip_prefix("traefik.")?.to_owned());
+    service.labels().filter_map(|(key, value)| Some((own(key)?, value))).collect()
+}
+
+/// `--a.b=c`, `--a.b c` and `TRAEFIK_A_B=c` of a service.
+fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
+    let container = &service.draft.container;
+    let mut flags = Settings::new();
+    for (name, value) in &container.environment {
+        let key = name.strip_prefix("TRAEFIK_").map(|key| key.replace('_', "."));
+        flags.extend(key.map(|key| (key.to_ascii_lowercase(), value.as_str())));
+    }
+    let mut words = container.command.iter().flatten().peekable();
+    while let Some(word) = words.next() {
+        let Some(flag) = word.strip_prefix("--") else { continue };
+        let next = words.next_if(|next| !next.starts_with('-')).map_or("true", String::as_str);
+        let (key, value) = flag.split_once('=').unwrap_or((flag, next));
+        let mut key = key.to_ascii_lowercase();
+        if key.ends_with(".middlewares") {
+            // A repeated flag adds to its list.
+            key = format!("{key}[{}]", flags.len());
+        }
+        flags.insert(key, value);
+    }
+    flags
+}
+
+/// The settings below a prefix, by the name that follows it.
+fn named<'d>(settings: &Settings<'d>, prefix: &str) -> BTreeMap<String, Settings<'d>> {
+    let mut found: BTreeMap<String, Settings<'d>> = BTreeMap::new();
+    for (key, value) in settings {
+        if let Some((name, key)) = key.strip_prefix(prefix).and_then(|rest| rest.split_once('.')) {
+            found.entry(name.to_owned()).or_default().insert(key.to_owned(), value);
+        }
+    }
+    found
+}
