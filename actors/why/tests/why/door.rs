@@ -62,6 +62,7 @@ impl World {
         match words {
             // route web.shop shop/web [auto|dns|off|own] [shared with …]
             ["route", domain, to, options @ ..] => self.route(domain, to, options),
+            ["publish", port] => self.publish(port.parse().unwrap()),
             ["resolves", "nothing", why @ ..] => self.door.resolved = Err(why.join(" ")),
             ["resolves", all @ ..] => {
                 self.door.resolved = Ok(all.iter().map(|at| at.parse().unwrap()).collect());
@@ -114,6 +115,17 @@ impl World {
             _ => return false,
         }
         true
+    }
+
+    /// Gives the ports of all services this host port.
+    fn publish(&mut self, published: u16) {
+        for (key, mut revision) in self.state.revisions.clone() {
+            let spec = Arc::make_mut(&mut Arc::make_mut(&mut revision).spec);
+            for port in spec.services.values_mut().flat_map(|service| &mut service.ports) {
+                port.published = Some(published);
+            }
+            self.state.revisions.insert(key, revision);
+        }
     }
 
     /// Puts a certificate there; its dates are days from today.
