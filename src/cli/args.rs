@@ -112,6 +112,10 @@ impl<'a> Rewriter<'a> {
         match command.commands.iter().find(|sub| sub.name == word) {
             Some(sub) => self.commands.push(&sub.command),
             None if word == "help" => {}
+            None if !command.positionals.is_empty() => {
+                self.arguments.push(word.to_owned());
+                return Ok(());
+            }
             None => {
                 let names = command.commands.iter().map(|sub| sub.name);
                 let message = format!("there is no command \"{word}\"");

@@ -32,17 +32,28 @@ pub(crate) struct Call {
     path: String,
     query: Vec<(&'static str, String)>,
     body: Option<Vec<u8>>,
+    is_slow: bool,
 }
 
 impl Call {
     /// A call that reads.
     pub(crate) fn get(path: impl Into<String>) -> Call {
-        Call { method: Method::GET, path: path.into(), query: Vec::new(), body: None }
+        Call {
+            method: Method::GET,
+            path: path.into(),
+            query: Vec::new(),
+            body: None,
+            is_slow: false,
+        }
     }
 
     /// A call that changes something.
     pub(crate) fn post<T: Serialize>(path: impl Into<String>, body: &T) -> Call {
-        let body = serde_json::to_vec(body).unwrap_or_default();
+        Call::post_bytes(path, serde_json::to_vec(body).unwrap_or_default())
+    }
+
+    /// A call whose body is not JSON.
+    pub(crate) fn post_bytes(path: impl Into<String>, body: Vec<u8>) -> Call {
         Call { method: Method::POST, body: Some(body), ..Call::get(path) }
     }
 
@@ -65,6 +76,12 @@ impl Call {
             Some(value) => self.with(key, value),
             None => self,
         }
+    }
+
+    /// The same call without the usual time limit, if it moves content between nodes.
+    #[must_use]
+    pub(crate) fn slow_if(self, is_slow: bool) -> Call {
+        Call { is_slow, ..self }
     }
 
     fn uri(&self) -> String {
@@ -137,7 +154,8 @@ impl Client {
         })
     }
 
-    async fn whole(&self, call: &Call) -> Result<Bytes, Failure> {
+    /// The body of an answer as it is.
+    pub(crate) async fn whole(&self, call: &Call) -> Result<Bytes, Failure> {
         let answer = self.with_retries(call).await?;
         let body = timeout(self.limit, answer.into_body().collect()).await;
         match body {
@@ -186,7 +204,8 @@ impl Client {
             .header("Idempotency-Key", key)
             .body(body)
             .map_err(|error| Failure::internal(error.to_string()))?;
-        let answer = match timeout(self.limit, sender.send_request(request)).await {
+        let limit = if call.is_slow { Duration::MAX } else { self.limit };
+        let answer = match timeout(limit, sender.send_request(request)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => return Err(self.broken(&error.to_string())),
             Err(_) => return Err(self.silent()),

@@ -7,12 +7,12 @@ use super::{Failure, Globals};
 use jaco_manifest::node::Position;
 use jaco_manifest::{
     FileKind, Files, Input, LoadOptions, Loaded, ObjectSource, Outcome, PathKind, Problem,
-    Problems, Variables,
+    Problems, Site, Variables,
 };
-use jaco_model::ErrorCode;
-use jaco_model::entity::Origin;
-use jaco_model::spec::SecretText;
-use jaco_model::view::{ClusterView, DocumentsRequest, Warning};
+use jaco_model::spec::{Mount, OBJECT_MAX, SecretText};
+use jaco_model::view::{ClusterView, DocumentsRequest, ProjectFiles, Warning};
+use jaco_model::{ErrorCode, level};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -87,7 +87,7 @@ fn is_absent(error: &io::Error) -> bool {
 }
 
 /// Loads and checks; problems are returned, not printed.
-pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked, Problems> {
+pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
     let current_dir = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
     let options = LoadOptions {
         path: PathBuf::from(flags.path.as_deref().unwrap_or(".")),
@@ -103,8 +103,10 @@ pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked
         routes_from_labels: flags.routes_from_labels,
     };
     let mut loaded = jaco_manifest::load(&options, &OsFiles)?;
-    let (outcome, Contents { secrets, configs }) = compile_with_contents(&loaded, bind_paths)?;
+    let (outcome, Contents { secrets, configs, paths }) = compile_with_contents(&loaded, rules)?;
     let documents = DocumentsRequest {
+        project: (rules.level >= level::COMPOSE)
+            .then(|| project(&loaded, &outcome, paths.into_inner())),
         name: loaded.name.name.to_string(),
         compose: jaco_manifest::emit(&loaded.compose),
         jaco: loaded.overlay.as_ref().map(jaco_manifest::emit).unwrap_or_default(),
@@ -115,29 +117,47 @@ pub(crate) fn check(flags: &InputFlags, bind_paths: &[String]) -> Result<Checked
     Ok(Checked { loaded, outcome, documents })
 }
 
+/// The project's directory for the daemon, with the kinds of the relative `paths` and of the absolute ones.
+fn project(
+    loaded: &Loaded,
+    outcome: &Outcome,
+    mut paths: BTreeMap<String, PathKind>,
+) -> ProjectFiles {
+    let services = outcome.spec.iter().flat_map(|spec| spec.services.values());
+    let sources = services.flat_map(|it| &it.container.mounts).filter_map(Mount::bind_source);
+    paths.extend(
+        sources
+            .map(|source| (source.to_owned(), path_kind(Path::new(source))))
+            .filter(|(_, kind)| *kind != PathKind::Other),
+    );
+    ProjectFiles {
+        directory: loaded.compose_dir.display().to_string(),
+        boot_id: jaco_kit::boot_id(),
+        compose_name: loaded.variables.get("COMPOSE_PROJECT_NAME").cloned().unwrap_or_default(),
+        paths,
+        ..ProjectFiles::default()
+    }
+}
+
 fn process_env() -> Variables {
     std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
         .collect()
 }
 
-/// Largest content of a secret or config, in bytes.
-const CONTENT_MAX: usize = 512 << 10;
-
 /// Content of secrets and configs that routes refer to, by name.
 #[derive(Default)]
 struct Contents {
     secrets: BTreeMap<String, SecretText>,
     configs: BTreeMap<String, String>,
+    /// The relative paths that the compiler asked about.
+    paths: RefCell<BTreeMap<String, PathKind>>,
 }
 
 /// Compiles, reads the secrets and configs that routes refer to, and compiles again with them.
-fn compile_with_contents(
-    loaded: &Loaded,
-    bind_paths: &[String],
-) -> Result<(Outcome, Contents), Problems> {
+fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Contents), Problems> {
     let mut contents = Contents::default();
-    let outcome = compile(loaded, bind_paths, &contents);
+    let outcome = compile(loaded, rules, &contents);
     let needs_none = outcome.wanted.is_empty() && outcome.wanted_configs.is_empty();
     if needs_none || !outcome.problems.errors.is_empty() {
         return Ok((outcome, contents));
@@ -164,15 +184,23 @@ fn compile_with_contents(
     if !problems.errors.is_empty() {
         return Err(problems);
     }
-    Ok((compile(loaded, bind_paths, &contents), contents))
+    Ok((compile(loaded, rules, &contents), contents))
 }
 
 fn read_content(loaded: &Loaded, source: &ObjectSource) -> Result<String, String> {
+    String::from_utf8(read_object(loaded, source)?).map_err(|_| "it is no text".to_owned())
+}
+
+/// The value of a secret or config, or the reason why it cannot be had.
+pub(crate) fn read_object(loaded: &Loaded, source: &ObjectSource) -> Result<Vec<u8>, String> {
     let bytes = match source {
-        ObjectSource::Content(text) => return Ok(text.clone()),
+        ObjectSource::Content(text) => text.clone().into_bytes(),
         ObjectSource::Environment(variable) => {
-            return std::env::var(variable)
-                .map_err(|_| format!("the environment variable {variable} is not set"));
+            let value =
+                loaded.variables.get(variable).cloned().or_else(|| std::env::var(variable).ok());
+            value
+                .ok_or_else(|| format!("the environment variable {variable} is not set"))?
+                .into_bytes()
         }
         ObjectSource::File(path) => {
             let path = loaded.compose_dir.join(path);
@@ -181,21 +209,33 @@ fn read_content(loaded: &Loaded, source: &ObjectSource) -> Result<String, String
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?
         }
     };
-    if bytes.len() > CONTENT_MAX {
-        return Err(format!("it has {} bytes; the most are {CONTENT_MAX}", bytes.len()));
+    if bytes.len() > OBJECT_MAX {
+        return Err("it is larger than 512 KiB; mount it as a file".to_owned());
     }
-    String::from_utf8(bytes).map_err(|_| "it is no text".to_owned())
+    Ok(bytes)
 }
 
-fn compile(loaded: &Loaded, bind_paths: &[String], contents: &Contents) -> Outcome {
-    let look = |path: &str| path_kind(&loaded.compose_dir.join(path));
+fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
+    let look = |path: &str| {
+        *contents
+            .paths
+            .borrow_mut()
+            .entry(path.to_owned())
+            .or_insert_with(|| path_kind(&loaded.compose_dir.join(path)))
+    };
     let name = loaded.name.name.to_string();
     let mut outcome = jaco_manifest::compile(&Input {
         overlay: loaded.overlay.as_ref(),
         name: Some(&name),
         look: Some(&look),
         disabled: loaded.disabled_services.iter().cloned().collect(),
-        bind_paths: bind_paths.to_vec(),
+        site: Site {
+            level: rules.level,
+            directory: loaded.compose_dir.to_str(),
+            ..Site::default()
+        },
+        bind_paths: rules.bind_paths.clone(),
+        requires_label: rules.requires_label,
         secrets: contents.secrets.clone(),
         configs: contents.configs.clone(),
         ..Input::new(&loaded.compose, loaded.problems.files.clone())
@@ -221,7 +261,7 @@ fn path_kind(path: &Path) -> PathKind {
 /// Loads and checks for a verb that goes on to the server: prints notices and warnings, and
 /// refuses errors, warnings under `--strict`, and what this version does not run.
 pub(crate) fn accept(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
-    let checked = check(flags, &free_bind_paths(globals));
+    let checked = check(flags, &Rules::ask(globals));
     let mut checked = checked.map_err(|problems| Failure::manifest(problems.faults()))?;
     let problems = &mut checked.outcome.problems;
     if flags.strict {
@@ -262,20 +302,38 @@ fn tell_reach(globals: &Globals, outcome: &Outcome) {
     }
 }
 
-/// The directories that the daemon lets services bind; the default ones while none answers.
-fn free_bind_paths(globals: &Globals) -> Vec<String> {
-    let asked = Client::new(globals)
-        .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")));
-    match asked {
-        Ok(view) if view.initialized => view.free_bind_paths,
-        // Whoever goes on to the daemon hears of its absence there.
-        Ok(_) | Err(_) => default_bind_paths(),
+/// The cluster's rules that a manifest is checked by.
+pub(crate) struct Rules {
+    bind_paths: Vec<String>,
+    requires_label: bool,
+    level: u32,
+}
+
+impl Default for Rules {
+    fn default() -> Rules {
+        Rules {
+            bind_paths: jaco_manifest::DEFAULT_BIND_PATHS.map(str::to_owned).to_vec(),
+            requires_label: false,
+            level: level::NEWEST,
+        }
     }
 }
 
-/// The directories that services may bind on a daemon that is configured no other way.
-pub(crate) fn default_bind_paths() -> Vec<String> {
-    jaco_manifest::DEFAULT_BIND_PATHS.map(str::to_owned).to_vec()
+impl Rules {
+    /// Those of the daemon; those of a new cluster while none answers.
+    pub(crate) fn ask(globals: &Globals) -> Rules {
+        match Client::new(globals)
+            .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")))
+        {
+            Ok(view) if view.initialized => Rules {
+                bind_paths: view.free_bind_paths,
+                requires_label: view.requires_label,
+                level: view.features.map_or(1, |it| it.level),
+            },
+            // A verb that needs the daemon reports its absence itself.
+            Ok(_) | Err(_) => Rules::default(),
+        }
+    }
 }
 
 /// Prints warnings in the form of errors.
@@ -299,17 +357,6 @@ pub(crate) fn warn_more(globals: &Globals, local: &Problems, warnings: &[Warning
     };
     for warning in warnings.iter().filter(|warning| !told(warning)) {
         notice(globals, &format!("warning: {}", warning.message));
-    }
-}
-
-/// Where a deployment is applied from, to notice a name used twice by mistake.
-pub(crate) fn origin(checked: &Checked) -> Origin {
-    let user = std::env::var("USER").or_else(|_| std::env::var("LOGNAME"));
-    let user = user.unwrap_or_else(|_| format!("uid {}", rustix::process::getuid().as_raw()));
-    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    Origin {
-        directory: checked.loaded.compose_dir.display().to_string(),
-        user: format!("{user}@{host}"),
     }
 }
 

@@ -1,15 +1,18 @@
 //! The command line: one file per verb, speaking only the HTTP API.
 
 mod args;
+mod build;
 mod client;
 mod failed_revision;
 mod failure;
 mod globals;
 mod manifest;
+mod origin;
 mod output;
 mod progress;
 mod stream;
 mod time;
+mod upload;
 mod verbs;
 
 pub(crate) use failure::{Failure, Outcome};

@@ -4,10 +4,12 @@ use crate::daemon::config::{self, Config};
 use crate::daemon::hub::{Boards, overloaded};
 use crate::daemon::join::Joined;
 use crate::daemon::overlay::forwarders;
-use crate::daemon::why;
+use crate::daemon::{inventory, why};
 use jaco_api::{
-    Admission, Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership, ResolvedImage,
+    Admission, Asker, Backend, BoxFuture, Contacts, Inventory, InventoryRequest, LogQuery,
+    LogStream, Membership, ResolvedImage,
 };
+use jaco_content::Store;
 use jaco_ingress::acme::Resolvers;
 use jaco_kit::Clock;
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
@@ -55,6 +57,7 @@ pub(crate) struct DaemonBackend {
     requests: mpsc::Sender<Request>,
     boards: Boards,
     engine: Arc<OnceLock<DriverHandle>>,
+    content: Arc<Store>,
     clock: Clock,
     admission: Admission,
     dns_providers: Vec<String>,
@@ -73,6 +76,7 @@ impl DaemonBackend {
         requests: mpsc::Sender<Request>,
         boards: Boards,
         engine: Arc<OnceLock<DriverHandle>>,
+        content: Arc<Store>,
         clock: Clock,
         config: &Config,
         file: Option<PathBuf>,
@@ -80,7 +84,11 @@ impl DaemonBackend {
         let admission = Admission {
             bind_paths: config.admission.bind_paths.clone(),
             requires_label: config.admission.require_label,
-            own_paths: vec![config.data_dir.clone(), config.unix_socket.clone()],
+            own_paths: vec![
+                config.data_dir.clone(),
+                config.unix_socket.clone(),
+                config.run_dir().join("secrets"),
+            ],
         };
         let dns_providers = config.acme_dns.keys().cloned().collect();
         let resolvers = Resolvers::chosen(forwarders(&config.dns.forwarders));
@@ -88,6 +96,7 @@ impl DaemonBackend {
             requests,
             boards,
             engine,
+            content,
             clock,
             admission,
             dns_providers,
@@ -98,26 +107,22 @@ impl DaemonBackend {
         }
     }
 
-    /// This node, once it is a member.
-    fn me(&self) -> Option<NodeId> {
-        match &*self.boards.membership.borrow() {
-            Membership::Member { node, .. } => Some(node.clone()),
-            _ => None,
-        }
+    fn engine(&self) -> Option<jaco_runtime::Engine> {
+        self.engine.get().and_then(DriverHandle::engine)
     }
+}
 
-    /// Hands a request over and waits for its answer.
-    fn ask<T: Send + 'static>(
-        &self,
-        request: impl FnOnce(oneshot::Sender<Result<T, Fault>>) -> Request,
-    ) -> BoxFuture<Result<T, Fault>> {
-        let (sender, receiver) = oneshot::channel();
-        let sent = self.requests.try_send(request(sender));
-        Box::pin(async move {
-            sent.map_err(|_| overloaded())?;
-            receiver.await.unwrap_or_else(|_| Err(stopping()))
-        })
-    }
+/// Hands a request to the main thread and waits for its answer.
+pub(crate) fn ask<R, T: Send + 'static>(
+    requests: &mpsc::Sender<R>,
+    request: impl FnOnce(oneshot::Sender<Result<T, Fault>>) -> R,
+) -> BoxFuture<Result<T, Fault>> {
+    let (sender, receiver) = oneshot::channel();
+    let sent = requests.try_send(request(sender)).map_err(|_| overloaded());
+    Box::pin(async move {
+        sent?;
+        receiver.await.unwrap_or_else(|_| Err(stopping()))
+    })
 }
 
 /// The daemon ended before it answered.
@@ -127,7 +132,7 @@ pub(crate) fn stopping() -> Fault {
 }
 
 /// The engine was asked before it ever answered.
-fn engine_away() -> Fault {
+pub(crate) fn engine_away() -> Fault {
     Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer").with("op", "connect")
 }
 
@@ -150,15 +155,15 @@ impl Backend for DaemonBackend {
     }
 
     fn init(&self, name: Option<String>) -> BoxFuture<Result<InitView, Fault>> {
-        self.ask(|answer| Request::Init(name, answer))
+        ask(&self.requests, |answer| Request::Init(name, answer))
     }
 
     fn join(&self, request: JoinRequest) -> BoxFuture<Result<JoinView, Fault>> {
-        self.ask(|answer| Request::Join(Some(request), answer))
+        ask(&self.requests, |answer| Request::Join(Some(request), answer))
     }
 
     fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>> {
-        self.ask(|answer| Request::Join(None, answer))
+        ask(&self.requests, |answer| Request::Join(None, answer))
     }
 
     fn issue_join_token(
@@ -166,11 +171,11 @@ impl Backend for DaemonBackend {
         asker: Asker,
         ttl: Duration,
     ) -> BoxFuture<Result<JoinTokenView, Fault>> {
-        self.ask(|answer| Request::IssueToken(asker, ttl, answer))
+        ask(&self.requests, |answer| Request::IssueToken(asker, ttl, answer))
     }
 
     fn read(&self) -> BoxFuture<Result<u64, Fault>> {
-        self.ask(Request::Read)
+        ask(&self.requests, Request::Read)
     }
 
     fn contacts(&self) -> Contacts {
@@ -185,7 +190,7 @@ impl Backend for DaemonBackend {
     }
 
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
-        self.ask(|answer| Request::Propose(Box::new(envelope), answer))
+        ask(&self.requests, |answer| Request::Propose(Box::new(envelope), answer))
     }
 
     fn resolve_image(
@@ -194,7 +199,7 @@ impl Backend for DaemonBackend {
         policy: PullPolicy,
         platform: Option<String>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>> {
-        let engine = self.engine.get().and_then(DriverHandle::engine);
+        let engine = self.engine();
         Box::pin(async move {
             let engine = engine.ok_or_else(engine_away)?;
             let found = engine.resolve_image(&reference, policy, platform.as_deref()).await;
@@ -205,6 +210,21 @@ impl Backend for DaemonBackend {
             })?;
             Ok(ResolvedImage { pin: found.pin, warning: found.warning })
         })
+    }
+
+    fn content(&self) -> Result<&Store, Fault> {
+        Ok(&self.content)
+    }
+
+    fn inventory(
+        &self,
+        node: &NodeId,
+        request: &InventoryRequest,
+    ) -> BoxFuture<Result<Inventory, Fault>> {
+        match self.boards.me().as_ref() == Some(node) {
+            true => Box::pin(inventory::here(self.engine(), request.clone())),
+            false => inventory::there(&self.boards, node, request),
+        }
     }
 
     fn plan(
@@ -223,11 +243,11 @@ impl Backend for DaemonBackend {
             Err(fault) => return Box::pin(async { Err(fault) }),
         };
         let looks = case.looks().into_iter();
-        let me = self.me();
+        let me = self.boards.me();
         let peers = self.boards.peers.borrow().clone();
         let seen = looks.map(|(node, look)| match me.as_ref() == Some(&node) {
             true => {
-                let own = self.ask(|answer| Request::Look(Box::new(look), answer));
+                let own = ask(&self.requests, |answer| Request::Look(Box::new(look), answer));
                 why::here(node, own)
             }
             false => why::there(node, peers.as_ref(), &look),
@@ -247,7 +267,7 @@ impl Backend for DaemonBackend {
     }
 
     fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream {
-        if self.me().is_some_and(|me| me != instance.node) {
+        if self.boards.me().is_some_and(|me| me != instance.node) {
             let peers = self.boards.peers.borrow().clone();
             return crate::daemon::logs::elsewhere(peers.as_ref(), instance, host, query);
         }

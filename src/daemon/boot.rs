@@ -110,7 +110,8 @@ pub(crate) struct Frame<'a> {
     pub(crate) supervisor: &'a Supervisor,
     pub(crate) boards: &'a Boards,
     pub(crate) engine: &'a Arc<OnceLock<DriverHandle>>,
-    /// Where peers' requests go.
+    pub(crate) content: &'a Arc<jaco_content::Store>,
+    /// The inbox for peers' requests.
     pub(crate) requests: &'a mpsc::Sender<PeerRequest>,
     /// Whether it opens ports at all.
     pub(crate) listens: bool,
@@ -162,7 +163,8 @@ pub(crate) fn start(
     (store, loaded): (Store, Loaded),
     passed: Passed,
 ) -> Result<Running, Error> {
-    let Frame { config, supervisor, boards, engine: engine_slot, requests, listens } = frame;
+    let Frame { config, supervisor, boards, engine: engine_slot, requests, content, listens } =
+        frame;
     let raft_mailbox: Mailbox<jaco_raft_core::Input> = Mailbox::default();
     let runtime_mailbox: Mailbox<jaco_runtime_core::Input> = Mailbox::default();
     let addresses = if *listens { addresses(config) } else { None };
@@ -208,6 +210,7 @@ pub(crate) fn start(
         raft: raft_mailbox.clone(),
         requests: (*requests).clone(),
         engine: (*engine_slot).clone(),
+        content: (*content).clone(),
     };
     let mut running = Running { hub: hub.clone(), network: None, around, marker };
     if let Some(addresses) = &addresses {
@@ -235,6 +238,7 @@ fn start_engine(
     let config = EngineConfig {
         docker_host: frame.config.docker_host.clone(),
         files: frame.config.data_dir.join("files"),
+        content: Some(Arc::new(crate::daemon::content::ForEngine(frame.content.clone()))),
     };
     let engine = Driver::spawn(config, cluster, move |input| post(&mailbox, input));
     // Set once: a daemon becomes a member once in its life.
@@ -244,8 +248,7 @@ fn start_engine(
 
 /// The lease watchdog, started again if it died together with the last daemon.
 fn watchdog(config: &Config) -> Watchdog {
-    let directory = config.unix_socket.parent().unwrap_or(&config.data_dir);
-    let watchdog = Watchdog::new(directory, &config.docker_host);
+    let watchdog = Watchdog::new(config.run_dir(), &config.docker_host);
     if let Err(error) = watchdog.resume() {
         tracing::error!(%error, "cannot start the lease watchdog");
     }

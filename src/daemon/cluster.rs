@@ -134,14 +134,14 @@ pub(crate) async fn decide(hub: &Hub, command: Command) -> Result<Reply, Fault> 
     if !hub.leads() {
         return Err(hub.leaderless());
     }
-    let envelope = Envelope {
-        request_id: RequestId(Seeds.id().map_err(random)?),
-        at: WallMs(hub.now().wall.0),
-        identity: Identity::from("system"),
-        os_user: None,
-        command,
-    };
-    hub.propose(&envelope).await
+    hub.propose(&system_envelope(command)?).await
+}
+
+/// A command in the daemon's own name.
+pub(crate) fn system_envelope(command: Command) -> Result<Envelope, Fault> {
+    let (request_id, at) =
+        (RequestId(Seeds.id().map_err(random)?), WallMs(jaco_kit::Clock::new().wall().0));
+    Ok(Envelope { request_id, at, identity: Identity::from("system"), os_user: None, command })
 }
 
 /// Refuses a token that the cluster does not know. Anybody may knock, and not every knock may fill

@@ -100,6 +100,11 @@ pub(crate) struct Config {
 }
 
 impl Config {
+    /// The directory of the socket, for files that do not outlive a reboot.
+    pub(crate) fn run_dir(&self) -> &std::path::Path {
+        self.unix_socket.parent().unwrap_or(&self.data_dir)
+    }
+
     /// The time between two load samples. Less than 5 s is raised, not refused: the first release
     /// started with such a file.
     pub(crate) fn sample_interval_ms(&self) -> u64 {

@@ -336,11 +336,6 @@ impl Hub {
         inner.show_transport();
     }
 
-    /// The way to the other members, if it is open.
-    pub(crate) fn peers(&self) -> Option<Peers> {
-        self.inner.borrow().peers.clone()
-    }
-
     /// The replicated state as of now.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::new(self.inner.borrow().member.state().clone())

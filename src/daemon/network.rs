@@ -68,6 +68,7 @@ const INSTALL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Hands what peers send to the parts of this daemon. Called on the transport's thread.
 struct Ear {
+    content: Arc<jaco_content::Store>,
     raft: Mailbox<Input>,
     requests: mpsc::Sender<PeerRequest>,
     engine: Arc<OnceLock<DriverHandle>>,
@@ -109,15 +110,22 @@ impl Handler for Ear {
         method: Method,
         payload: Vec<u8>,
     ) -> futures_util::future::BoxFuture<'static, Result<Vec<u8>, String>> {
-        let (answer, outcome) = oneshot::channel();
-        let sent = self.requests.try_send(PeerRequest::Call { from, method, payload, answer });
-        Box::pin(async move {
-            let result = match sent {
-                Ok(()) => outcome.await.unwrap_or_else(|_| Err(crate::daemon::backend::stopping())),
-                Err(_) => Err(crate::daemon::hub::overloaded()),
-            };
-            result.map_err(|fault| encode_fault(&fault))
-        })
+        let (requests, content, driver) =
+            (self.requests.clone(), self.content.clone(), self.engine.clone());
+        // The first two need nothing of the main thread.
+        let answer: BoxFuture<_> = match method {
+            Method::Content => Box::pin(async move { Ok(content.serve(&payload).await?) }),
+            Method::Inventory => Box::pin(async move {
+                super::inventory::serve(driver.get().and_then(DriverHandle::engine), &payload).await
+            }),
+            _ => super::backend::ask(&requests, |answer| PeerRequest::Call {
+                from,
+                method,
+                payload,
+                answer,
+            }),
+        };
+        Box::pin(async move { answer.await.map_err(|fault| encode_fault(&fault)) })
     }
 
     fn stream(
@@ -221,6 +229,7 @@ pub(crate) struct Surroundings {
     pub(crate) raft: Mailbox<Input>,
     pub(crate) requests: mpsc::Sender<PeerRequest>,
     pub(crate) engine: Arc<OnceLock<DriverHandle>>,
+    pub(crate) content: Arc<jaco_content::Store>,
 }
 
 /// The network cannot be used.
@@ -269,10 +278,10 @@ impl Network {
             raft_id: marker.raft_id,
             limits: Limits::default(),
         };
-        let Surroundings { raft, requests, engine } = around.clone();
+        let Surroundings { raft, requests, engine, content } = around.clone();
         let room = Arc::new(Semaphore::new(ADMISSIONS_MAX));
         let door = Door { requests: requests.clone(), room };
-        let ear = Ear { raft, requests, engine };
+        let ear = Ear { raft, requests, engine, content };
         let roster = peers.iter().map(known_peer).collect();
         let peers = Peers::start(config, identity.clone(), roster, Arc::new(ear))?;
         let listen = |source| Error::Listen { address: addresses.api, source };

@@ -83,6 +83,7 @@ struct Daemon {
     supervisor: Supervisor,
     boards: Boards,
     engine: Arc<OnceLock<DriverHandle>>,
+    content: Arc<jaco_content::Store>,
     /// Where the API's threads and tasks of this one send what they want.
     requests: mpsc::Sender<Request>,
     /// Where peers' requests go.
@@ -109,12 +110,14 @@ async fn serve(
     let (peer_requests, peer_inbox) = mpsc::channel(PEER_REQUESTS_MAX);
     let boards = Boards::default();
     let engine = Arc::new(OnceLock::new());
+    let content = super::content::start(&config, boards.clone(), requests.clone());
     let stop = options.stop.take();
     let ready = options.ready.take();
     let backend = DaemonBackend::new(
         requests.clone(),
         boards.clone(),
         engine.clone(),
+        content.clone(),
         supervisor.clock(),
         &config,
         options.file.clone(),
@@ -126,6 +129,7 @@ async fn serve(
         supervisor: supervisor.clone(),
         boards,
         engine,
+        content,
         requests,
         peer_requests,
         member: None,
@@ -297,6 +301,7 @@ impl Daemon {
             supervisor: &self.supervisor,
             boards: &self.boards,
             engine: &self.engine,
+            content: &self.content,
             requests: &self.peer_requests,
             listens: self.options.listens,
         };

@@ -31,6 +31,12 @@ impl From<Fault> for Refusal {
     }
 }
 
+impl From<jaco_content::Error> for Refusal {
+    fn from(error: jaco_content::Error) -> Refusal {
+        Fault::from(error).into()
+    }
+}
+
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.body.error.fmt(f)

@@ -4,19 +4,24 @@ use crate::answer::{Answer, Refusal};
 use crate::change::{body, unexpected_reply};
 use crate::look::status_word;
 use crate::server::{Api, Request};
+use crate::{Membership, inventory, project};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
-use jaco_manifest::{Input, Outcome, Problems, parse_document_of};
+use jaco_manifest::{Input, Outcome, PathKind, Problems, Site, parse_document_of};
 use jaco_model::command::{ApplyDeployment, Command, Reply};
 use jaco_model::entity::{Documents, ImagePin, Origin};
 use jaco_model::spec::{DeploymentSpec, FailureAction, PullPolicy, ServiceSpec};
 use jaco_model::view::{
     AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, Warning,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, WallMs};
+use jaco_model::{
+    DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, WallMs, level,
+};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
+
+use std::sync::Arc;
 
 /// Largest document, in bytes.
 const DOCUMENT_MAX: usize = 4 * 1024 * 1024;
@@ -25,30 +30,63 @@ const DOCUMENT_MAX: usize = 4 * 1024 * 1024;
 pub(crate) async fn apply(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
     let wanted: ApplyRequest = body(&bytes)?;
     let started = api.backend.now();
-    let state = api.state()?;
-    let mut compiled = compile(&api, &wanted.documents)?;
+    let (state, mut wish, warnings) = prepare(&api, wanted.documents, wanted.resolve_image).await?;
     if wanted.no_rollback {
-        compiled.spec.services.values_mut().for_each(pause_on_failure);
+        wish.spec.services.values_mut().for_each(pause_on_failure);
     }
-    let mut warnings = compiled.warnings;
-    let images =
-        pin_images(&api, &state, &compiled.spec, wanted.resolve_image, &mut warnings).await?;
-    warnings.extend(across_nodes(&state, &images));
-    let deployment = compiled.spec.name.clone();
-    let DocumentsRequest { compose, jaco, .. } = wanted.documents;
-    let command = Command::Apply(Box::new(ApplyDeployment {
-        spec: compiled.spec,
-        documents: Documents { compose, jaco },
-        images,
-        expected_revision: wanted.expect_revision.map(Revision),
-        origin: wanted.origin,
-        privileged: compiled.privileged,
-    }));
-    let reply = api.propose(&request, command).await?;
+    (wish.expected_revision, wish.origin) = (wanted.expect_revision.map(Revision), wanted.origin);
+    if state.feature_level() < level::COMPOSE {
+        wish.origin.repository.clear();
+    }
+    for content in wish.spec.files().map(|file| &file.content).collect::<BTreeSet<_>>() {
+        api.backend.content()?.replicate(content).await?;
+    }
+    let deployment = wish.spec.name.clone();
+    let reply = api.propose(&request, Command::Apply(Box::new(wish))).await?;
     Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
 }
 
-/// What a user of several nodes should know: an image that came from no registry is where it was
+/// Compiles the documents for this cluster, and pins their files and images.
+async fn prepare(
+    api: &Api,
+    documents: DocumentsRequest,
+    resolve: ResolveImage,
+) -> Answer<(Arc<State>, ApplyDeployment, Vec<Warning>)> {
+    let project = documents.project.clone().unwrap_or_default();
+    // An older state could pin a secret from before its rotation. Without a leader, `plan` still answers.
+    let me = match api.backend.membership().borrow().clone() {
+        Membership::Member { node, leader } => Some((node, leader.is_some())),
+        Membership::Uninitialized | Membership::CatchingUp | Membership::Failed(_) => None,
+    };
+    let state = api.read(matches!(me, Some((_, true))) && api.state()?.keyring().is_some()).await?;
+    let is_local = project.directory.starts_with('/') && project.boot_id == jaco_kit::boot_id();
+    let home =
+        me.filter(|_| is_local).and_then(|(node, _)| state.nodes.get(&node)).map(AsRef::as_ref);
+    let site = project::site(&state, &DeploymentName::new(&documents.name), &project, home);
+    let Accepted { mut spec, privileged, mut warnings, built } =
+        compile(api, &documents, site.clone())?;
+    project::pin_files(&state, &mut spec, &project)?;
+    warnings.extend(project::warnings(&state, &spec, &site));
+    warnings.extend(inventory::follow_data(api, &state, &mut spec, &project, home).await?);
+    let images = pin_images(api, &state, &spec, resolve, &mut warnings).await.map_err(|fault| {
+        let is_built =
+            fault.detail("service").is_some_and(|name| built.contains(&ServiceName::new(name)));
+        if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
+    })?;
+    warnings.extend(across_nodes(&state, &images));
+    let documents = Documents { compose: documents.compose, jaco: documents.jaco };
+    let wish = ApplyDeployment {
+        spec,
+        documents,
+        images,
+        expected_revision: None,
+        origin: Origin::default(),
+        privileged,
+    };
+    Ok((state, wish, warnings))
+}
+
+/// A warning for a cluster of several nodes: an image that came from no registry is where it was
 /// made.
 fn across_nodes(state: &State, images: &BTreeMap<ServiceName, ImagePin>) -> Vec<Warning> {
     if state.nodes.len() < 2 {
@@ -75,21 +113,7 @@ fn pause_on_failure(service: &mut ServiceSpec) {
 /// `POST /v1/plan`
 pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> Answer<HttpResponse> {
     let wanted: PlanRequest = body(&bytes)?;
-    let state = api.state()?;
-    let compiled = compile(&api, &wanted.documents)?;
-    let mut warnings = compiled.warnings;
-    let images =
-        pin_images(&api, &state, &compiled.spec, wanted.resolve_image, &mut warnings).await?;
-    warnings.extend(across_nodes(&state, &images));
-    let DocumentsRequest { compose, jaco, .. } = wanted.documents;
-    let wish = ApplyDeployment {
-        spec: compiled.spec,
-        documents: Documents { compose, jaco },
-        images,
-        expected_revision: None,
-        origin: Origin::default(),
-        privileged: compiled.privileged,
-    };
+    let (state, wish, warnings) = prepare(&api, wanted.documents, wanted.resolve_image).await?;
     let without = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let mut view = api.backend.plan(&state, wish, without)?;
     view.warnings.extend(warnings);
@@ -101,10 +125,12 @@ struct Accepted {
     spec: DeploymentSpec,
     privileged: BTreeMap<ServiceName, Vec<String>>,
     warnings: Vec<Warning>,
+    /// The services with `build`.
+    built: BTreeSet<ServiceName>,
 }
 
 /// Checks the documents as the client did, and refuses what this version does not run.
-fn compile(api: &Api, documents: &DocumentsRequest) -> Answer<Accepted> {
+fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> Answer<Accepted> {
     for document in [&documents.compose, &documents.jaco] {
         if document.len() > DOCUMENT_MAX {
             let fault = Fault::new(ErrorCode::LimitExceeded, "a document is larger than 4 MiB");
@@ -114,7 +140,13 @@ fn compile(api: &Api, documents: &DocumentsRequest) -> Answer<Accepted> {
     }
     let (compose, overlay) = parse(documents)?;
     let admission = api.backend.admission();
+    let look = documents
+        .project
+        .as_ref()
+        .map(|it| |path: &str| it.paths.get(path).copied().unwrap_or(PathKind::Missing));
     let outcome = jaco_manifest::compile(&Input {
+        site,
+        look: look.as_ref().map(|look| look as _),
         overlay: overlay.as_ref(),
         name: Some(&documents.name),
         bind_paths: admission.bind_paths.clone(),
@@ -123,8 +155,9 @@ fn compile(api: &Api, documents: &DocumentsRequest) -> Answer<Accepted> {
         configs: documents.configs.clone(),
         ..Input::new(&compose, FILES.map(str::to_owned).to_vec())
     });
-    let Outcome { spec, problems, not_in_version, privileged, wanted, wanted_configs, .. } =
-        outcome;
+    let Outcome {
+        spec, problems, not_in_version, privileged, wanted, wanted_configs, builds, ..
+    } = outcome;
     let warnings = problems.warnings.iter().map(|p| p.fault(problems.file(p.at.file))).collect();
     if !problems.errors.is_empty() {
         return Err(Refusal::of_manifest(problems.faults()));
@@ -149,7 +182,7 @@ fn compile(api: &Api, documents: &DocumentsRequest) -> Answer<Accepted> {
     match spec {
         Some(mut spec) => {
             crate::challenge::resolve(&mut spec, &api.backend.dns_providers())?;
-            Ok(Accepted { spec, privileged, warnings })
+            Ok(Accepted { spec, privileged, warnings, built: builds.into_keys().collect() })
         }
         None => {
             Err(Fault::new(ErrorCode::Internal, "the documents gave neither spec nor error").into())
@@ -184,7 +217,7 @@ pub(crate) async fn pin_images(
     spec: &DeploymentSpec,
     resolve: ResolveImage,
     warnings: &mut Vec<Warning>,
-) -> Answer<BTreeMap<ServiceName, ImagePin>> {
+) -> Result<BTreeMap<ServiceName, ImagePin>, Fault> {
     let current = state.current(&spec.name);
     let known = |service: &ServiceSpec| {
         let pin = current.and_then(|record| record.images.get(&service.name));
@@ -221,7 +254,7 @@ async fn look_up(
     old: Option<ImagePin>,
     service: &ServiceSpec,
     warnings: &mut Vec<Warning>,
-) -> Answer<ImagePin> {
+) -> Result<ImagePin, Fault> {
     let looked_up = api.backend.resolve_image(reference.clone(), *policy, platform.clone()).await;
     let (pin, warning) = match (looked_up, old) {
         (Ok(resolved), _) => (resolved.pin, resolved.warning),
@@ -229,7 +262,7 @@ async fn look_up(
             let warning = format!("{}; keeping {}", fault.message, pin.digest);
             (pin, Some(warning))
         }
-        (Err(fault), _) => return Err(fault.with("service", &service.name).into()),
+        (Err(fault), _) => return Err(fault.with("service", &service.name)),
     };
     if let Some(message) = warning {
         let message = format!("services.{}.image: {message}", service.name);

@@ -131,7 +131,17 @@ pub trait Backend: Send + Sync + 'static {
         platform: Option<String>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>>;
 
-    /// What an apply would do to `state`, as if some nodes were down.
+    /// This node's content store.
+    fn content(&self) -> Result<&jaco_content::Store, Fault>;
+
+    /// Asks a member which of some volumes and paths its host has.
+    fn inventory(
+        &self,
+        node: &NodeId,
+        request: &crate::InventoryRequest,
+    ) -> BoxFuture<Result<crate::Inventory, Fault>>;
+
+    /// The effect that an apply would have on `state`, as if some nodes were down.
     fn plan(
         &self,
         state: &State,

@@ -74,6 +74,7 @@ pub(crate) async fn deployment(
         env_masked,
         origin_directory: deployment.origin.directory.clone(),
         origin_user: deployment.origin.user.clone(),
+        origin_repository: deployment.origin.repository.clone(),
     }))
 }
 

@@ -16,17 +16,22 @@ mod certificate;
 mod certs;
 mod challenge;
 mod change;
+mod content;
 mod detail;
 mod door;
 #[cfg(test)]
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
+mod inventory;
 mod leaves;
 mod logs;
 mod look;
 mod metrics;
+mod networks;
 mod nodes;
+mod objects;
 mod openapi;
+mod project;
 mod route;
 mod rows;
 mod server;
@@ -46,5 +51,6 @@ pub use backend::{
 pub use caller::Caller;
 pub use certs::own_end;
 pub use door::{Doorkeeper, serve_door};
+pub use inventory::{Inventory, InventoryRequest};
 pub use metrics::serve_metrics;
 pub use server::{Error, serve};

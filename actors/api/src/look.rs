@@ -50,11 +50,12 @@ pub(crate) async fn cluster(api: Data<Api>) -> Answer<HttpResponse> {
         Membership::Member { leader, .. } => leader,
     };
     let state = api.backend.state().borrow().clone();
-    let free_bind_paths = api.backend.admission().bind_paths;
+    let crate::Admission { bind_paths: free_bind_paths, requires_label, .. } =
+        api.backend.admission();
     let contacts = api.backend.contacts();
     let features = features(&state, api.backend.raises_level());
     let view = cluster_view(&state, leader.as_ref(), &contacts);
-    let view = ClusterView { free_bind_paths, features: Some(features), ..view };
+    let view = ClusterView { free_bind_paths, requires_label, features: Some(features), ..view };
     Ok(HttpResponse::Ok().json(view))
 }
 
@@ -82,6 +83,7 @@ fn cluster_view(state: &State, leader: Option<&NodeId>, contacts: &Contacts) -> 
             can_lose: healthy.saturating_sub(voters / 2 + 1),
         }),
         free_bind_paths: Vec::new(),
+        requires_label: false,
         features: None,
     }
 }

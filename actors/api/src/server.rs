@@ -5,7 +5,7 @@ use crate::backend::{Backend, Membership};
 use crate::caller::Caller;
 use crate::leaves::Leaves;
 use crate::{apply, certs, change, logs, look, metrics, nodes, openapi, route};
-use crate::{settings, upkeep, wait, why};
+use crate::{content, networks, objects, settings, upkeep, wait, why};
 use actix_web::dev::{Payload, Server};
 use actix_web::web::{self, Data};
 use actix_web::{App, FromRequest, HttpRequest, HttpServer};
@@ -70,6 +70,12 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/cluster/settings", post().to(settings::change))
         .route("/v1/cluster/join", post().to(nodes::join))
         .route("/v1/cluster/rejoin", post().to(nodes::rejoin))
+        .route("/v1/cluster/networks", get().to(networks::list))
+        .route("/v1/cluster/networks", post().to(networks::create))
+        .route("/v1/cluster/networks/{name}", delete().to(networks::remove))
+        .route("/v1/content/chunks", post().to(content::add_chunk))
+        .route("/v1/content", post().to(content::add))
+        .route("/v1/configs/{name}/value", get().to(objects::value))
         .route("/v1/status", get().to(look::status))
         .route("/v1/nodes", get().to(nodes::nodes))
         .route("/v1/nodes/join-tokens", post().to(nodes::issue_join_token))
@@ -100,6 +106,15 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/restart", post().to(change::restart))
         .route("/v1/why", get().to(why::why))
         .route("/v1/logs", get().to(logs::logs));
+    for all in ["/v1/secrets", "/v1/configs"] {
+        let one = format!("{all}/{{name}}");
+        config
+            .route(all, get().to(objects::list))
+            .route(&one, get().to(objects::inspect))
+            .route(&one, post().to(objects::create))
+            .route(&one, delete().to(objects::remove))
+            .route(&format!("{one}/rotate"), post().to(objects::rotate));
+    }
 }
 
 /// What all handlers share.

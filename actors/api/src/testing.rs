@@ -88,6 +88,18 @@ impl Backend for Unborn {
         refused()
     }
 
+    fn content(&self) -> Result<&jaco_content::Store, Fault> {
+        Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster"))
+    }
+
+    fn inventory(
+        &self,
+        _: &jaco_model::NodeId,
+        _: &crate::InventoryRequest,
+    ) -> BoxFuture<Result<crate::Inventory, Fault>> {
+        refused()
+    }
+
     fn plan(&self, _: &State, _: ApplyDeployment, _: Vec<NodeName>) -> Result<PlanView, Fault> {
         Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster"))
     }

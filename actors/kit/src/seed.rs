@@ -2,6 +2,11 @@
 
 use std::io;
 
+/// The kernel's random id of this boot: two processes with the same one run on one host.
+pub fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
 /// Draws from the kernel.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Seeds;

@@ -1,8 +1,6 @@
 //! Containers: list, inspect, create, start, stop, remove.
 
-use crate::create::{
-    CreateRequest, ImageDefaults, create_request, hash_map, needs_image_defaults, whole_seconds,
-};
+use crate::create::{CreateRequest, ImageDefaults, create_request, hash_map, whole_seconds};
 use crate::engine::Engine;
 use crate::error::{fault, gone_is_fine, is_missing, status};
 use crate::facts::{CLUSTER_ID, container_facts};
@@ -74,8 +72,8 @@ impl Engine {
         }
     }
 
-    /// Makes a container and connects all of its networks. Returns its id and what the engine
-    /// cannot honour.
+    /// Makes a container and connects all of its networks. Returns its id and the names of its
+    /// anonymous volumes.
     pub(crate) async fn create(
         &self,
         plan: &ContainerPlan,
@@ -88,7 +86,11 @@ impl Engine {
         if let Some(text) = &plan.resolv_conf {
             let file = files.write(&request.name, text).await;
             let file = file.map_err(|reason| EngineFault { retry: true, ..refused(reason) })?;
-            request.mount_resolv_conf(file);
+            request.bind(file, "/etc/resolv.conf", true);
+        }
+        for file in plan.spec.services.get(&plan.service).map_or(&[][..], |it| &it.container.files)
+        {
+            request.bind(files.unpack(&plan.spec.name, file).await?, &file.target, file.read_only);
         }
         let (id, warnings) = match self.post_create(&request).await {
             Ok(made) => made,
@@ -106,7 +108,10 @@ impl Engine {
         for (network, settings) in request.connect {
             self.connect_network(&id, &network, settings).await?;
         }
-        Ok((id, request.warnings.into_iter().chain(warnings).collect()))
+        for warning in request.warnings.iter().chain(&warnings) {
+            tracing::info!(instance = %plan.instance, warning, "the engine left a setting out");
+        }
+        Ok((id, request.anonymous_volumes))
     }
 
     /// Starts a container's process; one that runs is left alone.
@@ -173,14 +178,14 @@ impl Engine {
     }
 
     async fn image_defaults(&self, plan: &ContainerPlan) -> Result<ImageDefaults, EngineFault> {
-        let service = plan.spec.services.get(&plan.service);
-        if !service.is_some_and(|service| needs_image_defaults(&service.container)) {
+        if !plan.keeps_anonymous_volumes {
             return Ok(ImageDefaults::default());
         }
         let image = self.asking().inspect_image(&plan.image).await;
         let image = image.map_err(|error| fault("create", &error))?;
-        let entrypoint = image.config.and_then(|config| config.entrypoint).unwrap_or_default();
-        Ok(ImageDefaults { entrypoint })
+        Ok(ImageDefaults {
+            volumes: image.config.and_then(|config| config.volumes).unwrap_or_default(),
+        })
     }
 
     async fn post_create(

@@ -2,14 +2,14 @@
 
 use crate::engine::Engine;
 use crate::error::last_512;
-use crate::files::Files;
+use crate::files::{Content, Files};
 use crate::image::PullTable;
 use crate::logs::{LogQuery, LogStream};
 use crate::probe::probe;
 use crate::watch::{Deliver, watch};
 use jaco_model::entity::ImagePin;
-use jaco_model::spec::{Hook, ProbeCheck, PullPolicy};
-use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, Millis};
+use jaco_model::spec::{FileMount, Hook, ProbeCheck, PullPolicy};
+use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
 use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,13 +19,15 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 /// Where the engine is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct EngineConfig {
     /// `unix:///path/to/docker.sock`.
     pub docker_host: String,
     /// Directory for files that containers are given; made when it is needed. The engine must see
     /// the same directory.
     pub files: PathBuf,
+    /// The source of project files, configs and secrets.
+    pub content: Option<Arc<dyn Content>>,
 }
 
 /// The engine driver, before it runs.
@@ -57,7 +59,7 @@ impl Driver {
         let cluster_id = cluster_id.as_str().to_owned();
         let task = watch(config.docker_host, cluster_id.clone(), current, deliver.clone());
         let watch = Arc::new(Watch(runtime.spawn(task).abort_handle()));
-        let files = Files::new(config.files);
+        let files = Files { directory: config.files, content: config.content };
         let hands = Hands { engine, pulls: PullTable::default(), cluster_id, files, deliver };
         DriverHandle { hands: Arc::new(hands), runtime, _watch: watch }
     }
@@ -141,9 +143,8 @@ impl Hands {
                 let made = async { self.up("create")?.create(&plan, &self.files).await };
                 Input::Created { op, result: made.await }
             }
-            Effect::Start { op, container } => {
-                let started = async { self.up("start")?.start(&container, &self.files).await };
-                Input::Finished { op, result: started.await }
+            Effect::Start { op, container, files } => {
+                Input::Finished { op, result: self.start(&container, &files).await }
             }
             Effect::Stop { op, container, grace } => {
                 let stopped =
@@ -184,6 +185,17 @@ impl Hands {
                 Input::Finished { op, result: removed.await }
             }
         })
+    }
+
+    async fn start(
+        &self,
+        container: &str,
+        files: &[(DeploymentName, FileMount)],
+    ) -> Result<(), EngineFault> {
+        for (deployment, file) in files {
+            self.files.unpack(deployment, file).await?;
+        }
+        self.up("start")?.start(container, &self.files).await
     }
 
     async fn pull(

@@ -22,7 +22,7 @@ pub enum Error {
     /// The engine knows no API version that this version speaks.
     #[error(
         "Docker Engine {version} speaks API {oldest} to {newest}, but {} to {} is needed; \
-         install Docker Engine 20.10 or later",
+         use Docker Engine 20.10 or later, and a JACO that is not older than the engine",
         ApiVersion::OLDEST,
         ApiVersion::NEWEST
     )]

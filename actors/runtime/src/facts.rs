@@ -41,6 +41,7 @@ pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFact
     ContainerFacts {
         id: answer.id.unwrap_or_default(),
         instance: instance(&labels),
+        has_anonymous_volumes: labels.contains_key(crate::create::ANONYMOUS_LABEL),
         slow_healthcheck,
 
         healthcheck_limit,
@@ -171,6 +172,7 @@ mod tests {
         .unwrap();
         let facts = container_facts(answer);
         let expected = ContainerFacts {
+            has_anonymous_volumes: false,
             id: "abc".to_owned(),
             instance: "shop-web-0.g3".parse().ok(),
             spec_hash: "h".to_owned(),

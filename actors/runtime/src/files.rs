@@ -1,16 +1,47 @@
 //! Files that belong to a container and go with it: its `resolv.conf`, and the note of its stop.
 
 use crate::log_tails::LogTails;
+use futures_util::future::BoxFuture;
+use jaco_model::spec::FileMount;
+use jaco_model::{DeploymentName, Fault};
+use jaco_runtime_core::EngineFault;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-/// The directory of these files.
+/// The content store, as far as containers need it.
+pub trait Content: std::fmt::Debug + Send + Sync {
+    /// Makes a file present on this node, and returns its path.
+    fn unpack<'a>(
+        &'a self,
+        deployment: &'a DeploymentName,
+        file: &'a FileMount,
+    ) -> BoxFuture<'a, Result<PathBuf, Fault>>;
+}
+
+/// The directory of these files, and the store of those that containers share.
 #[derive(Debug)]
-pub(crate) struct Files(PathBuf);
+pub(crate) struct Files {
+    /// It need not be there yet.
+    pub(crate) directory: PathBuf,
+    pub(crate) content: Option<Arc<dyn Content>>,
+}
 
 impl Files {
-    /// Files in a directory that need not be there yet.
-    pub(crate) fn new(directory: PathBuf) -> Files {
-        Files(directory)
+    /// The path of a file from the content store.
+    pub(crate) async fn unpack(
+        &self,
+        deployment: &DeploymentName,
+        file: &FileMount,
+    ) -> Result<String, EngineFault> {
+        let failed = |reason: &str| EngineFault {
+            op: "mount",
+            reason: format!("{}: {reason}", file.source),
+            retry: true,
+        };
+        let content = self.content.as_ref().ok_or_else(|| failed("there is no content store"))?;
+        let path =
+            content.unpack(deployment, file).await.map_err(|fault| failed(&fault.message))?;
+        Ok(path.display().to_string())
     }
 
     /// Writes the file of a container, which may be there already, and returns its path.
@@ -18,7 +49,7 @@ impl Files {
     /// # Errors
     /// What went wrong, for people.
     pub(crate) async fn write(&self, container: &str, text: &str) -> Result<String, String> {
-        let path = self.0.join(container);
+        let path = self.directory.join(container);
         let (told, text) = (path.display().to_string(), text.to_owned());
         let written = tokio::task::spawn_blocking(move || replace(&path, &text)).await;
         let written = written.unwrap_or_else(|error| Err(std::io::Error::other(error)));
@@ -28,17 +59,17 @@ impl Files {
 
     /// The logs that outlive their containers.
     pub(crate) fn log_tails(&self) -> LogTails {
-        LogTails(self.0.join("logs"))
+        LogTails(self.directory.join("logs"))
     }
 
     /// Reads the file of a container, if it has one.
     pub(crate) async fn read(&self, container: &str) -> Option<String> {
-        tokio::fs::read_to_string(self.0.join(container)).await.ok()
+        tokio::fs::read_to_string(self.directory.join(container)).await.ok()
     }
 
     /// Removes the file of a container, if it has one.
     pub(crate) async fn remove(&self, container: &str) {
-        let path = self.0.join(container);
+        let path = self.directory.join(container);
         // One that stays is overwritten or does no harm.
         let _ended = tokio::task::spawn_blocking(move || std::fs::remove_file(path)).await;
     }

@@ -31,6 +31,7 @@ pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use driver::{Driver, DriverHandle, EngineConfig};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
+pub use files::Content;
 pub use image::{PullProgress, PullTable, ResolvedImage};
 pub use load::LoadSampler;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};

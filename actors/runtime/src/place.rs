@@ -8,7 +8,8 @@ use bollard::models::{
     Ipam, IpamConfig, Network, NetworkCreateRequest, Volume, VolumeCreateRequest,
 };
 use bollard::query_parameters::{
-    ListNetworksOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions,
+    ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
+    RemoveVolumeOptions,
 };
 use jaco_runtime_core::{
     BridgePlan, EngineFault, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
@@ -99,6 +100,22 @@ impl Engine {
         };
         let made = self.ordering().create_volume(request).await;
         made.map(drop).map_err(|error| fault("create volume", &error))
+    }
+
+    /// Returns whether a running container uses a volume; `None` if there is no such volume.
+    ///
+    /// # Errors
+    /// When the engine does not say.
+    pub async fn is_volume_in_use(&self, name: &str) -> Result<Option<bool>, EngineFault> {
+        match self.asking().inspect_volume(name).await {
+            Err(error) if is_missing(&error) => return Ok(None),
+            found => found.map_err(|error| fault("inspect volume", &error))?,
+        };
+        let options = ListContainersOptionsBuilder::new()
+            .filters(&HashMap::from([("volume", vec![name])]))
+            .build();
+        let users = self.asking().list_containers(Some(options)).await;
+        Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
     }
 
     /// Removes a volume and its data.

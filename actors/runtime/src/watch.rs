@@ -67,7 +67,7 @@ async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deli
     let filters = HashMap::from([
         ("type".to_owned(), filter(&["container"])),
         ("label".to_owned(), vec![format!("{CLUSTER_ID}={cluster_id}")]),
-        ("event".to_owned(), filter(&["start", "die", "oom", "health_status", "destroy"])),
+        ("event".to_owned(), filter(&["start", "kill", "die", "oom", "health_status", "destroy"])),
     ]);
     let since = format!("{}.{:03}", since_ms / 1_000, since_ms % 1_000);
     let options = EventsOptionsBuilder::new().since(&since).filters(&filters).build();
@@ -116,6 +116,7 @@ fn input_of(message: EventMessage) -> Option<Input> {
             EngineEvent::Died { exit_code: exit_code.unwrap_or_default() }
         }
         "oom" => EngineEvent::OutOfMemory,
+        "kill" => EngineEvent::Signalled,
         "destroy" => EngineEvent::Destroyed,
         action => match action.strip_prefix("health_status: ")? {
             "healthy" => EngineEvent::Health(Health::Healthy),

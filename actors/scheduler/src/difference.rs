@@ -47,6 +47,13 @@ fn compare_services(old: &ServiceSpec, new: &ServiceSpec, found: &mut BTreeSet<S
     // A spec that cannot be written as JSON could not have been stored.
     let value = |spec: &ServiceSpec| serde_json::to_value(&spec.container).unwrap_or_default();
     compare(&value(old), &value(new), "", found);
+    // Each file goes by its own name.
+    found.remove("files");
+    for (one, other) in [(old, new), (new, old)] {
+        let changed =
+            one.container.files.iter().filter(|file| !other.container.files.contains(file));
+        found.extend(changed.map(|file| file.source.to_string()));
+    }
     if old.probe != new.probe {
         found.insert("probe".to_owned());
     }

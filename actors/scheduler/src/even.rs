@@ -105,6 +105,7 @@ pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
     spec.update.order == UpdateOrder::StartFirst
         && spec.placement.policy != PlacementPolicy::Global
         && spec.rebalance
+        && !service.record.with_anonymous_volumes.contains(&spec.name)
         && !spec.singleton
         && spec.container.network_mode != NetworkMode::Host
         && weight.local_volumes().is_empty()

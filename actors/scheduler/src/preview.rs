@@ -357,5 +357,6 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         last_health_at: None,
         leased: instance.status.leased,
         listening: Vec::new(),
+        has_anonymous_volumes: false,
     }
 }

@@ -142,7 +142,8 @@ impl<'a> Pass<'a> {
         policy: &UpdatePolicy,
     ) -> bool {
         service.slots[slot].why = None;
-        if policy.order == UpdateOrder::StartFirst {
+        let has_volumes = service.record.with_anonymous_volumes.contains(&service.spec.name);
+        if policy.order == UpdateOrder::StartFirst && !has_volumes {
             match self.find_node(service, slot, Beside::Present) {
                 Ok(node)
                     if policy.order_explicit || !self.leaves_for_itself(service, slot, node) =>

@@ -78,6 +78,9 @@ impl State {
         add_all(&mut sum, self.blocks.values());
 
         add_all(&mut sum, self.slot_addresses.values());
+        add_all(&mut sum, self.keyrings.values());
+        add_all(&mut sum, self.objects.values());
+        add_all(&mut sum, self.cluster_networks.values());
         add_all(&mut sum, self.quarantine.values());
         add_all(&mut sum, self.acme_accounts.values());
         add_all(&mut sum, self.acme_standings.values());

@@ -8,8 +8,9 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeOrder, AcmeStanding, AuditEvent, Block, Certificate, ChallengeToken,
-    ClusterMeta, Deployment, Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord,
-    Rollout, Scope, ScopeRecord, Slot, SlotAddress, Tombstone, Volume,
+    ClusterMeta, ClusterNetwork, Deployment, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
+    Quarantine, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress, Tombstone,
+    Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -70,6 +71,12 @@ pub struct State {
     pub challenge_tokens: OrdMap<(String, String), Arc<ChallengeToken>>,
     /// Automatic certificates by domain, also those that could not be had yet.
     pub certificates: OrdMap<String, Arc<Certificate>>,
+    /// The keyring, once there is one.
+    pub keyrings: OrdMap<(), Arc<Keyring>>,
+    /// External secrets and configs.
+    pub objects: OrdMap<ObjectKey, Arc<Object>>,
+    /// Networks from `jaco network create`, by name.
+    pub cluster_networks: OrdMap<String, Arc<ClusterNetwork>>,
     /// Answers kept for retries.
     pub requests: OrdMap<RequestId, Arc<RequestRecord>>,
     /// The audit log by line number, oldest first.

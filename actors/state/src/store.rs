@@ -23,6 +23,8 @@ pub(crate) const FLOOR_TAG: u8 = 3;
 
 mod acme;
 
+mod resource;
+
 /// A type of which the state keeps many, each under a key that it carries itself.
 pub(crate) trait Entity: Serialize + PartialEq + Clone {
     /// Tells types apart in the state hash; never changes.

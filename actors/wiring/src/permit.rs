@@ -18,6 +18,7 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
     let allowed = match &envelope.command {
         Command::Report { node, .. }
         | Command::ReportNode { node, .. }
+        | Command::ChangeKeyring { node, .. }
         | Command::Witness { node, .. } => is_system && node == from,
         Command::Apply(_)
         | Command::Rollback(_)
@@ -29,6 +30,7 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
         | Command::ManageNode { .. }
         | Command::RemoveVolume { .. }
         | Command::ChangeSettings { .. }
+        | Command::ChangeResource { .. }
         | Command::RaiseFeatureLevel { .. } => envelope.identity.as_str() == LOCAL,
         Command::InitCluster(_)
         | Command::JoinNode(_)

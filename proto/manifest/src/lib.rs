@@ -20,8 +20,8 @@ mod yaml;
 
 pub use canonical::{canonical, to_json};
 pub use compile::{
-    ALLOW_LABEL, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome, PathKind, Treatment,
-    compile, gated_fields, parse_duration,
+    ALLOW_LABEL, Build, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome, PathKind, Site,
+    Treatment, Upload, UploadSource, compile, gated_fields, parse_duration,
 };
 pub use emit::emit;
 pub use load::{

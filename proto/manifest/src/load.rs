@@ -98,6 +98,7 @@ struct Overlay {
 /// Reads and resolves a deployment's files. All faults are reported together, sorted.
 pub fn load(options: &LoadOptions, files: &dyn Files) -> Result<Loaded, Problems> {
     let mut session = Session::new(files, &options.current_dir);
+    session.home = options.process_env.get("HOME").map(String::as_str);
     let loaded = load_into(&mut session, options);
     let mut problems = std::mem::take(&mut session.problems);
     if options.strict {

@@ -85,7 +85,7 @@ impl Node {
 
     /// Writes a value at a path of keys, making the maps on the way, and returns the value before.
     /// Nothing is written below a scalar or a list.
-    pub(crate) fn set(&mut self, path: &[&str], value: Value) -> Option<Value> {
+    pub fn set(&mut self, path: &[&str], value: Value) -> Option<Value> {
         let Some((key, rest)) = path.split_first() else {
             return Some(std::mem::replace(&mut self.value, value));
         };

@@ -6,8 +6,12 @@
 mod acme;
 mod report;
 
+mod resource;
+
 pub use acme::{AcmeChange, AcmeStep};
 pub use report::{InstanceReport, VolumeReport};
+
+pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
 use crate::entity::{
     Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Origin, RevisionStatus,
@@ -157,6 +161,18 @@ pub enum Command {
         /// Keys that each node decides again.
         remove: BTreeSet<String>,
     },
+    /// A secret, a config or a network of the cluster changes. Written from feature level 4 on.
+    ChangeResource {
+        /// The change.
+        change: ResourceChange,
+    },
+    /// A member changes the keyring. Written from feature level 4 on.
+    ChangeKeyring {
+        /// The member.
+        node: NodeId,
+        /// The change.
+        change: KeyringChange,
+    },
     /// Cluster time ran ahead, as a majority of the voters' clocks says. Written from feature level
     /// 2 on.
     SetClockBack {
@@ -239,6 +255,8 @@ impl Command {
             Command::ManageNode { .. } => "manage_node",
             Command::RemoveVolume { .. } => "remove_volume",
             Command::ChangeSettings { .. } => "change_settings",
+            Command::ChangeResource { .. } => "change_resource",
+            Command::ChangeKeyring { .. } => "change_keyring",
             Command::SetClockBack { .. } => "set_clock_back",
             Command::Witness { .. } => "witness",
             Command::ReportNode { .. } => "report_node",

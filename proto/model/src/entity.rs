@@ -7,7 +7,9 @@ mod acme;
 mod address;
 mod certificate;
 mod instance;
+mod keyring;
 mod node;
+mod resource;
 mod revision;
 mod rollout;
 
@@ -25,10 +27,12 @@ pub use certificate::{
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, Slot, Transition,
 };
+pub use keyring::{Keyring, KeyringMember};
 pub use node::{
     Capacity, ClusterMeta, Drain, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts, NodeStatus,
     Platform, Steadiness, Tombstone, Trust,
 };
+pub use resource::{ClusterNetwork, Object, ObjectKey};
 pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,
 };

@@ -78,6 +78,11 @@ text_id!(
     Identity
 );
 
+text_id!(
+    /// The keyed digest of something in the content store, as 64 hex digits.
+    ContentId
+);
+
 /// One container ever: which life of a replica this is. Starts at 1 and only grows.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

@@ -78,6 +78,10 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         Command::ManageNode { .. } => return Some(("the care of a member", 2)),
         Command::RemoveVolume { .. } => return Some(("the removal of a volume", 2)),
         Command::ChangeSettings { .. } => return Some(("settings of the cluster", 3)),
+        Command::ChangeResource { .. } => {
+            return Some(("a secret, config or network of the cluster", COMPOSE));
+        }
+        Command::ChangeKeyring { .. } => return Some(("the content store", COMPOSE)),
         Command::Witness { sight: Sight::RebalanceMoved | Sight::RebalanceSkipped, .. } => {
             return Some(("an audit event of the rebalancer", REBALANCING));
         }
@@ -90,11 +94,11 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
     if apply.spec.routes.iter().any(|route| route.options.matches_characters) {
         return Some(("a route whose path matches by characters", COMPOSE));
     }
-    if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
-        return Some(("partition: stop", LEASES));
-    }
     if apply.spec.cluster_networks().next().is_some() {
         return Some(("a network of the cluster", COMPOSE));
+    }
+    if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
+        return Some(("partition: stop", LEASES));
     }
     if apply.spec.volumes.values().any(|volume| volume.shared) {
         return Some(("shared of a volume", 2));

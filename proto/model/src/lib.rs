@@ -19,12 +19,13 @@ pub mod name;
 pub mod pem_bundle;
 pub mod spec;
 pub mod suggest;
+pub mod template;
 pub mod time;
 pub mod view;
 
 pub use error::{ErrorCode, Fault};
 pub use id::{
-    ClusterId, DeploymentName, Generation, Identity, InstanceId, NodeId, NodeName, ReplicaId,
-    RequestId, Revision, ServiceName,
+    ClusterId, ContentId, DeploymentName, Generation, Identity, InstanceId, NodeId, NodeName,
+    ReplicaId, RequestId, Revision, ServiceName,
 };
 pub use time::{Millis, WallMs};

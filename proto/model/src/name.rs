@@ -38,6 +38,13 @@ pub fn volume_name(deployment: &DeploymentName, key: &str) -> String {
     format!("jaco_{deployment}_{key}")
 }
 
+/// An image reference without tag and digest.
+pub fn repository(reference: &str) -> &str {
+    let name = reference.split('@').next().unwrap_or_default();
+    // A colon before the last slash belongs to the registry's port.
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
+}
+
 /// The domain of routes for hosts that nobody else routes.
 pub const ANY_HOST: &str = "*";
 

@@ -10,6 +10,7 @@ mod certificate;
 mod deploy;
 mod look;
 mod node;
+mod resource;
 mod why;
 
 pub use certificate::CertificateView;
@@ -29,6 +30,10 @@ pub use node::{
     InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, LabelNodeRequest,
     MeshNodeView, NodeView, NodesView, QuorumView, RaisedView, RemoveNodeRequest, RemovedNodeView,
     SettingView, SettingsView, VersionView,
+};
+pub use resource::{
+    ClusterNetworkView, ContentRequest, ContentView, ObjectRequest, ObjectView, PathKind,
+    ProjectFiles, RemovedView, VolumeChoice,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

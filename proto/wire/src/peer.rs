@@ -106,6 +106,10 @@ numbers! {
         Removed = 11,
         /// Ask what the member sees of its own network and of a container.
         Look = 12,
+        /// Ask for content, or have the member keep a copy.
+        Content = 13,
+        /// Ask which of some volumes and paths the member's host has.
+        Inventory = 14,
     }
 }
 

@@ -1,17 +1,17 @@
 //! `jaco apply`: send the files, follow the change.
 
 use crate::cli::client::{Call, Client};
-use crate::cli::manifest::{self, Checked, InputFlags, accept, input_flags, warn_more};
+use crate::cli::manifest::{Checked, InputFlags, accept, input_flags, warn_more};
 use crate::cli::output::{complain, json, notice, print, yaml};
 use crate::cli::progress::{Wanted, follow, limit};
-use crate::cli::{Failure, Format, Globals, Outcome};
+use crate::cli::{Failure, Format, Globals, Outcome, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
+use jaco_model::entity::Origin;
 use jaco_model::view::{
     AppliedView, ApplyRequest, DeploymentView, ResolveImage, RollbackView, RouteRow, WaitFor,
 };
-use jaco_model::{ErrorCode, Millis};
+use jaco_model::{ErrorCode, Fault, Millis};
 use std::io::{BufRead, IsTerminal};
-use std::path::Path;
 
 /// make the cluster run what the files say
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
@@ -62,33 +62,59 @@ pub(crate) struct Apply {
     /// pause instead of rolling back when the change fails
     #[argh(switch)]
     no_rollback: bool,
+    /// build the images of services with `build` first
+    #[argh(switch)]
+    build: bool,
+    /// take over the volumes that docker compose left
+    #[argh(switch)]
+    adopt_volumes: bool,
+    /// leave existing data alone: new volumes, and the writable directories of this checkout
+    #[argh(switch)]
+    new_volumes: bool,
 }
 
 /// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
+    let volumes = upload::volume_choice(verb.adopt_volumes, verb.new_volumes)?;
     if verb.dry_run {
-        return super::plan::preview(globals, &input_flags!(verb), &verb.resolve_image);
+        return super::plan::preview(globals, &input_flags!(verb), &verb.resolve_image, volumes);
     }
     let flags = input_flags!(verb);
     let limit = limit(&verb.timeout)?;
     let checked = accept(globals, &flags)?;
     let client = Client::new(globals)?;
-    confirm(globals, &client, &checked)?;
+    let origin = origin::of(&checked.loaded.compose_dir);
+    confirm(globals, &client, &checked, &origin)?;
     confirm_routes(globals, &client, &checked)?;
+    if verb.build {
+        build::all(globals, &checked)?;
+    }
     let request = ApplyRequest {
-        origin: manifest::origin(&checked),
-        documents: checked.documents,
+        origin,
+        documents: upload::project(&client, &checked, volumes)?,
         expect_revision: verb.expect_revision,
         resolve_image: resolve_image(&verb.resolve_image)?,
         no_rollback: verb.no_rollback,
     };
-    let applied: AppliedView = client.call(&Call::post("/v1/deployments", &request))?;
+    let (applied, headline) = send(globals, &client, &checked, &request)?;
+    finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
+}
+
+/// Sends the request and prints the daemon's warnings. Returns the answer with a line that sums it up.
+pub(crate) fn send(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+    request: &ApplyRequest,
+) -> Result<(AppliedView, String), Failure> {
+    let call = Call::post("/v1/deployments", request).slow_if(!checked.outcome.uploads.is_empty());
+    let applied: AppliedView = client.call(&call)?;
     warn_more(globals, &checked.outcome.problems, &applied.warnings);
     let headline = match applied.changed {
         true => format!("Applied revision: {}", applied.revision),
         false => "No changes".to_owned(),
     };
-    finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
+    Ok((applied, headline))
 }
 
 /// Asks for each new route from labels that the old proxy may have guarded in its own configuration.
@@ -112,7 +138,7 @@ pub(crate) fn confirm_routes(
             "{domain}{path} becomes public without any password or address list of the old proxy's \
              own configuration"
         );
-        if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+        if !has_terminal() {
             return Err(Failure::usage(format!("{risk}; check that, then pass --yes")));
         }
         if !yes(&format!("{risk}. Go on?")) {
@@ -182,29 +208,56 @@ pub(crate) fn finish(
     if code == 0 { Ok(0) } else { Err(Failure::Silent(code)) }
 }
 
-/// Asks before a name taken from a directory replaces a deployment of another directory or user.
-fn confirm(globals: &Globals, client: &Client, checked: &Checked) -> Result<(), Failure> {
-    let ask = !checked.loaded.name.explicit
-        && !globals.yes
-        && std::io::stdin().is_terminal()
-        && std::io::stderr().is_terminal();
-    if !ask {
+/// Asks before a name taken from a directory replaces a deployment of another project.
+fn confirm(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+    origin: &Origin,
+) -> Result<(), Failure> {
+    if checked.loaded.name.explicit || globals.yes {
         return Ok(());
     }
     let name = &checked.documents.name;
     let call = Call::get(format!("/v1/deployments/{name}"));
     let Ok(current) = client.call::<DeploymentView>(&call) else { return Ok(()) };
-    let origin = manifest::origin(checked);
-    let same = Path::new(&current.origin_directory) == Path::new(&origin.directory)
-        && current.origin_user == origin.user;
-    if same {
+    if origin::is_same(origin, &current) {
         return Ok(());
     }
-    let question = format!(
-        "Deployment \"{name}\" was last applied from {} by {}. Replace it?",
-        current.origin_directory, current.origin_user
-    );
-    if yes(&question) { Ok(()) } else { Err(Failure::Silent(1)) }
+    let from = Some(&current.origin_repository)
+        .filter(|it| !it.is_empty())
+        .unwrap_or(&current.origin_directory);
+    let fact = format!("\"{name}\" was last applied from {from} by {}", current.origin_user);
+    if !has_terminal() {
+        let fault = Fault::new(ErrorCode::AlreadyExists, format!("deployment {fact}"))
+            .with("deployment", name);
+        return Err(fault
+            .with("hint", "--name gives this project another name; --yes replaces the other one")
+            .into());
+    }
+    if yes(&format!("Deployment {fact}. Replace it?")) { Ok(()) } else { Err(Failure::Silent(1)) }
+}
+
+/// Asks before `command` removes something for good.
+pub(crate) fn confirm_removal(
+    globals: &Globals,
+    command: &str,
+    thing: &str,
+) -> Result<(), Failure> {
+    if globals.yes {
+        Ok(())
+    } else if !has_terminal() {
+        Err(Failure::usage(format!("{command} needs --yes without a terminal")))
+    } else if yes(&format!("Remove {thing}?")) {
+        Ok(())
+    } else {
+        complain("Nothing was removed.");
+        Err(Failure::Silent(1))
+    }
+}
+
+fn has_terminal() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 /// Asks a question on the terminal.

@@ -35,7 +35,7 @@ pub(crate) struct Audit {
 
 /// Every type of event, those of later versions too: a filter for one of them finds nothing, and
 /// a misspelt one is refused.
-const TYPES: [&str; 61] = [
+const TYPES: [&str; 63] = [
     "apply",
     "auth_denied",
     "backup_taken",
@@ -64,6 +64,8 @@ const TYPES: [&str; 61] = [
     "isolation_unavailable",
     "job_run",
     "node_cert_rotated",
+    "network_create",
+    "network_remove",
     "node_cordon",
     "node_down",
     "node_drain",

@@ -149,6 +149,16 @@ fn list_commands(list: &mut List) {
     }
     list.read("volume ls", Fill::make::<Vec<VolumeView>>);
     list.read("volume rm", Fill::make::<RemovedVolumeView>);
+    list.read("network create", Fill::make::<ClusterNetworkView>);
+    list.read("network ls", Fill::make::<Vec<ClusterNetworkView>>);
+    list.read("network rm", Fill::make::<RemovedView>);
+    for kind in ["secret", "config"] {
+        for verb in ["create", "inspect", "rotate"] {
+            list.read(&format!("{kind} {verb}"), Fill::make::<ObjectView>);
+        }
+        list.read(&format!("{kind} ls"), Fill::make::<Vec<ObjectView>>);
+        list.read(&format!("{kind} rm"), Fill::make::<RemovedView>);
+    }
     list.read("node list", Fill::make::<NodesView>);
     list.read("node issue-join-token", Fill::make::<JoinTokenView>);
     list.printed("node join", Fill::make::<node::Joined>);

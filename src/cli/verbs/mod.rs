@@ -4,6 +4,7 @@ mod apply;
 mod audit;
 mod cluster;
 mod completion;
+mod config;
 mod daemon;
 mod delete;
 mod diff;
@@ -14,12 +15,15 @@ mod install;
 #[cfg(test)]
 mod interface;
 mod logs;
+mod network;
 mod node;
+mod object;
 mod plan;
 mod ps;
 mod restart;
 mod rollback;
 mod scale;
+mod secret;
 mod status;
 mod up;
 mod validate;
@@ -62,6 +66,9 @@ enum Verb {
     Cluster(cluster::Cluster),
     Node(node::Node),
     Volume(volume::Volume),
+    Network(network::Network),
+    Secret(secret::Secret),
+    Config(config::Config),
     Doctor(doctor::Doctor),
     Up(up::Up),
     Daemon(daemon::Daemon),
@@ -93,6 +100,9 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Cluster(verb) => cluster::run(globals, verb),
         Verb::Node(verb) => node::run(globals, verb),
         Verb::Volume(verb) => volume::run(globals, &verb),
+        Verb::Network(verb) => network::run(globals, &verb),
+        Verb::Secret(verb) => secret::run(globals, &verb),
+        Verb::Config(verb) => config::run(globals, &verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),
         Verb::Up(verb) => up::run(globals, verb),
         Verb::Daemon(verb) => daemon::run(&verb),

@@ -3,9 +3,11 @@
 use crate::cli::client::{Call, Client};
 use crate::cli::manifest::{InputFlags, accept, input_flags, warn_more};
 use crate::cli::output::show;
+use crate::cli::upload;
 use crate::cli::verbs::apply::resolve_image;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_model::view::VolumeChoice;
 use jaco_model::view::{ChangeView, PlanRequest, PlanView};
 
 /// show what an apply would do
@@ -51,6 +53,12 @@ pub(crate) struct Plan {
     /// exit 5 when a service would be down for a while, or nobody knows
     #[argh(switch)]
     fail_if_downtime: bool,
+    /// plan as `apply --adopt-volumes` would act
+    #[argh(switch)]
+    adopt_volumes: bool,
+    /// plan as `apply --new-volumes` would act
+    #[argh(switch)]
+    new_volumes: bool,
 }
 
 /// Exit code of a check that said no.
@@ -58,7 +66,8 @@ pub(super) const SAID_NO: u8 = 5;
 
 /// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
-    let plan = ask(globals, &input_flags!(verb), &verb.resolve_image, verb.without_node)?;
+    let volumes = upload::volume_choice(verb.adopt_volumes, verb.new_volumes)?;
+    let plan = ask(globals, &input_flags!(verb), &verb.resolve_image, volumes, verb.without_node)?;
     show(globals, &plan, || text(&plan));
     let changes = plan.changes.iter().any(|change| change.action != "keep");
     let downtime = plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0);
@@ -67,8 +76,13 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
 }
 
 /// `apply --dry-run`.
-pub(crate) fn preview(globals: &Globals, flags: &InputFlags, resolve: &str) -> Outcome {
-    let plan = ask(globals, flags, resolve, Vec::new())?;
+pub(crate) fn preview(
+    globals: &Globals,
+    flags: &InputFlags,
+    resolve: &str,
+    volumes: Option<VolumeChoice>,
+) -> Outcome {
+    let plan = ask(globals, flags, resolve, volumes, Vec::new())?;
     show(globals, &plan, || text(&plan));
     Ok(0)
 }
@@ -77,12 +91,13 @@ fn ask(
     globals: &Globals,
     flags: &InputFlags,
     resolve: &str,
+    volumes: Option<VolumeChoice>,
     without_nodes: Vec<String>,
 ) -> Result<PlanView, Failure> {
     let checked = accept(globals, flags)?;
     let client = Client::new(globals)?;
     let request = PlanRequest {
-        documents: checked.documents,
+        documents: upload::project(&client, &checked, volumes)?,
         without_nodes,
         resolve_image: resolve_image(resolve)?,
     };

@@ -4,13 +4,13 @@ mod embedded;
 
 use super::apply::Apply;
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::manifest::{self, accept, warn_more};
+use crate::cli::manifest::{Checked, accept};
 use crate::cli::output::{notice, print};
 use crate::cli::progress::{Wanted, follow, limit};
 use crate::cli::{Failure, Globals, Outcome};
+use crate::cli::{build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
-use jaco_manifest::Problems;
 use jaco_model::view::{AppliedView, ApplyRequest, ClusterView, LogLine, RevisionView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use sha2::{Digest, Sha256};
@@ -34,6 +34,15 @@ pub(crate) struct Up {
     /// start from empty state
     #[argh(switch)]
     fresh: bool,
+    /// build the images of services with `build` first
+    #[argh(switch)]
+    build: bool,
+    /// take over the volumes that docker compose left
+    #[argh(switch)]
+    adopt_volumes: bool,
+    /// leave the volumes of docker compose alone
+    #[argh(switch)]
+    new_volumes: bool,
 }
 
 /// Longest time for the removal of the containers at the end.
@@ -45,9 +54,10 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
     let client = Client::new(globals)?;
     super::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(&verb, &checked.loaded.compose_dir)?;
-    let origin = manifest::origin(&checked);
-    let request = ApplyRequest { documents: checked.documents, origin, ..ApplyRequest::default() };
-    let session = Session { verb, dir, request, problems: checked.outcome.problems };
+    if verb.build {
+        build::all(globals, &checked)?;
+    }
+    let session = Session { verb, dir, checked };
     if has_member(&client)? {
         return session.in_cluster(globals, &client);
     }
@@ -69,8 +79,7 @@ struct Session {
     verb: Up,
     /// The directory of its state.
     dir: PathBuf,
-    request: ApplyRequest,
-    problems: Problems,
+    checked: Checked,
 }
 
 impl Session {
@@ -99,7 +108,7 @@ impl Session {
 
     /// Runs it in the cluster that this host belongs to.
     fn in_cluster(&self, globals: &Globals, client: &Client) -> Outcome {
-        let name = &self.request.documents.name;
+        let name = &self.checked.documents.name;
         let kept = Kept::of(&self.dir);
         if let Some(applied_at) = latest(client, name)? {
             if !kept.is(&applied_at) {
@@ -126,19 +135,21 @@ impl Session {
     }
 
     fn apply(&self, globals: &Globals, client: &Client) -> Result<AppliedView, Failure> {
-        let applied: AppliedView = client.call(&Call::post("/v1/deployments", &self.request))?;
-        warn_more(globals, &self.problems, &applied.warnings);
-        let headline = match applied.changed {
-            true => format!("Applied revision: {}", applied.revision),
-            false => "No changes".to_owned(),
+        let volumes = upload::volume_choice(self.verb.adopt_volumes, self.verb.new_volumes)?;
+        let documents = upload::project(client, &self.checked, volumes)?;
+        let request = ApplyRequest {
+            documents,
+            origin: origin::of(&self.checked.loaded.compose_dir),
+            ..ApplyRequest::default()
         };
+        let (applied, headline) = super::apply::send(globals, client, &self.checked, &request)?;
         notice(globals, &headline);
         Ok(applied)
     }
 
     /// Follows the change, then the logs until Ctrl-C.
     fn attend(&self, globals: &Globals, client: &Client, revision: u64) -> Outcome {
-        let name = &self.request.documents.name;
+        let name = &self.checked.documents.name;
         let wanted = Wanted {
             deployment: name.to_owned(),
             service: None,
@@ -166,7 +177,7 @@ impl Session {
         if self.verb.keep {
             return Ok(());
         }
-        remove(globals, client, &self.request.documents.name)
+        remove(globals, client, &self.checked.documents.name)
     }
 }
 

@@ -1,6 +1,6 @@
 //! `jaco validate`: check the files without a server.
 
-use crate::cli::manifest::{InputFlags, check, default_bind_paths, input_flags};
+use crate::cli::manifest::{InputFlags, Rules, check, input_flags};
 use crate::cli::output::{Table, complain, notice, print, show};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -8,7 +8,7 @@ use jaco_manifest::{Field, Problem, Problems};
 use jaco_model::Fault;
 use serde::Serialize;
 
-/// check the files without a server; -v lists what becomes of every field
+/// check the files, by the cluster's rules if a daemon answers; -v lists what becomes of every field
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "validate")]
 pub(crate) struct Validate {
@@ -76,7 +76,7 @@ pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
 }
 
 fn report(globals: &Globals, flags: &InputFlags) -> Report {
-    let mut checked = match check(flags, &default_bind_paths()) {
+    let mut checked = match check(flags, &Rules::ask(globals)) {
         Ok(checked) => checked,
         Err(problems) => {
             return Report {

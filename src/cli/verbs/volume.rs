@@ -1,13 +1,12 @@
 //! `jaco volume`: the data that nodes hold.
 
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::output::{complain, show};
-use crate::cli::verbs::apply::yes;
+use crate::cli::output::show;
+use crate::cli::verbs::apply::confirm_removal;
 use crate::cli::verbs::get;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::RemovedVolumeView;
-use std::io::IsTerminal;
 
 /// look at named volumes, remove those that nothing uses
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -50,15 +49,7 @@ pub(crate) fn run(globals: &Globals, verb: &Volume) -> Outcome {
 }
 
 fn remove(globals: &Globals, verb: &Rm) -> Outcome {
-    if !globals.yes {
-        if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
-            return Err(Failure::usage("volume rm needs --yes without a terminal"));
-        }
-        if !yes(&format!("Remove the data in {}?", verb.name)) {
-            complain("Nothing was removed.");
-            return Err(Failure::Silent(1));
-        }
-    }
+    confirm_removal(globals, "volume rm", &format!("the data in {}", verb.name))?;
     let client = Client::new(globals)?;
     let call = Call::delete(format!("/v1/volumes/{}", escape(&verb.name)));
     let gone: RemovedVolumeView = client.call(&call.with_some("node", verb.node.as_ref()))?;

@@ -1,13 +1,11 @@
 //! What the hub asks of other members, and what they ask of it.
 
 use super::{Hub, Inner, Written, push_to};
-use crate::daemon::network::decode_fault;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Word;
 use jaco_model::command::Reply;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::tls::RosterEntry;
-use jaco_peers::transport::CallError;
 use jaco_wire::peer::Method;
 use jaco_wiring::Peer;
 use serde::{Deserialize, Serialize};
@@ -85,21 +83,8 @@ impl Hub {
         payload: Vec<u8>,
         limit: Duration,
     ) -> Result<Vec<u8>, Fault> {
-        let host = || {
-            let inner = self.inner.borrow();
-            let known = inner.member.state().nodes.get(node);
-            known.map_or_else(|| node.to_string(), |node| node.name.to_string())
-        };
-        let unreachable = |reason: &str| unreachable(&host(), reason);
-        let Some(peers) = self.peers() else { return Err(unreachable("no network")) };
-        peers.call(node, method, payload, limit).await.map_err(|error| match error {
-            CallError::Refused(text) => decode_fault(&text),
-            CallError::Unreachable | CallError::TooMany => unreachable(&error.to_string()),
-            // What it was asked may have happened.
-            CallError::Timeout | CallError::Closed => {
-                unreachable(&error.to_string()).with("outcome", "unknown")
-            }
-        })
+        let call = self.inner.borrow().boards.call(node, method, payload, limit);
+        call.await
     }
 
     /// Hands a command to the leader.
@@ -201,9 +186,4 @@ fn unclear(error: serde_json::Error) -> Fault {
         ErrorCode::VersionSkew,
         format!("the answer of the leader is not understood: {error}"),
     )
-}
-
-/// Another member cannot be asked.
-fn unreachable(host: &str, reason: &str) -> Fault {
-    Fault::new(ErrorCode::NodeUnreachable, format!("{host}: {reason}")).with("host", host)
 }

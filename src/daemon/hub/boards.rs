@@ -11,6 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 
+use crate::daemon::network::decode_fault;
+use jaco_model::{ErrorCode, Fault};
+use jaco_peers::transport::CallError;
+use jaco_wire::peer::Method;
+use std::time::Duration;
+
 /// The values that other threads may watch.
 #[derive(Clone)]
 pub(crate) struct Boards {
@@ -31,6 +37,43 @@ pub(crate) struct Boards {
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// This node has learned that it is no member any more.
     pub(crate) removed: watch::Sender<bool>,
+}
+
+impl Boards {
+    /// This node, once it is a member.
+    pub(crate) fn me(&self) -> Option<NodeId> {
+        match &*self.membership.borrow() {
+            Membership::Member { node, .. } => Some(node.clone()),
+            _ => None,
+        }
+    }
+
+    /// Calls another member, from any thread.
+    pub(crate) fn call(
+        &self,
+        node: &NodeId,
+        method: Method,
+        payload: Vec<u8>,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Vec<u8>, Fault>> + use<> {
+        let host = jaco_state::host_of(&self.state.borrow(), node);
+        let call =
+            self.peers.borrow().as_ref().map(|peers| peers.call(node, method, payload, limit));
+        async move {
+            let unreachable = |reason: &str| {
+                Fault::new(ErrorCode::NodeUnreachable, format!("{host}: {reason}"))
+                    .with("host", &host)
+            };
+            call.ok_or_else(|| unreachable("no network"))?.await.map_err(|error| match error {
+                CallError::Refused(text) => decode_fault(&text),
+                CallError::Unreachable | CallError::TooMany => unreachable(&error.to_string()),
+                // The request may have taken effect.
+                CallError::Timeout | CallError::Closed => {
+                    unreachable(&error.to_string()).with("outcome", "unknown")
+                }
+            })
+        }
+    }
 }
 
 impl Default for Boards {

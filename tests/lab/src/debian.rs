@@ -31,7 +31,9 @@ impl Program {
     pub fn fetch(package: &str, name: &str) -> Result<Program> {
         let search = env::var("PATH").unwrap_or_default();
         let installed = search.split(':').map(|directory| Path::new(directory).join(name));
-        if let Some(path) = installed.into_iter().find(|path| path.is_file()) {
+        if let Some(path) =
+            find(Path::new("/"), name).or(installed.into_iter().find(|path| path.is_file()))
+        {
             return Ok(Program { path, root: None });
         }
         let parent = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/debian"));
@@ -108,6 +110,29 @@ impl Program {
         &self.path
     }
 
+    /// It and its libraries, each by the path that it has in an image.
+    ///
+    /// # Errors
+    /// When `ldd` fails.
+    pub fn files(&self) -> Result<Vec<(PathBuf, PathBuf)>> {
+        let root = self.root.as_deref().unwrap_or(Path::new("/"));
+        let listed = Command::new("ldd")
+            .arg(&self.path)
+            .env("LD_LIBRARY_PATH", libraries(root))
+            .output()?
+            .stdout;
+        let listed = String::from_utf8_lossy(&listed);
+        let paths = listed.split_whitespace().map(Path::new).chain([self.path()]);
+        Ok(paths
+            .filter_map(|path| {
+                Some((
+                    path.strip_prefix(root).or(path.strip_prefix("/")).ok()?.to_owned(),
+                    path.to_owned(),
+                ))
+            })
+            .collect())
+    }
+
     /// The directory `name` below that of the machine's libraries, for programs with plug-ins.
     #[must_use]
     pub fn plug_ins(&self, name: &str) -> PathBuf {
@@ -124,7 +149,11 @@ fn libraries(root: &Path) -> PathBuf {
 
 fn find(root: &Path, name: &str) -> Option<PathBuf> {
     let places = ["usr/bin", "usr/sbin", "bin", "sbin"];
-    places.into_iter().map(|place| root.join(place).join(name)).find(|path| path.is_file())
+    // PostgreSQL has a directory for each version.
+    let versions = fs::read_dir(root.join("usr/lib/postgresql")).into_iter().flatten().flatten();
+    let places =
+        versions.map(|it| it.path().join("bin")).chain(places.map(|place| root.join(place)));
+    places.map(|place| place.join(name)).find(|path| path.is_file())
 }
 
 fn download(package: &str, root: &Path) -> Result<()> {

@@ -14,17 +14,17 @@ use crate::tar;
 
 /// The archive of an image from scratch whose only file is `/probe`, also its entrypoint.
 pub(crate) fn archive(binary: &[u8], tag: &str) -> Result<Vec<u8>> {
-    archive_of(&[("probe", binary)], tag)
+    archive_of(&[("probe", binary)], &json!({ "Entrypoint": ["/probe"] }), tag)
 }
 
 /// As [`archive`], with these files.
-fn archive_of(files: &[(&str, &[u8])], tag: &str) -> Result<Vec<u8>> {
+fn archive_of(files: &[(&str, &[u8])], config: &serde_json::Value, tag: &str) -> Result<Vec<u8>> {
     let layer = tar::files(files)?;
     let config = json!({
         "architecture": "amd64",
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
-        "config": { "Entrypoint": ["/probe"] },
+        "config": config,
         "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", hex(&layer))] },
         "history": [{ "created": "1970-01-01T00:00:00Z", "created_by": "jaco lab" }],
     })
@@ -59,9 +59,22 @@ impl Lab {
     /// # Errors
     /// When an engine refuses the image.
     pub fn import_files_everywhere(&self, files: &[(String, Vec<u8>)], tag: &str) -> Result<()> {
+        self.import_image_everywhere(files, &json!({ "Entrypoint": ["/probe"] }), tag)
+    }
+
+    /// As [`Lab::import_files_everywhere`], with the `config` of an OCI image.
+    ///
+    /// # Errors
+    /// When an engine refuses the image.
+    pub fn import_image_everywhere(
+        &self,
+        files: &[(String, Vec<u8>)],
+        config: &serde_json::Value,
+        tag: &str,
+    ) -> Result<()> {
         let files: Vec<(&str, &[u8])> =
             files.iter().map(|(path, content)| (path.as_str(), content.as_slice())).collect();
-        self.load_everywhere(&archive_of(&files, tag)?)
+        self.load_everywhere(&archive_of(&files, config, tag)?)
     }
 
     fn load_everywhere(&self, archive: &[u8]) -> Result<()> {

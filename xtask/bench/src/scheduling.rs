@@ -293,6 +293,7 @@ fn running(instance: &Instance, at: WallMs) -> InstanceReport {
         last_health_at: None,
         leased: false,
         listening: Vec::new(),
+        has_anonymous_volumes: false,
     }
 }
 

@@ -91,7 +91,10 @@ impl<'a> Layer<'a> {
                 let own = other == Self::Core(name) || carried;
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
-            Self::Api => shared.contains(&other) || matches!(other, Self::Kit | Self::Manifest),
+            Self::Api => {
+                shared.contains(&other)
+                    || matches!(other, Self::Kit | Self::Manifest | Self::Shell("content"))
+            }
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,
             // Every task waits for what it links.

@@ -163,7 +163,7 @@ impl Task {
 
     fn restarts_after(&self, code: i64) -> bool {
         match self.service.restart.condition {
-            RestartCondition::Any => true,
+            RestartCondition::Any | RestartCondition::UnlessCompleted => true,
             RestartCondition::OnFailure => code != 0,
             RestartCondition::None => false,
         }

@@ -327,7 +327,13 @@ impl Task {
         now: Now,
         settings: &Settings,
     ) -> Sequel {
-        let sequel = self.tries.after_exit(&self.service.restart, code, ready, settings);
+        // A server returns 0 when it is told to stop, also by a host that shuts down behind the engine's back.
+        let was_stopped = self.is_signalled || !self.listening.is_empty();
+        let mut policy = self.service.restart.clone();
+        if policy.condition == RestartCondition::UnlessCompleted && was_stopped {
+            policy.condition = RestartCondition::Any;
+        }
+        let sequel = self.tries.after_exit(&policy, code, ready, settings);
         self.fault = match sequel {
             Sequel::Again(wait) => Some(fault.with("next_attempt_at", moment(now, wait))),
             Sequel::Completed => None,

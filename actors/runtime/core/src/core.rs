@@ -362,6 +362,9 @@ impl RuntimeCore {
             &self.resources.planned_networks(),
         );
         self.resources.drop_networks(&needed, &mut self.orders);
+        if !self.is_doubted {
+            self.resources.drop_anonymous(state, &mut self.orders);
+        }
         for name in sweep::unwanted_volumes(&self.tasks, state, &self.host.node) {
             self.resources.drop_volume(&name, &mut self.orders);
         }

@@ -4,8 +4,8 @@ use ipnet::Ipv4Net;
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Command;
 use jaco_model::entity::ImagePin;
-use jaco_model::spec::{DeploymentSpec, Hook, Mount, PortSpec, ProbeCheck, PullPolicy};
-use jaco_model::{InstanceId, Millis, ServiceName};
+use jaco_model::spec::{DeploymentSpec, FileMount, Hook, Mount, PortSpec, ProbeCheck, PullPolicy};
+use jaco_model::{DeploymentName, InstanceId, Millis, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -79,6 +79,8 @@ pub enum Effect {
         op: OpId,
         /// The engine's id.
         container: String,
+        /// The files that it mounts. Secrets are gone after a reboot and are unpacked again.
+        files: Vec<(DeploymentName, FileMount)>,
     },
     /// Send the stop signal, wait, kill.
     Stop {
@@ -251,6 +253,8 @@ pub struct ContainerPlan {
     pub labels: BTreeMap<String, String>,
     /// Mounts with engine names.
     pub mounts: Vec<PlannedMount>,
+    /// Anonymous volumes, those of the image too, are named after the replica and outlive the container.
+    pub keeps_anonymous_volumes: bool,
     /// Networks in attach order.
     pub endpoints: Vec<Endpoint>,
     /// Container whose network namespace is shared, for `network_mode: service:`.
@@ -261,7 +265,6 @@ pub struct ContainerPlan {
     pub pid_of: Option<String>,
     /// Text of the container's `/etc/resolv.conf`; the engine writes one without it.
     pub resolv_conf: Option<String>,
-
     /// The server that the engine's resolver at 127.0.0.11 asks, which many nginx files name.
     pub name_server: Option<Ipv4Addr>,
     /// Ports that Docker publishes on this node.

@@ -185,6 +185,7 @@ impl Task {
         let mut slot = cx.state.instances_of(&self.id().replica);
         // A stop-first successor that is not staged is placed only after this one is gone.
         let is_followed = slot.any(|next| next.desired == Desired::Run)
+            || self.has_anonymous_volumes
             || self.record.is_stop_first(&self.service.name);
         is_followed && self.serving_siblings(cx).next().is_none()
     }

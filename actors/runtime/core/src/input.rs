@@ -80,7 +80,7 @@ pub enum Input {
     Created {
         /// Which order.
         op: OpId,
-        /// The engine's id of the container, and what the engine could not honour.
+        /// The engine's id of the container, and the names of its replica's anonymous volumes.
         result: Result<(String, Vec<String>), EngineFault>,
     },
     /// Outcome of [`crate::Effect::Inspect`].
@@ -139,6 +139,8 @@ pub enum EngineEvent {
     },
     /// The kernel killed a process of it for want of memory.
     OutOfMemory,
+    /// The engine sent its process a signal, as it does when it shuts down.
+    Signalled,
     /// Its healthcheck changed its mind.
     Health(Health),
     /// It was removed.
@@ -220,6 +222,8 @@ pub struct ContainerFacts {
     pub spec_hash: String,
     /// Whether its process runs.
     pub running: bool,
+    /// Whether it mounts anonymous volumes of its replica.
+    pub has_anonymous_volumes: bool,
     /// Whether it was created but never started.
     pub never_started: bool,
     /// Code of the last end.

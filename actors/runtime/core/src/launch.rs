@@ -139,7 +139,8 @@ impl Task {
             return Some(Phase::Halting(Halt::new(Why::Recreate, cx.now.mono)));
         }
         let mut older = cx.active.range(..self.id());
-        self.is_staged = self.record.is_stop_first(&self.service.name)
+        self.is_staged = (self.has_anonymous_volumes
+            || self.record.is_stop_first(&self.service.name))
             && older.next_back().is_some_and(|other| other.replica == self.id().replica);
         if self.is_staged
             || self.is_kept_back(cx)
@@ -159,9 +160,18 @@ impl Task {
         let container = self.container.as_mut()?;
         container.ended = None;
         let id = container.id.clone();
-        let op = cx
-            .orders
-            .issue(Subject::Launch(self.id().clone()), |op| Effect::Start { op, container: id });
+        let files = self
+            .service
+            .container
+            .files
+            .iter()
+            .map(|file| (self.instance.deployment.clone(), file.clone()))
+            .collect();
+        let op = cx.orders.issue(Subject::Launch(self.id().clone()), |op| Effect::Start {
+            op,
+            container: id,
+            files,
+        });
         Some(Phase::Starting { op })
     }
 

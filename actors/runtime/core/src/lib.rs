@@ -34,6 +34,8 @@ mod settings;
 mod sweep;
 mod task;
 
+mod template;
+
 pub use crate::core::RuntimeCore;
 pub use effect::{
     BridgePlan, ContainerPlan, Effect, Endpoint, NetworkPlan, PlannedMount, VolumePlan,

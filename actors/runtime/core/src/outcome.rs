@@ -41,7 +41,9 @@ impl Task {
             return;
         }
         self.phase = match result {
-            Ok((id, _warnings)) => {
+            Ok((id, volumes)) => {
+                self.has_anonymous_volumes = !volumes.is_empty();
+                cx.resources.note_anonymous(&self.instance.id.replica, volumes);
                 self.container = Some(Container {
                     id,
                     running: false,
@@ -87,6 +89,7 @@ impl Task {
     fn started(&mut self, cx: &mut Cx<'_>) -> Phase {
         self.in_place_done = self.instance.in_place;
         self.tries.makes.reset();
+        self.is_signalled = false;
         self.tries.refusals = 0;
         self.absolve(&[ErrorCode::DockerError]);
         self.checks = Checks::start(&self.service, cx.now.mono, None);
@@ -206,6 +209,7 @@ impl Task {
             EngineEvent::OutOfMemory => {
                 self.container.iter_mut().for_each(|container| container.oom_killed = true);
             }
+            EngineEvent::Signalled => self.is_signalled = true,
             EngineEvent::Health(health) => {
                 self.checks.hear(*health, None);
                 if *health == Health::Healthy {

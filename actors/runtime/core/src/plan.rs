@@ -1,16 +1,15 @@
 //! From an instance and its revision to plans with every engine name resolved.
 
 use crate::bridge::Terms;
-
 use crate::resolver::resolv_conf;
 use crate::{BridgePlan, ContainerPlan, Endpoint, NetworkPlan, PlannedMount, VolumePlan};
 use jaco_model::entity::{ImagePin, Instance, RevisionRecord, Slot};
-use jaco_model::name;
 use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
     PortSpec, ServiceSpec,
 };
 use jaco_model::{ClusterId, DeploymentName};
+use jaco_model::{level, name};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -47,12 +46,14 @@ pub(crate) fn container(
     fittings: Fittings,
 ) -> ContainerPlan {
     let spec = &service.container;
-    let endpoints = endpoints(instance, &record.spec, spec, &fittings);
-    let Fittings { shared, name_server, .. } = fittings;
+    let Fittings { shared, name_server, addresses } = fittings;
+    let endpoints = endpoints(instance, &record.spec, spec, &addresses);
     ContainerPlan {
         instance: instance.id.clone(),
         image: image_name(&instance.image),
-        spec: record.spec.clone(),
+        spec: crate::template::fill(state, instance, &record.spec, service),
+        keeps_anonymous_volumes: state.feature_level() >= level::COMPOSE
+            && !service.insists_on_start_first(),
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
         mounts: planned_mounts(instance, &record.spec, spec),
@@ -80,8 +81,10 @@ pub(crate) fn networks(
         let scope = spec.scope_of(key);
         let owner = &scope.deployment;
         // An external network is made as its owner wants it, whoever comes first.
-        let owned = state.current(owner).and_then(|record| record.spec.networks.get(scope.key()));
-        let wanted = owned.or_else(|| spec.networks.get(scope.key())).cloned().unwrap_or_default();
+        let wanted = state
+            .network_spec(&scope)
+            .or_else(|| spec.networks.get(scope.key()).cloned())
+            .unwrap_or_default();
         let mut labels = wanted.labels;
         labels.extend(own_labels(cluster, owner, "jaco.network", scope.key()));
         let settled = state.scope(&scope).zip(state.block(&scope, &instance.node));
@@ -154,10 +157,7 @@ fn image_name(pin: &ImagePin) -> String {
     if pin.local {
         return pin.digest.clone();
     }
-    let name = pin.reference.split('@').next().unwrap_or_default();
-    let base = name.rfind('/').map_or(0, |slash| slash + 1);
-    let end = name[base..].find(':').map_or(name.len(), |colon| base + colon);
-    format!("{}@{}", &name[..end], pin.digest)
+    format!("{}@{}", name::repository(&pin.reference), pin.digest)
 }
 
 fn own_labels(
@@ -228,7 +228,7 @@ fn endpoints(
     instance: &Instance,
     spec: &DeploymentSpec,
     container: &ContainerSpec,
-    fittings: &Fittings,
+    addresses: &BTreeMap<String, Ipv4Addr>,
 ) -> Vec<Endpoint> {
     if container.network_mode != NetworkMode::Networks {
         return Vec::new();
@@ -242,7 +242,7 @@ fn endpoints(
         let first = container.mac_address.clone().filter(|_| position == 0);
         let network = spec.scope_of(&attachment.network).engine_name();
         Endpoint {
-            address: fittings.addresses.get(&network).copied(),
+            address: addresses.get(&network).copied(),
             network,
             aliases,
             mac_address: attachment.mac_address.clone().or(first),

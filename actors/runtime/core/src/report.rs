@@ -255,5 +255,6 @@ fn report(instance: &Instance, task: &Task, view: View, at: WallMs) -> InstanceR
         last_health_at: task.last_health_at,
         leased: view.leased,
         listening: view.listening,
+        has_anonymous_volumes: task.has_anonymous_volumes,
     }
 }

@@ -6,6 +6,8 @@ use crate::{
 };
 use ipnet::Ipv4Net;
 use jaco_kit_core::OpId;
+use jaco_model::ReplicaId;
+use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the engine is known to have, by engine name.
@@ -13,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Resources {
     networks: BTreeMap<String, Standing<Shape>>,
     volumes: BTreeMap<String, Standing<()>>,
+    /// The replica that each anonymous volume belongs to.
+    anonymous: BTreeMap<String, ReplicaId>,
     /// Networks that were given up for others of the same name since somebody asked.
     replaced: BTreeSet<String>,
 }
@@ -75,6 +79,11 @@ impl Resources {
             self.networks.entry(seen.name.clone()).or_insert(present);
         }
         for volume in volumes {
+            let owner = volume
+                .labels
+                .get("jaco.replica_id")
+                .filter(|_| !volume.labels.contains_key("jaco.volume"));
+            self.anonymous.extend(owner.map(|owner| (volume.name.clone(), ReplicaId::new(owner))));
             self.volumes.entry(volume.name.clone()).or_insert(Standing::Present(()));
         }
     }
@@ -172,6 +181,23 @@ impl Resources {
                 plan: plan.clone(),
             })
         })
+    }
+
+    /// Takes the anonymous volumes that came with a new container.
+    pub(crate) fn note_anonymous(&mut self, replica: &ReplicaId, names: Vec<String>) {
+        for name in names {
+            self.volumes.entry(name.clone()).or_insert(Standing::Present(()));
+            self.anonymous.insert(name, replica.clone());
+        }
+    }
+
+    /// Removes the anonymous volumes of replicas that no longer exist.
+    pub(crate) fn drop_anonymous(&mut self, state: &State, orders: &mut Orders) {
+        let gone: Vec<_> = self
+            .anonymous
+            .extract_if(.., |_, replica| !state.replicas.contains_key(replica))
+            .collect();
+        gone.iter().for_each(|(name, _)| self.drop_volume(name, orders));
     }
 
     /// Whether a volume exists.

@@ -84,7 +84,7 @@ impl Tries {
         }
         let again = match policy.condition {
             RestartCondition::Any => true,
-            RestartCondition::OnFailure => code != 0,
+            RestartCondition::OnFailure | RestartCondition::UnlessCompleted => code != 0,
             RestartCondition::None => false,
         };
         if !again {

@@ -156,6 +156,10 @@ pub(crate) struct Task {
     pub(crate) stranded: bool,
     /// At the last look its container ran without one of its networks.
     pub(crate) is_unplugged: bool,
+    /// Its container has anonymous volumes that it shares with the other instances of its replica.
+    pub(crate) has_anonymous_volumes: bool,
+    /// Somebody has sent its process a signal through the engine.
+    pub(crate) is_signalled: bool,
     /// Its container waits for the end of its predecessor's.
     pub(crate) is_staged: bool,
     /// The run of the container whose namespaces it joined: engine id and start.
@@ -199,6 +203,8 @@ impl Task {
             holds: BTreeSet::new(),
             stranded: false,
             is_unplugged: false,
+            has_anonymous_volumes: false,
+            is_signalled: false,
             is_staged: false,
             joined: Vec::new(),
             checks: Checks::default(),
@@ -284,6 +290,7 @@ impl Task {
         let address =
             |(key, name): (String, String)| Some((key, facts.addresses.get(&name)?.clone()));
         self.holds = facts.all_addresses();
+        self.has_anonymous_volumes = facts.has_anonymous_volumes;
         let old = self.container.take();
         let mut addresses: BTreeMap<_, _> = names.into_iter().filter_map(address).collect();
         if !facts.running {

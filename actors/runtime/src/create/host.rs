@@ -30,6 +30,7 @@ pub(super) fn host_config(
         group_add: unless_empty(&spec.group_add),
         mounts: unless_empty(&mounts.mounts),
         binds: unless_empty(&mounts.binds),
+        tmpfs: (!mounts.tmpfs.is_empty()).then(|| hash_map(&mounts.tmpfs)),
         network_mode: Some(network.mode.clone()),
         port_bindings: network.bindings.clone(),
         log_config: Some(HostConfigLogConfig {
@@ -133,7 +134,16 @@ fn set_security(host: &mut HostConfig, security: &Security) {
     host.privileged = Some(security.privileged);
     host.cap_add = unless_empty(&security.cap_add);
     host.cap_drop = unless_empty(&dropped(security));
-    host.security_opt = unless_empty(&security.security_opt);
+    // The engine does not know this option; Docker's own clients translate it.
+    let (unconfined, options): (Vec<_>, Vec<_>) = security
+        .security_opt
+        .iter()
+        .cloned()
+        .partition(|it| it.replace(':', "=") == "systempaths=unconfined");
+    host.security_opt = unless_empty(&options);
+    if !unconfined.is_empty() {
+        (host.masked_paths, host.readonly_paths) = (Some(Vec::new()), Some(Vec::new()));
+    }
     host.sysctls = (!security.sysctls.is_empty()).then(|| hash_map(&security.sysctls));
     host.cgroup_parent = security.cgroup_parent.clone();
 }

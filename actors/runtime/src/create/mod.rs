@@ -10,9 +10,12 @@ mod network;
 use crate::engine::ApiVersion;
 use bollard::models::{ContainerCreateBody, EndpointSettings, HealthConfig, Mount, MountType};
 use jaco_model::Millis;
-use jaco_model::spec::{ContainerSpec, Healthcheck, HealthcheckTest};
+use jaco_model::spec::{Healthcheck, HealthcheckTest};
 use jaco_runtime_core::ContainerPlan;
 use std::collections::{BTreeMap, HashMap};
+
+/// The label of a container that mounts anonymous volumes of its replica.
+pub(crate) const ANONYMOUS_LABEL: &str = "jaco.anonymous_volumes";
 
 /// The engine cannot make this container.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,9 +41,8 @@ pub enum Unsupported {
 /// What must be known of the image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageDefaults {
-    /// Its entrypoint. Needed only to clear the command and keep the entrypoint, which the engine
-    /// cannot express; see `needs_image_defaults`.
-    pub entrypoint: Vec<String>,
+    /// The paths of its `VOLUME` lines.
+    pub volumes: Vec<String>,
 }
 
 /// Everything the engine is told to make one container.
@@ -59,16 +61,18 @@ pub struct CreateRequest {
     pub connect: Vec<(String, EndpointSettings)>,
     /// What the engine cannot honour, for people.
     pub warnings: Vec<String>,
+    /// The names of the replica's anonymous volumes.
+    pub anonymous_volumes: Vec<String>,
 }
 
 impl CreateRequest {
-    /// Gives the container a file as its `/etc/resolv.conf`, which it cannot change.
-    pub fn mount_resolv_conf(&mut self, file: String) {
+    /// Binds a file or directory that the daemon has written.
+    pub fn bind(&mut self, source: String, target: &str, read_only: bool) {
         let mount = Mount {
             typ: Some(MountType::BIND),
-            source: Some(file),
-            target: Some("/etc/resolv.conf".to_owned()),
-            read_only: Some(true),
+            source: Some(source),
+            target: Some(target.to_owned()),
+            read_only: Some(read_only),
             ..Mount::default()
         };
         let host = self.body.host_config.get_or_insert_default();
@@ -107,11 +111,6 @@ impl Translation {
     }
 }
 
-/// Whether the request depends on [`ImageDefaults`].
-pub(crate) fn needs_image_defaults(spec: &ContainerSpec) -> bool {
-    spec.entrypoint.is_none() && spec.command.as_ref().is_some_and(Vec::is_empty)
-}
-
 /// The create request of `plan` for an engine that speaks `api`.
 ///
 /// # Errors
@@ -127,7 +126,12 @@ pub fn create_request(
     let mut translation = Translation { api, warnings: Vec::new() };
     let t = &mut translation;
     let network = network::network(t, plan, spec)?;
-    let host_config = host::host_config(t, plan, spec, &network)?;
+    let mut host_config = host::host_config(t, plan, spec, &network)?;
+    let anonymous_volumes = mounts::name_anonymous(&mut host_config, plan, spec, image);
+    let mut labels = hash_map(&plan.labels);
+    if !anonymous_volumes.is_empty() {
+        labels.insert(ANONYMOUS_LABEL.to_owned(), anonymous_volumes.join(","));
+    }
     let name = plan.instance.to_string();
     let hostname = network::own_names(t, spec).then(|| {
         spec.hostname.clone().unwrap_or_else(|| hostname_of(plan.instance.replica.as_str()))
@@ -144,11 +148,11 @@ pub fn create_request(
         open_stdin: Some(spec.stdin_open),
         env: Some(environment(&spec.environment)),
         cmd: spec.command.clone().filter(|command| !command.is_empty()),
-        entrypoint: entrypoint(spec, image),
+        entrypoint: spec.entrypoint.clone(),
         healthcheck: spec.healthcheck.as_ref().and_then(|check| healthcheck(t, check)),
         image: Some(plan.image.clone()),
         working_dir: spec.working_dir.clone(),
-        labels: Some(hash_map(&plan.labels)),
+        labels: Some(labels),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop_grace_period)),
         host_config: Some(host_config),
@@ -162,19 +166,8 @@ pub fn create_request(
         mac_address: network.mac_address,
         connect: network.connect,
         warnings: translation.warnings,
+        anonymous_volumes,
     })
-}
-
-/// The engine takes an empty list for "the image's own", and one empty text for "none". An
-/// entrypoint of any kind also drops the image's command, as in compose.
-fn entrypoint(spec: &ContainerSpec, image: &ImageDefaults) -> Option<Vec<String>> {
-    match &spec.entrypoint {
-        Some(entrypoint) if entrypoint.is_empty() => Some(vec![String::new()]),
-        Some(entrypoint) => Some(entrypoint.clone()),
-        None if !needs_image_defaults(spec) => None,
-        None if image.entrypoint.is_empty() => Some(vec![String::new()]),
-        None => Some(image.entrypoint.clone()),
-    }
 }
 
 /// The kernel takes at most 64 bytes, and resolvers take what follows a dot for a search domain.

@@ -1,22 +1,27 @@
 //! Volumes, binds, tmpfs and image mounts.
 
-use super::{Translation, Unsupported};
+use super::{ImageDefaults, Translation, Unsupported};
 use bollard::models::{
-    Mount as EngineMount, MountBindOptions, MountBindOptionsPropagationEnum as Propagation,
-    MountImageOptions, MountTmpfsOptions, MountType, MountVolumeOptions,
+    HostConfig, Mount as EngineMount, MountBindOptions,
+    MountBindOptionsPropagationEnum as Propagation, MountImageOptions, MountTmpfsOptions,
+    MountType, MountVolumeOptions,
 };
-use jaco_model::spec::{Mount, MountKind};
-use jaco_runtime_core::PlannedMount;
+use jaco_model::spec::{ContainerSpec, Mount, MountKind};
+use jaco_runtime_core::{ContainerPlan, PlannedMount};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The engine's two ways to say it.
+/// The engine's ways to say it.
+#[derive(Default)]
 pub(super) struct Mounts {
     pub(super) mounts: Vec<EngineMount>,
     /// `source:target:options`, for what the other way lacks.
     pub(super) binds: Vec<String>,
+    /// Options by target; only this way takes `uid` and `gid`.
+    pub(super) tmpfs: BTreeMap<String, String>,
 }
 
 pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mounts, Unsupported> {
-    let mut mounts = Mounts { mounts: Vec::new(), binds: Vec::new() };
+    let mut mounts = Mounts::default();
     for planned in planned {
         let mount = &planned.mount;
         let plain = EngineMount {
@@ -45,7 +50,13 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
                 mounts.mounts.push(EngineMount { typ: Some(MountType::VOLUME), ..plain });
             }
             MountKind::Bind { .. } => bind(t, &mut mounts, mount, plain),
-            MountKind::Tmpfs { size, mode } => {
+            MountKind::Tmpfs { size, mode, options } if !options.is_empty() => {
+                let mut options = options.clone();
+                options.extend(size.map(|size| format!("size={size}")));
+                options.extend(mode.map(|mode| format!("mode={mode:o}")));
+                mounts.tmpfs.insert(mount.target.clone(), options.join(","));
+            }
+            MountKind::Tmpfs { size, mode, .. } => {
                 let options = MountTmpfsOptions {
                     size_bytes: *size,
                     mode: mode.map(i64::from),
@@ -69,6 +80,50 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
         }
     }
     Ok(mounts)
+}
+
+/// Names the anonymous volumes of the file and the image after replica and target, so that the next
+/// container finds them. Returns the names.
+pub(super) fn name_anonymous(
+    host: &mut HostConfig,
+    plan: &ContainerPlan,
+    spec: &ContainerSpec,
+    image: &ImageDefaults,
+) -> Vec<String> {
+    if !plan.keeps_anonymous_volumes {
+        return Vec::new();
+    }
+    let targets =
+        plan.mounts.iter().map(|it| &it.mount.target).chain(spec.files.iter().map(|it| &it.target));
+    // Paths compare by their components, as the engine compares them.
+    let mut taken: BTreeSet<_> = targets.map(std::path::Path::new).collect();
+    for target in image
+        .volumes
+        .iter()
+        .filter(|it| it.starts_with('/') && taken.insert(std::path::Path::new(*it)))
+    {
+        let target = Some(target.trim_end_matches('/').to_owned());
+        host.mounts.get_or_insert_default().push(EngineMount {
+            typ: Some(MountType::VOLUME),
+            target,
+            ..EngineMount::default()
+        });
+    }
+    let mut labels = super::hash_map(&plan.labels);
+    labels.retain(|key, _| {
+        [crate::facts::CLUSTER_ID, "jaco.deployment", "jaco.replica_id"].contains(&key.as_str())
+    });
+    let anonymous = host
+        .mounts
+        .iter_mut()
+        .flatten()
+        .filter(|it| it.typ == Some(MountType::VOLUME) && it.source.is_none());
+    let name = |mount: &mut EngineMount| {
+        let digest = blake3::hash(mount.target.as_deref().unwrap_or_default().as_bytes()).to_hex();
+        mount.volume_options.get_or_insert_default().labels = Some(labels.clone());
+        mount.source.insert(format!("jaco_{}_{}", plan.instance.replica, &digest[..12])).clone()
+    };
+    anonymous.map(name).collect()
 }
 
 /// SELinux labels exist only in the short form, and before API 1.42 only that form makes missing

@@ -1,6 +1,7 @@
 //! Golden requests: `UPDATE_GOLDEN=1` rewrites `testdata/create/*.json`.
 
 use super::*;
+use jaco_model::spec::ContainerSpec;
 use jaco_model::spec::{
     BlkioDevice, BlkioLimits, DeploymentSpec, DeviceMapping, DeviceRequest, Isolation, Logging,
     Mount, MountKind, NetworkMode, PortMode, PortSpec, Protocol, Resources, Security, ServiceSpec,
@@ -67,15 +68,14 @@ fn what_may_not_be_left_out_is_refused() {
 #[test]
 fn command_and_entrypoint_follow_compose() {
     let list = |items: &[&str]| items.iter().map(|i| (*i).to_owned()).collect::<Vec<_>>();
-    let image = ImageDefaults { entrypoint: list(&["/start"]) };
-    let none = ImageDefaults::default();
-    for (entrypoint, command, image, wanted_entrypoint, wanted_command) in [
-        (None, None, &none, None, None),
-        (None, Some(list(&["a"])), &none, None, Some(list(&["a"]))),
-        (Some(list(&["e"])), None, &none, Some(list(&["e"])), None),
-        (Some(list(&[])), Some(list(&["a"])), &none, Some(list(&[""])), Some(list(&["a"]))),
-        (None, Some(list(&[])), &image, Some(list(&["/start"])), None),
-        (None, Some(list(&[])), &none, Some(list(&[""])), None),
+    let image = &ImageDefaults::default();
+    for (entrypoint, command, wanted_entrypoint, wanted_command) in [
+        (None, None, None, None),
+        (None, Some(list(&["a"])), None, Some(list(&["a"]))),
+        (Some(list(&["e"])), None, Some(list(&["e"])), None),
+        // With these the engine runs the image's command, without and with its entrypoint.
+        (Some(list(&[])), None, Some(list(&[])), None),
+        (None, Some(list(&[])), None, None),
     ] {
         let spec = ContainerSpec { entrypoint, command, ..ContainerSpec::default() };
         let request = create_request(&plan(spec.clone()), ApiVersion::OLDEST, image).unwrap();
@@ -165,6 +165,7 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
         secrets: BTreeMap::new(),
     };
     ContainerPlan {
+        keeps_anonymous_volumes: false,
         instance: "shop-web-0.g3".parse().unwrap(),
         image: "sha256:abc".to_owned(),
         spec: Arc::new(spec),
@@ -337,7 +338,7 @@ fn mounts(minor: u16) -> Vec<PlannedMount> {
         bind(false, None, Some("readonly"), None),
         bind(true, None, None, None),
         bind(true, Some("shared"), Some("writable"), Some("Z".to_owned())),
-        MountKind::Tmpfs { size: Some(1024), mode: Some(0o1777) },
+        MountKind::Tmpfs { size: Some(1024), mode: Some(0o1777), options: Vec::new() },
     ];
     if minor >= 48 {
         let (image, subpath) = ("files:1".to_owned(), Some("etc".to_owned()));

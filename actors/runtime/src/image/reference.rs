@@ -11,14 +11,8 @@ pub(super) struct Reference {
 
 impl Reference {
     pub(super) fn parse(text: &str) -> Reference {
-        let (name, digest) = match text.split_once('@') {
-            Some((name, digest)) => (name, Some(digest.to_owned())),
-            None => (text, None),
-        };
-        // A colon before the last slash belongs to the registry's port.
-        let repository = name.rfind('/').map_or(0, |slash| slash + 1);
-        let end = name[repository..].find(':').map_or(name.len(), |colon| repository + colon);
-        Reference { name: name[..end].to_owned(), digest }
+        let digest = text.split_once('@').map(|(_, digest)| digest.to_owned());
+        Reference { name: jaco_model::name::repository(text).to_owned(), digest }
     }
 
     /// Whether the engine's `repository@digest` is of this repository; returns the digest.

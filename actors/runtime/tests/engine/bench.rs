@@ -38,7 +38,7 @@ impl Bench {
         host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
         let (sender, inputs) = unbounded_channel();
         let files = host.run_dir().join("files");
-        let config = EngineConfig { docker_host: docker_host(host), files };
+        let config = EngineConfig { content: None, docker_host: docker_host(host), files };
         let driver = Driver::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             // The receiver goes first when a test ends.
             let _gone = sender.send(input);
@@ -114,7 +114,9 @@ impl Bench {
 
     pub(crate) async fn start(&mut self, plan: ContainerPlan) -> String {
         let id = self.create(plan).await.unwrap();
-        self.finish(|op| Effect::Start { op, container: id.clone() }).await.unwrap();
+        self.finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
+            .await
+            .unwrap();
         id
     }
 
@@ -212,6 +214,7 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
         label("spec_hash", "hash".to_owned()),
     ]);
     ContainerPlan {
+        keeps_anonymous_volumes: false,
         instance,
         image: IMAGE.to_owned(),
         spec: Arc::new(spec),

@@ -119,8 +119,14 @@ async fn a_container_lives_from_create_to_remove() {
     let facts = bench.inspect(&id).await.unwrap();
     assert!(facts.never_started && !facts.running && facts.exit_code.is_none());
 
-    bench.finish(|op| Effect::Start { op, container: id.clone() }).await.unwrap();
-    bench.finish(|op| Effect::Start { op, container: id.clone() }).await.unwrap();
+    bench
+        .finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
+        .await
+        .unwrap();
+    bench
+        .finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
+        .await
+        .unwrap();
     bench.event(&id, EngineEvent::Started).await;
     bench.event(&id, EngineEvent::Health(Health::Healthy)).await;
     let taken = bench.create(web()).await.unwrap_err();
@@ -198,7 +204,8 @@ async fn exits_and_impossible_starts_are_told_apart() {
     let entrypoint = Some(texts(&["/nothing-here"]));
     let spec = ContainerSpec { entrypoint, ..ContainerSpec::default() };
     let container = bench.create(plan("shop-bad-0.g1", spec)).await.unwrap();
-    let fault = bench.finish(|op| Effect::Start { op, container }).await.unwrap_err();
+    let fault =
+        bench.finish(|op| Effect::Start { op, container, files: Vec::new() }).await.unwrap_err();
     assert!(fault.reason.contains("no such file"), "{fault:?}");
 
     let mut absent = probe_plan("shop-absent-0.g1", &[]);

@@ -100,7 +100,10 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     let expected = map(&[(NAME, "10.80.32.9")]);
     let facts = bench.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, facts.addresses.len()), (&expected, 0));
-    bench.finish(|op| Effect::Start { op, container: id.clone() }).await.unwrap();
+    bench
+        .finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
+        .await
+        .unwrap();
     let facts = bench.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, &facts.addresses), (&expected, &expected));
 
@@ -121,7 +124,10 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
 
     // The engine finds out when it starts it.
     let second = moved;
-    let fault = bench.finish(|op| Effect::Start { op, container: second }).await.unwrap_err();
+    let fault = bench
+        .finish(|op| Effect::Start { op, container: second, files: Vec::new() })
+        .await
+        .unwrap_err();
     assert!(fault.reason.contains("Address already in use"), "{fault:?}");
 
     // A guest of its network has the same file under its own name.

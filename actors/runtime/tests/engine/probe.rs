@@ -32,6 +32,7 @@ impl Prober {
     fn new() -> Prober {
         let (sender, inputs) = unbounded_channel();
         let config = EngineConfig {
+            content: None,
             docker_host: "unix:///nonexistent".to_owned(),
             files: "/nonexistent".into(),
         };

@@ -234,6 +234,7 @@ impl World {
             last_health_at: None,
             leased: instance.status.leased,
             listening: Vec::new(),
+            has_anonymous_volumes: false,
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes }).unwrap();

@@ -199,9 +199,7 @@ fn new_record(state: &State, scope: &Scope, prefix: u8) -> ScopeRecord {
 }
 
 fn is_internal(state: &State, scope: &Scope) -> bool {
-    let owner = state.current(&scope.deployment);
-    let network = owner.and_then(|record| record.spec.networks.get(scope.key()));
-    network.is_some_and(|network| network.internal)
+    state.network_spec(scope).is_some_and(|network| network.internal)
 }
 
 /// `jaco-` and the first 50 bits of a digest; a counter above 0 gives another name.

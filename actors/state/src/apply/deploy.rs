@@ -24,6 +24,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, wish: &ApplyDeployment) -> Result<Reply, Fa
         let revision = current.number;
         return Ok(Reply::Revised { revision, previous, changed: false, restored: None });
     }
+    volume::adopt(tx, &wish.spec);
     let revision = revise(
         tx,
         Content {

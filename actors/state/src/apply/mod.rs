@@ -12,10 +12,12 @@ mod claims;
 mod clock;
 mod deploy;
 mod domains;
+mod keyring;
 mod member;
 mod node;
 mod report;
 mod requests;
+mod resource;
 mod restart;
 mod revise;
 mod scale;
@@ -101,6 +103,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ManageNode { node, action } => upkeep::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),
         Command::ChangeSettings { set, remove } => node::change_settings(tx, set, remove),
+        Command::ChangeResource { change } => resource::change(tx, change).map(|()| Reply::Done),
+        Command::ChangeKeyring { node, change } => keyring::change(tx, node, change),
         Command::JoinNode(join) => member::join(tx, join),
         Command::RejoinNode { node, old_raft_id, raft_id } => {
             member::rejoin(tx, node, *old_raft_id, *raft_id)

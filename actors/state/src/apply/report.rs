@@ -52,6 +52,9 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         let message = format!("{id} cannot go from {from} to {to}");
         return Err(Fault::new(ErrorCode::Internal, message).with("reason", "transition"));
     }
+    if report.has_anonymous_volumes {
+        super::volume::note_anonymous(tx, &instance);
+    }
     let instance =
         Instance { status: next_status(&instance.status, report), ..(*instance).clone() };
     if report.state == InstanceState::Stopped {

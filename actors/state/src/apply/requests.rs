@@ -67,6 +67,7 @@ fn is_tracked(command: &Command) -> bool {
         | Command::ManageNode { .. }
         | Command::RemoveVolume { .. }
         | Command::ChangeSettings { .. }
+        | Command::ChangeResource { .. }
         | Command::RaiseFeatureLevel { .. } => true,
         // The token itself remembers who used it.
         Command::JoinNode(_)
@@ -80,6 +81,7 @@ fn is_tracked(command: &Command) -> bool {
         | Command::Acme(_)
         | Command::SetClockBack { .. }
         | Command::Witness { .. }
+        | Command::ChangeKeyring { .. }
         | Command::ReportNode { .. }
         | Command::Report { .. } => false,
     }

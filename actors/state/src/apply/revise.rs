@@ -6,6 +6,7 @@ use crate::{ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
+use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceMode};
 use jaco_model::{DeploymentName, Revision, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,10 @@ pub(super) fn revise(tx: &mut Tx<'_>, content: Content) -> Revision {
     let record = RevisionRecord {
         number,
         summary: summary(current.as_deref(), &content, &hashes),
+        with_anonymous_volumes: current
+            .as_ref()
+            .map(|it| kept_anonymous(it, &content.spec))
+            .unwrap_or_default(),
         spec: content.spec,
         documents: content.documents,
         images: content.images,
@@ -76,6 +81,17 @@ fn hashes(key: &str, content: &Content) -> BTreeMap<ServiceName, String> {
             Some((name.clone(), hash(service, content.images.get(name)?)))
         })
         .collect()
+}
+
+/// The services that are taken to have anonymous volumes again, because only their tag may have changed.
+fn kept_anonymous(current: &RevisionRecord, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
+    let is_kept = |name: &&ServiceName| {
+        current.spec.services.get(*name).zip(spec.services.get(*name)).is_some_and(|(old, new)| {
+            !new.insists_on_start_first()
+                && repository(&old.container.image) == repository(&new.container.image)
+        })
+    };
+    current.with_anonymous_volumes.iter().filter(is_kept).cloned().collect()
 }
 
 /// Overrides of services that are still there with the same number in the file.

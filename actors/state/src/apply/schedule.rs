@@ -315,8 +315,8 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
         volume::forget_lost(tx, name);
     }
     address::release_deployment(tx, name);
-
     slot_address::release(tx, name);
+    super::resource::purge(tx, name);
     tx.touch(name);
     Ok(())
 }

@@ -44,6 +44,41 @@ pub(super) fn report_volume(
     take_over(tx, held.as_ref().clone(), report)
 }
 
+/// Records the volumes that a deployment takes over, so that its replicas go where the data is.
+pub(super) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+    for (key, volume) in &spec.volumes {
+        let current = tx.state.current(&spec.name).and_then(|it| it.spec.volumes.get(key));
+        let is_new = current.is_none_or(|current| current.name != volume.name);
+        for node in volume.adopted_from.iter().filter(|_| is_new) {
+            let (name, driver) = (volume.name.clone(), volume.driver.clone());
+            let report = VolumeReport {
+                name,
+                deployment: spec.name.clone(),
+                key: key.clone(),
+                driver,
+                present: true,
+            };
+            if tx.state.nodes.contains_key(node)
+                && let Err(fault) = report_volume(tx, node, &report)
+            {
+                tx.drop_part(fault);
+            }
+        }
+    }
+}
+
+/// Notes in an instance's revision that its service has anonymous volumes.
+pub(super) fn note_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
+    let record = tx.state.revision(&instance.deployment, instance.revision);
+    if let Some(record) = record.filter(|it| !it.with_anonymous_volumes.contains(&instance.service))
+    {
+        let mut record = record.as_ref().clone();
+        record.with_anonymous_volumes.insert(instance.service.clone());
+        tx.state.put(record);
+        tx.touch(&instance.deployment);
+    }
+}
+
 /// A deployment may use the volume of one that is gone, under a name its user chose.
 fn take_over(tx: &mut Tx<'_>, held: Volume, report: &VolumeReport) -> Result<(), Fault> {
     if !report.present || held.removing || tx.state.deployments.contains_key(&held.deployment) {

@@ -10,6 +10,7 @@ mod eligible;
 mod instances;
 mod lease;
 mod level;
+mod resource;
 mod route;
 mod slot_address;
 mod status;

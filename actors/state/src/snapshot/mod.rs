@@ -10,8 +10,8 @@ mod v2;
 mod v3;
 mod v4;
 mod v5;
-
 mod v6;
+mod v7;
 
 use crate::State;
 
@@ -30,7 +30,7 @@ pub struct Section {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// Written by a newer program, or not by this one at all.
-    #[error("snapshot format {0} is unknown; this version reads 1 to 6")]
+    #[error("snapshot format {0} is unknown; this version reads 1 to 7")]
     UnknownVersion(u32),
     /// A section is absent or stands in another place.
     #[error("snapshot has no section {0}")]
@@ -64,7 +64,13 @@ pub enum SnapshotError {
 impl State {
     /// The whole state in the oldest format that holds it, for older members. Equal states give equal bytes.
     pub fn to_sections(&self) -> Vec<Section> {
-        if self.slot_addresses.is_empty() { v5::write(self) } else { v6::write(self) }
+        if v7::is_needed(self) {
+            v7::write(self)
+        } else if self.slot_addresses.is_empty() {
+            v5::write(self)
+        } else {
+            v6::write(self)
+        }
     }
 
     /// The state that [`State::to_sections`] of this or an earlier version wrote.
@@ -76,6 +82,7 @@ impl State {
             v4::FORMAT => v4::read(sections),
             v5::FORMAT => v5::read(sections),
             v6::FORMAT => v6::read(sections),
+            v7::FORMAT => v7::read(sections),
             other => Err(SnapshotError::UnknownVersion(other)),
         }?;
         state.note_upgrade();

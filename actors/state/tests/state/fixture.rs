@@ -113,7 +113,11 @@ pub(crate) fn wish(deployment: &str, services: Vec<ServiceSpec>) -> ApplyDeploym
         documents: Documents { compose, jaco: String::new() },
         images,
         expected_revision: None,
-        origin: Origin { directory: "/src".to_owned(), user: "ann@desk".to_owned() },
+        origin: Origin {
+            directory: "/src".to_owned(),
+            user: "ann@desk".to_owned(),
+            ..Origin::default()
+        },
         privileged: BTreeMap::new(),
     }
 }
@@ -156,6 +160,7 @@ pub(crate) fn instance_report(id: InstanceId, state: InstanceState, at: WallMs) 
         last_health_at: None,
         leased: false,
         listening: Vec::new(),
+        has_anonymous_volumes: false,
     }
 }
 

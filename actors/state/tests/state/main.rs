@@ -11,6 +11,7 @@ mod limits;
 mod members;
 mod properties;
 mod releases;
+mod resources;
 mod script;
 mod sharing;
 mod slot_addresses;

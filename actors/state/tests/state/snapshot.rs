@@ -120,6 +120,12 @@ fn format_6_is_read_and_written_as_ever() {
     );
 }
 
+#[test]
+fn format_7_is_read_and_written_as_ever() {
+    let sections = check_golden("snapshot-v7.golden", &crate::resources::with_one_of_each().state);
+    assert!(sections.iter().rev().take(3).all(|section| section.count > 0));
+}
+
 fn check_golden(file: &str, state: &State) -> Vec<Section> {
     let path = testdata().join(file);
     let sections = state.to_sections();

@@ -223,6 +223,7 @@ impl World {
             last_health_at: None,
             leased: false,
             listening: Vec::new(),
+            has_anonymous_volumes: false,
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes: Vec::new() });

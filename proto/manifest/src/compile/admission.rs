@@ -152,7 +152,7 @@ fn is_free_bind(source: &str, read_only: bool, free_paths: &[String]) -> bool {
 }
 
 /// The path without `.`, `..` and doubled slashes. Symbolic links are the node's to resolve.
-fn lexical(path: &str) -> String {
+pub(super) fn lexical(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {

@@ -2,9 +2,9 @@
 
 use super::admission::{ALLOW_LABEL, gated_fields};
 use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::mounts::MountContext;
 use super::objects::ObjectSource;
 use super::options::Options;
+use super::project_paths::ProjectPaths;
 use super::providers::Provider;
 use super::resolve::{self, World};
 use super::route_secrets::RouteSecrets;
@@ -22,22 +22,25 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Compiles the documents of one deployment.
 pub fn compile(input: &Input<'_>) -> Outcome {
     let mut cx = Cx::default();
-    let mut privileged = BTreeMap::new();
-    let mut name_derived = false;
     let root = Item::root(input.compose);
-    let (mut spec, mut wanted, mut wanted_configs) = (None, BTreeMap::new(), BTreeMap::new());
-    if !top::check_v1(&mut cx, &root) {
-        let compiled = documents(&mut cx, input, &root);
-        name_derived = compiled.name_derived;
-        privileged = admit(&mut cx, input, &compiled);
-        spec = Some(compiled.spec);
-        wanted = compiled.wanted;
-        wanted_configs = compiled.wanted_configs;
+    if top::check_v1(&mut cx, &root) {
+        return finish(cx, input, None);
     }
-    Outcome { wanted, wanted_configs, ..finish(cx, input, spec, name_derived, privileged) }
+    let compiled = documents(&mut cx, input, &root);
+    let privileged = admit(&mut cx, input, &compiled);
+    let Compiled { spec, name_derived, wanted, wanted_configs, builds, .. } = compiled;
+    Outcome {
+        name_derived,
+        wanted,
+        wanted_configs,
+        privileged,
+        builds,
+        ..finish(cx, input, Some(spec))
+    }
 }
 
 struct Compiled {
+    builds: BTreeMap<ServiceName, super::Build>,
     spec: DeploymentSpec,
     name_derived: bool,
     places: BTreeMap<ServiceName, Place>,
@@ -55,13 +58,16 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let named = top::deployment_name(cx, input.name, written.as_ref(), input.directory);
     let (name, name_derived) = named.unwrap_or_else(|| (DeploymentName::new("unnamed"), false));
     let mut declared = networks::decode_declared(cx, &fields);
-    let volumes = volumes::decode_declared(cx, &fields, &name);
+    let mut volumes = volumes::decode_declared(cx, &fields, &name);
     let objects = objects::decode_declared(cx, &fields);
     let mut drafts = decode_services(cx, input, &fields);
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
     networks::resolve_builtin(cx, &mut declared, &mut drafts);
     graph::let_awaited_services_end(&mut drafts);
     port_checks::share_with_daemon(cx, &mut drafts);
+    drafts.iter_mut().for_each(|draft| complete(cx, input, &name, &objects, draft));
+    super::templates::settle(cx, &input.site, &name, &mut drafts, &mut volumes);
+    let paths = ProjectPaths::settle(cx, input, &mut drafts, |key| volumes.contains_key(key));
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = storage::volumes(cx, &name, volumes, &services);
@@ -72,11 +78,12 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
         let mut spec = resolve::resolve(cx, draft, &draft.options, mounts, &world);
         spec.depends_on = graph::dependencies(cx, draft, &services);
         graph::check_joins(cx, draft, &services);
-        draft.objects.iter().for_each(|reference| objects.check(cx, reference));
+        spec.container.files.extend(storage::inherited_files(cx, draft, &services));
         specs.insert(draft.name.clone(), spec);
     }
     add_link_aliases(&services, &mut specs);
     check_groups(cx, &services, &specs);
+    paths.pin(&drafts, &mut specs);
     graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
     let mut secrets = RouteSecrets::new(&input.secrets, &input.configs);
@@ -99,7 +106,32 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
         name,
     };
     let RouteSecrets { wanted, wanted_configs, .. } = secrets;
-    Compiled { spec, name_derived, places, wanted, wanted_configs }
+    let builds = services
+        .iter()
+        .filter_map(|draft| Some((draft.name.clone(), draft.build.clone()?)))
+        .collect();
+    Compiled { spec, name_derived, places, wanted, wanted_configs, builds }
+}
+
+/// Adds what a service takes from outside its own map: the name of a built image, secrets and configs,
+/// and the cluster's defaults.
+fn complete(
+    cx: &mut Cx,
+    input: &Input<'_>,
+    name: &DeploymentName,
+    objects: &objects::Declared,
+    draft: &mut Draft,
+) {
+    if draft.container.image.is_empty() {
+        draft.container.image = format!("{name}-{}", draft.name).to_ascii_lowercase();
+    }
+    let mut files = BTreeMap::new();
+    for reference in &draft.objects {
+        input.site.require_level(cx, &reference.place, "a secret or config of a service");
+        files.extend(objects.mount(cx, reference).map(|file| (file.target.clone(), file)));
+    }
+    draft.container.files = files.into_values().collect();
+    input.site.settle_defaults(cx, draft);
 }
 
 /// Those of jaco.yaml over those of `x-jaco`, with their secrets taken.
@@ -131,7 +163,6 @@ fn refuse_unresolved(cx: &mut Cx, input: &Input<'_>) {
 
 fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<Draft> {
     let Some(item) = fields.require(cx, "services") else { return Vec::new() };
-    let context = MountContext { look: input.look };
     let mut drafts: Vec<Draft> = Vec::new();
     let mut folded: BTreeMap<String, String> = BTreeMap::new();
     cx.containers = super::security::containers(item.node);
@@ -140,7 +171,7 @@ fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<D
             let message = format!("differs from service {other} only by case");
             cx.fail(&place, Reason::Conflict, message);
         }
-        drafts.push(service::decode(cx, key, &place, &value, &context));
+        drafts.push(service::decode(cx, key, &place, &value));
     }
     let enabled = drafts.iter().any(|draft| !input.disabled.contains(draft.name.as_str()));
     if !enabled && item.is_map() {
@@ -299,14 +330,8 @@ fn admit(
     privileged
 }
 
-fn finish(
-    cx: Cx,
-    input: &Input<'_>,
-    spec: Option<DeploymentSpec>,
-    name_derived: bool,
-    privileged: BTreeMap<ServiceName, Vec<String>>,
-) -> Outcome {
-    let Cx { errors, warnings, mut later, mut fields, .. } = cx;
+fn finish(cx: Cx, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outcome {
+    let Cx { errors, warnings, mut later, mut fields, uploads, .. } = cx;
     let mut problems = Problems { files: input.files.clone(), errors, warnings };
     problems.finish();
     later.sort_by(|a, b| (a.at, &a.path, &a.message).cmp(&(b.at, &b.path, &b.message)));
@@ -315,14 +340,16 @@ fn finish(
     fields.dedup();
     Outcome {
         spec: spec.filter(|_| problems.errors.is_empty()),
-        name_derived,
+        name_derived: false,
         problems,
+        uploads,
+        builds: BTreeMap::new(),
         notices: cx.notices,
         unconfirmed_routes: cx.unconfirmed_routes,
         fields,
         not_in_version: later,
         wanted: BTreeMap::new(),
         wanted_configs: BTreeMap::new(),
-        privileged,
+        privileged: BTreeMap::new(),
     }
 }

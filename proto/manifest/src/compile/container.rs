@@ -142,8 +142,9 @@ fn labels(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
 
 fn hostname(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
-    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    if text.len() > 253 || !text.chars().all(legal) || text.starts_with(['-', '.']) {
+    let sample = super::templates::sample(cx, &item.place, &text)?;
+    // The engine takes any text, and media servers show it as their name.
+    if sample.len() > 253 || sample.contains(char::is_control) {
         cx.fail(&item.place, Reason::Format, format!("\"{text}\" is not a hostname"));
     }
     Some(text)

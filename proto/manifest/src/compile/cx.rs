@@ -29,6 +29,7 @@ pub(super) struct Cx {
     pub(super) notices: Vec<String>,
     pub(super) unconfirmed_routes: Vec<(String, String)>,
     pub(super) fields: Vec<Field>,
+    pub(super) uploads: BTreeMap<String, super::Upload>,
     /// Services by their `container_name`.
     pub(super) containers: BTreeMap<String, String>,
     expanded: usize,

@@ -8,6 +8,7 @@
 mod admission;
 mod assemble;
 mod binds;
+mod build;
 mod constraints;
 mod container;
 mod cx;
@@ -28,6 +29,7 @@ mod options;
 mod port_checks;
 mod ports;
 mod probe;
+mod project_paths;
 mod providers;
 mod resolve;
 mod resources;
@@ -50,21 +52,25 @@ mod security;
 mod service;
 mod service_index;
 mod service_keys;
+mod site;
 mod storage;
 mod suggest;
+mod templates;
 mod top;
 pub(crate) mod units;
 mod volumes;
 
 pub use admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
 pub use assemble::compile;
+pub use build::Build;
 pub use cx::Field;
-pub use mounts::PathKind;
+pub use jaco_model::view::PathKind;
 pub use objects::ObjectSource;
 pub use schema::Treatment;
+pub use site::Site;
 pub use units::duration as parse_duration;
 
-use crate::node::Node;
+use crate::node::{Node, Position};
 use crate::{Problem, Problems};
 use jaco_model::ServiceName;
 use jaco_model::spec::{DeploymentSpec, SecretText};
@@ -85,7 +91,9 @@ pub struct Input<'a> {
     /// Name of the directory of the first compose file, for a deployment that names itself
     /// nowhere.
     pub directory: Option<&'a str>,
-    /// What is at a path relative to the compose file; `None` on the server.
+    /// The cluster.
+    pub site: Site<'a>,
+    /// The kind of file at a path relative to the compose file; `None` for a client that did not say.
     pub look: Option<&'a dyn Fn(&str) -> PathKind>,
     /// Services that no enabled profile asks for.
     pub disabled: BTreeSet<String>,
@@ -109,6 +117,7 @@ impl<'a> Input<'a> {
             name: None,
             directory: None,
             look: None,
+            site: Site::default(),
             disabled: BTreeSet::new(),
             bind_paths: DEFAULT_BIND_PATHS.map(str::to_owned).to_vec(),
             requires_label: false,
@@ -152,4 +161,34 @@ pub struct Outcome {
     pub wanted_configs: BTreeMap<String, ObjectSource>,
     /// Gated fields of each service that has some.
     pub privileged: BTreeMap<ServiceName, Vec<String>>,
+    /// The content that services mount and only the client has, by the name of its source.
+    pub uploads: BTreeMap<String, Upload>,
+    /// The services that say how their image is built.
+    pub builds: BTreeMap<ServiceName, Build>,
+}
+
+/// Content that the client sends before an apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Upload {
+    /// Its origin.
+    pub source: UploadSource,
+    /// The position that names it.
+    pub at: Position,
+    /// The field's path there.
+    pub field: String,
+}
+
+/// The origin of an upload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UploadSource {
+    /// A file or directory, relative to the compose file.
+    Path(String),
+    /// The value of a secret or config.
+    Object(ObjectSource),
+}
+
+impl Upload {
+    fn new(source: UploadSource, place: &cx::Place) -> Upload {
+        Upload { source, at: place.at, field: place.path.clone() }
+    }
 }

@@ -7,7 +7,7 @@ use super::service::VolumesFrom;
 use crate::{Problem, Reason};
 use jaco_model::ServiceName;
 use jaco_model::spec::{Mount, MountKind};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const MOUNT: Schema = compose(&[
     h("bind"),
@@ -28,76 +28,77 @@ const TMPFS: Schema = compose(&[h("mode"), h("size")]);
 const IMAGE: Schema = compose(&[h("subpath")]);
 const EXTENSION: Schema = closed(&[h("seed")]);
 
-/// What is at a path beside the compose file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PathKind {
-    /// Nothing.
-    Missing,
-    /// A directory without entries.
-    EmptyDir,
-    /// A directory with entries.
-    NonEmptyDir,
-    /// A regular file of this many bytes.
-    File(u64),
-    /// A socket, a device, or something that cannot be read.
-    Other,
-}
-
-/// What mounts need to know of the world.
-#[derive(Clone, Copy)]
-pub(super) struct MountContext<'a> {
-    /// What is at a path relative to the compose file; `None` on the server, which believes that
-    /// the client has looked.
-    pub(super) look: Option<&'a dyn Fn(&str) -> PathKind>,
-}
+/// Options that the engine gives every tmpfs.
+const TMPFS_DEFAULTS: [&str; 5] = ["defaults", "rw", "noexec", "nosuid", "nodev"];
+const TMPFS_OPTIONS: [&str; 18] = [
+    "ro",
+    "exec",
+    "suid",
+    "dev",
+    "uid",
+    "gid",
+    "nr_inodes",
+    "nr_blocks",
+    "mpol",
+    "noswap",
+    "sync",
+    "async",
+    "atime",
+    "noatime",
+    "nodiratime",
+    "relatime",
+    "norelatime",
+    "strictatime",
+];
 
 /// A mount, and what it asks of the deployment's volumes.
 #[derive(Clone, Debug)]
 pub(super) struct MountDraft {
     pub(super) mount: Mount,
-    /// The volume was made from this relative path; nobody declares it.
-    pub(super) made_from: Option<String>,
+    /// The source, if it was written relative to the compose file.
+    pub(super) project_path: Option<String>,
+    /// A bind without `create_host_path`.
+    pub(super) creates_by_default: bool,
     /// Labels for the named volume.
     pub(super) labels: BTreeMap<String, String>,
 }
 
 impl From<Mount> for MountDraft {
     fn from(mount: Mount) -> MountDraft {
-        MountDraft { mount, made_from: None, labels: BTreeMap::new() }
+        MountDraft { mount, project_path: None, creates_by_default: false, labels: BTreeMap::new() }
     }
 }
 
 /// Decodes `volumes` and `tmpfs`.
-pub(super) fn decode(
-    cx: &mut Cx,
-    fields: &Fields<'_>,
-    context: &MountContext<'_>,
-) -> Vec<Spot<MountDraft>> {
+pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<MountDraft>> {
     let mut mounts = Vec::new();
     for entry in fields.get("volumes").map(|item| item.list(cx)).unwrap_or_default() {
-        let draft =
-            if entry.is_map() { long(cx, &entry, context) } else { short(cx, &entry, context) };
+        let draft = if entry.is_map() { long(cx, &entry) } else { short(cx, &entry) };
         mounts.extend(draft.map(|draft| entry.spot(draft)));
     }
     for entry in fields.get("tmpfs").map(|item| item.one_or_many()).unwrap_or_default() {
         mounts.extend(tmpfs_line(cx, &entry).map(|mount| entry.spot(mount.into())));
     }
-    check_targets(cx, &mounts);
+    // Of two mounts on one target the later one counts, as in docker compose.
+    let last: BTreeMap<_, _> = mounts
+        .iter()
+        .map(|spot: &Spot<MountDraft>| (spot.value.mount.target.clone(), spot.clone()))
+        .collect();
+    mounts.retain(|spot| {
+        let winner = &last[&spot.value.mount.target];
+        if winner.value.mount != spot.value.mount {
+            cx.warn(
+                &spot.place,
+                format!("ignored: a later mount has the target {} too", spot.value.mount.target),
+            );
+        }
+        winner.place == spot.place
+    });
     mounts
 }
 
-fn check_targets(cx: &mut Cx, mounts: &[Spot<MountDraft>]) {
-    let mut seen = BTreeSet::new();
-    for spot in mounts {
-        let target = &spot.value.mount.target;
-        if !seen.insert(target) {
-            cx.fail(&spot.place, Reason::Conflict, format!("{target} is mounted twice"));
-        }
-    }
-}
-
 /// `[SRC:]TARGET[:opts]`.
-fn short(cx: &mut Cx, item: &Item<'_>, context: &MountContext<'_>) -> Option<MountDraft> {
+fn short(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
     let text = item.word(cx)?;
     let parts: Vec<&str> = text.split(':').collect();
     let (source, path, options) = match parts.as_slice() {
@@ -111,9 +112,8 @@ fn short(cx: &mut Cx, item: &Item<'_>, context: &MountContext<'_>) -> Option<Mou
         }
     };
     let target = target(cx, &item.place, path)?;
-    let options = ShortOptions::read(cx, item, options)?;
+    let options = ShortOptions::read(cx, item, options);
     let Some(source) = source else {
-        warn_anonymous(cx, &item.place, &target);
         let kind = MountKind::Anonymous;
         return Some(Mount { kind, target, read_only: options.read_only }.into());
     };
@@ -132,13 +132,11 @@ fn short(cx: &mut Cx, item: &Item<'_>, context: &MountContext<'_>) -> Option<Mou
             source: source.to_owned(),
             target,
             read_only: options.read_only,
-            create_host_path: false,
             propagation: options.propagation,
-            recursive: None,
             selinux: options.selinux,
-            seed: false,
+            ..binds::Bind::default()
         };
-        return binds::decode(cx, &item.place, bind, context);
+        return binds::decode(cx, &item.place, bind);
     }
     let kind =
         MountKind::Volume { volume: source.to_owned(), no_copy: options.no_copy, subpath: None };
@@ -154,7 +152,7 @@ struct ShortOptions {
 }
 
 impl ShortOptions {
-    fn read(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<ShortOptions> {
+    fn read(cx: &mut Cx, item: &Item<'_>, text: &str) -> ShortOptions {
         let mut options = ShortOptions::default();
         for option in text.split(',').filter(|option| !option.is_empty()) {
             match option {
@@ -165,14 +163,13 @@ impl ShortOptions {
                 _ if binds::PROPAGATION.contains(&option) => {
                     options.propagation = Some(option.to_owned());
                 }
-                _ => {
-                    let words = ["ro", "rw", "z", "Z", "nocopy", "rprivate", "rshared", "rslave"];
-                    cx.unknown_word(&item.place, option, &words);
-                    return None;
-                }
+                _ => cx.warn(
+                    &item.place,
+                    format!("ignored: \"{option}\" is no mount option such as ro, z or nocopy"),
+                ),
             }
         }
-        Some(options)
+        options
     }
 }
 
@@ -185,7 +182,7 @@ enum Type {
     Unsupported,
 }
 
-fn long(cx: &mut Cx, item: &Item<'_>, context: &MountContext<'_>) -> Option<MountDraft> {
+fn long(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
     let fields = item.map(cx, &MOUNT);
     let types = [
         ("volume", Type::Volume),
@@ -204,9 +201,12 @@ fn long(cx: &mut Cx, item: &Item<'_>, context: &MountContext<'_>) -> Option<Moun
     let seed = fields
         .get("x-jaco")
         .is_some_and(|item| item.map(cx, &EXTENSION).boolean(cx, "seed").unwrap_or_default());
+    if seed {
+        cx.later(&item.place, "the first content of a volume (seed)");
+    }
     let kind = match kind {
         Type::Volume => return named_or_anonymous(cx, &fields, target, read_only),
-        Type::Bind => return bind(cx, &fields, target, read_only, seed, context),
+        Type::Bind => return bind(cx, &fields, target, read_only),
         Type::Tmpfs => tmpfs(cx, &fields),
         Type::Image => image(cx, &fields)?,
         Type::Unsupported => {
@@ -226,7 +226,6 @@ fn named_or_anonymous(
 ) -> Option<MountDraft> {
     let options = fields.get("volume").map(|item| item.map(cx, &VOLUME));
     let Some(source) = fields.get("source") else {
-        warn_anonymous(cx, &fields.place, &target);
         return Some(Mount { kind: MountKind::Anonymous, target, read_only }.into());
     };
     let volume = source.word(cx)?;
@@ -239,47 +238,32 @@ fn named_or_anonymous(
     let subpath = options.as_ref().and_then(|fields| fields.word(cx, "subpath"));
     let labels = options.map(|fields| fields.pairs(cx, "labels")).unwrap_or_default();
     let kind = MountKind::Volume { volume, no_copy: no_copy.unwrap_or_default(), subpath };
-    Some(MountDraft { mount: Mount { kind, target, read_only }, made_from: None, labels })
+    Some(MountDraft { labels, ..Mount { kind, target, read_only }.into() })
 }
 
-fn bind(
-    cx: &mut Cx,
-    fields: &Fields<'_>,
-    target: String,
-    read_only: bool,
-    seed: bool,
-    context: &MountContext<'_>,
-) -> Option<MountDraft> {
+fn bind(cx: &mut Cx, fields: &Fields<'_>, target: String, read_only: bool) -> Option<MountDraft> {
     let source = fields.require(cx, "source")?;
     let options = fields.get("bind").map(|item| item.map(cx, &BIND));
-    let mut bind = binds::Bind {
-        source: source.word(cx)?,
-        target,
-        read_only,
-        create_host_path: false,
-        propagation: None,
-        recursive: None,
-        selinux: None,
-        seed,
-    };
+    let mut bind =
+        binds::Bind { source: source.word(cx)?, target, read_only, ..binds::Bind::default() };
     if let Some(options) = options {
         let words = binds::PROPAGATION.map(|word| (word, word));
         let recursive = ["enabled", "disabled", "writable", "readonly"].map(|word| (word, word));
-        bind.create_host_path = options.boolean(cx, "create_host_path").unwrap_or_default();
+        bind.create_host_path = options.boolean(cx, "create_host_path");
         bind.propagation = options.choice(cx, "propagation", &words).map(str::to_owned);
         bind.recursive = options.choice(cx, "recursive", &recursive).map(str::to_owned);
         bind.selinux = options.choice(cx, "selinux", &[("z", "z"), ("Z", "Z")]).map(str::to_owned);
     }
-    binds::decode(cx, &source.place, bind, context)
+    binds::decode(cx, &source.place, bind)
 }
 
 fn tmpfs(cx: &mut Cx, fields: &Fields<'_>) -> MountKind {
     let Some(item) = fields.get("tmpfs") else {
-        return MountKind::Tmpfs { size: None, mode: None };
+        return MountKind::Tmpfs { size: None, mode: None, options: Vec::new() };
     };
     let fields = item.map(cx, &TMPFS);
     let mode = fields.get("mode").and_then(|item| item.file_mode(cx));
-    MountKind::Tmpfs { size: fields.size(cx, "size"), mode }
+    MountKind::Tmpfs { size: fields.size(cx, "size"), mode, options: Vec::new() }
 }
 
 fn image(cx: &mut Cx, fields: &Fields<'_>) -> Option<MountKind> {
@@ -294,11 +278,11 @@ fn tmpfs_line(cx: &mut Cx, item: &Item<'_>) -> Option<Mount> {
     let text = item.word(cx)?;
     let (path, options) = text.split_once(':').unwrap_or((&text, ""));
     let target = target(cx, &item.place, path)?;
-    let (mut size, mut mode) = (None, None);
+    let (mut size, mut mode, mut others) = (None, None, Vec::new());
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let (key, value) = option.split_once('=').unwrap_or((option, ""));
         let read = match key {
-            "size" => {
+            "size" if !value.ends_with('%') => {
                 size = super::units::size(value);
                 size.is_some()
             }
@@ -306,15 +290,18 @@ fn tmpfs_line(cx: &mut Cx, item: &Item<'_>) -> Option<Mount> {
                 mode = u32::from_str_radix(value.trim_start_matches("0o"), 8).ok();
                 mode.is_some()
             }
-            "rw" | "exec" | "noexec" | "suid" | "nosuid" | "dev" | "nodev" | "uid" | "gid" => true,
-            _ => false,
+            _ if TMPFS_DEFAULTS.contains(&key) => true,
+            _ => {
+                others.push(option.to_owned());
+                key == "size" || TMPFS_OPTIONS.contains(&key)
+            }
         };
         if !read {
             let message = format!("\"{option}\" is no tmpfs option such as size=64m or mode=1777");
             cx.fail(&item.place, Reason::Format, message);
         }
     }
-    Some(Mount { kind: MountKind::Tmpfs { size, mode }, target, read_only: false })
+    Some(Mount { kind: MountKind::Tmpfs { size, mode, options: others }, target, read_only: false })
 }
 
 /// An absolute path in the container, other than its root.
@@ -332,10 +319,6 @@ fn target(cx: &mut Cx, place: &Place, path: &str) -> Option<String> {
     Some(trimmed.to_owned())
 }
 
-fn warn_anonymous(cx: &mut Cx, place: &Place, target: &str) {
-    cx.warn(place, format!("the volume of {target} has no name: it goes away with its replica"));
-}
-
 /// Decodes `volumes_from`: `<service>[:ro|rw]`.
 pub(super) fn decode_volumes_from(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<VolumesFrom>> {
     let Some(item) = fields.get("volumes_from") else { return Vec::new() };
@@ -344,12 +327,16 @@ pub(super) fn decode_volumes_from(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<
 
 fn volumes_from(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<VolumesFrom>> {
     let text = item.word(cx)?;
-    if text.starts_with("container:") {
-        let message = "not supported: containers come and go; name a service";
+    let named = text.strip_prefix("container:").unwrap_or(&text);
+    let (name, mode) = named.split_once(':').unwrap_or((named, "rw"));
+    let Some(service) =
+        (if named == text { Some(name.to_owned()) } else { cx.containers.get(name).cloned() })
+    else {
+        let message =
+            "not supported: no service of this file has that container_name; name a service";
         cx.fail(&item.place, Reason::Unsupported, message);
         return None;
-    }
-    let (service, mode) = text.split_once(':').unwrap_or((&text, "rw"));
+    };
     if !matches!(mode, "ro" | "rw") {
         cx.unknown_word(&item.place, mode, &["ro", "rw"]);
         return None;

@@ -1,12 +1,13 @@
 //! Secrets and configs: what the top level declares and what services refer to.
-//!
-//! They are checked in full. Services do not get them in this version; routes do.
 
 use super::cx::{CANDIDATES_MAX, Cx, Fields, Item, Place, Spot};
 use super::networks::external;
 use super::schema::{Key, Schema, compose, h, r};
+use super::{Upload, UploadSource};
 use crate::{Problem, Reason};
-use jaco_model::ErrorCode;
+pub(super) use jaco_model::spec::ObjectKind as Kind;
+use jaco_model::spec::{FileMount, FileSource, ObjectRef};
+use jaco_model::{ContentId, ErrorCode};
 use std::collections::BTreeMap;
 
 const STORED: &str = "JACO stores them itself; use file, environment or content";
@@ -24,18 +25,12 @@ const KEYS: &[Key] = &[
 const OBJECT: Schema = compose(KEYS);
 const REFERENCE: Schema = compose(&[h("gid"), h("mode"), h("source"), h("target"), h("uid")]);
 
-/// Secret or config.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Secret,
-    Config,
-}
-
 /// One name under `secrets` or `configs` of a service.
 #[derive(Clone, Debug)]
 pub(super) struct Reference {
-    pub(super) kind: Kind,
-    pub(super) source: String,
+    /// Its name is the compose key.
+    object: ObjectRef,
+    target: Option<String>,
 }
 
 /// Names of the declared objects.
@@ -49,6 +44,9 @@ pub(super) struct Declared {
 struct Object {
     /// `None` for an external one, and when it is wrong.
     source: Option<ObjectSource>,
+    /// Its name in the cluster, if it is external.
+    name: String,
+    place: Place,
 }
 
 /// Where the content of a secret or config comes from.
@@ -60,15 +58,6 @@ pub enum ObjectSource {
     Environment(String),
     /// Written out in the compose file.
     Content(String),
-}
-
-impl Kind {
-    const fn word(self) -> &'static str {
-        match self {
-            Kind::Secret => "secret",
-            Kind::Config => "config",
-        }
-    }
 }
 
 /// Decodes the top level's `secrets` and `configs`.
@@ -83,18 +72,22 @@ fn objects(cx: &mut Cx, root: &Fields<'_>, key: &str, kind: Kind) -> BTreeMap<St
     let mut places = BTreeMap::new();
     let Some(item) = root.get(key) else { return places };
     for (name, place, value) in item.entries(cx) {
-        let source = declared(cx, kind, &place, &value);
-        places.insert(name.to_owned(), Object { source });
+        places.insert(name.to_owned(), declared(cx, kind, name, &place, &value));
     }
     places
 }
 
-fn declared(cx: &mut Cx, kind: Kind, place: &Place, item: &Item<'_>) -> Option<ObjectSource> {
+fn declared(cx: &mut Cx, kind: Kind, key: &str, place: &Place, item: &Item<'_>) -> Object {
     let fields = item.map(cx, &OBJECT);
-    let external = fields.get("external").and_then(|item| external(cx, &item)).is_some();
+    let old_name = fields.get("external").and_then(|item| external(cx, &item));
+    let external = old_name.is_some();
     let sources: Vec<_> =
         ["file", "environment", "content"].into_iter().filter(|key| fields.has(key)).collect();
-    fields.word(cx, "name");
+    let name = fields
+        .string(cx, "name")
+        .filter(|it| !it.is_empty())
+        .or(old_name.flatten())
+        .unwrap_or_else(|| key.to_owned());
     let file = fields.word(cx, "file").map(ObjectSource::File);
     let variable = fields.word(cx, "environment").map(ObjectSource::Environment);
     let content = fields.string(cx, "content").map(ObjectSource::Content);
@@ -102,8 +95,7 @@ fn declared(cx: &mut Cx, kind: Kind, place: &Place, item: &Item<'_>) -> Option<O
     match (external, sources.as_slice()) {
         (true, []) | (false, [_]) => {}
         (true, [source, ..]) => {
-            let message = format!("external and {source} exclude each other");
-            cx.fail(place, Reason::Conflict, message);
+            cx.warn(place, format!("ignored: the {source} of an external {kind}"));
         }
         (false, []) => {
             let message = "needs one of file, environment, content or external: true";
@@ -117,7 +109,11 @@ fn declared(cx: &mut Cx, kind: Kind, place: &Place, item: &Item<'_>) -> Option<O
     if kind == Kind::Secret && !external && sources == ["content"] {
         cx.warn(place, "the secret's content is readable in the file itself");
     }
-    file.or(variable).or(content).filter(|_| !external)
+    Object {
+        source: file.or(variable).or(content).filter(|_| !external),
+        name,
+        place: place.clone(),
+    }
 }
 
 /// Decodes `secrets` and `configs` of a service.
@@ -133,33 +129,48 @@ pub(super) fn decode_references(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<Re
 }
 
 fn reference(cx: &mut Cx, kind: Kind, item: &Item<'_>) -> Option<Reference> {
+    let plain = |name| ObjectRef { kind, name, external: false, uid: 0, gid: 0, mode: 0o444 };
     if !item.is_map() {
-        return Some(Reference { kind, source: item.word(cx)? });
+        return Some(Reference { object: plain(item.word(cx)?), target: None });
     }
     let fields = item.map(cx, &REFERENCE);
-    let target = fields.word(cx, "target");
-    if kind == Kind::Config && target.as_ref().is_some_and(|target| !target.starts_with('/')) {
-        let message = "the target of a config must be an absolute path";
-        cx.fail(&item.place, Reason::Format, message);
-    }
-    fields.int(cx, "uid", 0..=i64::from(u32::MAX));
-    fields.int(cx, "gid", 0..=i64::from(u32::MAX));
-    if let Some(item) = fields.get("mode") {
-        item.file_mode(cx);
-    }
-    Some(Reference { kind, source: fields.require(cx, "source")?.word(cx)? })
+    let mut object = plain(fields.require(cx, "source")?.word(cx)?);
+    let mut id = |key| {
+        fields
+            .int(cx, key, 0..=i64::from(u32::MAX))
+            .and_then(|id| u32::try_from(id).ok())
+            .unwrap_or_default()
+    };
+    (object.uid, object.gid) = (id("uid"), id("gid"));
+    object.mode = fields.get("mode").and_then(|item| item.file_mode(cx)).unwrap_or(object.mode);
+    Some(Reference { object, target: fields.word(cx, "target") })
 }
 
 impl Declared {
-    /// Checks that every reference is declared, and says that this version does not mount them.
-    pub(super) fn check(&self, cx: &mut Cx, reference: &Spot<Reference>) {
-        let Reference { kind, source } = &reference.value;
-        if self.require(cx, *kind, source, &reference.place) {
-            cx.later(&reference.place, &format!("a {}", kind.word()));
+    /// The file that a reference mounts, unless it is not declared.
+    pub(super) fn mount(&self, cx: &mut Cx, reference: &Spot<Reference>) -> Option<FileMount> {
+        let Reference { mut object, target } = reference.value.clone();
+        self.require(cx, object.kind, &object.name, &reference.place);
+        let declared = self.of(object.kind).get(&object.name)?;
+        let target = match (target.as_ref().unwrap_or(&object.name), object.kind) {
+            (target, _) if target.starts_with('/') => target.clone(),
+            (target, Kind::Secret) => format!("/run/secrets/{target}"),
+            (target, Kind::Config) => format!("/{target}"),
+        };
+        if declared.source.is_none() {
+            (object.name, object.external) = (declared.name.clone(), true);
         }
+        let source = FileSource::Object(object);
+        if let Some(value) = declared.source.clone() {
+            cx.uploads.insert(
+                source.to_string(),
+                Upload::new(UploadSource::Object(value), &declared.place),
+            );
+        }
+        Some(FileMount { source, content: ContentId::new(""), target, read_only: true })
     }
 
-    /// Where a declared secret comes from; `None` for an external one.
+    /// The origin of a declared secret or config; `None` for an external one.
     pub(super) fn source_of(&self, kind: Kind, name: &str) -> Option<&ObjectSource> {
         self.of(kind).get(name)?.source.as_ref()
     }
@@ -185,7 +196,7 @@ impl Declared {
         if declared.contains_key(name) {
             return true;
         }
-        let word = kind.word();
+        let word = kind.as_str();
         let names: Vec<&str> = declared.keys().map(String::as_str).take(CANDIDATES_MAX).collect();
         let message = format!("{word} \"{name}\" is not declared{}", listing(&names));
         let mut problem = Problem::new(code, place.at, &place.path, message)

@@ -197,6 +197,7 @@ fn placement(cx: &mut Cx, draft: &Draft, options: &Options) -> Placement {
     let deploy = &draft.deploy;
     Placement {
         policy,
+        bound_paths: BTreeMap::new(),
         hosts,
         constraints: value(&options.constraints).unwrap_or_else(|| deploy.constraints.clone()),
         preferences: value(&options.preferences).unwrap_or_else(|| deploy.preferences.clone()),

@@ -2,10 +2,10 @@
 
 use super::cx::{Cx, Fields, Item, Place, Spot};
 use super::deploy::Deploy;
-use super::mounts::{MountContext, MountDraft};
+use super::mounts::MountDraft;
 use super::options::Options;
 use super::routes::Route;
-use super::service_keys::{BUILD, SERVICE};
+use super::service_keys::SERVICE;
 use super::{container, depends, deploy, health, mounts, networks, objects, options, ports};
 use super::{resources, routes, security};
 use crate::Reason;
@@ -35,6 +35,9 @@ pub(super) struct Draft {
     pub(super) options: Options,
     pub(super) routes: Vec<Route>,
     pub(super) container_name: Option<String>,
+    pub(super) build: Option<super::Build>,
+    /// Nothing marks it as a server or as a service of Swarm, which restarts after any end.
+    pub(super) may_complete: bool,
 }
 
 /// A namespace shared with a replica of another service.
@@ -59,13 +62,7 @@ pub(super) struct Link {
 }
 
 /// Decodes one entry of `services`.
-pub(super) fn decode(
-    cx: &mut Cx,
-    key: &str,
-    key_place: &Place,
-    item: &Item<'_>,
-    mount_context: &MountContext<'_>,
-) -> Draft {
+pub(super) fn decode(cx: &mut Cx, key: &str, key_place: &Place, item: &Item<'_>) -> Draft {
     check_name(cx, key, key_place);
     let name = ServiceName::new(key);
     let fields = item.map(cx, &SERVICE);
@@ -82,7 +79,11 @@ pub(super) fn decode(
         networks: networks::decode_attachments(cx, &fields),
         joins,
         mac_address_at: fields.get("mac_address").map(|item| item.place),
-        mounts: mounts::decode(cx, &fields, mount_context),
+        mounts: mounts::decode(cx, &fields),
+        build: super::build::decode(cx, &fields),
+        may_complete: !["deploy", "ports", "expose", "healthcheck"]
+            .into_iter()
+            .any(|key| fields.has(key)),
         volumes_from: mounts::decode_volumes_from(cx, &fields),
         ports: ports::decode(cx, &fields),
         depends_on: depends::decode(cx, &fields),
@@ -126,16 +127,7 @@ fn check_name(cx: &mut Cx, name: &str, place: &Place) {
 }
 
 fn check_image(cx: &mut Cx, place: &Place, fields: &Fields<'_>, is_map: bool) {
-    if let Some(build) = fields.get("build").filter(Item::is_map) {
-        build.map(cx, &BUILD);
+    if is_map && !fields.has("image") && !fields.has("build") {
+        cx.fail(place, Reason::Required, "image or build is required");
     }
-    if fields.has("image") || !is_map {
-        return;
-    }
-    let Some(build) = fields.get("build") else {
-        return cx.fail(place, Reason::Required, "image is required");
-    };
-    let message = "not supported: images are never built here; build it, push it to a registry, \
-                   and name it in image";
-    cx.fail(&build.place, Reason::Unsupported, message);
 }

@@ -7,7 +7,7 @@ use super::service::Draft;
 use super::service_index::Services;
 use super::volumes;
 use crate::Problem;
-use jaco_model::spec::{Mount, MountKind, VolumeSpec};
+use jaco_model::spec::{FileMount, FileSource, Mount, MountKind, VolumeSpec};
 use jaco_model::{DeploymentName, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,9 +23,9 @@ pub(super) fn volumes(
         declared.into_iter().map(|(key, spot)| (key, spot.value)).collect();
     let mut made: BTreeMap<String, &str> = BTreeMap::new();
     for spot in services.iter().flat_map(|draft| &draft.mounts) {
-        let MountDraft { mount, made_from, labels } = &spot.value;
+        let MountDraft { mount, project_path, labels, .. } = &spot.value;
         let MountKind::Volume { volume: key, .. } = &mount.kind else { continue };
-        if let Some(path) = made_from {
+        if let Some(path) = project_path {
             let first = *made.entry(key.clone()).or_insert(path);
             if first != path || is_declared.contains(key) {
                 cx.push(taken(spot, path, key));
@@ -58,6 +58,7 @@ pub(super) fn mounts(
     }
     let mut mounts: Vec<Mount> = draft.mounts.iter().map(|spot| spot.value.mount.clone()).collect();
     let mut targets: BTreeSet<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
+    targets.extend(draft.container.files.iter().map(|file| file.target.clone()));
     for from in &draft.volumes_from {
         let Some(source) = services.enabled(&from.value.service) else { continue };
         if !cx.expand(&from.place, source.mounts.len()) {
@@ -72,6 +73,32 @@ pub(super) fn mounts(
         }
     }
     mounts
+}
+
+/// The project files that a service copies by `volumes_from`.
+pub(super) fn inherited_files(
+    cx: &mut Cx,
+    draft: &Draft,
+    services: &Services<'_>,
+) -> Vec<FileMount> {
+    let own = draft.mounts.iter().map(|spot| &spot.value.mount.target);
+    let mut targets: BTreeSet<_> =
+        own.chain(draft.container.files.iter().map(|file| &file.target)).collect();
+    let mut files = Vec::new();
+    for from in &draft.volumes_from {
+        let source = services
+            .enabled(&from.value.service)
+            .filter(|it| cx.expand(&from.place, it.container.files.len()));
+        for file in source.into_iter().flat_map(|it| &it.container.files) {
+            if matches!(file.source, FileSource::Project(_)) && targets.insert(&file.target) {
+                files.push(FileMount {
+                    read_only: file.read_only || from.value.read_only,
+                    ..file.clone()
+                });
+            }
+        }
+    }
+    files
 }
 
 fn check_declared(cx: &mut Cx, spot: &Spot<MountDraft>, volumes: &BTreeMap<String, VolumeSpec>) {

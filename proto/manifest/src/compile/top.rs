@@ -33,6 +33,7 @@ macro_rules! cluster_keys {
             r("compose_service", "no such key; make name equal the compose service"),
             h("deployment"),
             c("environment"),
+            c("exclude"),
             h("history"),
             c("profiles"),
             h("routes"),
@@ -73,7 +74,7 @@ pub(super) fn decode_extension(cx: &mut Cx, compose: &Fields<'_>) -> Cluster {
 }
 
 fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Cluster {
-    for key in ["environment", "compose", "profiles"] {
+    for key in ["environment", "exclude", "compose", "profiles"] {
         fields.one_or_more_strings(cx, key);
     }
     let history = fields.int(cx, "history", 1..=100).and_then(|n| u32::try_from(n).ok());

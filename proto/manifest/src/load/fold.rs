@@ -48,6 +48,11 @@ impl Folder<'_, '_> {
     fn service(&mut self, service: &mut Entry) {
         let path = format!("services.{}", service.key);
         let node = &mut service.value;
+        if let Some(Node { value: Value::List(options), .. }) = get_mut(node, "security_opt") {
+            options
+                .iter_mut()
+                .for_each(|option| self.inline_profile(option, &format!("{path}.security_opt")));
+        }
         for (from, to, format, bare) in [
             ("env_file", "environment", EnvFormat::Usual, Bare::Variable),
             ("label_file", "labels", EnvFormat::Labels, Bare::Empty),
@@ -59,6 +64,25 @@ impl Folder<'_, '_> {
         }
         if let Some(environment) = get_mut(node, "environment") {
             self.fill(environment);
+        }
+    }
+
+    /// Puts the content of a seccomp profile in place of its path, as the engine wants it.
+    fn inline_profile(&mut self, option: &mut Node, field: &str) {
+        let path =
+            option.text().and_then(|it| it.strip_prefix("seccomp")?.strip_prefix([':', '=']));
+        let Some(path) = path
+            .map(str::trim)
+            .filter(|it| !matches!(*it, "unconfined" | "builtin") && !it.starts_with('{'))
+        else {
+            return;
+        };
+        if let Some((_, profile)) =
+            self.session.text(&resolve(self.directory, Path::new(path)), option.at, field)
+            && self.session.charge_nodes(profile.len() / 16, option.at)
+        {
+            option.value =
+                Value::Scalar { text: format!("seccomp={}", profile.trim()), plain: false };
         }
     }
 

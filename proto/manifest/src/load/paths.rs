@@ -9,12 +9,9 @@ use crate::node::{Entry, Node, Value};
 use std::path::Path;
 
 /// Rewrites the paths of a compose document whose relative paths start at `from`, so that they
-/// start at `to`. On the standard input relative paths are refused instead.
+/// start at `to`, and expands `~`. On the standard input relative paths are refused instead.
 pub(crate) fn rewrite(session: &mut Session<'_>, root: &mut Node, from: &Path, to: &Path) {
     let mut rewriter = Rewriter { session, from, to };
-    if !rewriter.session.is_stdin(root.at.file) && from == to {
-        return;
-    }
     for_each_entry(root, "services", |service| rewriter.service(service));
     for section in ["secrets", "configs"] {
         for_each_entry(root, section, |object| {
@@ -47,11 +44,27 @@ impl Rewriter<'_, '_> {
                 None => {}
             }
         }
+        if let Some(build) = get_mut(&mut service.value, "build").filter(|_| self.from != self.to) {
+            self.build(build, &format!("{path}.build"));
+        }
         if let Some(Node { value: Value::List(items), .. }) = get_mut(&mut service.value, "volumes")
         {
             for (index, item) in items.iter_mut().enumerate() {
                 self.mount(item, &format!("{path}.volumes[{index}]"));
             }
+        }
+    }
+
+    /// A context, or a map with one.
+    fn build(&mut self, node: &mut Node, path: &str) {
+        if !node.entries().is_empty() && node.get("context").is_none() {
+            node.set(&["context"], Value::Scalar { text: ".".to_owned(), plain: true });
+        }
+        if let Some(context) = get_mut(node, "context") {
+            self.build(context, path);
+        } else if node.text().is_some_and(|it| !it.contains(':')) {
+            // With a colon it would be the address of a repository.
+            self.file(node, path);
         }
     }
 
@@ -68,7 +81,7 @@ impl Rewriter<'_, '_> {
             let Some((source, rest)) = text.split_once(':') else {
                 return;
             };
-            if is_relative_bind(source) {
+            if source.starts_with(['.', '~']) {
                 let at = node.at;
                 if let Some(source) = self.rewritten(source, at, path) {
                     *text = format!("{source}:{rest}");
@@ -97,6 +110,9 @@ impl Rewriter<'_, '_> {
 
     fn rewritten(&mut self, text: &str, at: crate::node::Position, path: &str) -> Option<String> {
         let written = Path::new(text);
+        if let Some((below, home)) = written.strip_prefix("~").ok().zip(self.session.home) {
+            return Some(resolve(Path::new(home), below).display().to_string());
+        }
         if written.is_absolute() || text.is_empty() || text.starts_with('~') {
             return None;
         }
@@ -105,13 +121,8 @@ impl Rewriter<'_, '_> {
             self.session.refuse(at, path, message);
             return None;
         }
-        Some(relative(&resolve(self.from, written), self.to))
+        (self.from != self.to).then(|| relative(&resolve(self.from, written), self.to))
     }
-}
-
-/// Whether the source of a short mount is a path rather than a volume's name.
-fn is_relative_bind(source: &str) -> bool {
-    matches!(source, "." | "..") || source.starts_with("./") || source.starts_with("../")
 }
 
 /// Calls `act` for every entry of the map at `key`.

@@ -37,6 +37,8 @@ struct Source {
 pub(crate) struct Session<'a> {
     files: &'a dyn Files,
     current_dir: &'a Path,
+    /// The caller's home directory.
+    pub(crate) home: Option<&'a str>,
     pub(crate) problems: Problems,
     pub(crate) notices: Vec<String>,
     pub(crate) marks: Marks,
@@ -55,6 +57,7 @@ impl<'a> Session<'a> {
         Session {
             files,
             current_dir,
+            home: None,
             problems: Problems::default(),
             notices: Vec::new(),
             marks: Marks::new(),

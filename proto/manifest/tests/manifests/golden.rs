@@ -1,7 +1,7 @@
 //! Manifests of `testdata`, good and broken, through the whole pipeline.
 
 use crate::support::{Case, compile_loaded, describe, load_project};
-use jaco_manifest::{Input, Outcome, compile, emit, parse_document};
+use jaco_manifest::{Loaded, Outcome, emit, parse_document};
 
 #[test]
 fn broken_manifests_say_exactly_what_is_wrong() {
@@ -58,10 +58,10 @@ fn good(case: &Case) -> Outcome {
     let outcome = compile_loaded(&loaded, &files);
     let read = |node| parse_document(&emit(node), "sent").unwrap();
     let (compose, overlay) = (read(&loaded.compose), loaded.overlay.as_ref().map(read));
-    let mut input = Input::new(&compose, vec!["sent".to_owned()]);
-    input.overlay = overlay.as_ref();
-    input.name = Some(loaded.name.name.as_str());
-    let server = compile(&input);
+    let server = compile_loaded(
+        &Loaded { compose, overlay, disabled_services: Vec::new(), ..loaded },
+        &files,
+    );
     // What this version does not run is refused by apply, so the server never sees it.
     if outcome.not_in_version.is_empty() {
         assert_eq!(server.spec, outcome.spec, "{}: the server reads another spec", case.name());

@@ -5,4 +5,5 @@
 mod compose;
 mod golden;
 mod mutations;
+mod project_paths;
 mod support;

@@ -5,7 +5,7 @@
 
 use jaco_manifest::{
     FileKind, Files, Input, LoadOptions, Loaded, MemFiles, Outcome, PathKind, Problem, Problems,
-    compile, load,
+    Site, compile, load,
 };
 use std::fmt::Write as _;
 use std::fs;
@@ -84,13 +84,25 @@ impl Case {
 
 /// Loads what stands in [`PROJECT`].
 pub(crate) fn load_project(files: &MemFiles) -> Result<Loaded, Problems> {
-    let options =
-        LoadOptions { path: PROJECT.into(), current_dir: PROJECT.into(), ..LoadOptions::default() };
+    let options = LoadOptions {
+        path: PROJECT.into(),
+        current_dir: PROJECT.into(),
+        process_env: [("HOME".into(), "/srv/ann".into())].into(),
+        ..LoadOptions::default()
+    };
     load(&options, files)
 }
 
 /// Compiles what was loaded, as the client does.
 pub(crate) fn compile_loaded(loaded: &Loaded, files: &MemFiles) -> Outcome {
+    compile_for(
+        loaded,
+        files,
+        Site { directory: Some(PROJECT), node: Some("node-1".into()), ..Site::default() },
+    )
+}
+
+pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, site: Site<'_>) -> Outcome {
     let look = |path: &str| {
         let path = loaded.compose_dir.join(path);
         match files.kind(&path) {
@@ -105,6 +117,8 @@ pub(crate) fn compile_loaded(loaded: &Loaded, files: &MemFiles) -> Outcome {
     input.overlay = loaded.overlay.as_ref();
     input.name = Some(loaded.name.name.as_str());
     input.look = Some(&look);
+    input.site = site;
+    input.bind_paths.push("/project".to_owned());
     // The stricter setting, under which the broken cases show each gated field.
     input.requires_label = true;
     input.disabled = loaded.disabled_services.iter().cloned().collect();

@@ -36,6 +36,9 @@ pub struct InstanceReport {
     /// The TCP ports it was seen to open, if it has no health check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listening: Vec<u16>,
+    /// Its container has anonymous volumes that pass to its successor.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_anonymous_volumes: bool,
 }
 
 /// A volume made or removed on the reporting node.

@@ -29,6 +29,11 @@ pub struct Scope {
 }
 
 impl Scope {
+    /// The network of the cluster with this name.
+    pub fn of_cluster(name: &str) -> Scope {
+        Scope::new(DeploymentName::new(CLUSTER_OWNER), name)
+    }
+
     /// The scope of a deployment's own network, by either spelling of the implicit one.
     pub fn new(deployment: DeploymentName, key: &str) -> Scope {
         let network = if key == IMPLICIT_KEY { DEFAULT_NETWORK } else { key };

@@ -43,6 +43,16 @@ pub enum Slot {
     Node(NodeName),
 }
 
+impl Slot {
+    /// The value of `{{.Task.Slot}}`: Swarm counts from 1, and names the node for a global service.
+    pub fn task_slot(&self) -> String {
+        match self {
+            Slot::Index(index) => (u64::from(*index) + 1).to_string(),
+            Slot::Node(node) => node.to_string(),
+        }
+    }
+}
+
 /// One life of a replica on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {

@@ -3,7 +3,7 @@
 use crate::spec::{DeploymentSpec, UpdateOrder};
 use crate::{DeploymentName, Fault, Identity, NodeId, Revision, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{ImagePin, Slot};
@@ -43,6 +43,9 @@ pub struct Origin {
     pub directory: String,
     /// `user@host` on the client.
     pub user: String,
+    /// Host and path of its git origin, and the directory within; empty outside a repository.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub repository: String,
 }
 
 /// The resolved documents of a revision, as sent by the client.
@@ -81,6 +84,9 @@ pub struct RevisionRecord {
     pub failure: Option<Fault>,
     /// What changed, in a few words.
     pub summary: String,
+    /// The services whose containers have anonymous volumes. Only the nodes know: images declare them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub with_anonymous_volumes: BTreeSet<ServiceName>,
 }
 
 impl RevisionRecord {
@@ -99,7 +105,7 @@ impl RevisionRecord {
     pub fn is_stop_first(&self, service: &ServiceName) -> bool {
         self.spec.services.get(service).is_some_and(|spec| {
             let policy = if self.restored_from.is_some() { &spec.rollback } else { &spec.update };
-            policy.order == UpdateOrder::StopFirst
+            policy.order == UpdateOrder::StopFirst || self.with_anonymous_volumes.contains(service)
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The effective container configuration: everything Docker is told.
 
-use super::{Healthcheck, Mount, NetworkAttachment, NetworkMode};
+use super::{FileMount, Healthcheck, Mount, NetworkAttachment, NetworkMode};
 use crate::{Millis, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ pub struct ContainerSpec {
     pub pull_policy: PullPolicy,
     /// `os/arch[/variant]` wanted by the user.
     pub platform: Option<String>,
-    /// Replaces the image's command; `None` keeps it, an empty list clears it.
+    /// Replaces the image's command, unless it is `None` or empty.
     pub command: Option<Vec<String>>,
     /// Replaces the image's entrypoint; `None` keeps it, an empty list clears it.
     pub entrypoint: Option<Vec<String>>,
@@ -78,6 +78,9 @@ pub struct ContainerSpec {
     pub runtime: Option<String>,
     /// Storage driver options.
     pub storage_opt: BTreeMap<String, String>,
+    /// Files of the project, configs and secrets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<FileMount>,
 }
 
 /// When the image reference is looked up in a registry.

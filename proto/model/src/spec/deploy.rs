@@ -1,8 +1,8 @@
 //! A deployment and its services: how many, where, in which order, and what happens on failure.
 
 use super::{
-    ContainerSpec, DnsProvider, MountKind, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, SecretText,
-    VolumeSpec,
+    BoundPath, ContainerSpec, DnsProvider, FileMount, MountKind, NetworkSpec, PortSpec, ProbeSpec,
+    RouteSpec, SecretText, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,18 @@ pub struct DeploymentSpec {
     /// Content of the secrets that routes and providers refer to, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SecretText>,
+}
+
+impl DeploymentSpec {
+    /// The files that its services mount.
+    pub fn files(&self) -> impl Iterator<Item = &FileMount> {
+        self.services.values().flat_map(|service| &service.container.files)
+    }
+
+    /// The same files, to pin their content.
+    pub fn files_mut(&mut self) -> impl Iterator<Item = &mut FileMount> {
+        self.services.values_mut().flat_map(|service| &mut service.container.files)
+    }
 }
 
 /// One compose service with all of its cluster settings.
@@ -87,6 +99,12 @@ impl ServiceSpec {
         })
     }
 
+    /// Returns whether the file asks for two instances of one replica at once, which then cannot share
+    /// their anonymous volumes.
+    pub fn insists_on_start_first(&self) -> bool {
+        self.update.order_explicit && self.update.order == UpdateOrder::StartFirst
+    }
+
     /// Returns whether it may write to a named volume or a folder of the host.
     pub fn writes_data(&self) -> bool {
         self.container.mounts.iter().any(|mount| {
@@ -129,6 +147,9 @@ pub struct Placement {
     pub preferences: Vec<Preference>,
     /// Most replicas of this service on one node; `None` is no limit.
     pub max_per_node: Option<u32>,
+    /// The paths of the project that are bound in place. A constraint keeps the service with them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bound_paths: BTreeMap<String, BoundPath>,
 }
 
 /// How a node is chosen among those that fit.
@@ -246,6 +267,8 @@ pub enum RestartCondition {
     Any,
     /// A code other than 0, or a signal.
     OnFailure,
+    /// Every end, except that of a process which returns 0 without having been told to stop.
+    UnlessCompleted,
     /// None.
     None,
 }

@@ -6,6 +6,7 @@
 mod container;
 mod deploy;
 mod dns_provider;
+mod file;
 mod health;
 mod network;
 mod route;
@@ -22,6 +23,7 @@ pub use deploy::{
     RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
 };
 pub use dns_provider::{DnsMethod, DnsProvider, TsigAlgorithm};
+pub use file::{FileMount, FileSource, OBJECT_MAX, ObjectKind, ObjectRef};
 pub use health::{
     Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec, check_limit,
     default_start_limit,
@@ -36,4 +38,4 @@ pub use route::{
     Sticky, TlsMode, UpstreamProtocol,
 };
 pub use secret::SecretText;
-pub use storage::{Mount, MountKind, VolumeSpec};
+pub use storage::{BoundPath, Mount, MountKind, VolumeSpec};

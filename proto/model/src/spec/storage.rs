@@ -1,7 +1,7 @@
 //! Volumes of a deployment and what a container mounts.
 
-use crate::Millis;
 use crate::entity::Slot;
+use crate::{Millis, NodeId, NodeName, template};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -25,6 +25,18 @@ pub struct VolumeSpec {
     pub shared: bool,
     /// Whether a lost node's volume is replaced by an empty one, after this grace.
     pub recreate_after: Option<Millis>,
+    /// The nodes that had this volume before the deployment came.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub adopted_from: Vec<NodeId>,
+}
+
+/// A path of the project that services write to, bound where it was first applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BoundPath {
+    /// The node that has it.
+    pub node: NodeName,
+    /// The project's directory there.
+    pub directory: String,
 }
 
 impl VolumeSpec {
@@ -32,6 +44,9 @@ impl VolumeSpec {
     pub fn name_for(&self, slot: &Slot) -> String {
         match slot {
             _ if !self.per_replica => self.name.clone(),
+            _ if self.name.contains("{{") => {
+                template::expand(&self.name, |_| Some(slot.task_slot()))
+            }
             Slot::Index(index) => format!("{}_{index}", self.name),
             Slot::Node(node) => format!("{}_{node}", self.name),
         }
@@ -59,10 +74,16 @@ pub struct Mount {
 }
 
 impl Mount {
+    /// The path of the host, if it is a bind.
+    pub fn bind_source(&self) -> Option<&str> {
+        let MountKind::Bind { source, .. } = &self.kind else { return None };
+        Some(source)
+    }
+
     /// The folder of the host that a container writes to. Single files and sockets are not data;
     /// only the host could tell for sure, so their names do: `app.conf`, `docker.sock`.
     pub fn host_folder(&self) -> Option<&str> {
-        let MountKind::Bind { source, .. } = &self.kind else { return None };
+        let source = self.bind_source()?;
         let name = self.target.rsplit('/').next().unwrap_or_default();
         let ending = name.rsplit_once('.').filter(|(stem, _)| !stem.is_empty());
         let is_file = ending.is_some_and(|(_, ending)| ending != "d");
@@ -83,7 +104,7 @@ pub enum MountKind {
         /// Only this directory of the volume.
         subpath: Option<String>,
     },
-    /// A volume of this replica alone, removed with it.
+    /// A volume of this replica alone: it passes to the next instance, and goes with the replica.
     Anonymous,
     /// A path of the host.
     Bind {
@@ -104,6 +125,9 @@ pub enum MountKind {
         size: Option<i64>,
         /// Permission bits.
         mode: Option<u32>,
+        /// Further mount options, such as `exec` or `uid=1000`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        options: Vec<String>,
     },
     /// The files of an image (engine API 1.48 and later).
     Image {

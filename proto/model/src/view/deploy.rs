@@ -24,6 +24,9 @@ pub struct DocumentsRequest {
     /// Content of configs that routes refer to, by name, likewise not in the documents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub configs: BTreeMap<String, String>,
+    /// The caller's files. Sent from feature level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<super::ProjectFiles>,
 }
 
 /// When image references are looked up again.

@@ -187,6 +187,9 @@ pub struct DeploymentView {
     /// By whom it was applied.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub origin_user: String,
+    /// The git repository that it was last applied from, with the directory within.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub origin_repository: String,
 }
 
 /// One service in `get deployment`.

@@ -169,6 +169,9 @@ pub struct ClusterView {
     /// Host directories that a service may bind without the privileged gate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub free_bind_paths: Vec<String>,
+    /// `admission.require_label` of this node.
+    #[serde(default)]
+    pub requires_label: bool,
     /// What all members understand, and whether one may still go back to an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<FeatureView>,

@@ -86,6 +86,7 @@ fn put(state: &mut State, number: usize, fresh: usize) {
         secrets: BTreeMap::new(),
     };
     let record = RevisionRecord {
+        with_anonymous_volumes: Default::default(),
         number: Revision(1),
         spec: Arc::new(spec),
         documents: Arc::new(Documents::default()),

@@ -192,6 +192,7 @@ impl Cluster {
             last_health_at: None,
             leased: false,
             listening: Vec::new(),
+            has_anonymous_volumes: false,
         };
         self.command(Command::Report { node, instances: vec![report], volumes: Vec::new() });
     }

@@ -101,7 +101,11 @@ fn wish() -> Command {
         },
         documents: Documents { compose: String::new(), jaco: String::new() },
         expected_revision: None,
-        origin: Origin { directory: "/src".to_owned(), user: "ann".to_owned() },
+        origin: Origin {
+            directory: "/src".to_owned(),
+            user: "ann".to_owned(),
+            ..Origin::default()
+        },
         privileged: BTreeMap::new(),
     }))
 }

@@ -113,7 +113,11 @@ fn deploy(state: &mut State, deployment: &str) {
         documents: Documents { compose: String::new(), jaco: String::new() },
         images: [(web.clone(), pin)].into(),
         expected_revision: None,
-        origin: Origin { directory: "/src".to_owned(), user: "ann".to_owned() },
+        origin: Origin {
+            directory: "/src".to_owned(),
+            user: "ann".to_owned(),
+            ..Origin::default()
+        },
         privileged: BTreeMap::new(),
     };
     run(state, Command::Apply(Box::new(wish)));

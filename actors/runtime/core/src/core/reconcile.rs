@@ -49,6 +49,7 @@ impl RuntimeCore {
         self.sweep |= self.state.as_ref().is_none_or(|before| {
             !state.deployments.ptr_eq(&before.deployments)
                 || !state.volumes.ptr_eq(&before.volumes)
+                || state.replicas.len() < before.replicas.len()
                 || !state.has_same_neighbours(before, &self.host.node)
         });
         self.state = Some(state);

@@ -349,7 +349,7 @@ impl World {
     fn finish(&mut self, effect: Effect) -> Option<Input> {
         let mut event = None;
         let (op, result) = match effect {
-            Effect::Start { op, container } => {
+            Effect::Start { op, container, .. } => {
                 let refused = self.fails("start").then(|| refusal("start", "no such file"));
                 let started = match refused {
                     Some(fault) => Err(fault),

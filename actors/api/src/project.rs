@@ -1,0 +1,96 @@
+//! The caller's project in an apply: the node that has its directory, and the versions of its files.
+
+use jaco_manifest::Site;
+use jaco_model::entity::Node;
+use jaco_model::spec::{DeploymentSpec, ObjectKind};
+use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_state::State;
+
+/// The cluster as the compiler needs it. `home` is the node that has the project's directory.
+pub(crate) fn site<'a>(
+    state: &'a State,
+    name: &DeploymentName,
+    project: &'a ProjectFiles,
+    home: Option<&Node>,
+) -> Site<'a> {
+    let current = state.current(name).map(|record| &*record.spec);
+    let held = state
+        .volumes
+        .values()
+        .filter(|it| it.deployment == *name && !it.removing)
+        .map(|it| &it.key);
+    Site {
+        level: state.feature_level(),
+        directory: home.map(|_| project.directory.as_str()),
+        node: home.map(|node| node.name.clone()),
+        current,
+        volumes: held.chain(current.iter().flat_map(|spec| spec.volumes.keys())).cloned().collect(),
+        rebinds: project.volumes == Some(VolumeChoice::New),
+    }
+}
+
+/// Gives each mounted file its version: the upload, or the newest one of an external object.
+pub(crate) fn pin_files(
+    state: &State,
+    spec: &mut DeploymentSpec,
+    project: &ProjectFiles,
+) -> Result<(), Fault> {
+    let deployment = spec.name.clone();
+    for file in spec.files_mut() {
+        let source = &file.source;
+        let content = match source.external() {
+            Some(wanted) => {
+                state.resolve_object(&deployment, wanted).map(|it| &it.content).ok_or_else(|| {
+                    let (kind, name) = (wanted.kind, &wanted.name);
+                    let code = if kind == ObjectKind::Secret {
+                        ErrorCode::UnknownSecret
+                    } else {
+                        ErrorCode::UnknownConfig
+                    };
+                    let fault = Fault::new(code, format!("the cluster has no {kind} \"{name}\""));
+                    fault
+                        .with(kind.as_str(), name)
+                        .with("hint", format!("jaco {kind} create {name} FILE"))
+                })
+            }
+            None => project.content.get(&source.to_string()).ok_or_else(|| {
+                Fault::new(
+                    ErrorCode::ValidationFailed,
+                    format!("{source} was not sent with the documents"),
+                )
+                .with("reason", "required")
+            }),
+        };
+        file.content = content?.clone();
+    }
+    Ok(())
+}
+
+/// Names the services that a directory keeps on one node, and says if it is not the caller's.
+pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, site: &Site<'_>) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for (name, service) in &spec.services {
+        let bound = &service.placement.bound_paths;
+        let Some(at) = bound.values().next() else { continue };
+        let paths = bound.keys().map(|path| format!("./{path}")).collect::<Vec<_>>().join(", ");
+        let (node, directory) = (&at.node, at.directory.as_str());
+        let message = if (site.node.as_ref(), site.directory) != (Some(node), Some(directory)) {
+            format!(
+                "{name} keeps {paths} of {node}:{directory}, not those here; --new-volumes switches, without the data"
+            )
+        } else if state.nodes.len() > 1 {
+            format!(
+                "{name} stays on {node}, where {paths} can be written; with :ro the files travel and it can move"
+            )
+        } else {
+            continue;
+        };
+        warnings.push(
+            Fault::new(ErrorCode::ValidationFailed, message)
+                .with("service", name)
+                .with("host", node),
+        );
+    }
+    warnings
+}

@@ -1,0 +1,232 @@
+//! The sealed files of one node. Every function here blocks.
+
+use crate::error::{Error, Result};
+use crate::keys::{DataKeys, HEADER, Unopened};
+use jaco_kit::Clock;
+use jaco_model::ContentId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+/// The two directories of the store.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Area {
+    /// Pieces of content, each named by its own digest.
+    Chunks,
+    /// Lists of chunks, one a line, named by the digest of the whole content.
+    Indexes,
+}
+
+impl Area {
+    fn as_str(self) -> &'static str {
+        match self {
+            Area::Chunks => "chunks",
+            Area::Indexes => "indexes",
+        }
+    }
+
+    /// A file's path in the store. Ids come from clients and peers, so anything else names nothing.
+    fn name(self, id: &ContentId) -> Result<String> {
+        blake3::Hash::from_hex(id.as_str()).map_err(|_| Error::Missing(id.clone()))?;
+        Ok(format!("{}/{id}", self.as_str()))
+    }
+}
+
+/// The store's directory with the keys that open it.
+pub(crate) struct Disk {
+    pub(crate) root: PathBuf,
+    pub(crate) keys: DataKeys,
+}
+
+impl Disk {
+    pub(crate) fn add_chunk(&self, bytes: &[u8]) -> Result<ContentId> {
+        let id = id_of(self.keys.hasher().update(bytes));
+        // Read, not only looked for: an upload repairs a damaged copy.
+        if self.read(Area::Chunks, &id).is_err() || !self.touch(Area::Chunks, &id) {
+            self.write(Area::Chunks, &id, bytes)?;
+        }
+        Ok(id)
+    }
+
+    /// Joins chunks into content. Its name does not depend on where it was cut.
+    pub(crate) fn add_index(&self, chunks: &[ContentId]) -> Result<ContentId> {
+        let mut hasher = self.keys.hasher();
+        for chunk in chunks {
+            hasher.update(&self.read(Area::Chunks, chunk)?);
+        }
+        let (id, lines) =
+            (id_of(&hasher), chunks.iter().map(ContentId::as_str).collect::<Vec<_>>());
+        self.write(Area::Indexes, &id, lines.join("\n").as_bytes())?;
+        Ok(id)
+    }
+
+    pub(crate) fn index(&self, id: &ContentId) -> Result<Vec<ContentId>> {
+        Ok(String::from_utf8_lossy(&self.read(Area::Indexes, id)?)
+            .lines()
+            .map(ContentId::new)
+            .collect())
+    }
+
+    pub(crate) fn has_chunk(&self, id: &ContentId) -> bool {
+        self.path(Area::Chunks, id).is_ok_and(|path| path.is_file())
+    }
+
+    pub(crate) fn is_complete(&self, id: &ContentId) -> bool {
+        self.index(id).is_ok_and(|chunks| chunks.iter().all(|chunk| self.has_chunk(chunk)))
+    }
+
+    /// The plaintext of content, one chunk in memory at a time.
+    pub(crate) fn reader(&self, id: &ContentId) -> Result<impl Read + use<'_>> {
+        Ok(Reader {
+            disk: self,
+            chunks: self.index(id)?.into_iter(),
+            current: io::Cursor::default(),
+        })
+    }
+
+    /// Decrypts a file. A damaged one is removed, so that it is fetched again.
+    pub(crate) fn read(&self, area: Area, id: &ContentId) -> Result<Vec<u8>> {
+        let opened = self.open(area, id, &self.read_sealed(area, id)?);
+        if matches!(opened, Err(Error::Damaged(_))) {
+            tracing::warn!(%id, "damaged content is removed");
+            fs::remove_file(self.path(area, id)?)?;
+        }
+        opened
+    }
+
+    pub(crate) fn read_sealed(&self, area: Area, id: &ContentId) -> Result<Vec<u8>> {
+        fs::read(self.path(area, id)?).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Error::Missing(id.clone()),
+            _ => error.into(),
+        })
+    }
+
+    /// Stores a peer's file, if it opens.
+    pub(crate) fn write_sealed(&self, area: Area, id: &ContentId, sealed: &[u8]) -> Result<()> {
+        self.open(area, id, sealed)?;
+        Ok(write_durably(&self.path(area, id)?, sealed)?)
+    }
+
+    /// Marks a file as just used. Returns whether it is there.
+    pub(crate) fn touch(&self, area: Area, id: &ContentId) -> bool {
+        self.path(area, id)
+            .is_ok_and(|path| File::open(path).and_then(|file| file.set_modified(now())).is_ok())
+    }
+
+    /// Removes what `live` does not need and nobody has touched for `age`.
+    pub(crate) fn collect_garbage(&self, live: &BTreeSet<ContentId>, age: Duration) -> Result<()> {
+        let is_old = |path: &Path| {
+            path.metadata().and_then(|it| it.modified()).is_ok_and(|at| at + age <= now())
+        };
+        let mut needed = BTreeSet::new();
+        for (id, path) in self.list(Area::Indexes)? {
+            if live.contains(&id) {
+                needed.extend(self.index(&id)?);
+            } else if is_old(&path) {
+                fs::remove_file(path)?;
+            } else {
+                needed.extend(self.index(&id).unwrap_or_default());
+            }
+        }
+        let garbage = self
+            .list(Area::Chunks)?
+            .into_iter()
+            .filter(|(id, path)| !needed.contains(id) && is_old(path));
+        Ok(garbage.map(|(_, path)| path).try_for_each(fs::remove_file)?)
+    }
+
+    /// Seals with the newest key whatever an older one sealed.
+    pub(crate) fn reseal(&self) -> Result<()> {
+        for area in [Area::Indexes, Area::Chunks] {
+            for (id, path) in self.list(area)? {
+                let mut header = [0; HEADER];
+                let is_older =
+                    File::open(path).and_then(|mut file| file.read_exact(&mut header)).is_ok()
+                        && header < self.keys.header();
+                if is_older && let Ok(plain) = self.read(area, &id) {
+                    self.write(area, &id, &plain)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The used share of the store's file system, in percent.
+    pub(crate) fn usage(&self) -> u64 {
+        rustix::fs::statvfs(&self.root)
+            .map_or(0, |it| 100_u64.saturating_sub(it.f_bavail * 100 / it.f_blocks.max(1)))
+    }
+
+    fn open(&self, area: Area, id: &ContentId, sealed: &[u8]) -> Result<Vec<u8>> {
+        self.keys.open(&area.name(id)?, sealed).map_err(|reason| match reason {
+            Unopened::TooNew => Error::NoKey,
+            Unopened::Damaged => Error::Damaged(id.clone()),
+        })
+    }
+
+    fn write(&self, area: Area, id: &ContentId, plain: &[u8]) -> Result<()> {
+        Ok(write_durably(&self.path(area, id)?, &self.keys.seal(&area.name(id)?, plain)?)?)
+    }
+
+    fn path(&self, area: Area, id: &ContentId) -> Result<PathBuf> {
+        Ok(self.root.join(area.name(id)?))
+    }
+
+    fn list(&self, area: Area) -> Result<Vec<(ContentId, PathBuf)>> {
+        let named = |path: PathBuf| Some((ContentId::new(path.file_name()?.to_str()?), path));
+        Ok(entries(&self.root.join(area.as_str()))?.into_iter().filter_map(named).collect())
+    }
+}
+
+struct Reader<'a> {
+    disk: &'a Disk,
+    chunks: std::vec::IntoIter<ContentId>,
+    current: io::Cursor<Vec<u8>>,
+}
+
+impl Read for Reader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.position() == self.current.get_ref().len() as u64 {
+            let Some(next) = self.chunks.next() else { break };
+            self.current =
+                io::Cursor::new(self.disk.read(Area::Chunks, &next).map_err(io::Error::other)?);
+        }
+        self.current.read(buffer)
+    }
+}
+
+fn id_of(hasher: &blake3::Hasher) -> ContentId {
+    ContentId::new(hasher.finalize().to_string())
+}
+
+fn now() -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(Clock::new().wall().0)
+}
+
+/// The paths in a directory, sorted; none if it is missing.
+pub(crate) fn entries(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        listed => listed?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+pub(crate) fn make_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Writes a file of mode 0600 that a crash leaves whole or absent.
+pub(crate) fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let directory = path.parent().unwrap_or(path);
+    make_private_directory(directory)?;
+    let mut file = tempfile::NamedTempFile::new_in(directory)?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    File::open(directory)?.sync_all()
+}

@@ -1,0 +1,46 @@
+//! Failures of the content store.
+
+use jaco_model::{ContentId, ErrorCode, Fault};
+use std::io;
+
+/// Content cannot be stored or read.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The disk refused.
+    #[error("content store: {0}")]
+    Io(#[from] io::Error),
+    /// This node lacks the data key, or the newest one.
+    #[error("this node has not received the data key; a member that has it must be up")]
+    NoKey,
+    /// The content is neither here nor on a member that answers.
+    #[error("no node that answers has content {0}")]
+    Missing(ContentId),
+    /// The content does not decrypt.
+    #[error("content {0} is damaged")]
+    Damaged(ContentId),
+    /// A peer or the leader refused.
+    #[error("{}", .0.message)]
+    Cluster(Fault),
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Fault {
+        let code = match &error {
+            Error::Cluster(fault) => return fault.clone(),
+            Error::Io(error) if error.kind() == io::ErrorKind::StorageFull => ErrorCode::StorageLow,
+            Error::Io(_) | Error::NoKey => ErrorCode::StorageFailed,
+            Error::Missing(_) => ErrorCode::NotFound,
+            Error::Damaged(_) => ErrorCode::StorageCorrupt,
+        };
+        Fault::new(code, error.to_string())
+    }
+}
+
+/// Runs disk and cipher work off the calling thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}

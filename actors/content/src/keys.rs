@@ -1,0 +1,238 @@
+//! The cryptography: data keys seal content, and each node's seal key unwraps the data keys.
+
+use crate::disk::write_durably;
+use chacha20poly1305::XChaCha20Poly1305;
+use chacha20poly1305::aead::{Aead, KeyInit, Payload};
+use hpke::aead::ChaCha20Poly1305;
+use hpke::kdf::HkdfSha256;
+use hpke::kem::X25519HkdfSha256;
+use hpke::rand_core::{self, CryptoRng, RngCore};
+use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
+use jaco_kit::Seeds;
+use jaco_model::ClusterId;
+use std::io;
+use std::path::Path;
+
+type Key = [u8; 32];
+
+/// The first byte of everything sealed.
+const FORMAT: u8 = 1;
+/// Format and key number.
+pub(crate) const HEADER: usize = 5;
+const NONCE: usize = 24;
+const HPKE_INFO: &[u8] = b"jaco data keys 1";
+
+/// A node's X25519 key pair.
+pub(crate) struct SealKey {
+    private: <X25519HkdfSha256 as Kem>::PrivateKey,
+    /// In hex.
+    pub(crate) public: String,
+}
+
+impl SealKey {
+    /// Reads the key's file, which is made if it is missing.
+    pub(crate) fn open(path: &Path) -> io::Result<SealKey> {
+        if !path.try_exists()? {
+            write_durably(path, &Seeds.bytes::<32>()?)?;
+        }
+        let damaged = |_| {
+            io::Error::other(format!("{} is damaged; without it a new key is made", path.display()))
+        };
+        let seed = Key::try_from(std::fs::read(path)?).map_err(damaged)?;
+        let (private, public) = X25519HkdfSha256::derive_keypair(&seed);
+        Ok(SealKey { private, public: hex::encode(public.to_bytes()) })
+    }
+
+    /// Decrypts what [`DataKeys::wrap`] made for this key.
+    pub(crate) fn unwrap(&self, cluster: &ClusterId, wrapped: &str) -> Option<DataKeys> {
+        let wrapped = hex::decode(wrapped).ok()?;
+        let (encapsulated, ciphertext) = wrapped.split_at_checked(32)?;
+        let encapsulated = Deserializable::from_bytes(encapsulated).ok()?;
+        let plain = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
+            &OpModeR::Base,
+            &self.private,
+            &encapsulated,
+            HPKE_INFO,
+            ciphertext,
+            cluster.as_str().as_bytes(),
+        )
+        .ok()?;
+        let (naming, sealing) = plain.as_chunks().0.split_first()?;
+        Some(DataKeys { cluster: cluster.clone(), naming: *naming, sealing: sealing.to_vec() })
+    }
+}
+
+/// The cluster's keys in the clear.
+#[derive(Clone)]
+pub(crate) struct DataKeys {
+    cluster: ClusterId,
+    /// Never rotated: new names would replace every container that mounts a file.
+    naming: Key,
+    /// Oldest first. The last one seals.
+    sealing: Vec<Key>,
+}
+
+/// The reason why sealed bytes do not open.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Unopened {
+    /// They name a format or a key that is not known here yet.
+    TooNew,
+    Damaged,
+}
+
+impl DataKeys {
+    pub(crate) fn generate(cluster: &ClusterId) -> io::Result<DataKeys> {
+        DataKeys { cluster: cluster.clone(), naming: Seeds.bytes()?, sealing: Vec::new() }.rotated()
+    }
+
+    pub(crate) fn rotated(mut self) -> io::Result<DataKeys> {
+        self.sealing.push(Seeds.bytes()?);
+        Ok(self)
+    }
+
+    /// Encrypts all keys to a node's public key (HPKE base mode, RFC 9180). `None` for a bad key.
+    pub(crate) fn wrap(&self, public_key: &str) -> Option<String> {
+        let public_key = Deserializable::from_bytes(&hex::decode(public_key).ok()?).ok()?;
+        let plain = [&self.naming, self.sealing.as_flattened()].concat();
+        let (encapsulated, ciphertext) =
+            hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256, _>(
+                &OpModeS::Base,
+                &public_key,
+                HPKE_INFO,
+                &plain,
+                self.cluster.as_str().as_bytes(),
+                &mut KernelRng,
+            )
+            .ok()?;
+        Some(hex::encode([&encapsulated.to_bytes()[..], &ciphertext].concat()))
+    }
+
+    /// A hasher for names. It is keyed, so that a name does not confirm a guessed password.
+    pub(crate) fn hasher(&self) -> blake3::Hasher {
+        blake3::Hasher::new_keyed(&self.naming)
+    }
+
+    /// The first bytes of everything that the newest key seals.
+    pub(crate) fn header(&self) -> [u8; HEADER] {
+        let [a, b, c, d] = (self.sealing.len() as u32 - 1).to_be_bytes();
+        [FORMAT, a, b, c, d]
+    }
+
+    /// Encrypts `plain` so that it opens only in this cluster and under this name.
+    pub(crate) fn seal(&self, name: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
+        let (header, nonce) = (self.header(), Seeds.bytes::<NONCE>()?);
+        let payload = Payload { msg: plain, aad: &self.associated_data(&header, name) };
+        let sealed =
+            self.cipher(&header).and_then(|cipher| cipher.encrypt(&nonce.into(), payload).ok());
+        Ok([&header[..], &nonce, &sealed.ok_or_else(|| io::Error::other("cannot encrypt"))?]
+            .concat())
+    }
+
+    pub(crate) fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
+        let (header, rest) = sealed.split_first_chunk().ok_or(Unopened::Damaged)?;
+        let (nonce, msg) = rest.split_first_chunk::<NONCE>().ok_or(Unopened::Damaged)?;
+        let payload = Payload { msg, aad: &self.associated_data(header, name) };
+        self.cipher(header)
+            .ok_or(Unopened::TooNew)?
+            .decrypt(nonce.into(), payload)
+            .map_err(|_| Unopened::Damaged)
+    }
+
+    fn cipher(&self, [format, number @ ..]: &[u8; HEADER]) -> Option<XChaCha20Poly1305> {
+        let key =
+            self.sealing.get(u32::from_be_bytes(*number) as usize).filter(|_| *format <= FORMAT)?;
+        Some(XChaCha20Poly1305::new(key.into()))
+    }
+
+    fn associated_data(&self, header: &[u8; HEADER], name: &str) -> Vec<u8> {
+        [header, format!("{}/{name}", self.cluster).as_bytes()].concat()
+    }
+}
+
+/// [`Seeds`] in the shape that HPKE takes.
+struct KernelRng;
+
+impl CryptoRng for KernelRng {}
+
+impl RngCore for KernelRng {
+    fn next_u32(&mut self) -> u32 {
+        self.next_u64() as u32
+    }
+
+    fn next_u64(&mut self) -> u64 {
+        Seeds.seed().expect("the kernel has given randomness since the daemon started")
+    }
+
+    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+        rand_core::impls::fill_bytes_via_next(self, bytes);
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core::Error> {
+        self.fill_bytes(bytes);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sealed_bytes_open_only_unchanged_under_their_name_in_their_cluster() {
+        let keys = DataKeys::generate(&"one".into()).unwrap();
+        let sealed = keys.seal("chunks/a", b"hush").unwrap();
+        let newer = keys.clone().rotated().unwrap();
+        assert_eq!(newer.open("chunks/a", &sealed).unwrap(), b"hush");
+        assert_eq!(keys.open("chunks/b", &sealed), Err(Unopened::Damaged));
+        assert_eq!(
+            keys.open("chunks/a", &newer.seal("chunks/a", b"hush").unwrap()),
+            Err(Unopened::TooNew)
+        );
+        for index in 0..sealed.len() {
+            let mut changed = sealed.clone();
+            changed[index] ^= 1;
+            assert!(
+                newer.open("chunks/a", &changed).is_err()
+                    && keys.open("chunks/a", &sealed[..index]).is_err()
+            );
+        }
+        assert_eq!(
+            DataKeys { cluster: "two".into(), ..keys }.open("chunks/a", &sealed),
+            Err(Unopened::Damaged)
+        );
+    }
+
+    #[test]
+    fn format_1_opens() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/format-1.txt");
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("key"), [7; 32]).unwrap();
+        let seal_key = SealKey::open(&directory.path().join("key")).unwrap();
+        if std::fs::metadata(path).is_err() {
+            let k = DataKeys::generate(&"one".into()).unwrap();
+            std::fs::write(
+                path,
+                format!(
+                    "{}\n{}\n{}\n",
+                    k.wrap(&seal_key.public).unwrap(),
+                    k.hasher().update(b"hush").finalize(),
+                    hex::encode(k.seal("chunks/a", b"hush").unwrap())
+                ),
+            )
+            .unwrap();
+        }
+        let text = std::fs::read_to_string(path).unwrap();
+        let [wrapped, name, sealed] = text.lines().collect::<Vec<_>>()[..] else {
+            panic!("{text}")
+        };
+        let keys = seal_key.unwrap(&"one".into(), wrapped).unwrap();
+        assert_eq!(keys.hasher().update(b"hush").finalize().to_string(), name);
+        assert_eq!(keys.open("chunks/a", &hex::decode(sealed).unwrap()).unwrap(), b"hush");
+        assert!(
+            SealKey::open(&directory.path().join("other"))
+                .unwrap()
+                .unwrap(&"one".into(), wrapped)
+                .is_none()
+        );
+    }
+}

@@ -1,0 +1,24 @@
+//! The content store: project files, configs and secrets, outside the raft log (ADR 0029).
+//!
+//! Content is cut into chunks, encrypted with the cluster's data key, and named by a keyed digest.
+//! The replicated state holds only these names. A node fetches what it lacks from its peers, and
+//! unpacks it for the containers that mount it.
+
+#![forbid(unsafe_code)]
+
+mod archive;
+mod disk;
+mod error;
+mod keyring;
+mod keys;
+mod mounts;
+mod policy;
+mod store;
+#[cfg(test)]
+mod tests;
+mod transfer;
+mod upkeep;
+
+pub use archive::{Excludes, pack};
+pub use error::Error;
+pub use store::{Cluster, Store, chunks};

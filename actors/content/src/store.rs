@@ -1,0 +1,114 @@
+//! [`Store`], and the part of the daemon that it needs.
+
+use crate::disk::Disk;
+use crate::error::{Result, blocking};
+use crate::keys::SealKey;
+use futures_util::future::BoxFuture;
+use jaco_model::command::Command;
+use jaco_model::{ContentId, Fault, NodeId};
+use jaco_state::State;
+use std::fmt;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, OnceCell, watch};
+
+/// The other members, as the store reaches them.
+pub trait Cluster: Send + Sync + 'static {
+    /// This node, once it is a member that has caught up.
+    fn me(&self) -> Option<NodeId>;
+
+    /// The replicated state, and every new one.
+    fn states(&self) -> watch::Receiver<Arc<State>>;
+
+    /// Writes a command in this node's name.
+    fn propose(&self, command: Command) -> BoxFuture<'static, std::result::Result<(), Fault>>;
+
+    /// Hands a request to [`Store::serve`] of another member.
+    fn call(
+        &self,
+        node: &NodeId,
+        request: Vec<u8>,
+        limit: Duration,
+    ) -> BoxFuture<'static, std::result::Result<Vec<u8>, Fault>>;
+}
+
+/// The content store of one node.
+pub struct Store {
+    pub(crate) cluster: Box<dyn Cluster>,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) run_dir: PathBuf,
+    pub(crate) seal_key: OnceCell<SealKey>,
+    /// The wrapped keys that were last unwrapped, and the result.
+    pub(crate) opened: Mutex<Option<(String, Arc<Disk>)>>,
+    /// Held while a change of the keyring is under way.
+    pub(crate) tending: Mutex<()>,
+    /// Held while a chunk is downloaded, so that ten replicas fetch it once.
+    pub(crate) downloading: Mutex<()>,
+    /// Held while unpacked files are made or removed.
+    pub(crate) unpacking: Mutex<()>,
+}
+
+impl Store {
+    /// A store below `data_dir`. Secrets are unpacked below `run_dir` if that is in memory. Nothing is
+    /// written before the first use.
+    pub fn new(cluster: impl Cluster, data_dir: &Path, run_dir: &Path) -> Store {
+        Store {
+            cluster: Box::new(cluster),
+            data_dir: data_dir.to_owned(),
+            run_dir: run_dir.to_owned(),
+            seal_key: OnceCell::new(),
+            opened: Mutex::default(),
+            tending: Mutex::default(),
+            downloading: Mutex::default(),
+            unpacking: Mutex::default(),
+        }
+    }
+
+    /// Stores one of the [`chunks`] of some content on this node.
+    pub async fn add_chunk(&self, bytes: Vec<u8>) -> Result<ContentId> {
+        self.on_disk(move |disk| disk.add_chunk(&bytes)).await
+    }
+
+    /// Joins stored chunks into content.
+    pub async fn add(&self, chunks: Vec<ContentId>) -> Result<ContentId> {
+        self.on_disk(move |disk| disk.add_index(&chunks)).await
+    }
+
+    /// The first `limit` bytes of some content, wherever it is.
+    pub async fn read(&self, id: ContentId, limit: usize) -> Result<Vec<u8>> {
+        self.fetch(&id).await?;
+        self.on_disk(move |disk| {
+            let mut bytes = Vec::new();
+            disk.reader(&id)?.take(limit as u64).read_to_end(&mut bytes)?;
+            Ok(bytes)
+        })
+        .await
+    }
+
+    pub(crate) fn state(&self) -> Arc<State> {
+        self.cluster.states().borrow().clone()
+    }
+
+    pub(crate) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Disk) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let disk = self.disk().await?;
+        blocking(move || work(&disk)).await
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").field("data_dir", &self.data_dir).finish_non_exhaustive()
+    }
+}
+
+/// Cuts content where its own bytes say (FastCDC), so that an insertion changes only the chunks
+/// around it.
+pub fn chunks(content: impl Read) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    fastcdc::v2020::StreamCDC::new(content, 128 << 10, 512 << 10, 2 << 20)
+        .map(|chunk| Ok(chunk?.data))
+}

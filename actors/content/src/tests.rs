@@ -1,0 +1,245 @@
+//! Several stores around one real state machine.
+
+use crate::disk::entries;
+use crate::{Cluster, Error, Store, chunks};
+use futures_util::future::BoxFuture;
+use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
+use jaco_model::entity::{Node, NodeStatus, ObjectKey};
+use jaco_model::spec::ObjectKind;
+use jaco_model::{ContentId, ErrorCode, Fault, NodeId, RequestId, WallMs};
+use jaco_state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+use tokio::sync::watch;
+
+struct World {
+    root: tempfile::TempDir,
+    state: watch::Sender<Arc<State>>,
+    /// The members that answer.
+    stores: Mutex<BTreeMap<NodeId, Arc<Store>>>,
+    transferred: AtomicUsize,
+}
+
+struct Link(NodeId, Weak<World>);
+
+impl Cluster for Link {
+    fn me(&self) -> Option<NodeId> {
+        self.1.upgrade()?.stores.lock().unwrap().contains_key(&self.0).then(|| self.0.clone())
+    }
+
+    fn states(&self) -> watch::Receiver<Arc<State>> {
+        self.1.upgrade().unwrap().state.subscribe()
+    }
+
+    fn propose(&self, command: Command) -> BoxFuture<'static, Result<(), Fault>> {
+        let world = self.1.upgrade().unwrap();
+        Box::pin(async move {
+            // Lets the proposals of several members cross.
+            tokio::task::yield_now().await;
+            world.apply(command)
+        })
+    }
+
+    fn call(
+        &self,
+        node: &NodeId,
+        request: Vec<u8>,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<Vec<u8>, Fault>> {
+        let world = self.1.upgrade().unwrap();
+        let store = world.stores.lock().unwrap().get(node).cloned();
+        Box::pin(async move {
+            let answer = store
+                .ok_or(Fault::new(ErrorCode::NodeUnreachable, "away"))?
+                .serve(&request)
+                .await?;
+            world.transferred.fetch_add(answer.len(), Relaxed);
+            Ok(answer)
+        })
+    }
+}
+
+fn node(name: &str) -> Node {
+    Node::new(name.into(), name.into(), 1)
+}
+
+impl World {
+    fn new(names: &[&str]) -> Arc<World> {
+        let world = Arc::new(World {
+            root: tempfile::tempdir().unwrap(),
+            state: watch::Sender::default(),
+            stores: Mutex::default(),
+            transferred: AtomicUsize::new(0),
+        });
+        let init = InitCluster {
+            cluster_id: "c".into(),
+            name: "c".into(),
+            hash_key: "0".repeat(64),
+            history_limit: 2,
+            node: node(names[0]),
+            trust: None,
+            ipam: None,
+        };
+        world.apply(Command::InitCluster(Box::new(init))).unwrap();
+        names.iter().for_each(|name| world.join(name));
+        world
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        self.state.send_modify(|state| change(Arc::make_mut(state)));
+    }
+
+    fn apply(&self, command: Command) -> Result<(), Fault> {
+        let (index, mut result) = (self.state.borrow().applied_index + 1, Ok(()));
+        let envelope = Envelope {
+            request_id: RequestId(index.into()),
+            at: WallMs(1),
+            identity: "system".into(),
+            os_user: None,
+            command,
+        };
+        self.change(|state| result = jaco_state::apply(state, index, &envelope).result.map(drop));
+        result
+    }
+
+    fn join(self: &Arc<World>, name: &str) {
+        let directory = self.root.path().join(name);
+        let store =
+            Arc::new(Store::new(Link(name.into(), Arc::downgrade(self)), &directory, &directory));
+        self.stores.lock().unwrap().insert(name.into(), store.clone());
+        self.change(|state| _ = state.nodes.insert(name.into(), Arc::new(node(name))));
+        tokio::spawn(async move { store.run().await });
+    }
+
+    fn lose(&self, name: &str) {
+        self.stores.lock().unwrap().remove(&NodeId::from(name));
+        self.change(|state| {
+            _ = state
+                .nodes
+                .insert(name.into(), Arc::new(Node { status: NodeStatus::Down, ..node(name) }))
+        });
+    }
+
+    fn store(&self, name: &str) -> Arc<Store> {
+        self.stores.lock().unwrap()[&NodeId::from(name)].clone()
+    }
+
+    async fn upload(&self, name: &str, bytes: &[u8]) -> ContentId {
+        let (store, mut ids) = (self.store(name), Vec::new());
+        for chunk in chunks(bytes) {
+            ids.push(store.add_chunk(chunk.unwrap()).await.unwrap());
+        }
+        let id = store.add(ids).await.unwrap();
+        store.replicate(&id).await.unwrap();
+        id
+    }
+
+    fn refer_to(&self, content: &ContentId) {
+        let key =
+            ObjectKey { kind: ObjectKind::Secret, name: content.to_string(), deployment: None };
+        let change =
+            ResourceChange::CreateObject { key, content: content.clone(), labels: BTreeMap::new() };
+        self.apply(Command::ChangeResource { change }).unwrap();
+    }
+
+    fn chunk_path(&self, name: &str, id: &ContentId) -> PathBuf {
+        self.root.path().join(format!("{name}/content/chunks/{id}"))
+    }
+
+    /// The answering members that have some content of one chunk.
+    fn holders(&self, id: &ContentId) -> Vec<String> {
+        self.stores
+            .lock()
+            .unwrap()
+            .keys()
+            .map(NodeId::to_string)
+            .filter(|name| self.chunk_path(name, id).is_file())
+            .collect()
+    }
+}
+
+async fn eventually(holds: impl Fn() -> bool) {
+    for _ in 0..3_000 {
+        if holds() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("it never held");
+}
+
+#[tokio::test]
+async fn content_outlives_every_node_that_had_it_at_first() {
+    let world = World::new(&["a", "b", "c", "d"]);
+    let (id, same) = tokio::join!(world.upload("a", b"hush hush"), world.upload("b", b"hush hush"));
+    assert_eq!(id, same, "two first uploads agree on one key");
+    assert_eq!(world.holders(&world.upload("c", b"other").await).len(), 2);
+    world.refer_to(&id);
+    for (new, old) in [("e", "a"), ("f", "b"), ("g", "c"), ("h", "d")] {
+        world.join(new);
+        world.lose(old);
+        eventually(|| world.holders(&id).len() >= 3).await;
+    }
+    assert_eq!(world.store("h").read(id.clone(), 99).await.unwrap(), b"hush hush");
+    assert!(
+        !String::from_utf8_lossy(&std::fs::read(world.chunk_path("h", &id)).unwrap())
+            .contains("hush")
+    );
+    assert_ne!(id.as_str(), blake3::hash(b"hush hush").to_string());
+}
+
+#[tokio::test]
+async fn the_keys_of_a_removed_node_open_nothing_any_more() {
+    let world = World::new(&["a", "b"]);
+    let id = world.upload("a", b"hush").await;
+    let known = world.store("a").disk().await.unwrap();
+    let opens = || {
+        known
+            .keys
+            .open(&format!("chunks/{id}"), &std::fs::read(world.chunk_path("b", &id)).unwrap())
+            .is_ok()
+    };
+    assert!(opens());
+    world.lose("a");
+    world.change(|state| _ = state.nodes.remove(&NodeId::from("a")));
+    eventually(|| !opens()).await;
+    assert_eq!(world.store("b").read(id.clone(), 99).await.unwrap(), b"hush");
+    assert_eq!(world.upload("b", b"hush").await, id, "names stay");
+}
+
+#[tokio::test]
+async fn an_insertion_sends_one_chunk_and_garbage_spares_the_shared_ones() {
+    let world = World::new(&["a", "b"]);
+    let mut bytes = vec![0; 4 << 20];
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    let old = world.upload("a", &bytes).await;
+    assert!(world.transferred.swap(0, Relaxed) > bytes.len());
+    bytes.insert(100, 7);
+    let new = world.upload("a", &bytes).await;
+    assert!(world.transferred.load(Relaxed) < bytes.len() / 3);
+
+    let disk = world.store("b").disk().await.unwrap();
+    let live = BTreeSet::from([new.clone()]);
+    disk.collect_garbage(&live, crate::policy::garbage_age(99)).unwrap();
+    assert!(disk.is_complete(&old), "a recent upload may still be applied");
+    disk.collect_garbage(&live, Duration::ZERO).unwrap();
+    assert!(disk.is_complete(&new) && !disk.is_complete(&old));
+    assert_eq!(entries(&disk.root.join("chunks")).unwrap().len(), disk.index(&new).unwrap().len());
+}
+
+#[tokio::test]
+async fn a_damaged_copy_is_replaced_and_a_missing_second_copy_is_an_error() {
+    let world = World::new(&["a", "b"]);
+    let (id, store) = (world.upload("a", b"hush").await, world.store("a"));
+    std::fs::write(world.chunk_path("a", &id), [0; 60]).unwrap();
+    assert!(store.read(id.clone(), 99).await.is_err());
+    assert_eq!(store.read(id.clone(), 99).await.unwrap(), b"hush");
+    assert!(matches!(store.read("../../keys/seal.key".into(), 99).await, Err(Error::Missing(_))));
+    world.stores.lock().unwrap().remove(&NodeId::from("b"));
+    assert!(store.replicate(&id).await.is_err());
+    world.lose("b");
+    store.replicate(&id).await.unwrap();
+}

@@ -1,0 +1,143 @@
+//! Content between members. It travels sealed, and the node that needs it pulls it.
+
+use crate::disk::Area;
+use crate::error::{Error, Result};
+use crate::policy;
+use crate::store::Store;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use jaco_model::{ContentId, NodeId};
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::time::Duration;
+
+/// Bytes of one answer. Liveness probes share the connection and wait behind it.
+const PIECE: usize = 256 << 10;
+/// Chunks that a member fetches for one `Keep`, so that each call ends soon.
+const BATCH: usize = 16;
+const CALL_LIMIT: Duration = Duration::from_secs(15);
+const KEEP_LIMIT: Duration = Duration::from_secs(60);
+const YES: [u8; 1] = [1];
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Request {
+    /// Answers yes if all of the content is there.
+    Has(ContentId),
+    /// Fetches a batch of the content, and answers yes once all of it is there.
+    Keep(ContentId),
+    /// Answers one piece of a sealed file.
+    Read { area: Area, id: ContentId, offset: usize },
+}
+
+impl Store {
+    /// Answers another member.
+    pub async fn serve(&self, request: &[u8]) -> Result<Vec<u8>> {
+        match serde_json::from_slice(request).map_err(io::Error::other)? {
+            Request::Has(id) => Ok(vec![self.has(&id).await?.into()]),
+            Request::Keep(id) => Ok(vec![self.fetch_some(&id, BATCH).await?.into()]),
+            Request::Read { area, id, offset } => {
+                self.on_disk(move |disk| {
+                    let sealed = disk.read_sealed(area, &id)?;
+                    Ok(sealed
+                        .get(offset..sealed.len().min(offset.saturating_add(PIECE)))
+                        .unwrap_or_default()
+                        .to_vec())
+                })
+                .await
+            }
+        }
+    }
+
+    /// Returns once the content is durable here and, if another member is up, on a second node.
+    pub async fn replicate(&self, id: &ContentId) -> Result<()> {
+        self.fetch(id).await?;
+        let (state, me) = (self.state(), self.cluster.me());
+        let mut outcome = Ok(());
+        for node in
+            policy::ranking(&state, id).into_iter().filter(|node| Some(*node) != me.as_ref())
+        {
+            outcome = self.hand_to(node, id).await;
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
+    }
+
+    async fn hand_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {
+        while self.ask(node, &Request::Keep(id.clone())).await? != YES {}
+        Ok(())
+    }
+
+    /// Makes the content complete on this node.
+    pub(crate) async fn fetch(&self, id: &ContentId) -> Result<()> {
+        self.fetch_some(id, usize::MAX).await.map(drop)
+    }
+
+    /// Fetches at most `most` chunks from the first member that has them. Returns whether that was all.
+    async fn fetch_some(&self, id: &ContentId, most: usize) -> Result<bool> {
+        if self.has(id).await? {
+            return Ok(true);
+        }
+        let (state, me) = (self.state(), self.cluster.me());
+        let mut answers = FuturesUnordered::new();
+        for node in state.nodes.keys().filter(|node| Some(*node) != me.as_ref()) {
+            answers.push(async move { (node, self.ask(node, &Request::Has(id.clone())).await) });
+        }
+        let mut outcome = Err(Error::Missing(id.clone()));
+        while outcome.is_err()
+            && let Some((node, answer)) = answers.next().await
+        {
+            if answer.is_ok_and(|answer| answer == YES) {
+                outcome = self.fetch_from(node, id, most).await;
+            }
+        }
+        outcome
+    }
+
+    async fn fetch_from(&self, node: &NodeId, id: &ContentId, most: usize) -> Result<bool> {
+        // The index comes first: it keeps the chunks of an interrupted transfer from being garbage.
+        self.download(node, Area::Indexes, id.clone()).await?;
+        let (id, disk) = (id.clone(), self.disk().await?);
+        let missing: Vec<_> = self
+            .on_disk(move |disk| {
+                Ok(disk
+                    .index(&id)?
+                    .into_iter()
+                    .filter(|it| !disk.touch(Area::Chunks, it))
+                    .collect())
+            })
+            .await?;
+        for chunk in missing.iter().take(most) {
+            let _one_at_a_time = self.downloading.lock().await;
+            if !disk.has_chunk(chunk) {
+                self.download(node, Area::Chunks, chunk.clone()).await?;
+            }
+        }
+        Ok(missing.len() <= most)
+    }
+
+    async fn download(&self, node: &NodeId, area: Area, id: ContentId) -> Result<()> {
+        let mut sealed = Vec::new();
+        loop {
+            let piece = self
+                .ask(node, &Request::Read { area, id: id.clone(), offset: sealed.len() })
+                .await?;
+            sealed.extend_from_slice(&piece);
+            if piece.len() < PIECE {
+                return self.on_disk(move |disk| disk.write_sealed(area, &id, &sealed)).await;
+            }
+        }
+    }
+
+    async fn has(&self, id: &ContentId) -> Result<bool> {
+        let id = id.clone();
+        self.on_disk(move |disk| Ok(disk.touch(Area::Indexes, &id) && disk.is_complete(&id))).await
+    }
+
+    async fn ask(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
+        let limit = if matches!(request, Request::Keep(_)) { KEEP_LIMIT } else { CALL_LIMIT };
+        let request = serde_json::to_vec(request).map_err(io::Error::other)?;
+        self.cluster.call(node, request, limit).await.map_err(Error::Cluster)
+    }
+}

@@ -1,0 +1,105 @@
+//! `build` of a service, as arguments of `docker build`.
+
+use super::cx::{Cx, Fields, Item};
+use super::schema::{Schema, compose, h, s, w};
+
+const BY_HAND: &str =
+    "not passed to docker build; if it is needed, run docker compose build before the apply";
+
+/// `services.<name>.build`.
+const BUILD: Schema = compose(&[
+    h("additional_contexts"),
+    h("args"),
+    h("cache_from"),
+    h("cache_to"),
+    h("context"),
+    h("dockerfile"),
+    h("dockerfile_inline"),
+    h("entitlements"),
+    h("extra_hosts"),
+    s("isolation"),
+    h("labels"),
+    h("network"),
+    h("no_cache"),
+    h("no_cache_filter"),
+    s("platforms"),
+    w("privileged", BY_HAND),
+    h("provenance"),
+    h("pull"),
+    h("sbom"),
+    w("secrets", BY_HAND),
+    h("shm_size"),
+    h("ssh"),
+    h("tags"),
+    h("target"),
+    w("ulimits", BY_HAND),
+]);
+
+/// The keys that are a flag of `docker build`, once for each value.
+const FLAGS: [(&str, &str); 17] = [
+    ("additional_contexts", "build-context"),
+    ("args", "build-arg"),
+    ("cache_from", "cache-from"),
+    ("cache_to", "cache-to"),
+    ("entitlements", "allow"),
+    ("extra_hosts", "add-host"),
+    ("labels", "label"),
+    ("network", "network"),
+    ("no_cache", "no-cache"),
+    ("no_cache_filter", "no-cache-filter"),
+    ("provenance", "provenance"),
+    ("pull", "pull"),
+    ("sbom", "sbom"),
+    ("shm_size", "shm-size"),
+    ("ssh", "ssh"),
+    ("tags", "tag"),
+    ("target", "target"),
+];
+
+/// The way to build one image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Build {
+    /// A directory relative to the compose file, or a URL.
+    pub context: String,
+    /// Relative to the context.
+    pub dockerfile: Option<String>,
+    /// The text of a Dockerfile that is written out.
+    pub dockerfile_inline: Option<String>,
+    /// Further arguments of `docker build`.
+    pub flags: Vec<String>,
+}
+
+pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Build> {
+    let item = service.get("build")?;
+    if item.is_scalar() {
+        return Some(Build { context: item.string(cx)?, ..Build::default() });
+    }
+    let fields = item.map(cx, &BUILD);
+    let mut flags = Vec::new();
+    for (key, flag) in FLAGS {
+        let values = fields.get(key).map(|item| values(cx, &item)).unwrap_or_default();
+        flags.extend(
+            values.iter().filter(|it| !it.is_empty()).map(|value| format!("--{flag}={value}")),
+        );
+    }
+    let mut text = |key| fields.string(cx, key).filter(|it| !it.is_empty());
+    Some(Build {
+        context: text("context").unwrap_or_default(),
+        dockerfile: text("dockerfile"),
+        dockerfile_inline: text("dockerfile_inline"),
+        flags,
+    })
+}
+
+/// One value, those of a list, or the entries of a map as `key=value`.
+fn values(cx: &mut Cx, item: &Item<'_>) -> Vec<String> {
+    if !item.is_map() {
+        return item.one_or_more_strings(cx);
+    }
+    let mut values = Vec::new();
+    for (key, _, value) in item.entries(cx) {
+        values.extend(value.node.is_null().then(|| key.to_owned()));
+        values.extend(value.one_or_more_strings(cx).iter().map(|value| format!("{key}={value}")));
+    }
+    values
+}

@@ -1,0 +1,226 @@
+//! Mounts of paths beside the compose file.
+//!
+//! | the path | becomes |
+//! |---|---|
+//! | has a volume from an earlier version | that volume |
+//! | a directory or data file that a service may write, or one in or around such a directory | a bind, in place |
+//! | the same, when the project's directory is not on a node | a volume, if it is empty |
+//! | any other file or directory | content that travels with the apply |
+
+use super::admission::lexical;
+use super::binds::fail;
+use super::cx::{Cx, Place, Spot};
+use super::mounts::MountDraft;
+use super::service::Draft;
+use super::{Input, PathKind, Upload, UploadSource};
+use jaco_model::spec::{
+    BoundPath, Constraint, ConstraintKey, FileMount, FileSource, MountKind, ServiceSpec,
+};
+use jaco_model::{ContentId, ServiceName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// Endings of files that programs keep their data in.
+const DATA_FILES: [&str; 5] = [".db", ".log", ".sqlite", ".sqlite3", "acme.json"];
+/// Endings that mark a missing path as a file. A dot alone does not: `./example.com`, `./conf.d`.
+const FILES: [&str; 17] = [
+    ".cfg",
+    ".cnf",
+    ".conf",
+    ".crt",
+    ".env",
+    ".html",
+    ".ini",
+    ".json",
+    ".key",
+    ".pem",
+    ".sh",
+    ".sql",
+    ".toml",
+    ".xml",
+    ".yaml",
+    ".yml",
+    "Caddyfile",
+];
+
+/// The mounted paths of one project.
+pub(super) struct ProjectPaths<'a> {
+    input: &'a Input<'a>,
+    /// The place of the project's data, if the current revision has one.
+    earlier: Option<&'a BoundPath>,
+    /// The paths that stay volumes.
+    legacy: BTreeSet<String>,
+    /// The paths with data, made absolute.
+    written: BTreeSet<String>,
+    /// The paths that are bound in place, by the source of their bind.
+    bound: BTreeMap<String, String>,
+}
+
+impl<'a> ProjectPaths<'a> {
+    /// Settles each relative mount of `drafts`. `is_declared` knows the keys of the top level's volumes.
+    pub(super) fn settle(
+        cx: &mut Cx,
+        input: &'a Input<'a>,
+        drafts: &mut [Draft],
+        is_declared: impl Fn(&str) -> bool,
+    ) -> ProjectPaths<'a> {
+        let services = input.site.current.iter().flat_map(|spec| spec.services.values());
+        let before: BTreeMap<_, _> = services
+            .flat_map(|it| &it.placement.bound_paths)
+            .filter(|_| !input.site.rebinds)
+            .collect();
+        let (legacy, written, bound) = Default::default();
+        let mut paths = ProjectPaths {
+            input,
+            earlier: before.values().next().copied(),
+            legacy,
+            written,
+            bound,
+        };
+        for Spot { value, .. } in drafts.iter().flat_map(|draft| &draft.mounts) {
+            let Some(path) = &value.project_path else { continue };
+            let (kind, key, was_bound) = (paths.kind(path), slug(path), before.contains_key(path));
+            let is_file = matches!(kind, PathKind::File(_));
+            // An empty file was made with `touch` for a program to fill.
+            let holds_data =
+                !is_file || was_bound || kind == PathKind::File(0) || ends_in(path, &DATA_FILES);
+            if !is_file
+                && !was_bound
+                && !path.starts_with("..")
+                && input.site.volumes.contains(&key)
+                && !is_declared(&key)
+            {
+                paths.legacy.insert(path.clone());
+            } else if kind == PathKind::Other || holds_data && !value.mount.read_only {
+                paths.written.insert(paths.absolute(path));
+            }
+        }
+        for Draft { mounts, container, .. } in drafts {
+            mounts.retain_mut(|spot| {
+                let file = paths.settle_one(cx, &spot.place, &mut spot.value);
+                file.map(|file| container.files.push(file)).is_none()
+            });
+        }
+        paths
+    }
+
+    /// Rewrites one mount, or returns the travelling file that takes its place.
+    fn settle_one(
+        &mut self,
+        cx: &mut Cx,
+        place: &Place,
+        draft: &mut MountDraft,
+    ) -> Option<FileMount> {
+        let path = draft.project_path.clone()?;
+        let (kind, absolute) = (self.kind(&path), self.absolute(&path));
+        let is_shown = self.input.look.is_some();
+        if is_shown
+            && kind == PathKind::Missing
+            && ends_in(&path, &FILES)
+            && ends_in(&draft.mount.target, &FILES)
+        {
+            fail(
+                cx,
+                place,
+                format!(
+                    "./{path} is missing, and Docker would mount an empty directory; create the file"
+                ),
+            );
+        }
+        let stays = self.is_written(&absolute);
+        if self.legacy.contains(&path) {
+            to_volume(cx, place, draft, &path);
+        } else if stays && self.directory().is_some() {
+            if let MountKind::Bind { source, .. } = &mut draft.mount.kind {
+                source.clone_from(&absolute);
+            }
+            self.bound.insert(absolute, path);
+        } else if !stays && is_shown && self.input.site.is_current() {
+            let source = FileSource::Project(path.clone());
+            cx.uploads.insert(source.to_string(), Upload::new(UploadSource::Path(path), place));
+            let (target, read_only) = (draft.mount.target.clone(), draft.mount.read_only);
+            return Some(FileMount { source, content: ContentId::new(""), target, read_only });
+        } else if matches!(kind, PathKind::Missing | PathKind::EmptyDir) {
+            to_volume(cx, place, draft, &path);
+        } else if self.input.site.require_level(cx, place, "a file of the project") {
+            fail(
+                cx,
+                place,
+                format!("./{path} is writable and not on a node; add :ro, or apply it on a node"),
+            );
+        }
+        None
+    }
+
+    /// Keeps each service on the node with the paths that it binds, and with it those whose namespaces
+    /// it joins.
+    pub(super) fn pin(&self, drafts: &[Draft], specs: &mut BTreeMap<ServiceName, ServiceSpec>) {
+        let node = self.earlier.map(|it| &it.node).or(self.input.site.node.as_ref());
+        let Some((node, directory)) = node.zip(self.directory()) else { return };
+        let location = BoundPath { node: node.clone(), directory: directory.to_owned() };
+        let mut pinned = BTreeSet::new();
+        for draft in drafts {
+            let Some(spec) = specs.get_mut(&draft.name) else { continue };
+            for path in spec
+                .container
+                .mounts
+                .iter()
+                .filter_map(|mount| self.bound.get(mount.bind_source()?))
+            {
+                spec.placement.bound_paths.insert(path.clone(), location.clone());
+                pinned.extend(
+                    draft.joins.iter().map(|join| &join.value.service).chain([&draft.name]),
+                );
+            }
+        }
+        for spec in specs.values_mut().filter(|spec| pinned.contains(&spec.name)) {
+            spec.placement.constraints.push(Constraint {
+                key: ConstraintKey::Hostname,
+                equal: true,
+                value: node.to_string(),
+            });
+        }
+    }
+
+    /// Returns whether a path is, lies in or contains one with data.
+    fn is_written(&self, absolute: &str) -> bool {
+        let below = format!("{}/", absolute.trim_end_matches('/'));
+        Path::new(absolute).ancestors().any(|it| self.written.contains(&*it.to_string_lossy()))
+            || self.written.range(below.clone()..).next().is_some_and(|it| it.starts_with(&below))
+    }
+
+    /// The project's directory on a node. An apply from another checkout must not move a database to an
+    /// empty directory, so the first one stays.
+    fn directory(&self) -> Option<&'a str> {
+        let site = &self.input.site;
+        self.earlier
+            .map(|it| it.directory.as_str())
+            .or(site.directory.filter(|_| site.is_current()))
+    }
+
+    fn absolute(&self, path: &str) -> String {
+        lexical(&format!("{}/{path}", self.directory().unwrap_or_default()))
+    }
+
+    fn kind(&self, path: &str) -> PathKind {
+        self.input.look.map_or(PathKind::Missing, |look| look(path))
+    }
+}
+
+fn ends_in(path: &str, endings: &[&str]) -> bool {
+    endings.iter().any(|ending| path.ends_with(ending))
+}
+
+fn to_volume(cx: &mut Cx, place: &Place, draft: &mut MountDraft, path: &str) {
+    let volume = slug(path);
+    cx.warn(place, format!("./{path} is the node-local volume {volume}, not the directory"));
+    draft.mount.kind = MountKind::Volume { volume, no_copy: false, subpath: None };
+}
+
+/// A volume key made of a path: `./data/db` is `data-db`.
+fn slug(path: &str) -> String {
+    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    let slug: String = path.chars().map(|c| if legal(c) { c } else { '-' }).collect();
+    let slug = slug.trim_matches(['-', '.', '_']);
+    if slug.is_empty() { "project".to_owned() } else { slug.to_ascii_lowercase() }
+}

@@ -1,0 +1,98 @@
+//! Relative mounts, on new clusters and on those with a past.
+
+use crate::support::{PROJECT, compile_for, load_project};
+use jaco_manifest::{MemFiles, Outcome, Site};
+use jaco_model::spec::{Mount, MountKind};
+
+fn compile(volumes: &str, site: Site<'_>) -> Outcome {
+    let mut files = MemFiles::default();
+    let compose = format!("services: {{app: {{image: x, volumes: [{volumes}]}}}}");
+    for (path, text) in
+        [("compose.yaml", &*compose), ("conf/app.conf", "a"), ("app.sqlite", "a"), ("touched", "")]
+    {
+        files.add(format!("{PROJECT}/{path}"), text);
+    }
+    compile_for(&load_project(&files).unwrap(), &files, site)
+}
+
+/// The mounts, files and node of the service, or the first error.
+fn summary(outcome: Outcome) -> String {
+    let Some(spec) = outcome.spec else { return outcome.problems.errors[0].code.to_string() };
+    let service = spec.services.values().next().unwrap();
+    let mount = |it: &Mount| match &it.kind {
+        MountKind::Volume { volume, .. } => format!("volume {volume}"),
+        _ => it.bind_source().unwrap().to_owned(),
+    };
+    let files = spec.files().map(|it| format!("travels {}", it.source));
+    let nodes = service.placement.constraints.iter().map(|it| format!("on {}", it.value));
+    service
+        .container
+        .mounts
+        .iter()
+        .map(mount)
+        .chain(files)
+        .chain(nodes)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+fn on<'a>(node: &str, directory: &'a str) -> Site<'a> {
+    Site { node: Some(node.into()), directory: Some(directory), ..Site::default() }
+}
+
+#[test]
+fn data_is_bound_in_place_and_the_rest_travels() {
+    for (volumes, expected) in [
+        ("./conf/app.conf:/a", "travels ./conf/app.conf"),
+        ("./conf:/a:ro, ../shared:/b:ro", "travels ./conf, travels ./../shared"),
+        ("./conf:/a", "/srv/p/conf, on a"),
+        ("./conf:/a, ./conf/app.conf:/b:ro", "/srv/p/conf, /srv/p/conf/app.conf, on a"),
+        (".:/a:ro, ./data:/b", "/srv/p, /srv/p/data, on a"),
+        ("./con:/a, ./conf:/b:ro", "/srv/p/con, travels ./conf, on a"),
+        ("./app.sqlite:/a, ./touched:/b", "/srv/p/app.sqlite, /srv/p/touched, on a"),
+        (
+            "./数据:/a, ./日志:/b, ../example.com:/c",
+            "/srv/p/数据, /srv/p/日志, /srv/example.com, on a",
+        ),
+        ("./nginx.conf:/etc/nginx.conf", "bind_mount_invalid"),
+        ("~/music:/a", "/srv/ann/music"),
+    ] {
+        assert_eq!(summary(compile(volumes, on("a", "/srv/p"))), expected, "{volumes}");
+    }
+}
+
+#[test]
+fn data_never_moves_to_an_empty_place() {
+    let first = compile("./data:/a", on("a", "/srv/p")).spec;
+    let later = Site { current: first.as_ref(), ..on("b", "/srv/q") };
+    for (volumes, site, expected) in [
+        ("./data:/a", later.clone(), "/srv/p/data, on a"),
+        ("./data:/a", Site { directory: None, node: None, ..later.clone() }, "/srv/p/data, on a"),
+        ("./data:/a", Site { rebinds: true, ..later }, "/srv/q/data, on b"),
+        ("./data:/a", Site { volumes: ["data".into()].into(), ..on("a", "/srv/p") }, "volume data"),
+        ("./data:/a", Site { level: 3, ..on("a", "/srv/p") }, "volume data"),
+        ("./conf:/a", Site { level: 3, ..on("a", "/srv/p") }, "version_skew"),
+        ("./conf:/a", Site::default(), "bind_mount_invalid"),
+    ] {
+        assert_eq!(summary(compile(volumes, site.clone())), expected, "{site:?}");
+    }
+}
+
+#[test]
+fn a_higher_feature_level_replaces_no_container() {
+    let volumes = "/srv/media:/m, ./data:/d, ./empty:/e:ro, /anonymous";
+    let old = compile(volumes, Site { level: 1, ..on("a", "/srv/p") }).spec.unwrap();
+    let site = Site {
+        current: Some(&old),
+        volumes: old.volumes.keys().cloned().collect(),
+        ..on("a", "/srv/p")
+    };
+    let new = compile(volumes, site).spec.unwrap();
+    assert_eq!(new.volumes, old.volumes);
+    assert!(
+        new.services
+            .values()
+            .map(|it| &it.container)
+            .eq(old.services.values().map(|it| &it.container))
+    );
+}

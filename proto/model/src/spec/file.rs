@@ -1,0 +1,94 @@
+//! Files that reach a container through the content store.
+
+use crate::ContentId;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The largest secret or config, in bytes.
+pub const OBJECT_MAX: usize = 512 << 10;
+
+/// The kind of a named value that services mount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ObjectKind {
+    /// Never shown, and unpacked into memory only.
+    Secret,
+    /// Shown on request.
+    Config,
+}
+
+impl ObjectKind {
+    /// The kind as it is written in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            ObjectKind::Secret => "secret",
+            ObjectKind::Config => "config",
+        }
+    }
+}
+
+impl fmt::Display for ObjectKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// A file or directory that is mounted on whichever node the container runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileMount {
+    /// Its origin.
+    pub source: FileSource,
+    /// The pinned version; empty until the daemon has pinned it.
+    pub content: ContentId,
+    /// Absolute path in the container.
+    pub target: String,
+    /// No writes.
+    pub read_only: bool,
+}
+
+/// The origin of a mounted file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileSource {
+    /// A path relative to the compose file. The content is a tar archive.
+    Project(String),
+    /// A secret or config. The content is its value.
+    Object(ObjectRef),
+}
+
+/// A secret or config as one service mounts it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectRef {
+    /// Secret or config.
+    pub kind: ObjectKind,
+    /// The compose key, or the name of an external one.
+    pub name: String,
+    /// Made by `jaco secret|config create`, and not sent with the apply.
+    pub external: bool,
+    /// Owner of the file.
+    pub uid: u32,
+    /// Group of the file.
+    pub gid: u32,
+    /// Permission bits.
+    pub mode: u32,
+}
+
+impl FileSource {
+    /// The secret or config, if it is an external one.
+    pub fn external(&self) -> Option<&ObjectRef> {
+        match self {
+            FileSource::Object(object) if object.external => Some(object),
+            FileSource::Object(_) | FileSource::Project(_) => None,
+        }
+    }
+}
+
+/// `./nginx.conf` or `secret db_password`: the name in plans, errors and apply requests.
+impl fmt::Display for FileSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            FileSource::Project(path) => write!(f, "./{path}"),
+            FileSource::Object(object) => write!(f, "{} {}", object.kind, object.name),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Requests and answers about content, project files, secrets, configs and networks of the cluster.
+
+use crate::ContentId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Body of `POST /v1/content`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ContentRequest {
+    /// Its chunks in order, from `POST /v1/content/chunks`.
+    pub chunks: Vec<ContentId>,
+}
+
+/// Answer of an upload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContentView {
+    /// The keyed digest of the upload.
+    pub id: ContentId,
+}
+
+/// The kind of file at a path of the project.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PathKind {
+    /// Nothing.
+    Missing,
+    /// A directory without entries.
+    EmptyDir,
+    /// A directory with entries.
+    NonEmptyDir,
+    /// A regular file of this many bytes.
+    File(u64),
+    /// A socket, a device, or something that cannot be read.
+    Other,
+}
+
+/// The caller's project directory, as far as the documents refer to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ProjectFiles {
+    /// Its absolute path.
+    pub directory: String,
+    /// The boot id of the caller's kernel, which tells whether the directory is on the daemon's host.
+    pub boot_id: String,
+    /// The name that docker compose gives the project.
+    pub compose_name: String,
+    /// The mounted paths.
+    pub paths: BTreeMap<String, PathKind>,
+    /// The uploads, by names such as `./nginx.conf` and `secret db_password`.
+    pub content: BTreeMap<String, ContentId>,
+    /// The caller's decision about data that exists already.
+    pub volumes: Option<VolumeChoice>,
+}
+
+/// A decision about data from before an apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeChoice {
+    /// Take over the volumes that docker compose left.
+    Adopt,
+    /// Leave them alone, and bind the project's directories where this apply runs.
+    New,
+}
+
+/// Body of the calls that create and rotate a secret or config.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ObjectRequest {
+    /// The uploaded value.
+    pub content: ContentId,
+    /// User labels, at creation.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// At a rotation, leave the deployments that use it until their next apply.
+    #[serde(default)]
+    pub no_roll: bool,
+}
+
+/// A secret or config, without its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectView {
+    /// Its name.
+    pub name: String,
+    /// The only deployment that sees it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<String>,
+    /// Counts its values, from 1.
+    pub version: u32,
+    /// RFC 3339.
+    pub created_at: String,
+    /// RFC 3339.
+    pub updated_at: String,
+    /// User labels.
+    pub labels: BTreeMap<String, String>,
+    /// The deployments whose current revision mounts it.
+    pub used_by: Vec<String>,
+    /// The current revision of each of them.
+    pub revisions: BTreeMap<String, u64>,
+}
+
+/// A network of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterNetworkView {
+    /// Its name.
+    pub name: String,
+    /// Neither a way out nor a way in.
+    pub internal: bool,
+    /// User labels.
+    pub labels: BTreeMap<String, String>,
+    /// The deployments that join it.
+    pub deployments: Vec<String>,
+    /// Its addresses on the nodes.
+    pub blocks: Vec<String>,
+}
+
+/// Answer of a removal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedView {
+    /// The name that is free again.
+    pub name: String,
+}

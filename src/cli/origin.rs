@@ -1,0 +1,65 @@
+//! The project that a deployment comes from, to notice two directories with one name.
+
+use jaco_model::entity::Origin;
+use jaco_model::view::DeploymentView;
+use std::path::Path;
+use std::process::Command;
+
+/// The origin of the project in a directory.
+pub(crate) fn of(directory: &Path) -> Origin {
+    let user = std::env::var("USER").or_else(|_| std::env::var("LOGNAME"));
+    let user = user.unwrap_or_else(|_| format!("uid {}", rustix::process::getuid().as_raw()));
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    Origin {
+        directory: directory.display().to_string(),
+        user: format!("{user}@{host}"),
+        repository: repository(directory).unwrap_or_default(),
+    }
+}
+
+/// Returns whether a deployment was last applied from the same project. A pipeline checks one
+/// repository out into changing directories, and several into the same one.
+pub(crate) fn is_same(origin: &Origin, current: &DeploymentView) -> bool {
+    if origin.repository.is_empty() || current.origin_repository.is_empty() {
+        return current.origin_directory.is_empty()
+            || Path::new(&current.origin_directory) == Path::new(&origin.directory);
+    }
+    origin.repository == current.origin_repository
+}
+
+fn repository(directory: &Path) -> Option<String> {
+    let git = |args: &[&str]| {
+        let output = Command::new("git").args(args).current_dir(directory).output().ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    };
+    let url = git(&["config", "--get", "remote.origin.url"])?;
+    Some(format!("{}//{}", host_and_path(&url), git(&["rev-parse", "--show-prefix"])?))
+}
+
+/// A git URL without scheme, credentials and port, so that SSH and HTTPS give the same.
+fn host_and_path(url: &str) -> String {
+    let (rest, separator) = url.split_once("://").map_or((url, ':'), |(_, rest)| (rest, '/'));
+    let rest = rest.rsplit('@').next().and_then(|it| it.split('?').next()).unwrap_or_default();
+    let (host, path) = rest.split_once(separator).unwrap_or(("", rest));
+    format!(
+        "{}/{}",
+        host.split(':').next().unwrap_or(host),
+        path.trim_matches('/').trim_end_matches(".git")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_urls_of_a_repository_give_one_name_without_credentials() {
+        for url in [
+            "git@example.com:acme/shop.git",
+            "https://ci:to/k@en@example.com/acme/shop",
+            "ssh://git@example.com:2222/acme/shop.git/",
+        ] {
+            assert_eq!(host_and_path(url), "example.com/acme/shop", "{url}");
+        }
+    }
+}

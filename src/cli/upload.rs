@@ -1,0 +1,74 @@
+//! Sends project files and the values of secrets and configs to the daemon's content store.
+
+use super::Failure;
+use super::client::{Call, Client};
+use super::manifest::{Checked, read_object};
+use jaco_content::Excludes;
+use jaco_manifest::node::Node;
+use jaco_manifest::{Loaded, Problem, Reason, UploadSource};
+use jaco_model::ContentId;
+use jaco_model::view::{ContentRequest, ContentView, DocumentsRequest, VolumeChoice};
+use std::io::{self, Read};
+use std::path::Path;
+
+/// Uploads one content.
+pub(crate) fn content(client: &Client, bytes: impl Read) -> Result<ContentId, Failure> {
+    let mut chunks = Vec::new();
+    for chunk in jaco_content::chunks(bytes) {
+        let chunk = chunk.map_err(|error| Failure::internal(error.to_string()))?;
+        chunks.push(client.call::<ContentView>(&Call::post_bytes("/v1/content/chunks", chunk))?.id);
+    }
+    Ok(client
+        .call::<ContentView>(&Call::post("/v1/content", &ContentRequest { chunks }).slow_if(true))?
+        .id)
+}
+
+/// Uploads all that a deployment mounts, and returns the documents that refer to it.
+pub(crate) fn project(
+    client: &Client,
+    checked: &Checked,
+    volumes: Option<VolumeChoice>,
+) -> Result<DocumentsRequest, Failure> {
+    let (mut documents, mut faults) = (checked.documents.clone(), Vec::new());
+    let Some(project) = &mut documents.project else { return Ok(documents) };
+    project.volumes = volumes;
+    for (name, upload) in &checked.outcome.uploads {
+        let bytes = match &upload.source {
+            UploadSource::Object(source) => read_object(&checked.loaded, source),
+            UploadSource::Path(path) => {
+                pack(&checked.loaded, path).map_err(|error| error.to_string())
+            }
+        };
+        match bytes {
+            Ok(bytes) => {
+                _ = project.content.insert(name.clone(), content(client, bytes.as_slice())?)
+            }
+            Err(reason) => {
+                let problem = Problem::invalid(
+                    upload.at,
+                    &upload.field,
+                    Reason::Required,
+                    format!("{name}: {reason}"),
+                );
+                faults.push(problem.fault(checked.outcome.problems.file(upload.at.file)));
+            }
+        }
+    }
+    if faults.is_empty() { Ok(documents) } else { Err(Failure::manifest(faults)) }
+}
+
+fn pack(loaded: &Loaded, path: &str) -> io::Result<Vec<u8>> {
+    let sources = [loaded.overlay.as_ref(), loaded.compose.get("x-jaco")];
+    let written = sources.into_iter().find_map(|it| it?.get("exclude"));
+    let patterns =
+        written.into_iter().flat_map(|it| it.items().iter().chain([it])).filter_map(Node::text);
+    jaco_content::pack(&loaded.compose_dir, Path::new(path), &Excludes::new(patterns)?)
+}
+
+/// Reads `--adopt-volumes` and `--new-volumes`.
+pub(crate) fn volume_choice(adopt: bool, new: bool) -> Result<Option<VolumeChoice>, Failure> {
+    if adopt && new {
+        return Err(Failure::usage("--adopt-volumes and --new-volumes exclude each other"));
+    }
+    Ok(adopt.then_some(VolumeChoice::Adopt).or(new.then_some(VolumeChoice::New)))
+}

@@ -1,0 +1,113 @@
+//! `jaco config`: the resolved files, or with a verb the configs of the cluster.
+
+use super::object::{Cat, Create, Inspect, Ls, Objects, Rm, Rotate};
+use crate::cli::manifest::{Checked, Rules, check, input_flags, warn};
+use crate::cli::output::{json, notice, print, show};
+use crate::cli::{Failure, Format, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::spec::ObjectKind;
+
+/// print the resolved files as `docker compose config` does, without secrets; or manage configs
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "config")]
+pub(crate) struct Config {
+    /// directory, compose file, jaco.yaml, or - for standard input (default: .)
+    #[argh(positional, arg_name = "PATH")]
+    path: Option<String>,
+    /// compose file; repeat to merge several
+    #[argh(option, short = 'f')]
+    compose: Vec<String>,
+    /// overlay file
+    #[argh(option)]
+    jaco: Option<String>,
+    /// deployment name
+    #[argh(option)]
+    name: Option<String>,
+    /// enable a compose profile
+    #[argh(option)]
+    profile: Vec<String>,
+    /// file of variables for interpolation
+    #[argh(option)]
+    env_file: Vec<String>,
+    /// variable for interpolation: KEY=VALUE, or KEY from the environment
+    #[argh(option)]
+    env: Vec<String>,
+    /// warnings are errors
+    #[argh(switch)]
+    strict: bool,
+    /// make routes from labels for Traefik, Caddy and nginx-proxy
+    #[argh(switch)]
+    routes_from_labels: bool,
+    /// print only the names of the services
+    #[argh(switch)]
+    services: bool,
+    /// print only the images
+    #[argh(switch)]
+    images: bool,
+    /// print only the names of the volumes
+    #[argh(switch)]
+    volumes: bool,
+    #[argh(subcommand)]
+    verb: Option<Verb>,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Create(Create),
+    Ls(Ls),
+    Inspect(Inspect),
+    Cat(Cat),
+    Rotate(Rotate),
+    Rm(Rm),
+}
+
+/// Runs the verb.
+pub(crate) fn run(globals: &Globals, verb: &Config) -> Outcome {
+    let configs = Objects::new(globals, ObjectKind::Config)?;
+    match &verb.verb {
+        None => print_resolved(globals, verb),
+        Some(Verb::Create(verb)) => configs.create(verb),
+        Some(Verb::Ls(verb)) => configs.list(verb),
+        Some(Verb::Inspect(verb)) => configs.inspect(verb),
+        Some(Verb::Cat(verb)) => configs.cat(verb),
+        Some(Verb::Rotate(verb)) => configs.rotate(verb),
+        Some(Verb::Rm(verb)) => configs.remove(verb),
+    }
+}
+
+fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
+    let Checked { loaded, mut outcome, .. } = check(&input_flags!(verb), &Rules::default())
+        .map_err(|it| Failure::manifest(it.faults()))?;
+    let problems = &mut outcome.problems;
+    if verb.strict {
+        problems.errors.append(&mut problems.warnings);
+    }
+    let spec = outcome
+        .spec
+        .filter(|_| problems.errors.is_empty())
+        .ok_or_else(|| Failure::manifest(problems.faults()))?;
+    warn(globals, problems);
+    loaded.notices.iter().for_each(|text| notice(globals, &format!("notice: {text}")));
+    if verb.services || verb.images || verb.volumes {
+        let services = spec.services.keys().filter(|_| verb.services).map(|it| it.as_str());
+        let images =
+            spec.services.values().filter(|_| verb.images).map(|it| it.container.image.as_str());
+        let names: Vec<_> = services
+            .chain(images)
+            .chain(spec.volumes.keys().filter(|_| verb.volumes).map(String::as_str))
+            .collect();
+        show(globals, &names, || names.iter().map(|name| format!("{name}\n")).collect());
+        return Ok(0);
+    }
+    let mut document = jaco_manifest::canonical(&loaded);
+    if let Some(overlay) = loaded.overlay {
+        document.set(&["x-overlay"], overlay.value);
+    }
+    jaco_manifest::mask(&mut document);
+    match globals.output {
+        Format::Json => print(&format!("{}\n", json(&jaco_manifest::to_json(&document)))),
+        Format::Table | Format::Yaml => print(&jaco_manifest::emit(&document)),
+    }
+    Ok(0)
+}

@@ -1,0 +1,85 @@
+//! `jaco network`: the networks of the cluster, which deployments join with `external: true`.
+
+use super::apply::confirm_removal;
+use super::object::labels;
+use crate::cli::client::{Call, Client, escape};
+use crate::cli::output::{Table, show};
+use crate::cli::{Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::entity::ClusterNetwork;
+use jaco_model::view::{ClusterNetworkView, RemovedView};
+
+const PATH: &str = "/v1/cluster/networks";
+
+/// manage the networks that several deployments join
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "network")]
+pub(crate) struct Network {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Create(Create),
+    Ls(Ls),
+    Rm(Rm),
+}
+
+/// create a network; without options, its first use does that too
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "create")]
+struct Create {
+    /// name in compose files
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// no traffic leaves it
+    #[argh(switch)]
+    internal: bool,
+    /// a label, as KEY=VALUE; repeatable
+    #[argh(option)]
+    label: Vec<String>,
+}
+
+/// list the networks and the deployments in them
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+struct Ls {}
+
+/// remove a network that no deployment uses
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "rm")]
+struct Rm {
+    /// its name
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+}
+
+/// Runs the verb.
+pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
+    let client = Client::new(globals)?;
+    match &verb.verb {
+        Verb::Create(Create { name, internal, label }) => {
+            let network =
+                ClusterNetwork { name: name.clone(), internal: *internal, labels: labels(label) };
+            let made: ClusterNetworkView = client.call(&Call::post(PATH, &network))?;
+            show(globals, &made, || format!("Created network {name}\n"));
+        }
+        Verb::Ls(Ls {}) => {
+            let rows: Vec<ClusterNetworkView> = client.call(&Call::get(PATH))?;
+            let mut table = Table::new(&["NAME", "DEPLOYMENTS", "BLOCKS"]);
+            rows.iter().for_each(|it| {
+                table.row([it.name.clone(), it.deployments.join(","), it.blocks.join(",")])
+            });
+            show(globals, &rows, || table.fit(globals.width()));
+        }
+        Verb::Rm(Rm { name }) => {
+            confirm_removal(globals, "network rm", &format!("network {name}"))?;
+            let gone: RemovedView =
+                client.call(&Call::delete(format!("{PATH}/{}", escape(name))))?;
+            show(globals, &gone, || format!("Removed network {name}\n"));
+        }
+    }
+    Ok(0)
+}

@@ -1,0 +1,36 @@
+//! `jaco secret`: values that services mount and no command shows.
+
+use super::object::{Create, Inspect, Ls, Objects, Rm, Rotate};
+use crate::cli::{Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::spec::ObjectKind;
+
+/// manage the secrets that compose files name with `external: true`
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "secret")]
+pub(crate) struct Secret {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Create(Create),
+    Ls(Ls),
+    Inspect(Inspect),
+    Rotate(Rotate),
+    Rm(Rm),
+}
+
+/// Runs the verb.
+pub(crate) fn run(globals: &Globals, verb: &Secret) -> Outcome {
+    let secrets = Objects::new(globals, ObjectKind::Secret)?;
+    match &verb.verb {
+        Verb::Create(verb) => secrets.create(verb),
+        Verb::Ls(verb) => secrets.list(verb),
+        Verb::Inspect(verb) => secrets.inspect(verb),
+        Verb::Rotate(verb) => secrets.rotate(verb),
+        Verb::Rm(verb) => secrets.remove(verb),
+    }
+}
