@@ -132,7 +132,7 @@ fn project(
     );
     ProjectFiles {
         directory: loaded.compose_dir.display().to_string(),
-        boot_id: jaco_kit::boot_id(),
+        host_id: jaco_kit::host_id(),
         compose_name: loaded.variables.get("COMPOSE_PROJECT_NAME").cloned().unwrap_or_default(),
         paths,
         ..ProjectFiles::default()
@@ -292,8 +292,13 @@ fn tell_reach(globals: &Globals, outcome: &Outcome) {
         outcome.privileged.iter().map(|(name, fields)| format!("{name}: {}", fields.join(", ")));
     let networks =
         outcome.spec.iter().flat_map(|spec| spec.cluster_networks()).map(|scope| scope.network);
+    let writable = outcome.spec.iter().flat_map(|spec| spec.files()).filter(|file| !file.read_only);
     for (title, items) in [
         ("Privileged", privileged.collect::<Vec<_>>()),
+        (
+            "Mounted as copies, so writes stay on one node until the file changes (:ro forbids them, an absolute path keeps them)",
+            writable.map(|file| file.source.to_string()).collect(),
+        ),
         ("Networks shared with other deployments", networks.collect()),
     ] {
         if !items.is_empty() {

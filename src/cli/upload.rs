@@ -65,10 +65,13 @@ fn pack(loaded: &Loaded, path: &str) -> io::Result<Vec<u8>> {
     jaco_content::pack(&loaded.compose_dir, Path::new(path), &Excludes::new(patterns)?)
 }
 
-/// Reads `--adopt-volumes` and `--new-volumes`.
-pub(crate) fn volume_choice(adopt: bool, new: bool) -> Result<Option<VolumeChoice>, Failure> {
-    if adopt && new {
-        return Err(Failure::usage("--adopt-volumes and --new-volumes exclude each other"));
+/// Reads `--adopt-volumes`, `--new-volumes` and `--rebind`.
+pub(crate) fn volume_choice(flags: [bool; 3]) -> Result<Option<VolumeChoice>, Failure> {
+    let choices = [VolumeChoice::Adopt, VolumeChoice::New, VolumeChoice::Rebind];
+    let mut given =
+        choices.into_iter().zip(flags).filter_map(|(choice, is_set)| is_set.then_some(choice));
+    match (given.next(), given.next()) {
+        (choice, None) => Ok(choice),
+        _ => Err(Failure::usage("--adopt-volumes, --new-volumes and --rebind exclude each other")),
     }
-    Ok(adopt.then_some(VolumeChoice::Adopt).or(new.then_some(VolumeChoice::New)))
 }

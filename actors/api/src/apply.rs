@@ -59,7 +59,7 @@ async fn prepare(
         Membership::Uninitialized | Membership::CatchingUp | Membership::Failed(_) => None,
     };
     let state = api.read(matches!(me, Some((_, true))) && api.state()?.keyring().is_some()).await?;
-    let is_local = project.directory.starts_with('/') && project.boot_id == jaco_kit::boot_id();
+    let is_local = project.directory.starts_with('/') && project.host_id == jaco_kit::host_id();
     let home =
         me.filter(|_| is_local).and_then(|(node, _)| state.nodes.get(&node)).map(AsRef::as_ref);
     let site = project::site(&state, &DeploymentName::new(&documents.name), &project, home);
@@ -74,7 +74,10 @@ async fn prepare(
         if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
     })?;
     warnings.extend(across_nodes(&state, &images));
-    let documents = Documents { compose: documents.compose, jaco: documents.jaco };
+    let documents = Documents {
+        compose: project::without_secrets(documents.compose, &spec),
+        jaco: documents.jaco,
+    };
     let wish = ApplyDeployment {
         spec,
         documents,

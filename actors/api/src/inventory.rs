@@ -12,6 +12,7 @@ use jaco_model::{ErrorCode, Fault, level, name};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The things that a member is asked to look for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,18 +60,13 @@ pub(crate) async fn follow_data(
     if request == InventoryRequest::default() {
         return Ok(Vec::new());
     }
-    let up: Vec<&Node> = state
-        .nodes
-        .values()
-        .map(AsRef::as_ref)
-        .filter(|it| it.status != NodeStatus::Down)
-        .collect();
-    let answers = futures_util::future::join_all(
-        up.iter().map(|node| api.backend.inventory(&node.id, &request)),
-    )
-    .await;
+    let ask = async |node: &Arc<Node>| match node.status {
+        NodeStatus::Down => Err(Fault::new(ErrorCode::NodeUnreachable, "it is down")),
+        _ => api.backend.inventory(&node.id, &request).await,
+    };
+    let answers = futures_util::future::join_all(state.nodes.values().map(ask)).await;
     let (mut found, mut warnings) = (Vec::new(), Vec::new());
-    for (node, answer) in up.into_iter().zip(answers) {
+    for (node, answer) in state.nodes.values().map(AsRef::<Node>::as_ref).zip(answers) {
         match answer {
             Ok(mut inventory) => {
                 // The caller sees more of its own host than the daemon does.
@@ -165,7 +161,7 @@ fn adopt_volumes(
         match (choice, holders().find(|(_, in_use)| *in_use)) {
             _ if *name == volume.name => {}
             (Some(VolumeChoice::New), _) => continue,
-            (None, _) => {
+            (None | Some(VolumeChoice::Rebind), _) => {
                 offers.extend(holders().map(|(node, _)| format!("{name} on {}", node.name)))
             }
             (Some(VolumeChoice::Adopt), None) => {}
@@ -198,7 +194,11 @@ fn adopt_volumes(
 
 fn may_go_anywhere(service: &ServiceSpec) -> bool {
     matches!(service.placement.policy, PlacementPolicy::Spread | PlacementPolicy::Pack)
-        && service.placement.constraints.is_empty()
+        && !service
+            .placement
+            .constraints
+            .iter()
+            .any(|it| it.equal && it.key == ConstraintKey::Hostname)
 }
 
 /// The nodes without a path of the service that another node has; none if that is all of them.
@@ -211,9 +211,8 @@ fn lacking_paths<'a>(service: &ServiceSpec, found: &Found<'a>) -> Vec<&'a Node> 
             !is_here && found.iter().any(|(_, other)| other.paths.get(path) == Some(&true))
         })
     };
-    let lacking = found
-        .iter()
-        .filter(|(_, it)| service.container.mounts.iter().any(|mount| lacks(it, mount)));
-    let lacking: Vec<_> = lacking.map(|(node, _)| *node).collect();
-    if lacking.len() == found.len() { Vec::new() } else { lacking }
+    let admitted = found.iter().filter(|(node, _)| service.placement.admits(node));
+    let (lacking, having): (Vec<_>, Vec<_>) =
+        admitted.partition(|(_, it)| service.container.mounts.iter().any(|mount| lacks(it, mount)));
+    lacking.into_iter().filter(|_| !having.is_empty()).map(|(node, _)| *node).collect()
 }

@@ -69,6 +69,9 @@ pub(crate) async fn remove(
     let state = api.state()?;
     let node = known_node(&state, &name)?.id.clone();
     let leaving = if wanted.force { Leaving::Force } else { Leaving::Drain };
+    if !wanted.force {
+        api.backend.content()?.evacuate(&node).await?;
+    }
     api.propose(&request, Command::RemoveNode { node, leaving }).await?;
     let host = name.into_inner();
     let answer = RemovedNodeView { host: host.clone(), hostname: host, removed: false };

@@ -4,7 +4,7 @@ use jaco_manifest::Site;
 use jaco_model::entity::Node;
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
-use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
 use jaco_state::State;
 
 /// The cluster as the compiler needs it. `home` is the node that has the project's directory.
@@ -15,6 +15,10 @@ pub(crate) fn site<'a>(
     home: Option<&Node>,
 ) -> Site<'a> {
     let current = state.current(name).map(|record| &*record.spec);
+    let kept =
+        state.revisions.range((name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX)));
+    // Also earlier revisions: a profile may have left the database out for a while.
+    let bound = kept.rev().map(|(_, it)| it.spec.bound_paths()).find(|it| !it.is_empty());
     let held = state
         .volumes
         .values()
@@ -24,9 +28,11 @@ pub(crate) fn site<'a>(
         level: state.feature_level(),
         directory: home.map(|_| project.directory.as_str()),
         node: home.map(|node| node.name.clone()),
+        bound: bound.unwrap_or_default(),
+        nodes: state.nodes.values().map(AsRef::as_ref).collect(),
         current,
         volumes: held.chain(current.iter().flat_map(|spec| spec.volumes.keys())).cloned().collect(),
-        rebinds: project.volumes == Some(VolumeChoice::New),
+        rebinds: project.volumes == Some(VolumeChoice::Rebind),
     }
 }
 
@@ -67,6 +73,15 @@ pub(crate) fn pin_files(
     Ok(())
 }
 
+/// The compose document without the secrets that are written out in it, for the replicated state.
+pub(crate) fn without_secrets(compose: String, spec: &DeploymentSpec) -> String {
+    // Without files the document stays as older members store it.
+    let parsed = spec.files().next().and_then(|_| jaco_manifest::parse_document(&compose, "").ok());
+    parsed
+        .and_then(|mut it| jaco_manifest::mask_secrets(&mut it).then(|| jaco_manifest::emit(&it)))
+        .unwrap_or(compose)
+}
+
 /// Names the services that a directory keeps on one node, and says if it is not the caller's.
 pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, site: &Site<'_>) -> Vec<Warning> {
     let mut warnings = Vec::new();
@@ -77,7 +92,12 @@ pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, site: &Site<'_>) ->
         let (node, directory) = (&at.node, at.directory.as_str());
         let message = if (site.node.as_ref(), site.directory) != (Some(node), Some(directory)) {
             format!(
-                "{name} keeps {paths} of {node}:{directory}, not those here; --new-volumes switches, without the data"
+                "{name} keeps {paths} of {node}:{directory}, not those here; --rebind switches, without the data"
+            )
+        } else if state.nodes.len() > 1 && !service.placement.constraints.contains(&at.constraint())
+        {
+            format!(
+                "{name} binds {paths} below {directory} of the node that it is placed on; with :ro the files travel"
             )
         } else if state.nodes.len() > 1 {
             format!(

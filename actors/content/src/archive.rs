@@ -9,6 +9,7 @@ use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 use tar::{EntryType, Header};
 
 /// The name of the mounted file or directory within its archive.
@@ -141,6 +142,10 @@ impl Attributes {
     pub(crate) fn apply(self, path: &Path) -> io::Result<()> {
         if !path.is_symlink() {
             let file = File::open(path)?;
+            // A whole second, by which a later write is noticed.
+            file.set_modified(
+                UNIX_EPOCH + Duration::from_secs(file.metadata()?.mtime().unsigned_abs()),
+            )?;
             file.sync_all()?;
             file.set_permissions(Permissions::from_mode(self.mode))?;
         }
@@ -250,7 +255,10 @@ mod tests {
         let packed = |path: &str| pack(root.path(), Path::new(path), &Excludes::default()).unwrap();
         let (archive, copy) = (packed("site"), root.path().join("copy"));
         // Other bytes would replace every container that mounts a file.
-        assert_eq!(blake3::hash(&archive).to_string(), "ARCHIVEHASH");
+        assert_eq!(
+            blake3::hash(&archive).to_string(),
+            "d7e49c3247d65437cee1843d5a5e45cfca2e6ef2889b4dcbc5a5e2c51a50d983"
+        );
         as_daemon(|| unpack(archive.as_slice(), &copy).unwrap());
         assert!(packed("copy") == archive);
         as_daemon(|| remove(&copy).unwrap());

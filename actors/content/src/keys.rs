@@ -208,19 +208,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("key"), [7; 32]).unwrap();
         let seal_key = SealKey::open(&directory.path().join("key")).unwrap();
-        if std::fs::metadata(path).is_err() {
-            let k = DataKeys::generate(&"one".into()).unwrap();
-            std::fs::write(
-                path,
-                format!(
-                    "{}\n{}\n{}\n",
-                    k.wrap(&seal_key.public).unwrap(),
-                    k.hasher().update(b"hush").finalize(),
-                    hex::encode(k.seal("chunks/a", b"hush").unwrap())
-                ),
-            )
-            .unwrap();
-        }
         let text = std::fs::read_to_string(path).unwrap();
         let [wrapped, name, sealed] = text.lines().collect::<Vec<_>>()[..] else {
             panic!("{text}")

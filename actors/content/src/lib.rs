@@ -21,4 +21,5 @@ mod upkeep;
 
 pub use archive::{Excludes, pack};
 pub use error::Error;
+pub use mounts::wipe;
 pub use store::{Cluster, Store, chunks};

@@ -46,10 +46,12 @@ impl Store {
                     .map(|file| self.mount_path(&spec.name, file)),
             );
         }
-        let roots = [self.mount_root(false), self.mount_root(true)];
+        let roots =
+            [false, true].map(|is_secret| mount_root(&self.data_dir, &self.run_dir, is_secret));
+        let attic = self.data_dir.join("changed-files");
         blocking(move || {
             for root in roots.iter().filter(|root| check_private(root).is_ok()) {
-                entries(root)?.difference(&used).try_for_each(|path| archive::remove(path))?;
+                entries(root)?.difference(&used).try_for_each(|path| discard(path, &attic))?;
                 // This fails while something is in it.
                 let _ = fs::remove_dir(root);
             }
@@ -66,19 +68,50 @@ impl Store {
             }
             FileSource::Project(path) => (false, format!("./{path}")),
         };
-        self.mount_root(is_secret)
+        mount_root(&self.data_dir, &self.run_dir, is_secret)
             .join(format!("{deployment}-{}", short_hash(&format!("{} {attributes}", file.content))))
     }
+}
 
-    fn mount_root(&self, is_secret: bool) -> PathBuf {
-        if !is_secret {
-            self.data_dir.join("mounts")
-        } else if rustix::fs::statfs(&self.run_dir).is_ok_and(|it| it.f_type == TMPFS_MAGIC) {
-            self.run_dir.join("secrets")
-        } else {
-            Path::new("/dev/shm")
-                .join(format!("jaco-{}", short_hash(&self.data_dir.to_string_lossy())))
+/// Removes all that a node's store has written, but for the files that services have changed.
+pub fn wipe(data_dir: &Path, run_dir: &Path) -> io::Result<()> {
+    for root in [true, false].map(|is_secret| mount_root(data_dir, run_dir, is_secret)) {
+        if check_private(&root).is_ok() {
+            entries(&root)?
+                .iter()
+                .try_for_each(|path| discard(path, &data_dir.join("changed-files")))?;
+            fs::remove_dir(root)?;
         }
+    }
+    ["content", "keys/seal.key"]
+        .into_iter()
+        .try_for_each(|name| archive::remove(&data_dir.join(name)))
+}
+
+/// Removes an unpacked file, or moves it to `attic` if a service has written to it.
+fn discard(path: &Path, attic: &Path) -> io::Result<()> {
+    let found = path.symlink_metadata()?;
+    // Unpacking leaves a whole second as the time; a write does not.
+    if !found.is_file()
+        || found.mtime_nsec() == 0
+        || path.extension().is_some()
+        || !path.starts_with(attic.with_file_name("mounts"))
+    {
+        return archive::remove(path);
+    }
+    let kept =
+        attic.join(path.file_name().unwrap_or_default()).with_extension(found.mtime().to_string());
+    tracing::warn!(path = %kept.display(), "a service has changed a mounted file; its version is kept");
+    make_private_directory(attic).and_then(|()| fs::rename(path, kept))
+}
+
+fn mount_root(data_dir: &Path, run_dir: &Path, is_secret: bool) -> PathBuf {
+    if !is_secret {
+        data_dir.join("mounts")
+    } else if rustix::fs::statfs(run_dir).is_ok_and(|it| it.f_type == TMPFS_MAGIC) {
+        run_dir.join("secrets")
+    } else {
+        Path::new("/dev/shm").join(format!("jaco-{}", short_hash(&data_dir.to_string_lossy())))
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{Cluster, Error, Store, chunks};
 use futures_util::future::BoxFuture;
 use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
 use jaco_model::entity::{Node, NodeStatus, ObjectKey};
-use jaco_model::spec::ObjectKind;
+use jaco_model::spec::{FileMount, FileSource, ObjectKind};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -242,4 +242,31 @@ async fn a_damaged_copy_is_replaced_and_a_missing_second_copy_is_an_error() {
     assert!(store.replicate(&id).await.is_err());
     world.lose("b");
     store.replicate(&id).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
+    let world = World::new(&["a"]);
+    let (store, root) = (world.store("a"), world.root.path());
+    std::fs::write(root.join("app.conf"), "old").unwrap();
+    let content = world
+        .upload("a", &crate::pack(root, "app.conf".as_ref(), &Default::default()).unwrap())
+        .await;
+    let file = FileMount {
+        source: FileSource::Project("app.conf".into()),
+        content,
+        target: "/c".into(),
+        read_only: false,
+    };
+    store.unpack(&"reader".into(), &file).await.unwrap();
+    std::fs::write(store.unpack(&"writer".into(), &file).await.unwrap(), "new").unwrap();
+    store.remove_unused_mounts().await.unwrap();
+    let texts = |name| {
+        entries(&root.join(name))
+            .unwrap()
+            .iter()
+            .map(|it| std::fs::read_to_string(it).unwrap())
+            .collect::<String>()
+    };
+    assert_eq!([texts("a/mounts"), texts("a/changed-files")], ["", "new"]);
 }

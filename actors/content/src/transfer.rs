@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::policy;
 use crate::store::Store;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use jaco_model::{ContentId, NodeId};
+use jaco_model::{ContentId, ErrorCode, Fault, NodeId};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::time::Duration;
@@ -62,6 +62,29 @@ impl Store {
             }
         }
         outcome
+    }
+
+    /// Returns once all content is on another node than one that is about to be removed.
+    pub async fn evacuate(&self, leaving: &NodeId) -> Result<()> {
+        let state = self.state();
+        for id in state.live_content() {
+            let Some(node) = policy::ranking(&state, id).into_iter().find(|node| *node != leaving)
+            else {
+                break;
+            };
+            let kept = if Some(node) == self.cluster.me().as_ref() {
+                self.fetch(id).await
+            } else {
+                self.hand_to(node, id).await
+            };
+            // A loss that has happened already is no reason to stay.
+            if let Some(fault) =
+                kept.err().map(Fault::from).filter(|it| it.code != ErrorCode::NotFound)
+            {
+                return Err(Error::Cluster(fault));
+            }
+        }
+        Ok(())
     }
 
     async fn hand_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {

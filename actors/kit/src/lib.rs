@@ -14,7 +14,7 @@ mod tls;
 
 pub use clock::Clock;
 pub use recorder::Recorder;
-pub use seed::{Seeds, boot_id};
+pub use seed::{Seeds, host_id};
 pub use shell::{Broken, Deliver, Perform, Shell};
 pub use supervisor::{Critical, Supervisor};
 pub use tls::unverified_tls;

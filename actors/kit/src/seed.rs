@@ -2,9 +2,15 @@
 
 use std::io;
 
-/// The kernel's random id of this boot: two processes with the same one run on one host.
-pub fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+/// The ids of this boot and this PID namespace. Two processes with the same ones run on one host, and
+/// neither is in a container of its own.
+pub fn host_id() -> String {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    format!(
+        "{} {}",
+        boot.trim(),
+        std::fs::read_link("/proc/self/ns/pid").unwrap_or_default().display()
+    )
 }
 
 /// Draws from the kernel.

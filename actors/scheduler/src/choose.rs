@@ -29,6 +29,7 @@ pub(crate) struct Site<'a> {
     pub(crate) spec: &'a ServiceSpec,
     /// Whether there is to be one replica.
     pub(crate) is_alone: bool,
+    pub(crate) has_anonymous_volumes: bool,
     pub(crate) volumes: Vec<&'a VolumeSpec>,
     /// Filters 3 to 6, as far as they do not look at what a node carries; empty for a service that
     /// takes any node.
@@ -75,6 +76,7 @@ impl<'a> Site<'a> {
             deployment: &weight.deployment.name,
             spec: weight.spec,
             is_alone: n_wanted <= 1,
+            has_anonymous_volumes: false,
             claims: Claims::of(&weight),
             volumes: weight.local_volumes(),
             refused: choosy.map(refuse).collect(),

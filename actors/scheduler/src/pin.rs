@@ -8,6 +8,7 @@
 //! | several, and nothing says which is its own | nowhere: people must say |
 //! | those of other replicas | to a node without one, or to one that nobody claims |
 //! | none, but a folder of its host | where it was |
+//! | none, but anonymous ones | where it was, unless that node is down, drained or excluded |
 //! | on a node that is down for longer than its `recreate` says | anywhere, to begin anew |
 //! | its own went with a removed node | nowhere, until `volume rm` gives it up |
 
@@ -15,7 +16,7 @@ use crate::board::{Board, Copies, NodeIndex};
 use crate::choose::{Seeker, Site};
 use crate::filter::{self, Reason};
 use jaco_model::WallMs;
-use jaco_model::entity::{Node, Volume};
+use jaco_model::entity::{Node, NodeStatus, Volume};
 use jaco_model::spec::VolumeSpec;
 use std::collections::BTreeSet;
 
@@ -67,8 +68,17 @@ pub(crate) fn pin<'a>(site: &Site<'a>, board: &Board<'a>, seeker: &Seeker<'_>) -
         Some(Pin { nodes, reason: Reason::with(code, detail) })
     });
     by_volume.or_else(|| {
-        let (folder, home) = site.spec.data_folder().zip(site.homes.get(seeker.slot))?;
-        let detail = format!("{folder} is on {}", board.rooms()[*home].node.name);
+        let home = site.homes.get(seeker.slot)?;
+        let node = board.rooms()[*home].node;
+        let may_stay = || {
+            node.status != NodeStatus::Down
+                && node.drain.is_none()
+                && node.leaving.is_none()
+                && site.spec.placement.admits(node)
+        };
+        let anonymous =
+            (site.has_anonymous_volumes && may_stay()).then_some("its anonymous volume");
+        let detail = format!("{} is on {}", site.spec.data_folder().or(anonymous)?, node.name);
         let reason = Reason::with("volume_elsewhere", detail);
         Some(Pin { nodes: BTreeSet::from([*home]), reason })
     })

@@ -91,6 +91,8 @@ impl<'a> Service<'a> {
         let (slots, surplus, n_wanted) = (&self.slots, &self.surplus, self.n_wanted);
         self.site.get_or_insert_with(|| {
             let mut site = Site::new(board, weight, n_wanted);
+            site.has_anonymous_volumes =
+                self.record.with_anonymous_volumes.contains(&self.spec.name);
             for slot in slots.iter().chain(surplus) {
                 for instance in slot.staying().filter(|_| !slot.retired) {
                     if let Some(node) = board.index_of(&instance.node) {

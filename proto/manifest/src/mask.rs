@@ -11,7 +11,8 @@ pub fn mask(document: &mut Node) -> bool {
     mask_secrets(document) | mask_values(document, false)
 }
 
-fn mask_secrets(document: &mut Node) -> bool {
+/// Replaces only the secrets that are written out. Returns whether there were any.
+pub fn mask_secrets(document: &mut Node) -> bool {
     let mut hidden = false;
     let secrets = entry_mut(document, "secrets").and_then(entries_mut);
     for content in secrets.into_iter().flatten().filter_map(|one| entry_mut(one, "content")) {

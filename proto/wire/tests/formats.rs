@@ -76,8 +76,8 @@ fn snapshot_format_1_is_what_it_was() {
 
 /// Format 2 adds only who can read it.
 #[test]
-fn formats_2_and_3_are_what_they_were() {
-    for level in [2, 3] {
+fn formats_2_to_4_are_what_they_were() {
+    for level in [2, 3, 4] {
         let command = json!({"type": "node_cordon", "node": "n1"});
         let entry = encode_entry(&header(), &command, level).unwrap();
         check_golden(&format!("entry-v{level}.bin"), &entry);
@@ -100,7 +100,7 @@ fn unknown_versions_are_refused_by_name() {
     assert_eq!(entry[..2], [8, 1], "the format is the first field");
     entry[1] = 9;
     let refused = decode_entry::<Value>(&entry);
-    assert!(matches!(refused, Err(Error::UnknownFormat { found: 9, supported: 3, .. })));
+    assert!(matches!(refused, Err(Error::UnknownFormat { found: 9, supported: 4, .. })));
 
     let s = snapshot();
     let mut bytes = encode_snapshot(&s.header, &s.sections).unwrap();

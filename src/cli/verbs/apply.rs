@@ -68,14 +68,17 @@ pub(crate) struct Apply {
     /// take over the volumes that docker compose left
     #[argh(switch)]
     adopt_volumes: bool,
-    /// leave existing data alone: new volumes, and the writable directories of this checkout
+    /// leave the volumes of docker compose alone
     #[argh(switch)]
     new_volumes: bool,
+    /// mount the writable directories of this checkout; their data is not moved
+    #[argh(switch)]
+    rebind: bool,
 }
 
 /// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
-    let volumes = upload::volume_choice(verb.adopt_volumes, verb.new_volumes)?;
+    let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, verb.rebind])?;
     if verb.dry_run {
         return super::plan::preview(globals, &input_flags!(verb), &verb.resolve_image, volumes);
     }

@@ -66,7 +66,7 @@ pub(super) const SAID_NO: u8 = 5;
 
 /// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
-    let volumes = upload::volume_choice(verb.adopt_volumes, verb.new_volumes)?;
+    let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, false])?;
     let plan = ask(globals, &input_flags!(verb), &verb.resolve_image, volumes, verb.without_node)?;
     show(globals, &plan, || text(&plan));
     let changes = plan.changes.iter().any(|change| change.action != "keep");

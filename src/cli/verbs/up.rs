@@ -135,7 +135,8 @@ impl Session {
     }
 
     fn apply(&self, globals: &Globals, client: &Client) -> Result<AppliedView, Failure> {
-        let volumes = upload::volume_choice(self.verb.adopt_volumes, self.verb.new_volumes)?;
+        let volumes =
+            upload::volume_choice([self.verb.adopt_volumes, self.verb.new_volumes, false])?;
         let documents = upload::project(client, &self.checked, volumes)?;
         let request = ApplyRequest {
             documents,

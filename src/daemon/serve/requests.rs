@@ -67,7 +67,9 @@ impl Daemon {
             tracing::warn!(error = logging::chain(&error), "the packet filter stays");
         }
         self.supervisor.shutting_down();
-        if let Err(error) = identity::forget(&self.config.data_dir) {
+        if let Err(error) = identity::forget(&self.config.data_dir)
+            .and(jaco_content::wipe(&self.config.data_dir, self.config.run_dir()))
+        {
             tracing::error!(%error, "cannot remove the old data of this node");
         }
     }

@@ -39,5 +39,9 @@ impl Daemon {
         let lame = if self.options.listens { LAME_DUCK } else { Duration::ZERO };
         let within = Duration::from_millis(self.config.ingress.stop_timeout);
         member.hub.doors().close(lame, within).await;
+        // `jaco up` ends right after its containers, and must leave no secret behind.
+        if let Err(error) = self.content.remove_unused_mounts().await {
+            tracing::warn!(%error, "cannot remove unused mounts");
+        }
     }
 }

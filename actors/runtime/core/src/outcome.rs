@@ -43,7 +43,10 @@ impl Task {
         self.phase = match result {
             Ok((id, volumes)) => {
                 self.has_anonymous_volumes = !volumes.is_empty();
-                cx.resources.note_anonymous(&self.instance.id.replica, volumes);
+                cx.resources.note_anonymous(
+                    &(self.instance.deployment.clone(), self.instance.service.clone()),
+                    volumes,
+                );
                 self.container = Some(Container {
                     id,
                     running: false,

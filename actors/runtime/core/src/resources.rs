@@ -6,8 +6,7 @@ use crate::{
 };
 use ipnet::Ipv4Net;
 use jaco_kit_core::OpId;
-use jaco_model::ReplicaId;
-use jaco_state::State;
+use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the engine is known to have, by engine name.
@@ -15,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Resources {
     networks: BTreeMap<String, Standing<Shape>>,
     volumes: BTreeMap<String, Standing<()>>,
-    /// The replica that each anonymous volume belongs to.
-    anonymous: BTreeMap<String, ReplicaId>,
+    /// The service that each anonymous volume belongs to.
+    anonymous: BTreeMap<String, ServiceKey>,
     /// Networks that were given up for others of the same name since somebody asked.
     replaced: BTreeSet<String>,
 }
@@ -79,11 +78,12 @@ impl Resources {
             self.networks.entry(seen.name.clone()).or_insert(present);
         }
         for volume in volumes {
-            let owner = volume
-                .labels
-                .get("jaco.replica_id")
-                .filter(|_| !volume.labels.contains_key("jaco.volume"));
-            self.anonymous.extend(owner.map(|owner| (volume.name.clone(), ReplicaId::new(owner))));
+            let label = |key| volume.labels.get(key).map(String::as_str);
+            if let (Some(deployment), Some(service), None) =
+                (label("jaco.deployment"), label("jaco.service"), label("jaco.volume"))
+            {
+                self.anonymous.insert(volume.name.clone(), (deployment.into(), service.into()));
+            }
             self.volumes.entry(volume.name.clone()).or_insert(Standing::Present(()));
         }
     }
@@ -184,18 +184,21 @@ impl Resources {
     }
 
     /// Takes the anonymous volumes that came with a new container.
-    pub(crate) fn note_anonymous(&mut self, replica: &ReplicaId, names: Vec<String>) {
+    pub(crate) fn note_anonymous(&mut self, service: &ServiceKey, names: Vec<String>) {
         for name in names {
             self.volumes.entry(name.clone()).or_insert(Standing::Present(()));
-            self.anonymous.insert(name, replica.clone());
+            self.anonymous.insert(name, service.clone());
         }
     }
 
-    /// Removes the anonymous volumes of replicas that no longer exist.
+    /// Removes the anonymous volumes of services that no longer exist. Scaling down keeps them.
     pub(crate) fn drop_anonymous(&mut self, state: &State, orders: &mut Orders) {
+        let is_declared = |(name, service): &ServiceKey| {
+            state.current(name).is_some_and(|it| it.spec.services.contains_key(service))
+        };
         let gone: Vec<_> = self
             .anonymous
-            .extract_if(.., |_, replica| !state.replicas.contains_key(replica))
+            .extract_if(.., |_, key| !is_declared(key) && state.replicas_of(key).next().is_none())
             .collect();
         gone.iter().for_each(|(name, _)| self.drop_volume(name, orders));
     }

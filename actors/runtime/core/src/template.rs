@@ -15,7 +15,8 @@ pub(crate) fn fill(
 ) -> Arc<DeploymentSpec> {
     let mut spec = spec.clone();
     let mut texts = service.container.environment.values().chain(&service.container.hostname);
-    if texts.any(|text| text.contains("{{"))
+    if state.feature_level() >= jaco_model::level::COMPOSE
+        && texts.any(|text| text.contains("{{"))
         && let Some(own) = Arc::make_mut(&mut spec).services.get_mut(&service.name)
     {
         for text in own.container.environment.values_mut().chain(&mut own.container.hostname) {

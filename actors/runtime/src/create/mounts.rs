@@ -111,7 +111,7 @@ pub(super) fn name_anonymous(
     }
     let mut labels = super::hash_map(&plan.labels);
     labels.retain(|key, _| {
-        [crate::facts::CLUSTER_ID, "jaco.deployment", "jaco.replica_id"].contains(&key.as_str())
+        [crate::facts::CLUSTER_ID, "jaco.deployment", "jaco.service"].contains(&key.as_str())
     });
     let anonymous = host
         .mounts

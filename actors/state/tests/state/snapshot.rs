@@ -186,9 +186,9 @@ fn what_is_no_snapshot_is_refused() {
         change(&mut sections);
         State::from_sections(&sections).unwrap_err()
     };
-    let header = br#"{"format":7,"applied_index":1,"more":true}"#;
+    let header = br#"{"format":8,"applied_index":1,"more":true}"#;
     let newer = refused(&|sections| sections[0].bytes = header.to_vec());
-    assert!(matches!(newer, SnapshotError::UnknownVersion(7)), "{newer}");
+    assert!(matches!(newer, SnapshotError::UnknownVersion(8)), "{newer}");
     let missing = refused(&|sections| drop(sections.remove(4)));
     assert!(matches!(missing, SnapshotError::MissingSection("revisions")), "{missing}");
     let extra = refused(&|sections| sections[4].name = "secrets".to_owned());

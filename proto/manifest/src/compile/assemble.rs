@@ -131,7 +131,7 @@ fn complete(
         files.extend(objects.mount(cx, reference).map(|file| (file.target.clone(), file)));
     }
     draft.container.files = files.into_values().collect();
-    input.site.settle_defaults(cx, draft);
+    input.site.settle_defaults(cx, draft, input.look);
 }
 
 /// Those of jaco.yaml over those of `x-jaco`, with their secrets taken.

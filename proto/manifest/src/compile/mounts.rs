@@ -63,6 +63,13 @@ pub(super) struct MountDraft {
     pub(super) labels: BTreeMap<String, String>,
 }
 
+impl MountDraft {
+    /// Returns whether it binds data of the project for writing, also a single file such as a database.
+    pub(super) fn writes_in_place(&self) -> bool {
+        self.project_path.is_some() && self.mount.bind_source().is_some() && !self.mount.read_only
+    }
+}
+
 impl From<Mount> for MountDraft {
     fn from(mount: Mount) -> MountDraft {
         MountDraft { mount, project_path: None, creates_by_default: false, labels: BTreeMap::new() }

@@ -13,15 +13,14 @@ use super::cx::{Cx, Place, Spot};
 use super::mounts::MountDraft;
 use super::service::Draft;
 use super::{Input, PathKind, Upload, UploadSource};
-use jaco_model::spec::{
-    BoundPath, Constraint, ConstraintKey, FileMount, FileSource, MountKind, ServiceSpec,
-};
+use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, PlacementPolicy, ServiceSpec};
 use jaco_model::{ContentId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Endings of files that programs keep their data in.
-const DATA_FILES: [&str; 5] = [".db", ".log", ".sqlite", ".sqlite3", "acme.json"];
+const DATA_FILES: [&str; 9] =
+    [".aof", ".dat", ".duckdb", ".rdb", ".db", ".log", ".sqlite", ".sqlite3", "acme.json"];
 /// Endings that mark a missing path as a file. A dot alone does not: `./example.com`, `./conf.d`.
 const FILES: [&str; 17] = [
     ".cfg",
@@ -64,11 +63,10 @@ impl<'a> ProjectPaths<'a> {
         drafts: &mut [Draft],
         is_declared: impl Fn(&str) -> bool,
     ) -> ProjectPaths<'a> {
-        let services = input.site.current.iter().flat_map(|spec| spec.services.values());
-        let before: BTreeMap<_, _> = services
-            .flat_map(|it| &it.placement.bound_paths)
-            .filter(|_| !input.site.rebinds)
-            .collect();
+        let site = &input.site;
+        let before = if site.rebinds { BTreeMap::new() } else { site.bound.clone() };
+        let travelling: BTreeSet<_> =
+            site.current.iter().flat_map(|it| it.files()).map(|it| it.source.to_string()).collect();
         let (legacy, written, bound) = Default::default();
         let mut paths = ProjectPaths {
             input,
@@ -84,14 +82,14 @@ impl<'a> ProjectPaths<'a> {
             // An empty file was made with `touch` for a program to fill.
             let holds_data =
                 !is_file || was_bound || kind == PathKind::File(0) || ends_in(path, &DATA_FILES);
-            if !is_file
-                && !was_bound
-                && !path.starts_with("..")
-                && input.site.volumes.contains(&key)
-                && !is_declared(&key)
+            let has_moved_on =
+                site.rebinds || was_bound || travelling.contains(&format!("./{path}"));
+            if site.volumes.contains(&key)
+                && !(is_file || has_moved_on || path.starts_with("..") || is_declared(&key))
             {
                 paths.legacy.insert(path.clone());
-            } else if kind == PathKind::Other || holds_data && !value.mount.read_only {
+            }
+            if kind == PathKind::Other || holds_data && !value.mount.read_only {
                 paths.written.insert(paths.absolute(path));
             }
         }
@@ -128,12 +126,12 @@ impl<'a> ProjectPaths<'a> {
             );
         }
         let stays = self.is_written(&absolute);
+        if let MountKind::Bind { source, .. } = &mut draft.mount.kind {
+            source.clone_from(&absolute);
+        }
         if self.legacy.contains(&path) {
             to_volume(cx, place, draft, &path);
         } else if stays && self.directory().is_some() {
-            if let MountKind::Bind { source, .. } = &mut draft.mount.kind {
-                source.clone_from(&absolute);
-            }
             self.bound.insert(absolute, path);
         } else if !stays && is_shown && self.input.site.is_current() {
             let source = FileSource::Project(path.clone());
@@ -173,12 +171,16 @@ impl<'a> ProjectPaths<'a> {
                 );
             }
         }
-        for spec in specs.values_mut().filter(|spec| pinned.contains(&spec.name)) {
-            spec.placement.constraints.push(Constraint {
-                key: ConstraintKey::Hostname,
-                equal: true,
-                value: node.to_string(),
-            });
+        let member = self.input.site.nodes.iter().find(|it| it.name == *node);
+        for ServiceSpec { placement, .. } in
+            specs.values_mut().filter(|spec| pinned.contains(&spec.name))
+        {
+            // A service that the file places elsewhere binds the same path there, as with Swarm.
+            if placement.policy != PlacementPolicy::Global
+                && member.is_none_or(|it| placement.admits(it))
+            {
+                placement.constraints.push(location.constraint());
+            }
         }
     }
 

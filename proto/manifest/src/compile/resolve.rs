@@ -112,7 +112,8 @@ impl Facts {
             mode,
             local_volume: !local.is_empty(),
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
-            host_folder: mounts.iter().any(|mount| mount.host_folder().is_some()),
+            host_folder: mounts.iter().any(|mount| mount.host_folder().is_some())
+                || draft.mounts.iter().any(|it| it.value.writes_in_place()),
             host_port: draft.ports.iter().any(host_port),
             host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),

@@ -1,12 +1,14 @@
 //! The cluster that a manifest is compiled for, and the defaults that depend on it.
 
+use super::PathKind;
 use super::cx::{Cx, Place};
 use super::deploy::default_restart;
 use super::service::Draft;
 use crate::Problem;
-use jaco_model::spec::{DeploymentSpec, Mount, MountKind, RestartCondition};
+use jaco_model::entity::Node;
+use jaco_model::spec::{BoundPath, DeploymentSpec, MountKind, RestartCondition};
 use jaco_model::{ErrorCode, NodeName, level};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Facts of the cluster. The default is a new one that the project's directory is not on.
 #[derive(Clone, Debug)]
@@ -19,6 +21,10 @@ pub struct Site<'a> {
     pub node: Option<NodeName>,
     /// The deployment's current revision.
     pub current: Option<&'a DeploymentSpec>,
+    /// The paths that the newest revision with any has bound in place.
+    pub bound: BTreeMap<&'a String, &'a BoundPath>,
+    /// All members.
+    pub nodes: Vec<&'a Node>,
     /// The keys of the volumes that the deployment has or had.
     pub volumes: BTreeSet<String>,
     /// Paths are bound in `directory` even if the current revision has them elsewhere.
@@ -32,6 +38,8 @@ impl Default for Site<'_> {
             directory: None,
             node: None,
             current: None,
+            bound: BTreeMap::new(),
+            nodes: Vec::new(),
             volumes: BTreeSet::new(),
             rebinds: false,
         }
@@ -56,20 +64,48 @@ impl Site<'_> {
     }
 
     /// Settles the defaults that differ between feature levels: all members must compile a file alike.
-    pub(super) fn settle_defaults(&self, cx: &mut Cx, draft: &mut Draft) {
-        if self.is_current() && draft.may_complete {
+    pub(super) fn settle_defaults(
+        &self,
+        cx: &mut Cx,
+        draft: &mut Draft,
+        look: Option<&dyn Fn(&str) -> PathKind>,
+    ) {
+        let running = self.current.and_then(|spec| spec.services.get(&draft.name));
+        // A worker that ends after some jobs may rely on the default that it was deployed with.
+        let restarts_always =
+            running.is_some_and(|it| it.restart.condition == RestartCondition::Any);
+        if self.is_current() && draft.may_complete && !restarts_always {
             draft.restart.get_or_insert_with(|| default_restart(RestartCondition::UnlessCompleted));
         }
-        let running = self.current.and_then(|spec| spec.services.get(&draft.name));
         for spot in &mut draft.mounts {
+            let target = &spot.value.mount.target;
+            let before =
+                running.and_then(|it| it.container.mounts.iter().find(|it| it.target == *target));
             match &mut spot.value.mount.kind {
                 MountKind::Bind { source, create_host_path, .. }
                     if spot.value.creates_by_default =>
                 {
-                    // A container that runs has its directory, and is not replaced for this default.
-                    let is_same = |it: &Mount| matches!(&it.kind, MountKind::Bind { source: old, create_host_path: false, .. } if old == source);
-                    *create_host_path = self.is_current()
-                        && !running.is_some_and(|it| it.container.mounts.iter().any(is_same));
+                    let path = spot.value.project_path.as_ref();
+                    *create_host_path = match before.map(|it| &it.kind) {
+                        _ if !self.is_current() => false,
+                        // No container is replaced for this default.
+                        Some(MountKind::Bind { source: old, create_host_path, .. })
+                            if !self.rebinds
+                                && path.map_or(old == source, |it| self.bound.contains_key(it)) =>
+                        {
+                            *create_host_path
+                        }
+                        // A path with content must not turn up empty on another node.
+                        _ => {
+                            draft.deploy.is_global() && path.is_none()
+                                || !look.is_some_and(|look| {
+                                    matches!(
+                                        look(path.unwrap_or(source)),
+                                        PathKind::File(_) | PathKind::NonEmptyDir
+                                    )
+                                })
+                        }
+                    };
                 }
                 MountKind::Tmpfs { options, .. } if !self.is_current() && !options.is_empty() => {
                     let options = std::mem::take(options).join(",");

@@ -17,7 +17,9 @@ fn compile(volumes: &str, site: Site<'_>) -> Outcome {
 
 /// The mounts, files and node of the service, or the first error.
 fn summary(outcome: Outcome) -> String {
-    let Some(spec) = outcome.spec else { return outcome.problems.errors[0].code.to_string() };
+    let Some(spec) = outcome.spec else {
+        return outcome.problems.errors.last().unwrap().code.to_string();
+    };
     let service = spec.services.values().next().unwrap();
     let mount = |it: &Mount| match &it.kind {
         MountKind::Volume { volume, .. } => format!("volume {volume}"),
@@ -64,7 +66,7 @@ fn data_is_bound_in_place_and_the_rest_travels() {
 #[test]
 fn data_never_moves_to_an_empty_place() {
     let first = compile("./data:/a", on("a", "/srv/p")).spec;
-    let later = Site { current: first.as_ref(), ..on("b", "/srv/q") };
+    let later = Site { bound: first.as_ref().unwrap().bound_paths(), ..on("b", "/srv/q") };
     for (volumes, site, expected) in [
         ("./data:/a", later.clone(), "/srv/p/data, on a"),
         ("./data:/a", Site { directory: None, node: None, ..later.clone() }, "/srv/p/data, on a"),
@@ -72,6 +74,11 @@ fn data_never_moves_to_an_empty_place() {
         ("./data:/a", Site { volumes: ["data".into()].into(), ..on("a", "/srv/p") }, "volume data"),
         ("./data:/a", Site { level: 3, ..on("a", "/srv/p") }, "volume data"),
         ("./conf:/a", Site { level: 3, ..on("a", "/srv/p") }, "version_skew"),
+        (
+            "./conf:/a:ro",
+            Site { volumes: ["conf".into()].into(), rebinds: true, ..Site::default() },
+            "travels ./conf",
+        ),
         ("./conf:/a", Site::default(), "bind_mount_invalid"),
     ] {
         assert_eq!(summary(compile(volumes, site.clone())), expected, "{site:?}");
@@ -88,11 +95,21 @@ fn a_higher_feature_level_replaces_no_container() {
         ..on("a", "/srv/p")
     };
     let new = compile(volumes, site).spec.unwrap();
-    assert_eq!(new.volumes, old.volumes);
-    assert!(
-        new.services
-            .values()
-            .map(|it| &it.container)
-            .eq(old.services.values().map(|it| &it.container))
-    );
+    assert_eq!(new, old);
+}
+
+#[test]
+fn a_data_file_has_one_writer_and_is_never_made_anew() {
+    let service = compile("./app.sqlite:/app.db", on("a", "/srv/p"))
+        .spec
+        .unwrap()
+        .services
+        .pop_first()
+        .unwrap()
+        .1;
+    assert_eq!(service.update.order, jaco_model::spec::UpdateOrder::StopFirst);
+    assert!(matches!(
+        service.container.mounts[0].kind,
+        MountKind::Bind { create_host_path: false, .. }
+    ));
 }

@@ -41,6 +41,11 @@ impl DeploymentSpec {
         self.services.values().flat_map(|service| &service.container.files)
     }
 
+    /// The paths of the project that its services bind in place.
+    pub fn bound_paths(&self) -> BTreeMap<&String, &BoundPath> {
+        self.services.values().flat_map(|service| &service.placement.bound_paths).collect()
+    }
+
     /// The same files, to pin their content.
     pub fn files_mut(&mut self) -> impl Iterator<Item = &mut FileMount> {
         self.services.values_mut().flat_map(|service| &mut service.container.files)
@@ -152,7 +157,22 @@ pub struct Placement {
     pub bound_paths: BTreeMap<String, BoundPath>,
 }
 
-/// How a node is chosen among those that fit.
+impl Placement {
+    /// Returns whether its hosts and constraints allow a node.
+    pub fn admits(&self, node: &crate::entity::Node) -> bool {
+        (self.policy != PlacementPolicy::Hosts || self.hosts.contains(&node.name))
+            && self.constraints.iter().all(|it| node.satisfies(it))
+    }
+}
+
+impl BoundPath {
+    /// The constraint that keeps a service with it.
+    pub fn constraint(&self) -> Constraint {
+        Constraint { key: ConstraintKey::Hostname, equal: true, value: self.node.to_string() }
+    }
+}
+
+/// The rule that picks a node among those that fit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PlacementPolicy {

@@ -104,7 +104,7 @@ pub enum MountKind {
         /// Only this directory of the volume.
         subpath: Option<String>,
     },
-    /// A volume of this replica alone: it passes to the next instance, and goes with the replica.
+    /// A volume of this replica alone: it passes to the next instance, and goes with the service.
     Anonymous,
     /// A path of the host.
     Bind {

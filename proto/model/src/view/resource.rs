@@ -40,16 +40,22 @@ pub enum PathKind {
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectFiles {
     /// Its absolute path.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub directory: String,
-    /// The boot id of the caller's kernel, which tells whether the directory is on the daemon's host.
-    pub boot_id: String,
+    /// The caller's boot and PID namespace, which tell whether the directory is on the daemon's host.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub host_id: String,
     /// The name that docker compose gives the project.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub compose_name: String,
     /// The mounted paths.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub paths: BTreeMap<String, PathKind>,
     /// The uploads, by names such as `./nginx.conf` and `secret db_password`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub content: BTreeMap<String, ContentId>,
     /// The caller's decision about data that exists already.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeChoice>,
 }
 
@@ -59,8 +65,10 @@ pub struct ProjectFiles {
 pub enum VolumeChoice {
     /// Take over the volumes that docker compose left.
     Adopt,
-    /// Leave them alone, and bind the project's directories where this apply runs.
+    /// Leave them alone.
     New,
+    /// Mount the project's paths from the caller's directory, wherever their data has been.
+    Rebind,
 }
 
 /// Body of the calls that create and rotate a secret or config.
