@@ -3,7 +3,7 @@
 use crate::State;
 use jaco_model::ReplicaId;
 use jaco_model::entity::{Deployment, Desired, Node, NodeStatus, Slot};
-use jaco_model::spec::{Placement, PlacementPolicy, ServiceSpec};
+use jaco_model::spec::{Placement, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub fn eligible_nodes<'a>(
     placement: &'a Placement,
 ) -> impl Iterator<Item = &'a Arc<Node>> {
     let takes_work = |node: &&Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
-    state.nodes.values().filter(takes_work).filter(|node| allows(placement, node))
+    state.nodes.values().filter(takes_work).filter(|node| placement.admits(node))
 }
 
 /// The replicas that run on a node although their placement no longer allows it. Those of global
@@ -33,13 +33,7 @@ pub fn misplaced<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a ReplicaId> {
             && matches!(instance.slot, Slot::Index(_))
             && state
                 .current_specs_of(instance)
-                .is_some_and(|(_, service)| !allows(&service.placement, node))
+                .is_some_and(|(_, service)| !service.placement.admits(node))
     });
     misplaced.map(|instance| &instance.id.replica).collect()
-}
-
-fn allows(placement: &Placement, node: &Node) -> bool {
-    let pinned = placement.policy == PlacementPolicy::Hosts || !placement.hosts.is_empty();
-    (!pinned || placement.hosts.contains(&node.name))
-        && placement.constraints.iter().all(|constraint| node.satisfies(constraint))
 }

@@ -160,7 +160,8 @@ pub struct Placement {
 impl Placement {
     /// Returns whether its hosts and constraints allow a node.
     pub fn admits(&self, node: &crate::entity::Node) -> bool {
-        (self.policy != PlacementPolicy::Hosts || self.hosts.contains(&node.name))
+        let pinned = self.policy == PlacementPolicy::Hosts || !self.hosts.is_empty();
+        (!pinned || self.hosts.contains(&node.name))
             && self.constraints.iter().all(|it| node.satisfies(it))
     }
 }
