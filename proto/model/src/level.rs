@@ -9,10 +9,10 @@
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
-//! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels |
+//! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53 |
 
 use crate::command::{Command, Sight};
-use crate::spec::RouteTimeouts;
+use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The newest level that this program knows.
 pub const NEWEST: u32 = 4;
@@ -93,6 +93,10 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
     }
     if apply.spec.routes.iter().any(|route| route.options.matches_characters) {
         return Some(("a route whose path matches by characters", COMPOSE));
+    }
+    let mut methods = apply.spec.acme_dns.values().map(|provider| &provider.method);
+    if methods.any(|it| matches!(it, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })) {
+        return Some(("a DNS provider of type cloudflare or route53", COMPOSE));
     }
     if apply.spec.cluster_networks().next().is_some() {
         return Some(("a network of the cluster", COMPOSE));

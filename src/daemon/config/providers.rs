@@ -1,5 +1,5 @@
 //! `acme_dns` of jacod.yaml: providers of DNS-01 by name (manifests.md §2.6). What they must keep
-//! secret is in files of the node, named by `key_file` and `headers_file`.
+//! secret is in files of the node, named by the keys that end in `_file`.
 
 use jaco_manifest::node::{Node, Value};
 use jaco_manifest::parse_duration;
@@ -10,9 +10,11 @@ use std::net::SocketAddr;
 /// Keys of every provider.
 pub(super) const COMMON: [&str; 4] = ["type", "propagation", "resolvers", "cname"];
 /// Keys that providers of one type have besides.
-pub(super) const OWN: [(&str, &[&str]); 3] = [
+pub(super) const OWN: [(&str, &[&str]); 5] = [
+    ("cloudflare", &["token_file"]),
     ("exec", &["command"]),
     ("rfc2136", &["server", "zone", "key_name", "key_file", "algorithm"]),
+    ("route53", &["credentials_file", "zone_id"]),
     ("webhook", &["url", "headers_file"]),
 ];
 
@@ -22,12 +24,18 @@ pub(super) const OWN: [(&str, &[&str]); 3] = [
 /// What is wrong with it, for people.
 pub(super) fn provider(node: &Node) -> Result<DnsProvider, String> {
     let Value::Map(entries) = &node.value else { return Err("expected a map".to_owned()) };
-    let kind = text(node, "type")?.ok_or("type is required: rfc2136, webhook or exec")?;
+    let types = OWN.map(|(kind, _)| kind).join(", ");
+    let kind = text(node, "type")?.ok_or_else(|| format!("type is required: {types}"))?;
     let method = match kind {
+        "cloudflare" => DnsMethod::Cloudflare { token_secret: file(node, "token_file")? },
+        "route53" => DnsMethod::Route53 {
+            credentials_secret: file(node, "credentials_file")?,
+            zone_id: text(node, "zone_id")?.map(str::to_owned),
+        },
         "rfc2136" => rfc2136(node)?,
         "webhook" => webhook(node)?,
         "exec" => exec(node)?,
-        other => return Err(format!("type is rfc2136, webhook or exec, not {other}")),
+        other => return Err(format!("type is one of {types}, not {other}")),
     };
     let is_own = |key| OWN.iter().any(|(of, keys)| *of == kind && keys.contains(&key));
     for entry in entries {
@@ -71,7 +79,7 @@ fn rfc2136(node: &Node) -> Result<DnsMethod, String> {
         server: required(node, "server")?.to_owned(),
         zone: text(node, "zone")?.map(str::to_owned),
         key_name: required(node, "key_name")?.to_owned(),
-        key_secret: absolute(node, "key_file")?.ok_or("key_file is required")?,
+        key_secret: file(node, "key_file")?,
         algorithm,
     })
 }
@@ -104,6 +112,10 @@ fn text<'a>(node: &'a Node, key: &str) -> Result<Option<&'a str>, String> {
 fn required<'a>(node: &'a Node, key: &str) -> Result<&'a str, String> {
     let found = text(node, key)?.filter(|text| !text.is_empty());
     found.ok_or_else(|| format!("{key} is required"))
+}
+
+fn file(node: &Node, key: &str) -> Result<String, String> {
+    absolute(node, key)?.ok_or_else(|| format!("{key} is required"))
 }
 
 fn absolute(node: &Node, key: &str) -> Result<Option<String>, String> {
@@ -146,6 +158,12 @@ mod tests {
         let hook = read("{type: exec, command: [/usr/local/bin/dns, --zone, a]}").unwrap();
         assert_eq!((hook.propagation, hook.follow_cname), (DnsProvider::PROPAGATION, true));
         read("{type: webhook, url: 'https://dns.example/hook'}").unwrap();
+        for text in [
+            "{type: cloudflare, token_file: /k}",
+            "{type: route53, credentials_file: /k, zone_id: Z1}",
+        ] {
+            assert_eq!(read(text).unwrap().method.secret(), Some("/k"));
+        }
     }
 
     #[test]
@@ -161,6 +179,7 @@ mod tests {
             ("{type: exec, command: [/dns], zone: a}", "zone: unknown key"),
             ("{type: exec, command: [/dns], resolvers: [a]}", "no address"),
             ("{type: exec, command: [/dns], propagation: 2h}", "at most 1h"),
+            ("{type: route53}", "credentials_file is required"),
             ("[a]", "expected a map"),
         ] {
             let fault = read(text).unwrap_err();

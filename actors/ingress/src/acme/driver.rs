@@ -111,7 +111,12 @@ fn lost(detail: String) -> CallFailure {
 
 /// What all providers get of the node.
 fn outside(config: &Config) -> Outside {
-    Outside { resolvers: config.resolvers.clone(), webhook_roots: None, clock: config.clock }
+    Outside {
+        resolvers: config.resolvers.clone(),
+        roots: None,
+        api_origin: None,
+        clock: config.clock,
+    }
 }
 
 fn undone(error: &DnsError) -> CallFailure {

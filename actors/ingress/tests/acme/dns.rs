@@ -17,7 +17,7 @@ pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
 
 fn outside(resolver: SocketAddr) -> Outside {
     let resolvers = Resolvers::Listed(vec![resolver]);
-    Outside { resolvers, webhook_roots: None, clock: Clock::new() }
+    Outside { resolvers, roots: None, api_origin: None, clock: Clock::new() }
 }
 
 pub(crate) fn updates(server: SocketAddr, algorithm: TsigAlgorithm) -> DnsProvider {

@@ -44,7 +44,7 @@ pub(crate) fn teller(dir: &Path, names: &Names) -> DnsProvider {
 
 fn outside(names: &Names) -> Outside {
     let resolvers = Resolvers::Listed(vec![names.server()]);
-    Outside { resolvers, webhook_roots: None, clock: Clock::new() }
+    Outside { resolvers, roots: None, api_origin: None, clock: Clock::new() }
 }
 
 fn names(dir: &Path) -> Names {
@@ -121,6 +121,20 @@ fn programs_without_a_path_are_refused() {
 
 /// A web service that answers each request with a status and hands on what it got.
 fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
+    let (sender, receiver) = channel();
+    let port = serve(dir, move |head, body| {
+        drop(sender.send(format!("{}{body}", head.to_lowercase())));
+        (status, "no\n such\n".to_owned())
+    });
+    (port, receiver)
+}
+
+/// Serves HTTPS on the returned port, with the certificate `service.pem`. `answer` gets the head and
+/// the body of each request, and gives a status and a body.
+pub(crate) fn serve(
+    dir: &Path,
+    answer: impl Fn(&str, &str) -> (&'static str, String) + Send + 'static,
+) -> u16 {
     let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::new(["localhost".to_owned()]).unwrap();
     let certificate = certificate.self_signed(&key).unwrap();
@@ -133,7 +147,7 @@ fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key)
         .unwrap();
-    let (config, (sender, receiver)) = (Arc::new(config), channel());
+    let config = Arc::new(config);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -142,7 +156,7 @@ fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
             let mut stream = BufReader::new(StreamOwned::new(connection, socket));
             let (mut head, mut line) = (String::new(), String::new());
             while stream.read_line(&mut line).is_ok_and(|n| n > 2) {
-                head.push_str(&line.to_lowercase());
+                head.push_str(&line);
                 line.clear();
             }
             let length = head
@@ -151,13 +165,14 @@ fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
                 .and_then(|rest| rest.split("\r\n").next().unwrap().parse().ok());
             let mut body = vec![0; length.unwrap_or(0)];
             drop(stream.read_exact(&mut body));
-            drop(sender.send(format!("{head}{}", String::from_utf8_lossy(&body))));
-            let answer = "Content-Length: 9\r\nConnection: close\r\n\r\nno\n such\n";
+            let (status, body) = answer(&head, &String::from_utf8_lossy(&body));
+            let answer =
+                format!("Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
             drop(write!(stream.get_mut(), "HTTP/1.1 {status}\r\n{answer}"));
             drop(stream.get_mut().flush());
         }
     });
-    (port, receiver)
+    port
 }
 
 #[test]
@@ -168,7 +183,7 @@ fn a_web_service_gets_one_request_for_each_change() {
     let url = format!("https://localhost:{port}/dns?a=b");
     let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret: None });
     let roots = Some(dir.path().join("service.pem"));
-    let outside = Outside { webhook_roots: roots, ..outside(&names) };
+    let outside = Outside { roots, ..outside(&names) };
     let secret = SecretText::new("Authorization: Bearer letmein\n");
     let publisher = Publisher::new(&provider, Some(&secret), &outside).unwrap();
     assert!(!format!("{publisher:?}").contains("letmein"));
@@ -198,7 +213,7 @@ fn a_web_service_that_refuses_is_quoted() {
     let url = format!("https://localhost:{port}/");
     let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret: None });
     let roots = Some(dir.path().join("service.pem"));
-    let trusting = Outside { webhook_roots: roots, ..outside(&names) };
+    let trusting = Outside { roots, ..outside(&names) };
     let publisher = Publisher::new(&provider, None, &trusting).unwrap();
     let error = wait(publisher.publish(NAME, "one")).unwrap_err();
     assert!(matches!(error, DnsError::Refused(_)), "{error:?}");

@@ -4,6 +4,7 @@
 
 mod authority;
 mod binding;
+mod clouds;
 mod dns;
 mod faults;
 mod hooks;

@@ -81,7 +81,7 @@ volumes: {any: {x-jaco: {grace: 1m}}}
 secrets: {any: {file: any}}
 configs: {any: {file: any}}
 x-jaco:
-  acme_dns: {any: {type: rfc2136}, any2: {type: webhook}}
+  acme_dns: {any: {type: rfc2136}, any2: {type: webhook}, any3: {type: cloudflare}, any4: {type: route53}}
   routes: [*route]
   services: [{<<: *options}, {probe: *tcp}, {probe: *grpc}, {probe: *exec}]
 ";

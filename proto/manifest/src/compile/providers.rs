@@ -27,6 +27,16 @@ const WEBHOOK: Schema = closed(&[
     h("type"),
     h("url"),
 ]);
+const CLOUDFLARE: Schema =
+    closed(&[h("cname"), h("propagation"), h("resolvers"), h("token_secret"), h("type")]);
+const ROUTE53: Schema = closed(&[
+    h("cname"),
+    h("credentials_secret"),
+    h("propagation"),
+    h("resolvers"),
+    h("type"),
+    h("zone_id"),
+]);
 /// Longest wait for a record: an order has no longer life.
 const PROPAGATION_MAX: Millis = Millis::secs(3_600);
 /// Port of name servers.
@@ -43,6 +53,8 @@ pub(super) struct Provider {
 
 #[derive(Clone, Copy)]
 enum Kind {
+    Cloudflare,
+    Route53,
     Rfc2136,
     Webhook,
     Exec,
@@ -67,7 +79,13 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, Provi
 }
 
 fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
-    let types = [("rfc2136", Kind::Rfc2136), ("webhook", Kind::Webhook), ("exec", Kind::Exec)];
+    let types = [
+        ("cloudflare", Kind::Cloudflare),
+        ("route53", Kind::Route53),
+        ("rfc2136", Kind::Rfc2136),
+        ("webhook", Kind::Webhook),
+        ("exec", Kind::Exec),
+    ];
     let Some(node) = item.node.get("type") else {
         if item.is_map() || item.node.is_null() {
             cx.fail(&item.place, Reason::Required, "type is required");
@@ -79,6 +97,16 @@ fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
     let place = Place { at: node.at, path: format!("{}.type", item.place.path) };
     let kind = Item { node, place: place.clone() }.choice(cx, &types)?;
     let (fields, method, secret) = match kind {
+        Kind::Cloudflare => {
+            let fields = item.map(cx, &CLOUDFLARE);
+            let (method, secret) = cloudflare(cx, &fields).unzip();
+            (fields, method, secret)
+        }
+        Kind::Route53 => {
+            let fields = item.map(cx, &ROUTE53);
+            let (method, secret) = route53(cx, &fields).unzip();
+            (fields, method, secret)
+        }
         Kind::Rfc2136 => {
             let fields = item.map(cx, &RFC2136);
             let (method, secret) = rfc2136(cx, &fields).unzip();
@@ -107,14 +135,21 @@ fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
     })
 }
 
+fn cloudflare(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)> {
+    let secret = required(cx, fields, "token_secret")?;
+    Some((DnsMethod::Cloudflare { token_secret: secret.value.clone() }, secret))
+}
+
+fn route53(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)> {
+    let zone_id = fields.word(cx, "zone_id");
+    let secret = required(cx, fields, "credentials_secret")?;
+    Some((DnsMethod::Route53 { credentials_secret: secret.value.clone(), zone_id }, secret))
+}
+
 fn rfc2136(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)> {
-    let required = |cx: &mut Cx, key: &str| {
-        let item = fields.require(cx, key)?;
-        Some(item.spot(item.word(cx)?))
-    };
-    let server = required(cx, "server");
-    let key_name = required(cx, "key_name");
-    let secret = required(cx, "key_secret");
+    let server = required(cx, fields, "server");
+    let key_name = required(cx, fields, "key_name");
+    let secret = required(cx, fields, "key_secret");
     let zone = fields.word(cx, "zone");
     let algorithms = TsigAlgorithm::ALL.map(|algorithm| (algorithm.name(), algorithm));
     let algorithm = fields.choice(cx, "algorithm", &algorithms).unwrap_or_default();
@@ -139,6 +174,11 @@ fn webhook(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Option<Spot<S
     }
     let headers_secret = secret.as_ref().map(|secret| secret.value.clone());
     Some((DnsMethod::Webhook { url, headers_secret }, secret))
+}
+
+fn required(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Option<Spot<String>> {
+    let item = fields.require(cx, key)?;
+    Some(item.spot(item.word(cx)?))
 }
 
 fn resolvers(cx: &mut Cx, fields: &Fields<'_>) -> Vec<SocketAddr> {

@@ -61,6 +61,19 @@ pub enum DnsMethod {
         /// The program's absolute path, and what goes before the arguments of a call.
         command: Vec<String>,
     },
+    /// The API of Cloudflare.
+    Cloudflare {
+        /// Secret that holds an API token.
+        token_secret: String,
+    },
+    /// The API of Amazon Route 53.
+    Route53 {
+        /// Secret that holds an access key, as in AWS's `credentials` file.
+        credentials_secret: String,
+        /// The hosted zone; `None` takes the public one that is closest to the record.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        zone_id: Option<String>,
+    },
 }
 
 impl DnsMethod {
@@ -70,6 +83,8 @@ impl DnsMethod {
             DnsMethod::Rfc2136 { key_secret, .. } => Some(key_secret),
             DnsMethod::Webhook { headers_secret, .. } => headers_secret.as_deref(),
             DnsMethod::Exec { .. } => None,
+            DnsMethod::Cloudflare { token_secret } => Some(token_secret),
+            DnsMethod::Route53 { credentials_secret, .. } => Some(credentials_secret),
         }
     }
 }

@@ -1,9 +1,12 @@
 //! Wildcards: proven by records, which are seen everywhere before and gone after.
 
 use crate::moments;
-use crate::world::{HOUR, World};
+use crate::world::{HOUR, World, deployment};
 use jaco_ingress_core::acme::{Answer, Call, CallFailure};
+use jaco_model::command::Command;
+use jaco_model::level;
 use jaco_model::spec::SecretText;
+use jaco_model::spec::{DnsMethod, DnsProvider};
 use proptest::prelude::*;
 
 fn count(world: &World, is_it: fn(&Call) -> bool) -> usize {
@@ -131,4 +134,16 @@ fn a_record_is_not_removed_under_an_order_that_needs_it() {
     };
     world.run_for(HOUR);
     assert!(world.issued().is_some() && world.records.is_empty());
+}
+
+#[test]
+fn cloud_providers_are_kept_from_older_members() {
+    for method in [
+        DnsMethod::Cloudflare { token_secret: "key".to_owned() },
+        DnsMethod::Route53 { credentials_secret: "key".to_owned(), zone_id: None },
+    ] {
+        let Command::Apply(mut wish) = deployment(&[]) else { unreachable!() };
+        wish.spec.acme_dns.insert("zone".to_owned(), DnsProvider::new(method));
+        assert_eq!(level::needed(&Command::Apply(wish)).unwrap().1, level::COMPOSE);
+    }
 }

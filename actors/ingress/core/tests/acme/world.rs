@@ -359,7 +359,7 @@ fn init() -> Command {
     }))
 }
 
-fn deployment(routes: &[(&str, Challenge)]) -> Command {
+pub(crate) fn deployment(routes: &[(&str, Challenge)]) -> Command {
     let route = |(domain, challenge): &(&str, Challenge)| RouteSpec {
         domain: (*domain).to_owned(),
         path: String::new(),

@@ -3,17 +3,23 @@
 //! A [`Publisher`] carries out what a [`DnsProvider`] describes. Its calls may be repeated, also by
 //! another node: publishing what is there and removing what is not does nothing.
 
+mod api;
+mod cloudflare;
 mod exec;
 mod place;
 mod rfc2136;
+mod route53;
+mod sigv4;
 mod webhook;
 
 use super::lookup::{self, LookupError, Resolvers};
+use cloudflare::Cloudflare;
 use exec::Exec;
 use hickory_proto::rr::{Name, RData, RecordType};
 use jaco_kit::Clock;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
 use rfc2136::Rfc2136;
+use route53::Route53;
 use std::path::PathBuf;
 use webhook::Webhook;
 
@@ -25,8 +31,10 @@ const TTL: u32 = 60;
 pub struct Outside {
     /// Whom to ask where a provider names nobody.
     pub resolvers: Resolvers,
-    /// Root certificates (PEM) that webhooks are checked with; `None` takes those of the host.
-    pub webhook_roots: Option<PathBuf>,
+    /// Root certificates (PEM) of webhooks and APIs; `None` takes those of the host.
+    pub roots: Option<PathBuf>,
+    /// A stand-in for the APIs of Cloudflare and Route 53, as `https://HOST:PORT`.
+    pub api_origin: Option<String>,
     /// Times of signatures.
     pub clock: Clock,
 }
@@ -78,6 +86,8 @@ enum Method {
     Rfc2136(Box<Rfc2136>),
     Webhook(Box<Webhook>),
     Exec(Exec),
+    Cloudflare(Box<Cloudflare>),
+    Route53(Box<Route53>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +119,9 @@ impl Publisher {
             true => outside.resolvers.clone(),
             false => Resolvers::Listed(provider.resolvers.clone()),
         };
+        let content = |name| {
+            secret.ok_or_else(|| DnsError::Settings(format!("the secret {name} is not there")))
+        };
         let method = match &provider.method {
             DnsMethod::Rfc2136 { server, zone, key_name, algorithm, .. } => {
                 let missing = || DnsError::Settings(format!("the key {key_name} is not there"));
@@ -119,10 +132,17 @@ impl Publisher {
                 Method::Rfc2136(Box::new(Rfc2136 { server, zone, key, clock: outside.clock }))
             }
             DnsMethod::Webhook { url, .. } => {
-                let roots = outside.webhook_roots.as_deref();
+                let roots = outside.roots.as_deref();
                 Method::Webhook(Box::new(Webhook::new(url, secret, roots)?))
             }
             DnsMethod::Exec { command } => Method::Exec(Exec::new(command)?),
+            DnsMethod::Cloudflare { token_secret } => {
+                Method::Cloudflare(Box::new(Cloudflare::new(content(token_secret)?, outside)?))
+            }
+            DnsMethod::Route53 { credentials_secret, zone_id } => {
+                let credentials = content(credentials_secret)?;
+                Method::Route53(Box::new(Route53::new(credentials, zone_id.clone(), outside)?))
+            }
         };
         Ok(Publisher { method, resolvers, follow_cname: provider.follow_cname })
     }
@@ -184,6 +204,8 @@ impl Publisher {
         match &self.method {
             Method::Rfc2136(updates) => updates.change(action, &self.resolvers, &name, value).await,
             Method::Webhook(webhook) => webhook.call(action, &lookup::text(&name), value).await,
+            Method::Cloudflare(api) => api.change(action, &lookup::text(&name), value).await,
+            Method::Route53(api) => api.change(action, &lookup::text(&name), value).await,
             Method::Exec(exec) => exec.call(action, &lookup::text(&name), value).await,
         }
     }

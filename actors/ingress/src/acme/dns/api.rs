@@ -1,0 +1,103 @@
+//! HTTPS to the API of a DNS provider, with errors that are free of its credentials.
+
+use super::{DnsError, Outside};
+use crate::acme::http::{CLIENT, chain, connector};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::USER_AGENT;
+use hyper::http::request::Builder;
+use hyper::{Method, Request, StatusCode};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use jaco_model::spec::SecretText;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Longest wait for an answer.
+const LIMIT: Duration = Duration::from_secs(20);
+/// Bytes of the largest answer.
+const BODY_MAX: usize = 1024 * 1024;
+/// Characters of a refusal that are shown.
+const REASON_MAX: usize = 500;
+
+#[derive(Debug)]
+pub(super) struct Api {
+    origin: String,
+    secrets: Vec<SecretText>,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+impl Api {
+    pub(super) fn new(
+        origin: &str,
+        secrets: Vec<SecretText>,
+        outside: &Outside,
+    ) -> Result<Api, DnsError> {
+        let connector = connector(outside.roots.as_deref()).map_err(DnsError::Settings)?;
+        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let origin = outside.api_origin.as_deref().unwrap_or(origin).to_owned();
+        Ok(Api { origin, secrets, client })
+    }
+
+    pub(super) fn host(&self) -> &str {
+        self.origin.trim_start_matches("https://")
+    }
+
+    /// Begins a request for a path with its query.
+    pub(super) fn request(&self, method: Method, target: &str) -> Builder {
+        let url = format!("{}{target}", self.origin);
+        Request::builder().method(method).uri(url).header(USER_AGENT, CLIENT)
+    }
+
+    /// Returns the status and the body of the answer. Redirects are not followed.
+    pub(super) async fn send(
+        &self,
+        request: Builder,
+        body: String,
+    ) -> Result<(StatusCode, String), DnsError> {
+        let host = self.host();
+        let unusable = |error| DnsError::Settings(format!("{host} cannot be asked: {error}"));
+        let request = request.body(Full::from(body)).map_err(unusable)?;
+        let exchange = async {
+            let answer = self.client.request(request).await.map_err(|error| chain(&error))?;
+            let status = answer.status();
+            let body = Limited::new(answer.into_body(), BODY_MAX).collect().await;
+            let body = body.map_err(|error| error.to_string())?.to_bytes();
+            Ok((status, String::from_utf8_lossy(&body).into_owned()))
+        };
+        let answer =
+            timeout(LIMIT, exchange).await.unwrap_or_else(|_| Err("not in time".to_owned()));
+        answer.map_err(|detail| DnsError::Away(format!("{host} does not answer: {detail}")))
+    }
+
+    /// The error for a refusal, whose reasons may quote the request.
+    pub(super) fn refusal<'a>(
+        &self,
+        status: StatusCode,
+        reasons: impl Iterator<Item = &'a str>,
+    ) -> DnsError {
+        let mut text = format!("{} answers {status}", self.host());
+        text.extend(reasons.flat_map(|reason| [": ", reason]));
+        for secret in &self.secrets {
+            text = text.replace(secret.reveal(), "***");
+        }
+        DnsError::Refused(text.replace(char::is_control, " ").chars().take(REASON_MAX).collect())
+    }
+}
+
+/// The names that the zone of a record may have, the closest first.
+pub(super) fn zone_names(record: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(record), |name| Some(name.split_once('.')?.1))
+        .filter(|name| name.contains('.'))
+}
+
+/// Percent-encodes all but the unreserved characters of RFC 3986.
+pub(super) fn encode(text: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}

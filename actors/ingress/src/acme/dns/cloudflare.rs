@@ -1,0 +1,89 @@
+//! Records at Cloudflare (API v4). Each value of a name is a record with an id of its own.
+
+use super::api::{Api, encode, zone_names};
+use super::{Action, DnsError, Outside, TTL};
+use hyper::Method;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use jaco_model::spec::SecretText;
+use serde_json::{Value, json};
+
+const ORIGIN: &str = "https://api.cloudflare.com";
+
+#[derive(Debug)]
+pub(super) struct Cloudflare {
+    api: Api,
+    token: SecretText,
+}
+
+impl Cloudflare {
+    pub(super) fn new(token: &SecretText, outside: &Outside) -> Result<Cloudflare, DnsError> {
+        let token = token.reveal().trim();
+        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let message = "the secret for Cloudflare must hold an API token and nothing else";
+            return Err(DnsError::Settings(message.to_owned()));
+        }
+        let token = SecretText::new(token);
+        Ok(Cloudflare { api: Api::new(ORIGIN, vec![token.clone()], outside)?, token })
+    }
+
+    pub(super) async fn change(
+        &self,
+        action: Action,
+        name: &str,
+        value: &str,
+    ) -> Result<(), DnsError> {
+        let records = format!("zones/{}/dns_records", self.zone_id(name).await?);
+        let query = format!("{records}?type=TXT&name={}&per_page=1000", encode(name));
+        let listed = self.call(Method::GET, &query, String::new()).await?;
+        let ours = items(&listed).find(|it| text(&it["content"]).trim_matches('"') == value);
+        match (action, ours) {
+            (Action::Present, None) => {
+                let content = format!("\"{value}\"");
+                let record = json!({"type": "TXT", "name": name, "content": content, "ttl": TTL});
+                self.call(Method::POST, &records, record.to_string()).await.map(drop)
+            }
+            (Action::Cleanup, Some(record)) => {
+                let record = format!("{records}/{}", text(&record["id"]));
+                self.call(Method::DELETE, &record, String::new()).await.map(drop)
+            }
+            (Action::Present, Some(_)) | (Action::Cleanup, None) => Ok(()),
+        }
+    }
+
+    async fn zone_id(&self, record: &str) -> Result<String, DnsError> {
+        for name in zone_names(record) {
+            let query = format!("zones?name={}", encode(name));
+            let zones = self.call(Method::GET, &query, String::new()).await?;
+            // A zone that has moved between accounts is listed in both.
+            if let Some(zone) = items(&zones).min_by_key(|zone| zone["status"] != "active") {
+                return Ok(text(&zone["id"]).to_owned());
+            }
+        }
+        Err(DnsError::Settings(format!(
+            "Cloudflare has no zone of {record} for this token; it needs Zone:Read and DNS:Edit"
+        )))
+    }
+
+    /// Returns the `result` of a call.
+    async fn call(&self, method: Method, target: &str, body: String) -> Result<Value, DnsError> {
+        let request = self
+            .api
+            .request(method, &format!("/client/v4/{target}"))
+            .header(AUTHORIZATION, format!("Bearer {}", self.token.reveal()))
+            .header(CONTENT_TYPE, "application/json");
+        let (status, body) = self.api.send(request, body).await?;
+        let answer: Value = serde_json::from_str(&body).unwrap_or_default();
+        if status.is_success() && !answer["result"].is_null() {
+            return Ok(answer["result"].clone());
+        }
+        Err(self.api.refusal(status, items(&answer["errors"]).map(|it| text(&it["message"]))))
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,180 @@
+//! Records at Amazon Route 53.
+//!
+//! All values of a name are one record set, which a wildcard shares with its base domain. A change
+//! deletes the set as it was read and creates the new one in one batch. Route 53 refuses that batch
+//! if somebody else has written in between, so no value is ever lost.
+
+use super::api::{Api, encode, zone_names};
+use super::sigv4::{AccessKey, Signable};
+use super::{Action, DnsError, Outside, TTL};
+use hyper::Method;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use jaco_kit::Clock;
+use jaco_model::WallMs;
+use jaco_model::spec::SecretText;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+const ORIGIN: &str = "https://route53.amazonaws.com";
+const VERSION: &str = "2013-04-01";
+/// Wait before each request: an account may send five a second.
+const PACE: Duration = Duration::from_millis(200);
+/// Most looks at a change that is still pending.
+const POLLS: u32 = 8;
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Held during a change, so that orders neither collide nor exceed the pace together.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+#[derive(Debug)]
+pub(super) struct Route53 {
+    api: Api,
+    key: AccessKey,
+    zone_id: Option<String>,
+    clock: Clock,
+}
+
+impl Route53 {
+    pub(super) fn new(
+        credentials: &SecretText,
+        zone_id: Option<String>,
+        outside: &Outside,
+    ) -> Result<Route53, DnsError> {
+        let key = AccessKey::read(credentials)?;
+        let api = Api::new(ORIGIN, vec![key.id.clone(), key.secret.clone()], outside)?;
+        Ok(Route53 { api, key, zone_id, clock: outside.clock })
+    }
+
+    pub(super) async fn change(
+        &self,
+        action: Action,
+        name: &str,
+        value: &str,
+    ) -> Result<(), DnsError> {
+        let turn = TURN.lock().await;
+        let zone = match &self.zone_id {
+            Some(id) => id.clone(),
+            None => self.find_zone(name).await?,
+        };
+        let sets = format!("/hostedzone/{}/rrset", encode(zone.trim_start_matches("/hostedzone/")));
+        let listed = self.get(&format!("{sets}?maxitems=1&name={}&type=TXT", encode(name))).await?;
+        // The list begins at the name; without such a set it shows the next one.
+        let set = elements(&listed, "ResourceRecordSet")
+            .find(|set| is_named(set, name) && element(set, "Type") == "TXT");
+        let Some(batch) = batch(set, action, name, value) else { return Ok(()) };
+        let change = self.call(Method::POST, &format!("{sets}/"), batch).await?;
+        drop(turn);
+        if action == Action::Present {
+            self.await_sync(element(&change, "Id")).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the id of the closest public zone above a record.
+    async fn find_zone(&self, record: &str) -> Result<String, DnsError> {
+        let (mut pages, mut target) = (String::new(), "/hostedzone".to_owned());
+        loop {
+            let page = self.get(&target).await?;
+            pages.push_str(&page);
+            match element(&page, "NextMarker") {
+                "" => break,
+                marker => target = format!("/hostedzone?marker={}", encode(marker)),
+            }
+        }
+        for name in zone_names(record) {
+            let mut zones = elements(&pages, "HostedZone")
+                .filter(|zone| is_named(zone, name) && element(zone, "PrivateZone") != "true");
+            let Some(zone) = zones.next() else { continue };
+            if zones.next().is_some() {
+                let message = format!("Route 53 has several zones {name}; name one in zone_id");
+                return Err(DnsError::Settings(message));
+            }
+            return Ok(element(zone, "Id").to_owned());
+        }
+        Err(DnsError::Settings(format!("Route 53 has no public zone of {record} for this key")))
+    }
+
+    /// Waits a while for a change to reach all locations: the name servers are anycast, and the
+    /// authority asks other ones than this node. The look at them follows in any case.
+    async fn await_sync(&self, change: &str) {
+        for _ in 0..POLLS {
+            if self.get(change).await.is_ok_and(|answer| element(&answer, "Status") == "INSYNC") {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn get(&self, target: &str) -> Result<String, DnsError> {
+        self.call(Method::GET, target, String::new()).await
+    }
+
+    async fn call(&self, method: Method, target: &str, body: String) -> Result<String, DnsError> {
+        sleep(PACE).await;
+        let (host, target) = (self.api.host(), &format!("/{VERSION}{target}"));
+        let signable = Signable { method: method.as_str(), host, target, body: &body };
+        let (time, authorization) =
+            self.key.sign("route53", &signable, WallMs(self.clock.wall().0));
+        let request = self
+            .api
+            .request(method, target)
+            .header("x-amz-date", time)
+            .header(AUTHORIZATION, authorization)
+            .header(CONTENT_TYPE, "application/xml");
+        let (status, answer) = self.api.send(request, body).await?;
+        if status.is_success() {
+            return Ok(answer);
+        }
+        Err(self.api.refusal(status, elements(&answer, "Code").chain(elements(&answer, "Message"))))
+    }
+}
+
+/// The request that adds a value to a set or removes it; `None` when there is nothing to do.
+fn batch(set: Option<&str>, action: Action, name: &str, value: &str) -> Option<String> {
+    let value = format!("\"{value}\"");
+    let (ours, mut values): (Vec<_>, Vec<_>) = elements(set.unwrap_or_default(), "Value")
+        .partition(|known| known.replace("&quot;", "\"") == value);
+    match (action, ours.is_empty()) {
+        (Action::Present, true) => values.push(&value),
+        (Action::Cleanup, false) => {}
+        (Action::Present, false) | (Action::Cleanup, true) => return None,
+    }
+    let change = |action: &str, set: &str| {
+        wrap("Change", &(wrap("Action", action) + &wrap("ResourceRecordSet", set)))
+    };
+    let mut changes = set.map(|set| change("DELETE", set)).unwrap_or_default();
+    if !values.is_empty() {
+        let records = values.iter().map(|value| wrap("ResourceRecord", &wrap("Value", value)));
+        let records = wrap("ResourceRecords", &records.collect::<String>());
+        let set = format!("<Name>{name}.</Name><Type>TXT</Type><TTL>{TTL}</TTL>{records}");
+        changes.push_str(&change("CREATE", &set));
+    }
+    let batch = wrap("ChangeBatch", &wrap("Changes", &changes));
+    let root = "ChangeResourceRecordSetsRequest";
+    Some(format!("<{root} xmlns=\"{ORIGIN}/doc/{VERSION}/\">{batch}</{root}>"))
+}
+
+fn is_named(xml: &str, name: &str) -> bool {
+    element(xml, "Name").trim_end_matches('.') == name
+}
+
+/// The contents of all elements with a tag, still escaped. Below their root the answers of Route 53
+/// have no attributes, and no element holds one of its own kind.
+fn elements<'a>(mut xml: &'a str, tag: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let (open, close) = (format!("<{tag}>"), format!("</{tag}>"));
+    std::iter::from_fn(move || {
+        let (content, rest) = xml.split_once(&open)?.1.split_once(&close)?;
+        xml = rest;
+        Some(content.trim())
+    })
+}
+
+/// The first of [`elements`]; empty without any.
+fn element<'a>(xml: &'a str, tag: &str) -> &'a str {
+    elements(xml, tag).next().unwrap_or_default()
+}
+
+fn wrap(tag: &str, content: &str) -> String {
+    format!("<{tag}>{content}</{tag}>")
+}
