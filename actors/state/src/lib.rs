@@ -24,7 +24,7 @@ pub use apply::{Applied, apply, apply_members};
 pub use check::Violation;
 pub use query::{
     AcmeBudget, AcmeWish, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentStatus,
-    RouteOf, Seats, ServiceCount, StatusOfDeployment, Wildcard, Wildcards, acme_budget,
+    LimitScope, RouteOf, Seats, ServiceCount, StatusOfDeployment, Wildcard, Wildcards, acme_budget,
     acme_domains, certificate, certificates, dependency_met, deployment_status, eligible_nodes,
     host_of, is_acme_due, is_converged, is_up_to_date, last_apply_at, last_failure, misplaced,
     next_name_check, order_allowed_at, own_certificate_alarm, own_provider, owner_of,

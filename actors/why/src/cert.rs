@@ -247,6 +247,11 @@ fn accounts(view: View<'_>, domain: &str) -> BTreeSet<(String, String)> {
 /// are kept so that the authority's own are not met.
 fn holds(view: View<'_>, chain: &mut Chain, domain: &str) {
     let (state, now) = (view.state, view.known.now);
+    if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
+        let detail = format!("its registered domain gets no new certificate before {until}");
+        let fix = fix_of("rate_limited", domain);
+        chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
+    }
     for key in accounts(view, domain) {
         let authority = &key.0;
         let held = state.acme_accounts.get(&key).and_then(|account| account.held_until);

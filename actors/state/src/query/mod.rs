@@ -10,6 +10,7 @@ mod eligible;
 mod instances;
 mod lease;
 mod level;
+mod rate_limit;
 mod resource;
 mod route;
 mod slot_address;
@@ -31,6 +32,7 @@ pub use eligible::{eligible_nodes, misplaced, wanted_count};
 pub use instances::{
     host_of, is_up_to_date, shown_fault, shown_instance, shown_state, target_hash,
 };
+pub use rate_limit::LimitScope;
 pub use route::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host};
 pub use slot_address::Seats;
 pub use status::{

@@ -80,6 +80,7 @@ impl AcmeCore {
         let replaces = known.and_then(|known| replaced(known, &directory));
         let account = (directory.clone(), contact.clone());
         let held = self.state.acme_accounts.get(&account).and_then(|account| account.held_until);
+        let held = held.max(self.state.domain_held_until(domain));
         let retry = match known.and_then(|known| known.failure.as_ref()) {
             Some(failure) => Some(self.retry_at(domain, failure)?),
             None => None,

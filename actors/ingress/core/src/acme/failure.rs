@@ -7,7 +7,7 @@ use super::times;
 use jaco_kit_core::Now;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AcmeOrder, ClockSuspicion, OrderState};
-use jaco_state::next_name_check;
+use jaco_state::{LimitScope, next_name_check};
 use std::time::Duration;
 
 /// An order is given up after that.
@@ -138,7 +138,8 @@ impl AcmeCore {
     ) -> Vec<Effect> {
         let Refusal { kind, detail, status, asked } = refusal;
         match kind.as_str() {
-            "rateLimited" => self.limited(now, live, detail, asked),
+            // With 503 it means that the authority is busy, and the order is still good.
+            "rateLimited" if status < 500 => self.limited(now, live, detail, asked),
             _ if status == 429 => self.limited(now, live, detail, asked),
             "badNonce" => {
                 self.rest(now, subject, times::nonce);
@@ -226,7 +227,8 @@ impl AcmeCore {
         effects
     }
 
-    /// The circuit breaker: nothing more of this account for a while.
+    /// Ends an order at a rate limit. Its failure holds the name or the registered domain; any
+    /// other limit holds the account.
     fn limited(
         &mut self,
         now: Now,
@@ -235,6 +237,9 @@ impl AcmeCore {
         asked: Option<Duration>,
     ) -> Vec<Effect> {
         let wait = Some(asked.unwrap_or(HOLD));
+        if LimitScope::of(&detail) != LimitScope::Account {
+            return vec![self.failed(now, live, "rate_limited", detail, wait)];
+        }
         let until = times::after(self.wall(now), times::longer(Duration::ZERO, wait));
         let (directory, contact) = (live.directory.clone(), live.contact.clone());
         let account = Subject::Account(directory.clone(), contact.clone());

@@ -1,6 +1,6 @@
 //! What keeps the authority from being asked in vain, or too often.
 
-use crate::world::{DAY, HOUR, START, World};
+use crate::world::{DAY, HOUR, Outcome, START, World, deployment};
 use jaco_ingress_core::acme::{
     AcmeCore, Answer, Call, CallFailure, Effect, Input, NameCheck, Settings, is_skewed,
 };
@@ -192,4 +192,54 @@ fn cores_do_not_share_the_names_of_their_calls() {
         let effects = core.step(now, Input::Answered { op, result: Ok(answer) });
         assert_eq!(effects, Vec::new());
     }
+}
+
+/// The names that get a certificate while `a.example.com` waits after a refusal.
+fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
+    let routes =
+        ["a.example.com", "b.example.com", "myexample.com"].map(|it| (it, Challenge::Http));
+    let mut world = World::with(DIRECTORY, &["n1"], &routes[..1]);
+    world.answer = answer;
+    world.run_for(60_000);
+    world.answer = |_, _| None;
+    world.command(deployment(&routes)).unwrap();
+    let mut issued_after = |millis| {
+        world.run_for(millis);
+        let issued = world.state.certificates.values().filter(|known| known.issued.is_some());
+        issued.map(|known| known.domain.clone()).collect::<Vec<_>>()
+    };
+    let early = issued_after(HOUR / 2);
+    assert_eq!(issued_after(HOUR).len(), 3);
+    early
+}
+
+fn limited(call: &Call, detail: &str) -> Option<Outcome> {
+    let (kind, detail) = ("rateLimited".to_owned(), detail.to_owned());
+    let refusal = CallFailure::Problem { kind, detail, status: 429, retry_after: None };
+    matches!(call, Call::NewOrder { .. }).then_some(Err(refusal))
+}
+
+#[test]
+fn a_rate_limit_holds_only_its_scope() {
+    const SET: &str = "too many certificates (5) already issued for this exact set of identifiers";
+    const FAILED: &str = "too many failed authorizations (5) for \"a.example.com\"";
+    const DOMAIN: &str = "too many certificates (50) already issued for \"example.com\"";
+    const ORDERS: &str = "too many new orders (300) from this account";
+    assert_eq!(issued_beside(|call, _| limited(call, SET)), ["b.example.com", "myexample.com"]);
+    assert_eq!(issued_beside(|call, _| limited(call, FAILED)), ["b.example.com", "myexample.com"]);
+    assert_eq!(issued_beside(|call, _| limited(call, DOMAIN)), ["myexample.com"]);
+    assert!(issued_beside(|call, _| limited(call, ORDERS)).is_empty());
+}
+
+#[test]
+fn a_busy_authority_costs_no_order() {
+    let mut world = World::new(DIRECTORY, &["n1"]);
+    world.answer = |call, _| match call {
+        Call::Finalize { .. } => Some(Err(problem("rateLimited", 503, Some(5)))),
+        _ => None,
+    };
+    world.run_for(20_000);
+    world.answer = |_, _| None;
+    world.run_for(20_000);
+    assert_eq!((world.orders.len(), world.issued().is_some()), (1, true));
 }

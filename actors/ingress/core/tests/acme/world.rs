@@ -293,7 +293,7 @@ impl World {
         effects
     }
 
-    fn command(&mut self, command: Command) -> Result<(), Fault> {
+    pub(crate) fn command(&mut self, command: Command) -> Result<(), Fault> {
         let index = self.state.applied_index + 1;
         let envelope = Envelope {
             request_id: RequestId(u128::from(index)),
