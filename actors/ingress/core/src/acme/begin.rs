@@ -14,6 +14,8 @@ use jaco_state::{AcmeWish, order_allowed_at};
 
 /// Most orders at a time.
 const LIVE_MAX: usize = 10;
+/// Start of the URLs of accounts at [`Settings::PRODUCTION`].
+const PRODUCTION_ACCOUNTS: &str = "https://acme-v02.api.letsencrypt.org/acme/acct/";
 
 /// An order that may be begun.
 struct Candidate {
@@ -72,8 +74,7 @@ impl AcmeCore {
         let known = known.as_deref();
         let contact = self.contact(wish);
         let has_one = known.is_some_and(|known| known.issued.is_some());
-        let is_staged = known.is_some_and(|known| known.staged_at.is_some());
-        let (directory, kind) = self.authority(has_one || is_staged);
+        let (directory, kind) = self.authority(domain);
         if self.is_suspect(&directory) || self.is_being_held(&directory, &contact) {
             return None;
         }
@@ -124,7 +125,8 @@ impl AcmeCore {
     }
 
     /// Where the next order goes: a domain's first one is rehearsed where that is possible.
-    pub(super) fn authority(&self, is_known: bool) -> (String, CaKind) {
+    pub(super) fn authority(&self, domain: &str) -> (String, CaKind) {
+        let is_known = self.state.certificates.get(domain).is_some_and(|it| skips_rehearsal(it));
         let settings = &self.settings;
         match settings.directory.as_str() {
             Settings::PRODUCTION if is_known || settings.skip_staging => {
@@ -134,6 +136,13 @@ impl AcmeCore {
             _ => (settings.directory.clone(), CaKind::Custom),
         }
     }
+}
+
+/// Whether a domain is past its rehearsal or can have none: a CAA record that names a production
+/// account (RFC 8657), which the preflight quotes, shuts the staging account out.
+fn skips_rehearsal(known: &Certificate) -> bool {
+    let is_bound = known.failure.as_ref().is_some_and(|it| it.detail.contains(PRODUCTION_ACCOUNTS));
+    known.issued.is_some() || known.staged_at.is_some() || is_bound
 }
 
 /// The certificate that the next order at an authority replaces. After an order was lost there is

@@ -133,9 +133,7 @@ impl AcmeCore {
 
     fn check_name(&mut self, now: Now, domain: &str, wish: &AcmeWish) -> Effect {
         let (op, at) = (self.next_op(), self.wall(now));
-        let known = self.state.certificates.get(domain);
-        let is_known = known.is_some_and(|k| k.issued.is_some() || k.staged_at.is_some());
-        let (directory, _) = self.authority(is_known);
+        let (directory, _) = self.authority(domain);
         let account = (directory.clone(), self.contact(wish));
         let account = self.state.acme_accounts.get(&account).map(|account| account.url.clone());
         let mut probe = None;

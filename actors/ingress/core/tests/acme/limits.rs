@@ -2,7 +2,8 @@
 
 use crate::world::{DAY, HOUR, Outcome, START, World, deployment};
 use jaco_ingress_core::acme::{
-    AcmeCore, Answer, Call, CallFailure, Effect, Input, NameCheck, Settings, is_skewed,
+    AcmeCore, Answer, CaaRecord, CaaWish, Call, CallFailure, Effect, Input, NameCheck, Settings,
+    caa_permits, is_skewed,
 };
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::WallMs;
@@ -242,4 +243,28 @@ fn a_busy_authority_costs_no_order() {
     world.answer = |_, _| None;
     world.run_for(20_000);
     assert_eq!((world.orders.len(), world.issued().is_some()), (1, true));
+}
+
+#[test]
+fn a_domain_that_caa_binds_to_the_production_account_is_not_rehearsed() {
+    let mut world = World::new(Settings::PRODUCTION, &["n1"]);
+    world.answer = |call, _| {
+        let (Call::Preflight { directory, .. } | Call::CheckName { directory, .. }) = call else {
+            return None;
+        };
+        let account_at = |directory: &str| directory.replace("directory", "acme/acct/7");
+        let value = format!("letsencrypt.org;accounturi={}", account_at(Settings::PRODUCTION));
+        let record = CaaRecord { critical: false, tag: "issue".to_owned(), value: value.into() };
+        let own = account_at(directory);
+        let wish =
+            CaaWish { is_wildcard: false, identities: &[], account: Some(&own), method: "http-01" };
+        let detail = caa_permits(&[record], &wish).err()?;
+        Some(Ok(match call {
+            Call::Preflight { .. } => Answer::Invalid { kind: "caa".to_owned(), detail },
+            _ => Answer::NameChecked(NameCheck::Blocked { detail }),
+        }))
+    };
+    world.run_for(10_000);
+    assert_eq!(world.ordered_at(), [Settings::PRODUCTION]);
+    assert!(world.issued().is_some());
 }
