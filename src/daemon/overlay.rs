@@ -208,6 +208,7 @@ impl Site<'_> {
             directory: directory.unwrap_or_else(|| Settings::PRODUCTION.to_owned()),
             contact: config.acme_email.clone(),
             skip_staging: config.acme_skip_staging,
+            has_binding: !config.acme_eab.key_id.is_empty(),
             providers: config
                 .acme_dns
                 .iter()

@@ -120,6 +120,7 @@ impl World {
             directory,
             contact: "ops@example.test".to_owned(),
             skip_staging: false,
+            has_binding: false,
             providers: waits(&config),
             seed: 1,
             epoch: 0,

@@ -306,6 +306,7 @@ fn acme(node: &NodeId) -> jaco_ingress_core::acme::Settings {
         directory: DIRECTORY.to_owned(),
         contact: String::new(),
         skip_staging: false,
+        has_binding: false,
         providers: BTreeMap::new(),
         seed: 1,
         epoch: 0,

@@ -118,10 +118,21 @@ impl AcmeCore {
         Some(advice.window.as_ref().map_or_else(own, |window| advised(window.chosen_at)))
     }
 
-    /// The mail address that orders of a domain go by.
+    /// The mail address that orders of a domain go by. With a binding, an account that exists or
+    /// is being made serves all who have none of their own.
     pub(super) fn contact(&self, wish: &AcmeWish) -> String {
-        let own = &wish.contact;
-        if own.is_empty() { self.settings.contact.clone() } else { own.clone() }
+        let Settings { directory, contact, has_binding, .. } = &self.settings;
+        let own = if wish.contact.is_empty() { contact } else { &wish.contact };
+        if !has_binding {
+            return own.clone();
+        }
+        let made = self.state.acme_accounts.keys().map(|key| (&key.0, &key.1));
+        let begun = self.lanes.iter().filter_map(|(subject, lane)| match subject {
+            Subject::Account(at, contact) if lane.waiting.is_some() => Some((at, contact)),
+            _ => None,
+        });
+        let known = made.chain(begun).filter(|(at, _)| *at == directory).map(|(_, known)| known);
+        known.min_by_key(|known| *known != own).unwrap_or(own).clone()
     }
 
     /// Where the next order goes: a domain's first one is rehearsed where that is possible.

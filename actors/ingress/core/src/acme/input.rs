@@ -55,6 +55,8 @@ pub struct Settings {
     pub contact: String,
     /// Order for real at once.
     pub skip_staging: bool,
+    /// New accounts need an external account binding, whose key may be good for only one.
+    pub has_binding: bool,
     /// Providers of DNS-01 by name, with the longest wait until a record of theirs is seen.
     pub providers: BTreeMap<String, Duration>,
     /// Spreads renewals.

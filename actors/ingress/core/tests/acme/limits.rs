@@ -7,6 +7,7 @@ use jaco_ingress_core::acme::{
 };
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::WallMs;
+use jaco_model::command::Command;
 use jaco_model::spec::{Challenge, SecretText};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -267,4 +268,21 @@ fn a_domain_that_caa_binds_to_the_production_account_is_not_rehearsed() {
     world.run_for(10_000);
     assert_eq!(world.ordered_at(), [Settings::PRODUCTION]);
     assert!(world.issued().is_some());
+}
+
+#[test]
+fn the_key_of_a_binding_makes_one_account() {
+    for (has_binding, n_accounts) in [(true, 1), (false, 2)] {
+        let mut world = World::new(DIRECTORY, &["n1"]);
+        world.settings.has_binding = has_binding;
+        let Command::Apply(mut blog) = deployment(&[("b.example", Challenge::Http)]) else {
+            unreachable!()
+        };
+        blog.spec.name = "blog".into();
+        blog.spec.acme_email = Some("blog@example".to_owned());
+        world.command(Command::Apply(blog)).unwrap();
+        world.run_for(60_000);
+        assert_eq!(world.state.acme_accounts.len(), n_accounts);
+        assert_eq!(world.audited("certificate_issued"), 2);
+    }
 }

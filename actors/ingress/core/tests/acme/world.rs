@@ -95,6 +95,7 @@ impl World {
             directory: directory.to_owned(),
             contact: "ops@example".to_owned(),
             skip_staging: false,
+            has_binding: false,
             providers: BTreeMap::from([(PROVIDER.to_owned(), Duration::from_secs(120))]),
             seed: 7,
             epoch: 0,
