@@ -86,6 +86,7 @@ async fn prepare(
         origin: Origin::default(),
         privileged,
     };
+    warnings.extend(jaco_state::budget_warnings(&state, &wish.spec, api.backend.now()));
     Ok((state, wish, warnings))
 }
 

@@ -25,9 +25,9 @@ pub use check::Violation;
 pub use query::{
     AcmeBudget, AcmeWish, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentStatus,
     LimitScope, RouteOf, Seats, ServiceCount, StatusOfDeployment, Wildcard, Wildcards, acme_budget,
-    acme_domains, certificate, certificates, dependency_met, deployment_status, eligible_nodes,
-    host_of, is_acme_due, is_converged, is_up_to_date, last_apply_at, last_failure, misplaced,
-    next_name_check, order_allowed_at, own_certificate_alarm, own_provider, owner_of,
+    acme_domains, budget_warnings, certificate, certificates, dependency_met, deployment_status,
+    eligible_nodes, host_of, is_acme_due, is_converged, is_up_to_date, last_apply_at, last_failure,
+    misplaced, next_name_check, order_allowed_at, own_certificate_alarm, own_provider, owner_of,
     route_of_path, routed_specs, routes_of_host, shown_fault, shown_instance, shown_state,
     target_hash, token_over_at, wanted_count,
 };

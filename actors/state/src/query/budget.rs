@@ -4,7 +4,9 @@
 use crate::State;
 use jaco_model::entity::{AcmeOrder, CaKind};
 use jaco_model::name::registered_domain;
-use jaco_model::{Millis, WallMs};
+use jaco_model::spec::{DeploymentSpec, TlsMode};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Time over which orders of an account are counted.
 pub(crate) const ORDERS_WINDOW: Millis = Millis::secs(3 * 3600);
@@ -75,6 +77,34 @@ pub fn order_allowed_at(
     .flatten()
     .max()
     .unwrap_or(now)
+}
+
+/// Warnings of registered domains for which a spec wants more certificates than are left this week.
+pub fn budget_warnings(state: &State, spec: &DeploymentSpec, now: WallMs) -> Vec<Fault> {
+    let secured = spec.routes.iter().filter(|route| route.tls != TlsMode::Off);
+    let wildcards: BTreeSet<_> = secured.filter_map(|it| it.domain.strip_prefix("*.")).collect();
+    let mut wanted: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for route in spec.routes.iter().filter(|route| route.tls == TlsMode::Auto) {
+        let name = route.domain.as_str();
+        let (label, parent) = name.split_once('.').unwrap_or_default();
+        let is_issued = state.certificates.get(name).is_some_and(|known| known.issued.is_some());
+        if !is_issued && (label == "*" || !wildcards.contains(parent)) {
+            wanted.entry(registered_domain(name)).or_default().insert(name);
+        }
+    }
+    let warning = |(domain, names): (&str, BTreeSet<&str>)| {
+        let mut times = certificates(state, domain, now);
+        for _ in &names {
+            times.push(free_at(&times, CERTIFICATES, CERTIFICATES_WINDOW).unwrap_or(now));
+        }
+        let last = times.pop().filter(|last| *last > now)?;
+        let message = format!(
+            "at Let's Encrypt, {domain} gets {CERTIFICATES} certificates a week, the last of these \
+             routes not before {last}; a route for *.{domain} needs only one"
+        );
+        Some(Fault::new(ErrorCode::TooManyRequests, message).with("domain", domain))
+    };
+    wanted.into_iter().filter_map(warning).collect()
 }
 
 /// When there is room for one more among these times, in order; `None` when there is now.

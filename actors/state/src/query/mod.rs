@@ -23,7 +23,7 @@ pub use acme::{
 };
 pub(crate) use acme::{is_token_over, wants_certificate};
 pub(crate) use address::IDLE_KEPT;
-pub use budget::{AcmeBudget, acme_budget, order_allowed_at};
+pub use budget::{AcmeBudget, acme_budget, budget_warnings, order_allowed_at};
 pub(crate) use budget::{CERTIFICATES_WINDOW, ORDERS_WINDOW};
 pub use certificate::{CertificateAlarm, CertificateStatus, own_certificate_alarm};
 pub use converged::is_converged;

@@ -286,3 +286,17 @@ fn the_key_of_a_binding_makes_one_account() {
         assert_eq!(world.audited("certificate_issued"), 2);
     }
 }
+
+#[test]
+fn more_names_than_a_week_allows_are_told_their_date() {
+    let warnings = |count: usize, other: &str| {
+        let names: Vec<String> = (0..count).map(|n| format!("n{n}.example.com")).collect();
+        let names = names.iter().map(String::as_str).chain([other]);
+        let routes: Vec<_> = names.map(|name| (name, Challenge::Http)).collect();
+        let Command::Apply(wish) = deployment(&routes) else { unreachable!() };
+        jaco_state::budget_warnings(&Default::default(), &wish.spec, WallMs(START))
+    };
+    assert!(warnings(40, "example.org").is_empty());
+    assert!(warnings(200, "*.example.com").is_empty());
+    assert!(warnings(200, "example.org")[0].message.contains("not before 2026-01-29"));
+}
