@@ -2,10 +2,12 @@
 //! two of them.
 
 const MASKED: u8 = 0x80;
+/// First byte of a close frame.
+const CLOSE: u8 = 0x88;
 /// `1001`, going away, in a close frame (5.5.1 and 7.4.1).
-const TO_CLIENT: &[u8] = &[0x88, 2, 0x03, 0xe9];
+const TO_CLIENT: &[u8] = &[CLOSE, 2, 0x03, 0xe9];
 /// As [`TO_CLIENT`], with the mask that a server expects; a mask of zeros changes nothing.
-const TO_SERVER: &[u8] = &[0x88, MASKED | 2, 0, 0, 0, 0, 0x03, 0xe9];
+const TO_SERVER: &[u8] = &[CLOSE, MASKED | 2, 0, 0, 0, 0, 0x03, 0xe9];
 
 /// Walks along one direction of a connection after its upgrade.
 #[derive(Debug, Default)]
@@ -13,6 +15,7 @@ pub struct Messages {
     head: Vec<u8>,
     /// Bytes of the payload that are still to come.
     left: u64,
+    is_closed: bool,
 }
 
 impl Messages {
@@ -29,9 +32,15 @@ impl Messages {
             bytes = rest;
             if let Some(length) = payload(&self.head) {
                 self.left = length;
+                self.is_closed |= self.head.first() == Some(&CLOSE);
                 self.head.clear();
             }
         }
+    }
+
+    /// Whether a close frame may follow: between two frames, and once.
+    pub fn may_close(&self) -> bool {
+        self.is_between() && !self.is_closed
     }
 
     /// Whether the next byte begins a frame.

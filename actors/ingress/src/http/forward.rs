@@ -271,6 +271,7 @@ impl Visit {
                 idle: options.timeouts.stream_idle.std(),
                 is_websocket: upgrade.is_websocket(),
                 phase: self.worker.phase.clone(),
+                is_retired: crew.retirement(at, self.worker.shared.clone()),
             };
             let beat = self.peer.pulse.begin();
             tokio::task::spawn_local(async move {

@@ -120,6 +120,17 @@ impl Crew {
         self.service.awaits_successor
     }
 
+    /// Returns a check whether the replica of this index has left the table by then.
+    pub(super) fn retirement(&self, at: usize, shared: Arc<Shared>) -> Box<dyn Fn() -> bool> {
+        let before = self.service.clone();
+        Box::new(move || {
+            let instance = before.endpoints.get(at).map(|endpoint| &endpoint.instance);
+            let table = shared.table.load();
+            let now = table.service(&before.deployment, &before.name);
+            now.is_none_or(|now| now.endpoints.iter().all(|it| Some(&it.instance) != instance))
+        })
+    }
+
     /// Where the replica of this index is.
     pub(super) fn address(&self, at: usize, port: u16) -> SocketAddr {
         let endpoint = self.service.endpoints.get(at);

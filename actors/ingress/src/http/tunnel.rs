@@ -21,6 +21,8 @@ pub(super) struct Terms {
     pub(super) is_websocket: bool,
     /// When the proxy ends.
     pub(super) phase: tokio::sync::watch::Receiver<Phase>,
+    /// Tells whether the replica has been taken out of service.
+    pub(super) is_retired: Box<dyn Fn() -> bool>,
 }
 
 /// One direction.
@@ -41,10 +43,21 @@ pub(super) async fn run(client: OnUpgrade, replica: Wire, terms: Terms) -> io::R
     let mut there = Lane::new(from_client, to_replica, terms.is_websocket, false);
     let mut back = Lane::new(from_replica, to_client, terms.is_websocket, true);
     let moved = Cell::new(0);
-    tokio::select! {
-        ended = async { tokio::try_join!(there.copy(&moved), back.copy(&moved)) } => {
-            return ended.map(|_| ());
+    let upstream = async {
+        there.copy(&moved).await?;
+        there.to.shutdown().await
+    };
+    let downstream = async {
+        let copied = back.copy(&moved).await;
+        // Most programs just exit at their stop signal.
+        if (terms.is_retired)() {
+            back.say_going_away().await?;
         }
+        copied?;
+        back.to.shutdown().await
+    };
+    tokio::select! {
+        ended = async { tokio::try_join!(upstream, downstream) } => return ended.map(|_| ()),
         () = silence(&moved, terms.idle) => return Err(io::ErrorKind::TimedOut.into()),
         () = Phase::stopping(terms.phase) => {}
     }
@@ -78,7 +91,7 @@ impl<F: AsyncRead, T: AsyncWrite> Lane<F, T> {
         loop {
             let count = self.from.read(&mut buffer).await?;
             if count == 0 {
-                return self.to.shutdown().await;
+                return Ok(());
             }
             self.is_writing = true;
             self.to.write_all(&buffer[..count]).await?;
@@ -93,11 +106,15 @@ impl<F: AsyncRead, T: AsyncWrite> Lane<F, T> {
 
     /// Ends the direction, between two messages with a word; then hears what is still to come.
     async fn part(&mut self) -> io::Result<()> {
-        let is_between = self.messages.as_ref().is_some_and(Messages::is_between);
-        if is_between && !self.is_writing {
-            self.to.write_all(going_away(self.to_client)).await?;
-        }
+        self.say_going_away().await?;
         self.to.shutdown().await?;
         tokio::io::copy(&mut self.from, &mut tokio::io::sink()).await.map(|_| ())
+    }
+
+    async fn say_going_away(&mut self) -> io::Result<()> {
+        if self.messages.take().is_some_and(|messages| messages.may_close()) && !self.is_writing {
+            self.to.write_all(going_away(self.to_client)).await?;
+        }
+        self.to.flush().await
     }
 }

@@ -176,3 +176,29 @@ async fn nobody_is_switched_who_did_not_ask() {
     let answers = talk(proxy.http, old.as_bytes(), usize::MAX).await;
     assert_eq!(answers.all[0].status(), 502, "{answers:?}");
 }
+
+#[tokio::test]
+async fn a_retired_replica_that_just_exits_is_told_as_going_away() {
+    let (normal, going_away) = (&b"\x88\x02\x03\xe8"[..], &b"\x88\x02\x03\xe9"[..]);
+    let proxy = Proxy::start(|_| {});
+    for (is_retired, last, heard) in
+        [(true, &b""[..], going_away), (true, normal, normal), (false, b"", b"")]
+    {
+        let service = scripted("127.0.0.1:0", move |mut stream| async move {
+            read_head(&mut stream).await;
+            stream.write_all(AGREED.as_bytes()).await.unwrap();
+            exactly(&mut stream, b"exit").await;
+            stream.write_all(last).await.unwrap();
+        })
+        .await;
+        let mut client = serve(&proxy, service.port()).await;
+        client.write_all(ASK.as_bytes()).await.unwrap();
+        read_head(&mut client).await;
+        if is_retired {
+            proxy.serve(table(&[], service.port(), |_| {}));
+        }
+        client.write_all(b"exit").await.unwrap();
+        exactly(&mut client, heard).await;
+        assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+    }
+}
