@@ -108,8 +108,8 @@ impl<'c> Chain<'c> {
 
     fn users(&mut self, list: &str) -> Understood {
         if password_file(&list.replace(',', "\n")).is_err() {
-            let way = "`htpasswd -nB NAME` makes one; write each $ twice";
-            return Err(format!("basicauth.users needs bcrypt hashes, not MD5 or SHA-1 ({way})"));
+            let way = "`htpasswd -nB NAME | sed 's/[$]/$$/g'` prints one for a compose file";
+            return Err(format!("basicauth.users needs bcrypt hashes, not apr1 or SHA-1 ({way})"));
         }
         self.keys.set_list(&["basic_auth", "users"], split(list))
     }
