@@ -78,10 +78,10 @@ impl Call {
         }
     }
 
-    /// The same call without the usual time limit, if it moves content between nodes.
+    /// The same call for work that may move gigabytes: it is waited for while the daemon answers others.
     #[must_use]
-    pub(crate) fn slow_if(self, is_slow: bool) -> Call {
-        Call { is_slow, ..self }
+    pub(crate) fn slow(self) -> Call {
+        Call { is_slow: true, ..self }
     }
 
     fn uri(&self) -> String {
@@ -204,11 +204,15 @@ impl Client {
             .header("Idempotency-Key", key)
             .body(body)
             .map_err(|error| Failure::internal(error.to_string()))?;
-        let limit = if call.is_slow { Duration::MAX } else { self.limit };
-        let answer = match timeout(limit, sender.send_request(request)).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return Err(self.broken(&error.to_string())),
-            Err(_) => return Err(self.silent()),
+        let mut sent = std::pin::pin!(sender.send_request(request));
+        let answer = loop {
+            match timeout(self.limit, &mut sent).await {
+                Ok(answer) => break answer.map_err(|error| self.broken(&error.to_string()))?,
+                Err(_) if call.is_slow => {
+                    _ = Box::pin(self.once(&Call::get("/v1/version"), key)).await?
+                }
+                Err(_) => return Err(self.silent()),
+            }
         };
         if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(answer).await) }
     }

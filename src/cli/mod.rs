@@ -3,9 +3,11 @@
 mod args;
 mod build;
 mod client;
+mod docker;
 mod failed_revision;
 mod failure;
 mod globals;
+mod logins;
 mod manifest;
 mod origin;
 mod output;

@@ -1,8 +1,9 @@
 //! Sends project files and the values of secrets and configs to the daemon's content store.
 
-use super::Failure;
 use super::client::{Call, Client};
+use super::docker::Docker;
 use super::manifest::{Checked, read_object};
+use super::{Failure, logins};
 use jaco_content::Excludes;
 use jaco_manifest::node::Node;
 use jaco_manifest::{Loaded, Problem, Reason, UploadSource};
@@ -19,11 +20,11 @@ pub(crate) fn content(client: &Client, bytes: impl Read) -> Result<ContentId, Fa
         chunks.push(client.call::<ContentView>(&Call::post_bytes("/v1/content/chunks", chunk))?.id);
     }
     Ok(client
-        .call::<ContentView>(&Call::post("/v1/content", &ContentRequest { chunks }).slow_if(true))?
+        .call::<ContentView>(&Call::post("/v1/content", &ContentRequest { chunks }).slow())?
         .id)
 }
 
-/// Uploads all that a deployment mounts, and returns the documents that refer to it.
+/// Uploads all that a deployment mounts, and returns the documents with the caller's side of them.
 pub(crate) fn project(
     client: &Client,
     checked: &Checked,
@@ -32,6 +33,10 @@ pub(crate) fn project(
     let (mut documents, mut faults) = (checked.documents.clone(), Vec::new());
     let Some(project) = &mut documents.project else { return Ok(documents) };
     project.volumes = volumes;
+    let services = checked.outcome.spec.iter().flat_map(|spec| spec.services.values());
+    let images = services.map(|it| it.container.image.as_str()).collect();
+    project.images = Docker { client, host: None }.images(&images);
+    project.logins = logins::find(client, &images);
     for (name, upload) in &checked.outcome.uploads {
         let bytes = match &upload.source {
             UploadSource::Object(source) => read_object(&checked.loaded, source),

@@ -1,25 +1,26 @@
 //! What the API asks of the daemon, answered from other threads.
 
 use crate::daemon::config::{self, Config};
+use crate::daemon::content::Content;
 use crate::daemon::hub::{Boards, overloaded};
 use crate::daemon::join::Joined;
 use crate::daemon::overlay::forwarders;
 use crate::daemon::{inventory, why};
 use jaco_api::{
     Admission, Asker, Backend, BoxFuture, Contacts, Inventory, InventoryRequest, LogQuery,
-    LogStream, Membership, ResolvedImage,
+    LogStream, Membership,
 };
 use jaco_content::Store;
+use jaco_images::Images;
 use jaco_ingress::acme::Resolvers;
 use jaco_kit::Clock;
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;
-use jaco_model::spec::PullPolicy;
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{ErrorCode, Fault, InstanceId, NodeId, NodeName, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
@@ -57,7 +58,7 @@ pub(crate) struct DaemonBackend {
     requests: mpsc::Sender<Request>,
     boards: Boards,
     engine: Arc<OnceLock<DriverHandle>>,
-    content: Arc<Store>,
+    content: Content,
     clock: Clock,
     admission: Admission,
     dns_providers: Vec<String>,
@@ -76,7 +77,7 @@ impl DaemonBackend {
         requests: mpsc::Sender<Request>,
         boards: Boards,
         engine: Arc<OnceLock<DriverHandle>>,
-        content: Arc<Store>,
+        content: Content,
         clock: Clock,
         config: &Config,
         file: Option<PathBuf>,
@@ -129,11 +130,6 @@ pub(crate) fn ask<R, T: Send + 'static>(
 pub(crate) fn stopping() -> Fault {
     Fault::new(ErrorCode::NoLeader, "the daemon is stopping; it is not known what was written")
         .with("outcome", "unknown")
-}
-
-/// The engine was asked before it ever answered.
-pub(crate) fn engine_away() -> Fault {
-    Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer").with("op", "connect")
 }
 
 impl Backend for DaemonBackend {
@@ -193,27 +189,12 @@ impl Backend for DaemonBackend {
         ask(&self.requests, |answer| Request::Propose(Box::new(envelope), answer))
     }
 
-    fn resolve_image(
-        &self,
-        reference: String,
-        policy: PullPolicy,
-        platform: Option<String>,
-    ) -> BoxFuture<Result<ResolvedImage, Fault>> {
-        let engine = self.engine();
-        Box::pin(async move {
-            let engine = engine.ok_or_else(engine_away)?;
-            let found = engine.resolve_image(&reference, policy, platform.as_deref()).await;
-            let found = found.map_err(|fault| {
-                Fault::new(ErrorCode::ImagePullFailed, format!("{reference}: {}", fault.message))
-                    .with("image", &reference)
-                    .with("reason", fault.reason.as_str())
-            })?;
-            Ok(ResolvedImage { pin: found.pin, warning: found.warning })
-        })
+    fn images(&self) -> Result<&Images, Fault> {
+        Ok(&self.content.images)
     }
 
     fn content(&self) -> Result<&Store, Fault> {
-        Ok(&self.content)
+        Ok(&self.content.store)
     }
 
     fn inventory(
@@ -273,11 +254,6 @@ impl Backend for DaemonBackend {
         }
         let engine = self.engine.get().cloned();
         crate::daemon::logs::stream(engine, instance, host, query)
-    }
-
-    fn pull(&self, instance: &InstanceId) -> Option<String> {
-        let progress = self.engine.get()?.pulls().progress(instance)?;
-        Some(format!("{}/{} layers", progress.layers_done, progress.layers_total))
     }
 
     fn dns_providers(&self) -> Vec<String> {

@@ -110,7 +110,7 @@ pub(crate) struct Frame<'a> {
     pub(crate) supervisor: &'a Supervisor,
     pub(crate) boards: &'a Boards,
     pub(crate) engine: &'a Arc<OnceLock<DriverHandle>>,
-    pub(crate) content: &'a Arc<jaco_content::Store>,
+    pub(crate) content: &'a super::content::Content,
     /// The inbox for peers' requests.
     pub(crate) requests: &'a mpsc::Sender<PeerRequest>,
     /// Whether it opens ports at all.
@@ -238,7 +238,8 @@ fn start_engine(
     let config = EngineConfig {
         docker_host: frame.config.docker_host.clone(),
         files: frame.config.data_dir.join("files"),
-        content: Some(Arc::new(crate::daemon::content::ForEngine(frame.content.clone()))),
+        content: Some(Arc::new(frame.content.clone())),
+        images: Some(frame.content.images.clone()),
     };
     let engine = Driver::spawn(config, cluster, move |input| post(&mailbox, input));
     // Set once: a daemon becomes a member once in its life.

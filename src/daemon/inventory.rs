@@ -1,11 +1,11 @@
 //! The volumes and paths that a host has, for an apply that looks for existing data.
 
-use crate::daemon::backend::engine_away;
 use crate::daemon::cluster::internal;
 use crate::daemon::hub::Boards;
 use jaco_api::{BoxFuture, Inventory, InventoryRequest};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime::Engine;
+use jaco_runtime::engine_away;
 use jaco_wire::peer::Method;
 use std::time::Duration;
 

@@ -68,7 +68,7 @@ const INSTALL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Hands what peers send to the parts of this daemon. Called on the transport's thread.
 struct Ear {
-    content: Arc<jaco_content::Store>,
+    content: super::content::Content,
     raft: Mailbox<Input>,
     requests: mpsc::Sender<PeerRequest>,
     engine: Arc<OnceLock<DriverHandle>>,
@@ -112,9 +112,10 @@ impl Handler for Ear {
     ) -> futures_util::future::BoxFuture<'static, Result<Vec<u8>, String>> {
         let (requests, content, driver) =
             (self.requests.clone(), self.content.clone(), self.engine.clone());
-        // The first two need nothing of the main thread.
+        // The first three need nothing of the main thread.
         let answer: BoxFuture<_> = match method {
-            Method::Content => Box::pin(async move { Ok(content.serve(&payload).await?) }),
+            Method::Content => Box::pin(async move { Ok(content.store.serve(&payload).await?) }),
+            Method::Images => Box::pin(async move { content.images.serve(&payload).await }),
             Method::Inventory => Box::pin(async move {
                 super::inventory::serve(driver.get().and_then(DriverHandle::engine), &payload).await
             }),
@@ -229,7 +230,7 @@ pub(crate) struct Surroundings {
     pub(crate) raft: Mailbox<Input>,
     pub(crate) requests: mpsc::Sender<PeerRequest>,
     pub(crate) engine: Arc<OnceLock<DriverHandle>>,
-    pub(crate) content: Arc<jaco_content::Store>,
+    pub(crate) content: super::content::Content,
 }
 
 /// The network cannot be used.

@@ -83,7 +83,7 @@ struct Daemon {
     supervisor: Supervisor,
     boards: Boards,
     engine: Arc<OnceLock<DriverHandle>>,
-    content: Arc<jaco_content::Store>,
+    content: super::content::Content,
     /// Where the API's threads and tasks of this one send what they want.
     requests: mpsc::Sender<Request>,
     /// Where peers' requests go.
@@ -110,7 +110,7 @@ async fn serve(
     let (peer_requests, peer_inbox) = mpsc::channel(PEER_REQUESTS_MAX);
     let boards = Boards::default();
     let engine = Arc::new(OnceLock::new());
-    let content = super::content::start(&config, boards.clone(), requests.clone());
+    let content = super::content::start(&config, &boards, &requests, engine.clone());
     let stop = options.stop.take();
     let ready = options.ready.take();
     let backend = DaemonBackend::new(

@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Refusal};
 use crate::change::{body, unexpected_reply};
 use crate::look::status_word;
+use crate::pins::Pins;
 use crate::server::{Api, Request};
 use crate::{Membership, inventory, project};
 use actix_web::HttpResponse;
@@ -10,8 +11,8 @@ use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
 use jaco_manifest::{Input, Outcome, PathKind, Problems, Site, parse_document_of};
 use jaco_model::command::{ApplyDeployment, Command, Reply};
-use jaco_model::entity::{Documents, ImagePin, Origin};
-use jaco_model::spec::{DeploymentSpec, FailureAction, PullPolicy, ServiceSpec};
+use jaco_model::entity::{Documents, Origin};
+use jaco_model::spec::{DeploymentSpec, FailureAction, ServiceSpec};
 use jaco_model::view::{
     AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, Warning,
 };
@@ -20,7 +21,6 @@ use jaco_model::{
 };
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-
 use std::sync::Arc;
 
 /// Largest document, in bytes.
@@ -30,7 +30,8 @@ const DOCUMENT_MAX: usize = 4 * 1024 * 1024;
 pub(crate) async fn apply(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
     let wanted: ApplyRequest = body(&bytes)?;
     let started = api.backend.now();
-    let (state, mut wish, warnings) = prepare(&api, wanted.documents, wanted.resolve_image).await?;
+    let Prepared { state, mut wish, pins, mut warnings } =
+        prepare(&api, wanted.documents, wanted.resolve_image).await?;
     if wanted.no_rollback {
         wish.spec.services.values_mut().for_each(pause_on_failure);
     }
@@ -41,9 +42,18 @@ pub(crate) async fn apply(api: Data<Api>, request: Request, bytes: Bytes) -> Ans
     for content in wish.spec.files().map(|file| &file.content).collect::<BTreeSet<_>>() {
         api.backend.content()?.replicate(content).await?;
     }
+    warnings.extend(pins.share(&api, &request, &wish.spec).await?);
     let deployment = wish.spec.name.clone();
     let reply = api.propose(&request, Command::Apply(Box::new(wish))).await?;
     Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
+}
+
+/// An apply that is ready to be proposed or previewed.
+struct Prepared {
+    state: Arc<State>,
+    wish: ApplyDeployment,
+    pins: Pins,
+    warnings: Vec<Warning>,
 }
 
 /// Compiles the documents for this cluster, and pins their files and images.
@@ -51,7 +61,7 @@ async fn prepare(
     api: &Api,
     documents: DocumentsRequest,
     resolve: ResolveImage,
-) -> Answer<(Arc<State>, ApplyDeployment, Vec<Warning>)> {
+) -> Answer<Prepared> {
     let project = documents.project.clone().unwrap_or_default();
     // An older state could pin a secret from before its rotation. Without a leader, `plan` still answers.
     let me = match api.backend.membership().borrow().clone() {
@@ -68,12 +78,13 @@ async fn prepare(
     project::pin_files(&state, &mut spec, &project)?;
     warnings.extend(project::warnings(&state, &spec, &site));
     warnings.extend(inventory::follow_data(api, &state, &mut spec, &project, home).await?);
-    let images = pin_images(api, &state, &spec, resolve, &mut warnings).await.map_err(|fault| {
-        let is_built =
-            fault.detail("service").is_some_and(|name| built.contains(&ServiceName::new(name)));
-        if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
-    })?;
-    warnings.extend(across_nodes(&state, &images));
+    let pins =
+        Pins::resolve(api, &state, &spec, resolve, project.clone()).await.map_err(|fault| {
+            let is_built =
+                fault.detail("service").is_some_and(|name| built.contains(&ServiceName::new(name)));
+            if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
+        })?;
+    warnings.extend(pins.warnings());
     let documents = Documents {
         compose: project::without_secrets(documents.compose, &spec),
         jaco: documents.jaco,
@@ -81,31 +92,13 @@ async fn prepare(
     let wish = ApplyDeployment {
         spec,
         documents,
-        images,
+        images: pins.by_service(),
         expected_revision: None,
         origin: Origin::default(),
         privileged,
     };
     warnings.extend(jaco_state::budget_warnings(&state, &wish.spec, api.backend.now()));
-    Ok((state, wish, warnings))
-}
-
-/// A warning for a cluster of several nodes: an image that came from no registry is where it was
-/// made.
-fn across_nodes(state: &State, images: &BTreeMap<ServiceName, ImagePin>) -> Vec<Warning> {
-    if state.nodes.len() < 2 {
-        return Vec::new();
-    }
-    let mut warnings = Vec::new();
-    let local: BTreeSet<&str> =
-        images.values().filter(|pin| pin.local).map(|pin| pin.reference.as_str()).collect();
-    for reference in local {
-        let message = format!(
-            "{reference} was not found in a registry; every node's engine must have the same image"
-        );
-        warnings.push(Fault::new(ErrorCode::ImagePullFailed, message).with("image", reference));
-    }
-    warnings
+    Ok(Prepared { state, wish, pins, warnings })
 }
 
 fn pause_on_failure(service: &mut ServiceSpec) {
@@ -117,7 +110,8 @@ fn pause_on_failure(service: &mut ServiceSpec) {
 /// `POST /v1/plan`
 pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> Answer<HttpResponse> {
     let wanted: PlanRequest = body(&bytes)?;
-    let (state, wish, warnings) = prepare(&api, wanted.documents, wanted.resolve_image).await?;
+    let Prepared { state, wish, warnings, .. } =
+        prepare(&api, wanted.documents, wanted.resolve_image).await?;
     let without = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let mut view = api.backend.plan(&state, wish, without)?;
     view.warnings.extend(warnings);
@@ -212,67 +206,6 @@ fn parse(documents: &DocumentsRequest) -> Answer<(Node, Option<Node>)> {
     }
     let overlay = parse_document_of(&documents.jaco, &FILES, FileId(1)).map_err(refused)?;
     Ok((compose, Some(overlay)))
-}
-
-/// Pins the image of every service, each reference once.
-pub(crate) async fn pin_images(
-    api: &Api,
-    state: &State,
-    spec: &DeploymentSpec,
-    resolve: ResolveImage,
-    warnings: &mut Vec<Warning>,
-) -> Result<BTreeMap<ServiceName, ImagePin>, Fault> {
-    let current = state.current(&spec.name);
-    let known = |service: &ServiceSpec| {
-        let pin = current.and_then(|record| record.images.get(&service.name));
-        pin.filter(|pin| pin.reference == service.container.image).cloned()
-    };
-    let mut pins = BTreeMap::new();
-    let mut looked_up: BTreeMap<(String, PullPolicy, Option<String>), ImagePin> = BTreeMap::new();
-    for service in spec.services.values() {
-        let old = known(service);
-        if let (Some(pin), ResolveImage::Changed | ResolveImage::Never) = (&old, resolve) {
-            pins.insert(service.name.clone(), pin.clone());
-            continue;
-        }
-        let container = &service.container;
-        let policy = match resolve {
-            ResolveImage::Never => PullPolicy::Never,
-            ResolveImage::Always | ResolveImage::Changed => container.pull_policy,
-        };
-        let key = (container.image.clone(), policy, container.platform.clone());
-        let pin = match looked_up.get(&key) {
-            Some(pin) => pin.clone(),
-            None => look_up(api, &key, old, service, warnings).await?,
-        };
-        looked_up.insert(key, pin.clone());
-        pins.insert(service.name.clone(), pin);
-    }
-    Ok(pins)
-}
-
-/// Asks the engine or its registry; an unchanged reference survives a registry that is away.
-async fn look_up(
-    api: &Api,
-    (reference, policy, platform): &(String, PullPolicy, Option<String>),
-    old: Option<ImagePin>,
-    service: &ServiceSpec,
-    warnings: &mut Vec<Warning>,
-) -> Result<ImagePin, Fault> {
-    let looked_up = api.backend.resolve_image(reference.clone(), *policy, platform.clone()).await;
-    let (pin, warning) = match (looked_up, old) {
-        (Ok(resolved), _) => (resolved.pin, resolved.warning),
-        (Err(fault), Some(pin)) if fault.detail("reason") == Some("network") => {
-            let warning = format!("{}; keeping {}", fault.message, pin.digest);
-            (pin, Some(warning))
-        }
-        (Err(fault), _) => return Err(fault.with("service", &service.name)),
-    };
-    if let Some(message) = warning {
-        let message = format!("services.{}.image: {message}", service.name);
-        warnings.push(Fault::new(ErrorCode::ImagePullFailed, message).with("image", reference));
-    }
-    Ok(pin)
 }
 
 /// The answer of `apply` and `rollback`.

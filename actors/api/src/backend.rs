@@ -2,13 +2,12 @@
 
 use futures_util::Stream;
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
-use jaco_model::entity::{ImagePin, Instance};
-use jaco_model::spec::PullPolicy;
+use jaco_model::entity::Instance;
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, LogLine, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{Fault, Identity, InstanceId, NodeId, NodeName, WallMs};
+use jaco_model::{Fault, Identity, NodeId, NodeName, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -41,16 +40,7 @@ pub enum Membership {
     },
 }
 
-/// An image that was looked up.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResolvedImage {
-    /// The pin.
-    pub pin: ImagePin,
-    /// What the user should know, such as that the registry could not be asked.
-    pub warning: Option<String>,
-}
-
-/// Which log lines are wanted.
+/// The log lines that are wanted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogQuery {
     /// Go on with new lines.
@@ -123,13 +113,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Writes a command and answers once it is durable and applied.
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>>;
 
-    /// Looks an image reference up.
-    fn resolve_image(
-        &self,
-        reference: String,
-        policy: PullPolicy,
-        platform: Option<String>,
-    ) -> BoxFuture<Result<ResolvedImage, Fault>>;
+    /// The images of the cluster.
+    fn images(&self) -> Result<&jaco_images::Images, Fault>;
 
     /// This node's content store.
     fn content(&self) -> Result<&jaco_content::Store, Fault>;
@@ -154,9 +139,6 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Log lines of one instance.
     fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream;
-
-    /// How far the pull is that an instance waits for, in a few words.
-    fn pull(&self, instance: &InstanceId) -> Option<String>;
 
     /// What this node counts, as text for Prometheus; `None` when that is switched off.
     fn metrics(&self) -> Option<String>;

@@ -19,6 +19,7 @@ mod change;
 mod content;
 mod detail;
 mod door;
+mod images;
 #[cfg(test)]
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
@@ -31,7 +32,9 @@ mod networks;
 mod nodes;
 mod objects;
 mod openapi;
+mod pins;
 mod project;
+mod registries;
 mod route;
 mod rows;
 mod server;
@@ -45,9 +48,7 @@ mod wait;
 mod why;
 
 pub use admission::Admission;
-pub use backend::{
-    Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership, ResolvedImage,
-};
+pub use backend::{Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership};
 pub use caller::Caller;
 pub use certs::own_end;
 pub use door::{Doorkeeper, serve_door};

@@ -5,7 +5,7 @@ use crate::change::body;
 use crate::server::{Api, Request};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path};
-use jaco_model::command::{Command, ResourceChange};
+use jaco_model::command::ResourceChange;
 use jaco_model::entity::{ClusterNetwork, Scope};
 use jaco_model::view::{ClusterNetworkView, RemovedView};
 use jaco_state::State;
@@ -20,11 +20,7 @@ pub(crate) async fn create(api: Data<Api>, request: Request, bytes: Bytes) -> An
     api.member()?;
     let network: ClusterNetwork = body(&bytes)?;
     let name = network.name.clone();
-    api.propose(
-        &request,
-        Command::ChangeResource { change: ResourceChange::CreateNetwork(network) },
-    )
-    .await?;
+    api.change(&request, ResourceChange::CreateNetwork(network)).await?;
     Ok(HttpResponse::Ok().json(views(&*api.state()?).find(|it| it.name == name)))
 }
 
@@ -36,11 +32,7 @@ pub(crate) async fn remove(
 ) -> Answer<HttpResponse> {
     api.member()?;
     let name = name.into_inner();
-    api.propose(
-        &request,
-        Command::ChangeResource { change: ResourceChange::RemoveNetwork(name.clone()) },
-    )
-    .await?;
+    api.change(&request, ResourceChange::RemoveNetwork(name.clone())).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 

@@ -6,7 +6,7 @@ use crate::server::{Api, Request};
 use actix_web::dev::Payload;
 use actix_web::web::{Bytes, Data, Query};
 use actix_web::{FromRequest, HttpRequest, HttpResponse};
-use jaco_model::command::{Command, ResourceChange};
+use jaco_model::command::ResourceChange;
 use jaco_model::entity::{Object, ObjectKey};
 use jaco_model::spec::{OBJECT_MAX, ObjectKind};
 use jaco_model::view::{ObjectRequest, ObjectView, RemovedView};
@@ -78,7 +78,7 @@ pub(crate) async fn create(
 ) -> Answer<HttpResponse> {
     let ObjectRequest { content, labels, .. } = accept(&api, &bytes).await?;
     let change = ResourceChange::CreateObject { key: named.key.clone(), content, labels };
-    api.propose(&request, Command::ChangeResource { change }).await?;
+    api.change(&request, change).await?;
     inspect(api, named).await
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn rotate(
 ) -> Answer<HttpResponse> {
     let ObjectRequest { content, no_roll, .. } = accept(&api, &bytes).await?;
     let change = ResourceChange::RotateObject { key: named.key.clone(), content, roll: !no_roll };
-    api.propose(&request, Command::ChangeResource { change }).await?;
+    api.change(&request, change).await?;
     inspect(api, named).await
 }
 
@@ -103,11 +103,7 @@ pub(crate) async fn remove(
 ) -> Answer<HttpResponse> {
     api.member()?;
     let name = key.name.clone();
-    api.propose(
-        &request,
-        Command::ChangeResource { change: ResourceChange::RemoveObject { key, force } },
-    )
-    .await?;
+    api.change(&request, ResourceChange::RemoveObject { key, force }).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 

@@ -6,11 +6,12 @@ use crate::caller::Caller;
 use crate::leaves::Leaves;
 use crate::{apply, certs, change, logs, look, metrics, nodes, openapi, route};
 use crate::{content, networks, objects, settings, upkeep, wait, why};
+use crate::{images, registries};
 use actix_web::dev::{Payload, Server};
 use actix_web::web::{self, Data};
 use actix_web::{App, FromRequest, HttpRequest, HttpServer};
 use jaco_kit::Seeds;
-use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::command::{Command, Envelope, Reply, ResourceChange};
 use jaco_model::{ErrorCode, Fault, RequestId};
 use jaco_state::State;
 use std::future::{Ready, ready};
@@ -75,6 +76,13 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/cluster/networks/{name}", delete().to(networks::remove))
         .route("/v1/content/chunks", post().to(content::add_chunk))
         .route("/v1/content", post().to(content::add))
+        .route("/v1/images", get().to(images::list))
+        .route("/v1/images", post().to(images::push))
+        .route("/v1/images/prune", post().to(images::prune))
+        .route("/v1/images/{name}", delete().to(images::remove))
+        .route("/v1/registries", get().to(registries::list))
+        .route("/v1/registries", post().to(registries::login))
+        .route("/v1/registries/logout", post().to(registries::logout))
         .route("/v1/configs/{name}/value", get().to(objects::value))
         .route("/v1/status", get().to(look::status))
         .route("/v1/nodes", get().to(nodes::nodes))
@@ -167,6 +175,11 @@ impl Api {
         };
         Ok(self.backend.propose(envelope).await?)
     }
+
+    /// Changes a resource in the caller's name.
+    pub(crate) async fn change(&self, request: &Request, change: ResourceChange) -> Answer<()> {
+        self.propose(request, Command::ChangeResource { change }).await.map(drop)
+    }
 }
 
 /// An answer from an older state would deny what was acknowledged before the restart.
@@ -191,6 +204,13 @@ pub(crate) struct Request {
     pub(crate) id: RequestId,
 }
 
+impl Request {
+    /// A request of the same caller, for a further command that does no harm when repeated.
+    pub(crate) fn another(&self) -> Answer<Request> {
+        Ok(Request { caller: self.caller.clone(), id: random_id()? })
+    }
+}
+
 impl FromRequest for Request {
     type Error = Refusal;
     type Future = Ready<Result<Request, Refusal>>;
@@ -201,13 +221,17 @@ impl FromRequest for Request {
     }
 }
 
+fn random_id() -> Answer<RequestId> {
+    let drawn = Seeds.id().map_err(|error| {
+        Fault::new(ErrorCode::Internal, format!("the kernel gives no randomness: {error}"))
+    })?;
+    Ok(RequestId(drawn))
+}
+
 /// The client's idempotency key: 32 hex digits.
 fn request_id(request: &HttpRequest) -> Answer<RequestId> {
     let Some(key) = request.headers().get("Idempotency-Key") else {
-        let drawn = Seeds.id().map_err(|error| {
-            Fault::new(ErrorCode::Internal, format!("the kernel gives no randomness: {error}"))
-        })?;
-        return Ok(RequestId(drawn));
+        return random_id();
     };
     let parsed = key.to_str().ok().filter(|key| key.len() == 32).and_then(|key| key.parse().ok());
     parsed.ok_or_else(|| {

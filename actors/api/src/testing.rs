@@ -1,16 +1,13 @@
 //! A daemon that is not in a cluster, for tests of routes and refusals.
 
-use crate::backend::{
-    Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership, ResolvedImage,
-};
+use crate::backend::{Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership};
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;
-use jaco_model::spec::PullPolicy;
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{ErrorCode, Fault, InstanceId, NodeName, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeName, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,13 +76,8 @@ impl Backend for Unborn {
         refused()
     }
 
-    fn resolve_image(
-        &self,
-        _: String,
-        _: PullPolicy,
-        _: Option<String>,
-    ) -> BoxFuture<Result<ResolvedImage, Fault>> {
-        refused()
+    fn images(&self) -> Result<&jaco_images::Images, Fault> {
+        Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster"))
     }
 
     fn content(&self) -> Result<&jaco_content::Store, Fault> {
@@ -110,10 +102,6 @@ impl Backend for Unborn {
 
     fn logs(&self, _: &Instance, _: &str, _: LogQuery) -> LogStream {
         Box::pin(futures_util::stream::empty())
-    }
-
-    fn pull(&self, _: &InstanceId) -> Option<String> {
-        None
     }
 
     fn dns_providers(&self) -> Vec<String> {

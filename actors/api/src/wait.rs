@@ -290,7 +290,9 @@ impl Watcher {
                 InstanceState::Failed => view.failed += 1,
                 other => {
                     let host = jaco_state::host_of(state, &instance.node);
-                    let pull = self.api.backend.pull(&instance.id);
+                    let images =
+                        self.api.backend.images().ok().filter(|_| other == InstanceState::Pulling);
+                    let pull = images.and_then(|it| it.progress(instance));
                     let pull = pull.map(|pull| format!(" ({pull})")).unwrap_or_default();
                     let lost = other == InstanceState::Lost;
                     let waits = replica.waiting.as_ref().filter(|_| lost);

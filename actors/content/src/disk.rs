@@ -12,6 +12,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+const RESERVE: u64 = 1 << 30;
+const SMALL: u64 = 128 << 10;
+
 /// The two directories of the store.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,6 +51,7 @@ impl Disk {
         let id = id_of(self.keys.hasher().update(bytes));
         // Read, not only looked for: an upload repairs a damaged copy.
         if self.read(Area::Chunks, &id).is_err() || !self.touch(Area::Chunks, &id) {
+            self.check_space(bytes.len() as u64)?;
             self.write(Area::Chunks, &id, bytes)?;
         }
         Ok(id)
@@ -59,8 +63,26 @@ impl Disk {
         for chunk in chunks {
             hasher.update(&self.read(Area::Chunks, chunk)?);
         }
-        let (id, lines) =
-            (id_of(&hasher), chunks.iter().map(ContentId::as_str).collect::<Vec<_>>());
+        self.write_index(id_of(&hasher), chunks)
+    }
+
+    /// Stores content that arrives in pieces of any size.
+    pub(crate) fn add(
+        &self,
+        pieces: impl Iterator<Item = io::Result<Vec<u8>>>,
+    ) -> Result<ContentId> {
+        let (mut hasher, mut chunks) = (self.keys.hasher(), Vec::new());
+        for chunk in crate::chunks(Reader { pieces: pieces.fuse(), current: io::Cursor::default() })
+        {
+            let chunk = chunk?;
+            hasher.update(&chunk);
+            chunks.push(self.add_chunk(&chunk)?);
+        }
+        self.write_index(id_of(&hasher), &chunks)
+    }
+
+    fn write_index(&self, id: ContentId, chunks: &[ContentId]) -> Result<ContentId> {
+        let lines: Vec<_> = chunks.iter().map(ContentId::as_str).collect();
         self.write(Area::Indexes, &id, lines.join("\n").as_bytes())?;
         Ok(id)
     }
@@ -82,11 +104,11 @@ impl Disk {
 
     /// The plaintext of content, one chunk in memory at a time.
     pub(crate) fn reader(&self, id: &ContentId) -> Result<impl Read + use<'_>> {
-        Ok(Reader {
-            disk: self,
-            chunks: self.index(id)?.into_iter(),
-            current: io::Cursor::default(),
-        })
+        let pieces = self
+            .index(id)?
+            .into_iter()
+            .map(|it| self.read(Area::Chunks, &it).map_err(io::Error::other));
+        Ok(Reader { pieces, current: io::Cursor::default() })
     }
 
     /// Decrypts a file. A damaged one is removed, so that it is fetched again.
@@ -109,13 +131,27 @@ impl Disk {
     /// Stores a peer's file, if it opens.
     pub(crate) fn write_sealed(&self, area: Area, id: &ContentId, sealed: &[u8]) -> Result<()> {
         self.open(area, id, sealed)?;
+        self.check_space(sealed.len() as u64)?;
         Ok(write_durably(&self.path(area, id)?, sealed)?)
     }
 
     /// Marks a file as just used. Returns whether it is there.
     pub(crate) fn touch(&self, area: Area, id: &ContentId) -> bool {
-        self.path(area, id)
-            .is_ok_and(|path| File::open(path).and_then(|file| file.set_modified(now())).is_ok())
+        self.set_age(area, id, Duration::ZERO)
+    }
+
+    /// Marks content as last used `age` ago.
+    pub(crate) fn backdate(&self, id: &ContentId, age: Duration) {
+        for chunk in self.index(id).unwrap_or_default() {
+            self.set_age(Area::Chunks, &chunk, age);
+        }
+        self.set_age(Area::Indexes, id, age);
+    }
+
+    fn set_age(&self, area: Area, id: &ContentId, age: Duration) -> bool {
+        self.path(area, id).is_ok_and(|path| {
+            File::open(path).and_then(|file| file.set_modified(now() - age)).is_ok()
+        })
     }
 
     /// Removes what `live` does not need and nobody has touched for `age`.
@@ -156,6 +192,23 @@ impl Disk {
         Ok(())
     }
 
+    /// Refuses to take the space that the raft log on the same disk needs. Secrets and other small
+    /// content always pass.
+    pub(crate) fn check_space(&self, bytes: u64) -> Result<()> {
+        let disk = self.root.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+        match disk.map(|it| it.f_bavail * it.f_frsize) {
+            Some(free) if bytes >= SMALL && free < bytes.saturating_add(RESERVE) => {
+                let message = format!(
+                    "{} has {} MiB free, and 1 GiB must stay free",
+                    self.root.display(),
+                    free >> 20
+                );
+                Err(io::Error::new(io::ErrorKind::StorageFull, message).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The used share of the store's file system, in percent.
     pub(crate) fn usage(&self) -> u64 {
         rustix::fs::statvfs(&self.root)
@@ -183,18 +236,16 @@ impl Disk {
     }
 }
 
-struct Reader<'a> {
-    disk: &'a Disk,
-    chunks: std::vec::IntoIter<ContentId>,
+struct Reader<I> {
+    pieces: I,
     current: io::Cursor<Vec<u8>>,
 }
 
-impl Read for Reader<'_> {
+impl<I: Iterator<Item = io::Result<Vec<u8>>>> Read for Reader<I> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.current.position() == self.current.get_ref().len() as u64 {
-            let Some(next) = self.chunks.next() else { break };
-            self.current =
-                io::Cursor::new(self.disk.read(Area::Chunks, &next).map_err(io::Error::other)?);
+            let Some(next) = self.pieces.next() else { break };
+            self.current = io::Cursor::new(next?);
         }
         self.current.read(buffer)
     }

@@ -1,4 +1,4 @@
-//! The content store: project files, configs and secrets, outside the raft log (ADR 0029).
+//! The content store: project files, configs, secrets and images, outside the raft log (ADR 0029).
 //!
 //! Content is cut into chunks, encrypted with the cluster's data key, and named by a keyed digest.
 //! The replicated state holds only these names. A node fetches what it lacks from its peers, and

@@ -3,7 +3,9 @@
 use crate::disk::Disk;
 use crate::error::{Result, blocking};
 use crate::keys::SealKey;
+use crate::policy::garbage_age;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, StreamExt};
 use jaco_model::command::Command;
 use jaco_model::{ContentId, Fault, NodeId};
 use jaco_state::State;
@@ -25,7 +27,7 @@ pub trait Cluster: Send + Sync + 'static {
     /// Writes a command in this node's name.
     fn propose(&self, command: Command) -> BoxFuture<'static, std::result::Result<(), Fault>>;
 
-    /// Hands a request to [`Store::serve`] of another member.
+    /// Hands a request to the same part of another member, such as [`Store::serve`].
     fn call(
         &self,
         node: &NodeId,
@@ -74,6 +76,30 @@ impl Store {
     /// Joins stored chunks into content.
     pub async fn add(&self, chunks: Vec<ContentId>) -> Result<ContentId> {
         self.on_disk(move |disk| disk.add_index(&chunks)).await
+    }
+
+    /// Refuses at once if content of this size would not fit on this node.
+    pub async fn check_space(&self, bytes: u64) -> Result<()> {
+        self.on_disk(move |disk| disk.check_space(bytes)).await
+    }
+
+    /// Stores a stream on this node.
+    pub async fn add_stream(
+        &self,
+        mut bytes: BoxStream<'static, io::Result<Vec<u8>>>,
+    ) -> Result<ContentId> {
+        let runtime = tokio::runtime::Handle::current();
+        self.on_disk(move |disk| disk.add(std::iter::from_fn(|| runtime.block_on(bytes.next()))))
+            .await
+    }
+
+    /// Shortens the time for which this node keeps content that the state does not refer to.
+    pub async fn release(&self, id: ContentId) -> Result<()> {
+        self.on_disk(move |disk| {
+            disk.backdate(&id, garbage_age(disk.usage()).saturating_sub(garbage_age(100)));
+            Ok(())
+        })
+        .await
     }
 
     /// The first `limit` bytes of some content, wherever it is.

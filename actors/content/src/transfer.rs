@@ -4,10 +4,11 @@ use crate::disk::Area;
 use crate::error::{Error, Result};
 use crate::policy;
 use crate::store::Store;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt, TryStreamExt};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId};
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Bytes of one answer. Liveness probes share the connection and wait behind it.
@@ -87,6 +88,39 @@ impl Store {
         Ok(())
     }
 
+    /// The plaintext of some content, wherever it is. It is fetched while it is read.
+    pub async fn stream(
+        self: Arc<Self>,
+        id: ContentId,
+    ) -> Result<BoxStream<'static, io::Result<Vec<u8>>>> {
+        self.fetch_some(&id, 0).await?;
+        let index = id.clone();
+        let chunks = self.on_disk(move |disk| disk.index(&index)).await?;
+        let read = move |chunk| {
+            let (store, id) = (self.clone(), id.clone());
+            async move {
+                if !store.disk().await?.has_chunk(&chunk) {
+                    store.fetch_some(&id, BATCH).await?;
+                }
+                store.on_disk(move |disk| disk.read(Area::Chunks, &chunk)).await
+            }
+        };
+        Ok(stream::iter(chunks).then(read).map_err(io::Error::other).boxed())
+    }
+
+    /// The members that are up and have all of some content.
+    pub async fn holders(&self, id: &ContentId) -> Vec<NodeId> {
+        let state = self.state();
+        let answers = policy::up(&state).map(|node| async move {
+            let has = match self.cluster.me().as_ref() == Some(node) {
+                true => self.has(id).await,
+                false => self.ask(node, &Request::Has(id.clone())).await.map(|it| it == YES),
+            };
+            has.ok()?.then(|| node.clone())
+        });
+        futures_util::future::join_all(answers).await.into_iter().flatten().collect()
+    }
+
     async fn hand_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {
         while self.ask(node, &Request::Keep(id.clone())).await? != YES {}
         Ok(())
@@ -153,7 +187,8 @@ impl Store {
         }
     }
 
-    async fn has(&self, id: &ContentId) -> Result<bool> {
+    /// Whether all of some content is on this node.
+    pub async fn has(&self, id: &ContentId) -> Result<bool> {
         let id = id.clone();
         self.on_disk(move |disk| Ok(disk.touch(Area::Indexes, &id) && disk.is_complete(&id))).await
     }

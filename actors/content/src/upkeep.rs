@@ -18,7 +18,11 @@ impl Store {
         let same_members =
             |a: &State, b: &State| a.nodes.ptr_eq(&b.nodes) && a.keyrings.ptr_eq(&b.keyrings);
         let same_duties = |a: &State, b: &State| {
-            same_members(a, b) && a.revisions.ptr_eq(&b.revisions) && a.objects.ptr_eq(&b.objects)
+            same_members(a, b)
+                && a.revisions.ptr_eq(&b.revisions)
+                && a.objects.ptr_eq(&b.objects)
+                && a.images.ptr_eq(&b.images)
+                && a.credentials.ptr_eq(&b.credentials)
         };
         let none_ended = |a: &State, b: &State| {
             b.instances_since(a).all(|(old, new)| {

@@ -79,6 +79,12 @@ impl Engine {
         plan: &ContainerPlan,
         files: &Files,
     ) -> Result<(String, Vec<String>), EngineFault> {
+        // Without the image, the engine's own refusal follows.
+        let found = self.pinned_image(&plan.image).await.ok().flatten();
+        let plan = &ContainerPlan {
+            image: found.map_or_else(|| plan.image.clone(), |(name, _)| name),
+            ..plan.clone()
+        };
         let image = self.image_defaults(plan).await?;
         let refused = |reason: String| EngineFault { op: "create", reason, retry: false };
         let mut request =

@@ -3,12 +3,11 @@
 use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::{Content, Files};
-use crate::image::PullTable;
+use crate::image::{ImageSources, PullTable, WantedImage};
 use crate::logs::{LogQuery, LogStream};
 use crate::probe::probe;
 use crate::watch::{Deliver, watch};
-use jaco_model::entity::ImagePin;
-use jaco_model::spec::{FileMount, Hook, ProbeCheck, PullPolicy};
+use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
 use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason};
 use std::collections::BTreeMap;
@@ -28,6 +27,8 @@ pub struct EngineConfig {
     pub files: PathBuf,
     /// The source of project files, configs and secrets.
     pub content: Option<Arc<dyn Content>>,
+    /// The source of credentials, and of images from other nodes.
+    pub images: Option<Arc<dyn ImageSources>>,
 }
 
 /// The engine driver, before it runs.
@@ -60,7 +61,8 @@ impl Driver {
         let task = watch(config.docker_host, cluster_id.clone(), current, deliver.clone());
         let watch = Arc::new(Watch(runtime.spawn(task).abort_handle()));
         let files = Files { directory: config.files, content: config.content };
-        let hands = Hands { engine, pulls: PullTable::default(), cluster_id, files, deliver };
+        let hands =
+            Hands { engine, pulls: PullTable::new(config.images), cluster_id, files, deliver };
         DriverHandle { hands: Arc::new(hands), runtime, _watch: watch }
     }
 }
@@ -128,7 +130,8 @@ impl Hands {
                 Input::Observed { op, result: asked.await }
             }
             Effect::Pull { op, instance, image, policy, platform } => {
-                let result = self.pull(&instance, &image, policy, platform).await;
+                let result =
+                    self.pull(&instance, WantedImage { pin: image, policy, platform }).await;
                 Input::Pulled { op, result }
             }
             Effect::EnsureNetwork { op, plan } => {
@@ -198,19 +201,10 @@ impl Hands {
         self.up("start")?.start(container, &self.files).await
     }
 
-    async fn pull(
-        &self,
-        instance: &InstanceId,
-        image: &ImagePin,
-        policy: PullPolicy,
-        platform: Option<String>,
-    ) -> Result<(), PullFault> {
-        let engine = self.up("pull").map_err(|fault| PullFault {
-            reason: PullReason::Network,
-            message: fault.reason,
-            retry_after_ms: None,
-        })?;
-        self.pulls.pull(&engine, instance, image, policy, platform).await
+    async fn pull(&self, instance: &InstanceId, image: WantedImage) -> Result<(), PullFault> {
+        let engine =
+            self.up("pull").map_err(|fault| PullFault::new(PullReason::Network, fault.reason))?;
+        self.pulls.pull(&engine, instance, image).await
     }
 
     async fn probe(
@@ -246,6 +240,11 @@ impl Hands {
             retry: true,
         })
     }
+}
+
+/// The fault of a request while [`DriverHandle::engine`] is `None`.
+pub fn engine_away() -> Fault {
+    Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer").with("op", "connect")
 }
 
 fn misrouted() -> Fault {

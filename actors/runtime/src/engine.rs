@@ -3,6 +3,7 @@
 use crate::error::{Error, fault, words};
 use crate::facts::parse_rfc3339_ms;
 use bollard::{BollardRequest, Docker};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::uri::PathAndQuery;
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{EngineFacts, EngineFault};
@@ -155,6 +156,23 @@ impl Engine {
         self.docker.clone().with_timeout(limit)
     }
 
+    /// Posts JSON to a path for which the client library has no call, by rewriting a ping.
+    pub(crate) async fn post(
+        &self,
+        path: &'static str,
+        body: bytes::Bytes,
+    ) -> Result<(), bollard::errors::Error> {
+        let api = self.api;
+        let docker = self.ordering().with_request_modifier(move |mut request| {
+            *request.method_mut() = hyper::Method::POST;
+            request
+                .headers_mut()
+                .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            with_path(request, &format!("/v{api}{path}")).map(|_| bollard::body_full(body.clone()))
+        });
+        docker.ping().await.map(drop)
+    }
+
     /// The client for an order whose body the client library cannot express.
     pub(crate) fn ordering_with_body(&self, body: bytes::Bytes) -> Docker {
         let api = self.api;
@@ -172,10 +190,15 @@ fn negotiate(oldest: ApiVersion, newest: ApiVersion) -> Option<ApiVersion> {
 
 /// Puts the version in front of the path. The client library leaves it out, and the engine then
 /// answers in its own newest version, whose answers may differ from those known here.
-fn with_version(mut request: BollardRequest, api: ApiVersion) -> BollardRequest {
+fn with_version(request: BollardRequest, api: ApiVersion) -> BollardRequest {
+    let path =
+        format!("/v{api}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));
+    with_path(request, &path)
+}
+
+fn with_path(mut request: BollardRequest, path: &str) -> BollardRequest {
     let mut parts = request.uri().clone().into_parts();
-    let path = parts.path_and_query.as_ref().map_or("/", PathAndQuery::as_str);
-    if let Ok(path) = format!("/v{api}{path}").parse() {
+    if let Ok(path) = path.parse() {
         parts.path_and_query = Some(path);
         if let Ok(uri) = parts.try_into() {
             *request.uri_mut() = uri;

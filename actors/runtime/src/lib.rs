@@ -28,11 +28,14 @@ mod watch;
 mod watchdog;
 
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
-pub use driver::{Driver, DriverHandle, EngineConfig};
+pub use driver::{Driver, DriverHandle, EngineConfig, engine_away};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
-pub use image::{PullProgress, PullTable, ResolvedImage};
+pub use image::{
+    Archive, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage, WantedImage, pin_of,
+};
+pub use jaco_runtime_core::{PullFault, PullReason};
 pub use load::LoadSampler;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
 pub use watchdog::Watchdog;

@@ -81,6 +81,8 @@ impl State {
         add_all(&mut sum, self.keyrings.values());
         add_all(&mut sum, self.objects.values());
         add_all(&mut sum, self.cluster_networks.values());
+        add_all(&mut sum, self.images.values());
+        add_all(&mut sum, self.credentials.values());
         add_all(&mut sum, self.quarantine.values());
         add_all(&mut sum, self.acme_accounts.values());
         add_all(&mut sum, self.acme_standings.values());

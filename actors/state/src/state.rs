@@ -8,9 +8,9 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeOrder, AcmeStanding, AuditEvent, Block, Certificate, ChallengeToken,
-    ClusterMeta, ClusterNetwork, Deployment, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
-    Quarantine, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress, Tombstone,
-    Volume,
+    ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, Instance, JoinToken,
+    Keyring, Node, Object, ObjectKey, Quarantine, Replica, RevisionRecord, Rollout, Scope,
+    ScopeRecord, Slot, SlotAddress, StoredImage, Tombstone, Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -77,6 +77,10 @@ pub struct State {
     pub objects: OrdMap<ObjectKey, Arc<Object>>,
     /// Networks from `jaco network create`, by name.
     pub cluster_networks: OrdMap<String, Arc<ClusterNetwork>>,
+    /// Images in the content store, by digest.
+    pub images: OrdMap<String, Arc<StoredImage>>,
+    /// Credentials for registries.
+    pub credentials: OrdMap<CredentialKey, Arc<Credential>>,
     /// Answers kept for retries.
     pub requests: OrdMap<RequestId, Arc<RequestRecord>>,
     /// The audit log by line number, oldest first.

@@ -14,9 +14,7 @@ services:
       replicas: 3
 
   worker:
-    image: postgres:15
-    command: [sh, /worker.sh]
-    configs: [worker.sh]
+    build: ./worker
     secrets: [db_password]
     depends_on:
       db:
@@ -35,10 +33,6 @@ services:
     healthcheck:
       test: [CMD, pg_isready, -h, 127.0.0.1, -U, postgres]
     restart: unless-stopped
-
-configs:
-  worker.sh:
-    file: ./worker.sh
 
 secrets:
   db_password:

@@ -6,6 +6,7 @@
 mod acme;
 mod address;
 mod certificate;
+mod image;
 mod instance;
 mod keyring;
 mod node;
@@ -24,6 +25,7 @@ pub use address::{
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
+pub use image::{Credential, CredentialKey, StoredImage};
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, Slot, Transition,
 };

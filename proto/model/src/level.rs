@@ -79,7 +79,10 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         Command::RemoveVolume { .. } => return Some(("the removal of a volume", 2)),
         Command::ChangeSettings { .. } => return Some(("settings of the cluster", 3)),
         Command::ChangeResource { .. } => {
-            return Some(("a secret, config or network of the cluster", COMPOSE));
+            return Some((
+                "a secret, config, network, image or credential of the cluster",
+                COMPOSE,
+            ));
         }
         Command::ChangeKeyring { .. } => return Some(("the content store", COMPOSE)),
         Command::Witness { sight: Sight::RebalanceMoved | Sight::RebalanceSkipped, .. } => {

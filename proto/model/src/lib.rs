@@ -12,6 +12,7 @@ pub mod entity;
 pub mod error;
 pub mod event;
 pub mod id;
+pub mod image;
 pub mod lease;
 pub mod level;
 pub mod load;

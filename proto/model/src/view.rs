@@ -8,6 +8,7 @@
 
 mod certificate;
 mod deploy;
+mod image;
 mod look;
 mod node;
 mod resource;
@@ -19,6 +20,9 @@ pub use deploy::{
     PlanRequest, PlanView, Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason,
     RevisionView, RollbackRequest, RollbackView, ScaleRequest, ScaledService, ScaledView,
     ServiceProgress, UnplacedView, WaitFor, Warning,
+};
+pub use image::{
+    CredentialView, EngineImage, ImageView, Login, PruneRequest, PrunedView, PushRequest,
 };
 pub use look::{
     DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,

@@ -110,6 +110,8 @@ numbers! {
         Content = 13,
         /// Ask which of some volumes and paths the member's host has.
         Inventory = 14,
+        /// Ask about the images in the member's engine.
+        Images = 15,
     }
 }
 

@@ -1,6 +1,7 @@
 //! `jaco apply`: send the files, follow the change.
 
 use crate::cli::client::{Call, Client};
+use crate::cli::docker::{Docker, missing_image};
 use crate::cli::manifest::{Checked, InputFlags, accept, input_flags, warn_more};
 use crate::cli::output::{complain, json, notice, print, yaml};
 use crate::cli::progress::{Wanted, follow, limit};
@@ -99,19 +100,35 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         resolve_image: resolve_image(&verb.resolve_image)?,
         no_rollback: verb.no_rollback,
     };
-    let (applied, headline) = send(globals, &client, &checked, &request)?;
+    let (applied, headline) = send(globals, &client, &checked, request)?;
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
 }
 
-/// Sends the request and prints the daemon's warnings. Returns the answer with a line that sums it up.
+/// Sends the request, and each image that the daemon lacks, and prints the daemon's warnings. Returns
+/// the answer with a line that sums it up.
 pub(crate) fn send(
     globals: &Globals,
     client: &Client,
     checked: &Checked,
-    request: &ApplyRequest,
+    mut request: ApplyRequest,
 ) -> Result<(AppliedView, String), Failure> {
-    let call = Call::post("/v1/deployments", request).slow_if(!checked.outcome.uploads.is_empty());
-    let applied: AppliedView = client.call(&call)?;
+    let applied: AppliedView = loop {
+        let failure = match client.call(&Call::post("/v1/deployments", &request).slow()) {
+            Ok(applied) => break applied,
+            Err(failure) => failure,
+        };
+        let Some((name, project)) = missing_image(&failure).zip(request.documents.project.as_mut())
+        else {
+            return Err(failure);
+        };
+        let Some(image) =
+            project.images.get(name).filter(|it| !project.content.contains_key(&it.id))
+        else {
+            return Err(failure);
+        };
+        notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
+        project.content.insert(image.id.clone(), Docker { client, host: None }.upload(&image.id)?);
+    };
     warn_more(globals, &checked.outcome.problems, &applied.warnings);
     let headline = match applied.changed {
         true => format!("Applied revision: {}", applied.revision),

@@ -97,6 +97,7 @@ fn error_and_exit_codes_stay() {
 fn json_fields_stay() {
     let mut list = List::default();
     list_commands(&mut list);
+    list_resources_and_hosts(&mut list);
     list_calls(&mut list);
     check("json.txt", list.lines);
 }
@@ -147,11 +148,22 @@ fn list_commands(list: &mut List) {
     for verb in ["cordon", "uncordon", "drain", "label", "inspect"] {
         list.read(&format!("node {verb}"), Fill::make::<NodeView>);
     }
+}
+
+fn list_resources_and_hosts(list: &mut List) {
     list.read("volume ls", Fill::make::<Vec<VolumeView>>);
     list.read("volume rm", Fill::make::<RemovedVolumeView>);
     list.read("network create", Fill::make::<ClusterNetworkView>);
     list.read("network ls", Fill::make::<Vec<ClusterNetworkView>>);
     list.read("network rm", Fill::make::<RemovedView>);
+    for verb in ["push", "load", "ls"] {
+        list.read(&format!("image {verb}"), Fill::make::<Vec<ImageView>>);
+    }
+    list.read("image rm", Fill::make::<PrunedView>);
+    list.read("image prune", Fill::make::<PrunedView>);
+    list.read("registry login", Fill::make::<CredentialView>);
+    list.read("registry logout", Fill::make::<RemovedView>);
+    list.read("registry ls", Fill::make::<Vec<CredentialView>>);
     for kind in ["secret", "config"] {
         for verb in ["create", "inspect", "rotate"] {
             list.read(&format!("{kind} {verb}"), Fill::make::<ObjectView>);
@@ -172,6 +184,8 @@ fn list_commands(list: &mut List) {
 
 /// Bodies of calls, and answers that no command prints as they are.
 fn list_calls(list: &mut List) {
+    list.read("POST /v1/images/prune body", Fill::make::<PruneRequest>);
+    list.read("POST /v1/registries body", Fill::make::<Login>);
     list.read("POST /v1/cluster/init body", Fill::make::<InitRequest>);
     list.read("POST /v1/cluster/join body", Fill::make::<JoinRequest>);
     list.read("POST /v1/cluster/join", Fill::make::<JoinView>);

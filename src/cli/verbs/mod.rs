@@ -11,6 +11,7 @@ mod diff;
 mod doctor;
 mod get;
 mod history;
+mod image;
 mod install;
 #[cfg(test)]
 mod interface;
@@ -20,6 +21,7 @@ mod node;
 mod object;
 mod plan;
 mod ps;
+mod registry;
 mod restart;
 mod rollback;
 mod scale;
@@ -67,6 +69,8 @@ enum Verb {
     Node(node::Node),
     Volume(volume::Volume),
     Network(network::Network),
+    Image(image::Image),
+    Registry(registry::Registry),
     Secret(secret::Secret),
     Config(config::Config),
     Doctor(doctor::Doctor),
@@ -101,6 +105,8 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Node(verb) => node::run(globals, verb),
         Verb::Volume(verb) => volume::run(globals, &verb),
         Verb::Network(verb) => network::run(globals, &verb),
+        Verb::Image(verb) => image::run(globals, &verb),
+        Verb::Registry(verb) => registry::run(globals, verb),
         Verb::Secret(verb) => secret::run(globals, &verb),
         Verb::Config(verb) => config::run(globals, &verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),

@@ -143,7 +143,7 @@ impl Session {
             origin: origin::of(&self.checked.loaded.compose_dir),
             ..ApplyRequest::default()
         };
-        let (applied, headline) = super::apply::send(globals, client, &self.checked, &request)?;
+        let (applied, headline) = super::apply::send(globals, client, &self.checked, request)?;
         notice(globals, &headline);
         Ok(applied)
     }

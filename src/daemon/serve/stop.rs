@@ -40,7 +40,7 @@ impl Daemon {
         let within = Duration::from_millis(self.config.ingress.stop_timeout);
         member.hub.doors().close(lame, within).await;
         // `jaco up` ends right after its containers, and must leave no secret behind.
-        if let Err(error) = self.content.remove_unused_mounts().await {
+        if let Err(error) = self.content.store.remove_unused_mounts().await {
             tracing::warn!(%error, "cannot remove unused mounts");
         }
     }

@@ -13,6 +13,7 @@ pub mod ground;
 pub mod holes;
 mod http;
 mod image;
+pub mod images;
 mod load;
 pub mod matrix;
 mod node;

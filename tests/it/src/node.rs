@@ -172,6 +172,12 @@ impl Node {
         &mut self.daemon
     }
 
+    /// The daemon, for signals that do not end it.
+    #[must_use]
+    pub fn process(&self) -> &Daemon {
+        &self.daemon
+    }
+
     /// The API of the host's engine.
     #[must_use]
     pub fn engine(&self) -> Engine {

@@ -34,7 +34,7 @@ fn projects_run_with_their_files_secrets_and_data() -> Result<()> {
 
 fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
     let apply = ["apply", EXAMPLE, "--env", &format!("DB_PASSWORD={PASSWORD}")];
-    c.node(0).ok(&apply)?;
+    Run::of(c.node(0).command(&apply).arg("--build"))?.exits(0)?;
     let db = c.nodes_running("visits", "db")?[0];
     all_work(c, db)?;
     for text in [PASSWORD, "travelled with the apply"] {

@@ -38,6 +38,31 @@ fn three_engines_of_the_middle_release_are_one_network() -> Result<()> {
     with_engines("middle", &[V26; 3], one_network)
 }
 
+#[test]
+fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
+    use jaco_it::images::{all_run, build, everywhere};
+    const TAG: &str = "127.0.0.1:5000/app:1";
+    with_engines("stores", &[V28, Installed, V28], |c| {
+        let host = c.node(0).host();
+        host.configure_engine(&json!({ "features": { "containerd-snapshotter": true }, "storage-driver": "overlayfs" }))?;
+        host.import_probe(c.probe(), jaco_it::IMAGE)?;
+        let (_registry, stack) = (jaco_lab::Server::registry(host)?, everywhere("stores", TAG)?);
+        build(c, 0, TAG, "pushed")?;
+        host.run_docker(&["push", TAG])?;
+        c.healthy(&[0, 1, 2])?;
+        // The other nodes cannot reach this registry, so its image comes from the first node too.
+        for (node, version) in [(0, "pushed"), (0, "unpushed"), (0, "rebuilt"), (1, "classic")] {
+            if version != "pushed" {
+                build(c, node, TAG, version)?;
+            }
+            c.node(node).ok(&["apply", &stack.path(), "--timeout", "60s"])?;
+            all_run(c, &stack, version)?;
+        }
+        c.node(0).ok(&["rollback", "stores", "--to", "2"])?;
+        all_run(c, &stack, "unpushed")
+    })
+}
+
 /// A replica on every node, with echoes for both protocols.
 fn service(color: &str) -> Value {
     let environment = json!({

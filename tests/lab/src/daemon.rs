@@ -84,7 +84,7 @@ impl Daemon {
             .env_remove("JACO_TEST_BIN")
             .env_remove("JACO_TEST_PROBE")
             .env_remove("JACO_TEST_FIRST_RELEASE")
-            .env("JACO_DOCKER_HOST", format!("unix://{}", self.host.docker_socket().display()))
+            .env("JACO_DOCKER_HOST", self.host.docker_host())
             .envs(self.env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -67,7 +67,6 @@ pub(crate) fn start(host: &HostPlan) -> Result<()> {
         format!("--cgroup-parent=/{}", host.cgroup),
         // The systemd driver would put containers into units of the machine.
         "--exec-opt=native.cgroupdriver=cgroupfs".into(),
-        format!("--storage-driver={}", storage_driver(&host.data_dir)?),
     ];
     start_daemon(host, "dockerd", &flags)
 }
@@ -89,7 +88,12 @@ fn configuration(host: &HostPlan) -> Result<String> {
     let version = version_of(&mut enter(host, "dockerd"))?;
     let old = major(&version).is_some_and(|major| major <= 20);
     let key = host.data_dir.join("key.json");
-    let mut settings = json!({ "live-restore": host.live_restore().is_file() });
+    let mut settings =
+        serde_json::from_slice(&fs::read(host.engine_settings()).unwrap_or_default())
+            .unwrap_or(json!({}));
+    if settings.get("storage-driver").is_none() {
+        settings["storage-driver"] = json!(storage_driver(&host.data_dir)?);
+    }
     if old {
         settings["deprecated-key-path"] = json!(key);
     }

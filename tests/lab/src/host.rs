@@ -67,7 +67,7 @@ impl Host {
     #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = enter(&self.plan, program);
-        command.env("DOCKER_HOST", format!("unix://{}", self.docker_socket().display()));
+        command.env("DOCKER_HOST", self.docker_host());
         command
     }
 
@@ -140,7 +140,38 @@ impl Host {
     /// # Errors
     /// When the mark cannot be written.
     pub fn keep_containers(&self) -> Result<()> {
-        Ok(std::fs::write(self.plan.live_restore(), "")?)
+        Ok(std::fs::write(self.plan.engine_settings(), r#"{"live-restore": true}"#)?)
+    }
+
+    /// Restarts the engine with these settings in its `daemon.json`.
+    pub fn configure_engine(&self, settings: &serde_json::Value) -> Result<()> {
+        std::fs::write(self.plan.engine_settings(), settings.to_string())?;
+        self.stop_engine()?;
+        self.start_engine()
+    }
+
+    /// The engine's address, for `DOCKER_HOST`.
+    #[must_use]
+    pub fn docker_host(&self) -> String {
+        format!("unix://{}", self.docker_socket().display())
+    }
+
+    /// Runs `docker`, which must succeed.
+    pub fn run_docker(&self, args: &[&str]) -> Result<()> {
+        crate::run::run(&mut self.docker(args))
+    }
+
+    /// Builds an image that is `base` with one more layer, which has the file `name`.
+    pub fn build_image(&self, tag: &str, base: &str, name: &str, content: &[u8]) -> Result<()> {
+        let context = self.data_dir().join("build");
+        std::fs::create_dir_all(&context)?;
+        std::fs::write(context.join(name), content)?;
+        std::fs::write(
+            context.join("Dockerfile"),
+            format!("FROM {base}\nCOPY {name} /\nLABEL file={name}\n"),
+        )?;
+        self.run_docker(&["build", "--tag", tag, &context.display().to_string()])?;
+        Ok(std::fs::remove_dir_all(context)?)
     }
 
     /// Stops the engine with all it consists of, and starts another release on the same data, as an

@@ -91,9 +91,9 @@ impl HostPlan {
         self.mount_directory().join("mnt")
     }
 
-    /// There when the engine shall leave its containers running.
-    pub(crate) fn live_restore(&self) -> PathBuf {
-        self.run_dir.join("live-restore")
+    /// The settings of the engine that a test has chosen, as JSON.
+    pub(crate) fn engine_settings(&self) -> PathBuf {
+        self.run_dir.join("engine-settings.json")
     }
 
     pub(crate) fn docker_socket(&self) -> PathBuf {

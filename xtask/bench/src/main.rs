@@ -9,6 +9,7 @@
 )]
 
 mod house;
+mod images;
 mod ingress;
 mod measure;
 mod network;
@@ -20,11 +21,13 @@ use std::borrow::Cow;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use jaco_lab::site::PROBE_IMAGE;
+use jaco_lab::{Artifact, Host, Lab, LabOptions, build_binary, ensure_tools, probe_binary};
 use serde_json::json;
 
 /// Measure, and print one JSON line per figure.
@@ -38,6 +41,7 @@ struct Bench {
 #[argh(subcommand)]
 enum Suite {
     House(house::House),
+    Images(images::Images),
     Ingress(ingress::Ingress),
     IngressHost(ingress::Host),
     Network(network::Network),
@@ -48,6 +52,7 @@ enum Suite {
 fn main() -> ExitCode {
     let outcome = match argh::from_env::<Bench>().suite {
         Suite::House(suite) => suite.run(),
+        Suite::Images(suite) => suite.run(),
         Suite::Ingress(suite) => suite.run(),
         Suite::IngressHost(suite) => suite.run(),
         Suite::Network(suite) => suite.run(),
@@ -65,6 +70,21 @@ fn again_as_release() -> Result<ExitCode> {
     let mut command = jaco_lab::cargo();
     command.args(["run", "--quiet", "--release", "--package", "jaco-bench", "--"]);
     Err(command.args(std::env::args_os().skip(1)).exec()).context("cannot start cargo")
+}
+
+/// Measures on hosts that have the test image, with the given binary or a fresh release.
+fn on_lab(
+    name: &str,
+    jaco: Option<PathBuf>,
+    hosts: u8,
+    measure: impl FnOnce(&Path, &[Host]) -> Result<()>,
+) -> Result<()> {
+    ensure_tools()?;
+    let release = Artifact { package: "jaco", is_static: true, is_release: true };
+    let jaco = jaco.map_or_else(|| build_binary(release), Ok)?;
+    let lab = Lab::up(LabOptions::new(name, hosts))?;
+    lab.import_probe_everywhere(&probe_binary()?, PROBE_IMAGE)?;
+    measure(&jaco, lab.hosts()).and(lab.down())
 }
 
 /// Parses the value of `--part`.

@@ -15,8 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Artifact, Host, Lab, LabOptions, build_binary, ensure_tools, probe_binary};
+use jaco_lab::Host;
 use jaco_manifest::parse_document;
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport};
 use jaco_model::entity::{
@@ -98,12 +97,7 @@ impl Scheduling {
     }
 
     fn on_lab(&self, hosts: u8, measure: impl FnOnce(&Path, &[Host]) -> Result<()>) -> Result<()> {
-        ensure_tools()?;
-        let release = Artifact { package: "jaco", is_static: true, is_release: true };
-        let jaco = self.jaco.clone().map_or_else(|| build_binary(release), Ok)?;
-        let lab = Lab::up(LabOptions::new("bench-scheduling", hosts))?;
-        lab.import_probe_everywhere(&probe_binary()?, PROBE_IMAGE)?;
-        measure(&jaco, lab.hosts()).and(lab.down())
+        crate::on_lab("bench-scheduling", self.jaco.clone(), hosts, measure)
     }
 }
 

@@ -88,12 +88,18 @@ impl<'a> Layer<'a> {
                 // The transport carries messages of the raft core and is no actor with a core of its
                 // own.
                 let carried = name == "peers" && other == Self::Core("raft");
-                let own = other == Self::Core(name) || carried;
+                // Images move between the engine and the content store.
+                let joined =
+                    name == "images" && matches!(other, Self::Shell("content" | "runtime"));
+                let own = other == Self::Core(name) || carried || joined;
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {
                 shared.contains(&other)
-                    || matches!(other, Self::Kit | Self::Manifest | Self::Shell("content"))
+                    || matches!(
+                        other,
+                        Self::Kit | Self::Manifest | Self::Shell("content" | "images")
+                    )
             }
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,

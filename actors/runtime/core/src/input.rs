@@ -296,6 +296,13 @@ pub struct PullFault {
     pub retry_after_ms: Option<u64>,
 }
 
+impl PullFault {
+    /// A fault without a wait that the registry asked for.
+    pub fn new(reason: PullReason, message: impl Into<String>) -> PullFault {
+        PullFault { reason, message: message.into(), retry_after_ms: None }
+    }
+}
+
 /// Why a pull failed; the words of `image_pull_failed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullReason {

@@ -3,7 +3,7 @@
 use crate::bridge::Terms;
 use crate::resolver::resolv_conf;
 use crate::{BridgePlan, ContainerPlan, Endpoint, NetworkPlan, PlannedMount, VolumePlan};
-use jaco_model::entity::{ImagePin, Instance, RevisionRecord, Slot};
+use jaco_model::entity::{Instance, RevisionRecord, Slot};
 use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
     PortSpec, ServiceSpec,
@@ -50,7 +50,7 @@ pub(crate) fn container(
     let endpoints = endpoints(instance, &record.spec, spec, &addresses);
     ContainerPlan {
         instance: instance.id.clone(),
-        image: image_name(&instance.image),
+        image: instance.image.exact_name(),
         spec: crate::template::fill(state, instance, &record.spec, service),
         keeps_anonymous_volumes: state.feature_level() >= level::COMPOSE
             && !service.insists_on_start_first(),
@@ -150,14 +150,6 @@ fn slot_text(slot: &Slot) -> String {
         Slot::Index(index) => index.to_string(),
         Slot::Node(node) => node.to_string(),
     }
-}
-
-/// `name@digest`, or the image's id when only the engine knows it.
-fn image_name(pin: &ImagePin) -> String {
-    if pin.local {
-        return pin.digest.clone();
-    }
-    format!("{}@{}", name::repository(&pin.reference), pin.digest)
 }
 
 fn own_labels(
@@ -268,7 +260,7 @@ mod tests {
 
     #[test]
     fn images_are_named_by_digest() {
-        let pin = |reference: &str, local| ImagePin {
+        let pin = |reference: &str, local| jaco_model::entity::ImagePin {
             reference: reference.to_owned(),
             digest: "sha256:d".to_owned(),
             local,
@@ -280,8 +272,8 @@ mod tests {
             ("registry.test:5000/web", "registry.test:5000/web@sha256:d"),
             ("web:1@sha256:e", "web@sha256:d"),
         ] {
-            assert_eq!(image_name(&pin(reference, false)), name);
+            assert_eq!(pin(reference, false).exact_name(), name);
         }
-        assert_eq!(image_name(&pin("web:1", true)), "sha256:d");
+        assert_eq!(pin("web:1", true).exact_name(), "sha256:d");
     }
 }

@@ -1,9 +1,11 @@
 //! Images: what a reference stands for, and making the image present.
 
 mod fault;
+mod local;
+mod login;
 mod pull;
-mod reference;
 mod resolve;
 
-pub use pull::{PullProgress, PullTable};
-pub use resolve::ResolvedImage;
+pub use local::Archive;
+pub use pull::{ImageSources, PullProgress, PullTable, WantedImage};
+pub use resolve::{Lookup, ResolvedImage, pin_of};

@@ -1,17 +1,21 @@
 //! Pulls by digest, each image once however many replicas wait for it.
 
 use super::fault::pull_fault;
-use super::reference::Reference;
+use super::local::Archive;
+use super::login::with_logins;
 use super::resolve::absent;
 use crate::engine::Engine;
 use bollard::errors::Error as ClientError;
 use bollard::models::CreateImageInfo;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use jaco_model::InstanceId;
 use jaco_model::entity::ImagePin;
+use jaco_model::image::{canonical_repository, familiar};
+use jaco_model::name::repository;
 use jaco_model::spec::PullPolicy;
+use jaco_model::view::Login;
 use jaco_runtime_core::PullFault;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +24,38 @@ use std::time::Duration;
 
 /// A pull that reports nothing for so long is given up. Engines report several times a second
 /// while they download or unpack, and their own network timeouts are shorter.
-const STALL: Duration = Duration::from_secs(300);
+pub(super) const STALL: Duration = Duration::from_secs(300);
+
+/// An image that has to be in the engine.
+#[derive(Clone, Debug)]
+pub struct WantedImage {
+    /// Its digest.
+    pub pin: ImagePin,
+    /// With `Never`, no registry is asked.
+    pub policy: PullPolicy,
+    /// `os/arch[/variant]`, unless it is the engine's own.
+    pub platform: Option<String>,
+}
+
+impl WantedImage {
+    /// The architecture in its platform.
+    pub fn arch(&self) -> Option<&str> {
+        self.platform.as_deref()?.split('/').nth(1)
+    }
+}
+
+/// The rest of the cluster, as far as pulls need it.
+pub trait ImageSources: fmt::Debug + Send + Sync {
+    /// The credentials for the image of an instance, in the order to try them.
+    fn logins<'a>(&'a self, instance: &'a InstanceId) -> BoxFuture<'a, Vec<Login>>;
+
+    /// The image and its size: from the content store or, with `ask_peers`, from another engine.
+    fn archive<'a>(
+        &'a self,
+        image: &'a WantedImage,
+        ask_peers: bool,
+    ) -> BoxFuture<'a, Option<(Archive, u64)>>;
+}
 
 /// How far a pull has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,17 +70,32 @@ pub struct PullProgress {
     pub bytes_total: u64,
 }
 
+impl fmt::Display for PullProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.layers_total > 0 {
+            write!(f, "{}/{} layers, ", self.layers_done, self.layers_total)?;
+        }
+        write!(
+            f,
+            "{}/{} MB",
+            self.bytes_done / 1_000_000,
+            self.bytes_total.max(self.bytes_done) / 1_000_000
+        )
+    }
+}
+
 /// The pulls under way. Cloning shares the table.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct PullTable {
     pulls: Arc<Mutex<Pulls>>,
+    sources: Option<Arc<dyn ImageSources>>,
 }
 
 type Outcome = Result<(), PullFault>;
 type Progress = Arc<Mutex<PullProgress>>;
 
-/// Repository, digest and platform.
-type Key = (String, String, Option<String>);
+/// The image's exact name and platform.
+type Key = (String, Option<String>);
 
 #[derive(Default)]
 struct Pulls {
@@ -54,6 +104,10 @@ struct Pulls {
 }
 
 impl PullTable {
+    pub(crate) fn new(sources: Option<Arc<dyn ImageSources>>) -> PullTable {
+        PullTable { pulls: Arc::default(), sources }
+    }
+
     /// How far the pull has come that this instance waits for.
     pub fn progress(&self, instance: &InstanceId) -> Option<PullProgress> {
         self.lock().waiting.get(instance).map(|progress| *held(progress))
@@ -64,45 +118,42 @@ impl PullTable {
         &self,
         engine: &Engine,
         instance: &InstanceId,
-        image: &ImagePin,
-        policy: PullPolicy,
-        platform: Option<String>,
+        image: WantedImage,
     ) -> Outcome {
-        let name = Reference::parse(&image.reference).name;
-        let exact =
-            if image.local { image.digest.clone() } else { format!("{name}@{}", image.digest) };
         // A digest cannot go stale: a copy is as good as the registry's, also for `always`.
-        let wrong_platform = |arch: Option<&str>| {
-            let wanted = platform.as_deref().and_then(|platform| platform.split('/').nth(1));
-            wanted.is_some_and(|wanted| arch.is_some_and(|arch| arch != wanted))
-        };
-        if let Some(present) = engine.local_image(&exact).await?
-            && (image.local || !wrong_platform(present.architecture.as_deref()))
+        if let Some((_, present)) = engine.pinned_image(&image.pin.exact_name()).await?
+            && (image.pin.local || image.arch().is_none_or(|arch| arch == present.arch))
         {
             return Ok(());
         }
-        if image.local || policy == PullPolicy::Never {
-            return Err(absent(&image.reference));
-        }
-        let outcome = self.join(engine, instance, (name, image.digest.clone(), platform));
-        let outcome = outcome.await;
+        let outcome = self.join(engine, instance, image).await;
         self.lock().waiting.remove(instance);
         outcome
     }
 
-    /// The pull of `key` that is under way, or a new one.
+    /// The pull of an image that is under way, or a new one.
     fn join(
         &self,
         engine: &Engine,
         instance: &InstanceId,
-        key: Key,
+        image: WantedImage,
     ) -> Shared<BoxFuture<'static, Outcome>> {
+        let key = (image.pin.exact_name(), image.platform.clone());
         let mut pulls = self.lock();
         let (outcome, progress) = match pulls.running.get(&key) {
             Some(running) => running.clone(),
             None => {
                 let progress = Progress::default();
-                let run = run(self.clone(), engine.clone(), key.clone(), progress.clone());
+                let pull = Pull { engine: engine.clone(), image, progress: progress.clone() };
+                let (table, instance, ended) = (self.clone(), instance.clone(), key.clone());
+                let run = async move {
+                    let outcome = match &table.sources {
+                        Some(sources) => pull.try_all(sources.as_ref(), &instance).await,
+                        None => pull.download(&[]).await,
+                    };
+                    table.lock().running.remove(&ended);
+                    outcome
+                };
                 let started = (run.boxed().shared(), progress);
                 pulls.running.insert(key, started.clone());
                 started
@@ -129,16 +180,70 @@ fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn run(table: PullTable, engine: Engine, key: Key, progress: Progress) -> Outcome {
-    let (name, digest, platform) = &key;
-    let mut options = CreateImageOptionsBuilder::new().from_image(name).tag(digest);
-    if let Some(platform) = platform {
-        options = options.platform(platform);
+impl Engine {
+    /// Pulls an image from its registry.
+    pub async fn pull_image(&self, image: WantedImage, logins: &[Login]) -> Result<(), PullFault> {
+        Pull { engine: self.clone(), image, progress: Progress::default() }.download(logins).await
     }
-    let stream = engine.waiting(STALL).create_image(Some(options.build()), None, None);
-    let outcome = follow(Box::pin(stream), &progress).await;
-    table.lock().running.remove(&key);
-    outcome
+}
+
+struct Pull {
+    engine: Engine,
+    image: WantedImage,
+    progress: Progress,
+}
+
+impl Pull {
+    async fn try_all(&self, sources: &dyn ImageSources, instance: &InstanceId) -> Outcome {
+        // A peer sends the whole image. With an older version here, the registry sends only new layers.
+        let name = canonical_repository(&self.image.pin.reference);
+        let peers_first =
+            !self.has_registry() || self.engine.names_in(familiar(&name)).await.is_empty();
+        match self.load(sources, peers_first).await {
+            Some(Err(fault)) if self.has_registry() => {
+                tracing::warn!(name, fault.message, "the cluster's copy of an image did not load")
+            }
+            Some(outcome) => return outcome,
+            None => {}
+        }
+        match self.download(&sources.logins(instance).await).await {
+            Err(fault) if !peers_first => self.load(sources, true).await.unwrap_or(Err(fault)),
+            outcome => outcome,
+        }
+    }
+
+    fn has_registry(&self) -> bool {
+        !self.image.pin.local && self.image.policy != PullPolicy::Never
+    }
+
+    /// Loads the cluster's copy, if there is one.
+    async fn load(&self, sources: &dyn ImageSources, ask_peers: bool) -> Option<Outcome> {
+        let (archive, bytes_total) = sources.archive(&self.image, ask_peers).await?;
+        let progress = self.progress.clone();
+        *held(&progress) = PullProgress { bytes_total, ..PullProgress::default() };
+        let archive =
+            archive.inspect_ok(move |bytes| held(&progress).bytes_done += bytes.len() as u64);
+        Some(self.engine.load_pinned(&self.image.pin.digest, archive.boxed()).await)
+    }
+
+    async fn download(&self, logins: &[Login]) -> Outcome {
+        let WantedImage { pin, platform, .. } = &self.image;
+        if !self.has_registry() {
+            return Err(absent(&pin.reference));
+        }
+        let options = CreateImageOptionsBuilder::new()
+            .from_image(repository(&pin.reference))
+            .tag(&pin.digest);
+        let options = options.platform(platform.as_deref().unwrap_or_default()).build();
+        let docker = self.engine.waiting(STALL);
+        let pull = |credentials| {
+            follow(
+                docker.create_image(Some(options.clone()), None, credentials).boxed(),
+                &self.progress,
+            )
+        };
+        with_logins(logins, pull).await.map(drop)
+    }
 }
 
 async fn follow(

@@ -1,134 +1,218 @@
 //! From the reference a user wrote to the digest that a revision runs.
 
 use super::fault::pull_fault;
-use super::reference::{Reference, is_image_id};
+use super::login::with_logins;
 use crate::engine::Engine;
-use crate::error::is_missing;
-use bollard::errors::Error as ClientError;
-use bollard::models::{ImageInspect, OciPlatform};
+use bollard::models::OciPlatform;
 use jaco_model::entity::ImagePin;
+use jaco_model::image::canonical_repository;
+use jaco_model::name::repository;
 use jaco_model::spec::PullPolicy;
+use jaco_model::view::{EngineImage, Login};
 use jaco_runtime_core::{PullFault, PullReason};
 use std::time::Duration;
 
 /// Longest wait for a registry while a user waits for an apply.
 const REGISTRY: Duration = Duration::from_secs(5);
 
-/// What a reference stands for now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResolvedImage {
-    /// The reference with its digest or image id.
-    pub pin: ImagePin,
-    /// Why the registry was not followed, when the copy on this node was taken instead.
-    pub warning: Option<String>,
+/// A reference to resolve.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lookup {
+    /// As the user wrote it.
+    pub reference: String,
+    /// With `Never`, no registry is asked.
+    pub policy: PullPolicy,
+    /// `os/arch[/variant]` that the image must be offered for.
+    pub platform: Option<String>,
+    /// The credentials to try, in order.
+    pub logins: Vec<Login>,
+    /// The pin that the service has for the same reference.
+    pub current: Option<ImagePin>,
 }
 
-impl Engine {
-    /// Looks up what `reference` stands for: its digest in the registry, or the id of an image that
-    /// only this node has.
-    ///
-    /// # Errors
-    /// When neither the registry nor this node has the image, for the wanted `platform`
-    /// (`os/arch[/variant]`) if any.
-    pub async fn resolve_image(
-        &self,
-        reference: &str,
-        policy: PullPolicy,
-        platform: Option<&str>,
-    ) -> Result<ResolvedImage, PullFault> {
-        let parsed = Reference::parse(reference);
-        let local = self.local_image(reference).await?;
-        let local = local.map(|image| local_pin(reference, &parsed, &image));
-        if policy == PullPolicy::Never || is_image_id(reference) {
-            return local.map(certain).ok_or_else(|| absent(reference));
-        }
-        if let Some(digest) = parsed.digest {
-            return Ok(certain(ImagePin { reference: reference.to_owned(), digest, local: false }));
-        }
-        // Never pushed anywhere: a registry can only know another image of the same name.
-        if let Some(pin) = local.as_ref().filter(|pin| pin.local) {
-            return Ok(certain(pin.clone()));
-        }
-        match (self.registry_digest(reference, platform).await, local) {
-            (Ok(digest), _) => {
-                Ok(certain(ImagePin { reference: reference.to_owned(), digest, local: false }))
-            }
-            (Err(fault), Some(pin)) if fault.reason != PullReason::NoPlatform => {
-                let warning = format!(
-                    "the registry could not be asked for {reference} ({}: {}); the copy on this \
-                     node is used",
-                    fault.reason.as_str(),
-                    fault.message
-                );
-                Ok(ResolvedImage { pin, warning: Some(warning) })
-            }
-            (Err(fault), _) => Err(fault),
-        }
-    }
-
-    /// The engine's own copy, by reference, digest or id.
-    pub(super) async fn local_image(&self, name: &str) -> Result<Option<ImageInspect>, PullFault> {
-        match self.asking().inspect_image(name).await {
-            Ok(image) => Ok(Some(image)),
-            Err(error) if is_missing(&error) => Ok(None),
-            Err(error) => Err(pull_fault(&error)),
-        }
-    }
-
-    async fn registry_digest(
-        &self,
-        reference: &str,
-        platform: Option<&str>,
-    ) -> Result<String, PullFault> {
-        let docker = self.asking();
-        let asked = tokio::time::timeout(REGISTRY, docker.inspect_registry_image(reference, None));
-        let answer = match asked.await {
-            Ok(answer) => answer.map_err(|error| pull_fault(&error))?,
-            Err(_) => return Err(network(format!("no answer within {} s", REGISTRY.as_secs()))),
-        };
-        if let Some(wanted) = platform
-            && !answer.platforms.is_empty()
-            && !answer.platforms.iter().any(|offered| matches_platform(offered, wanted))
-        {
-            return Err(PullFault {
-                reason: PullReason::NoPlatform,
-                message: format!("{reference} is not offered for {wanted}"),
-                retry_after_ms: None,
-            });
-        }
-        let digest = answer.descriptor.digest;
-        digest.ok_or_else(|| {
-            pull_fault(&ClientError::DockerStreamError {
-                error: format!("the registry gave no digest for {reference}"),
-            })
+impl Lookup {
+    /// The current pin, if the registry is away or its allowance is spent.
+    fn keep(&self, fault: &PullFault) -> Option<ResolvedImage> {
+        let pin = self
+            .current
+            .clone()
+            .filter(|_| matches!(fault.reason, PullReason::Network | PullReason::RateLimited))?;
+        Some(ResolvedImage {
+            warning: Some(format!("{}: {}; keeping {}", pin.reference, fault.message, pin.digest)),
+            ..pin.into()
         })
     }
 }
 
-fn local_pin(reference: &str, parsed: &Reference, image: &ImageInspect) -> ImagePin {
-    let repo_digests = image.repo_digests.as_deref().unwrap_or_default();
-    let digest = repo_digests.iter().find_map(|digest| parsed.digest_in(digest));
+/// The image that a reference stands for now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedImage {
+    /// The reference with its digest or image id.
+    pub pin: ImagePin,
+    /// The reason for which a local copy was taken and not the registry's.
+    pub warning: Option<String>,
+    /// The credential that the registry accepted.
+    pub login: Option<Login>,
+}
+
+impl From<ImagePin> for ResolvedImage {
+    fn from(pin: ImagePin) -> ResolvedImage {
+        ResolvedImage { pin, warning: None, login: None }
+    }
+}
+
+impl Engine {
+    /// Resolves a reference to its digest in the registry, or to the id of `copy` if that was built
+    /// under this name and never pushed.
+    ///
+    /// # Errors
+    /// When there is no copy and the registry does not have the image, or not for the platform.
+    pub async fn resolve_image(
+        &self,
+        lookup: &Lookup,
+        copy: Option<&EngineImage>,
+    ) -> Result<ResolvedImage, PullFault> {
+        let reference = lookup.reference.as_str();
+        let own = copy.map(|image| pin_of(reference, image));
+        if lookup.policy == PullPolicy::Never || is_image_id(reference) {
+            return own.map(Into::into).ok_or_else(|| absent(reference));
+        }
+        if let Some((_, digest)) = reference.split_once('@') {
+            // Asked only to learn which credential is worth keeping.
+            let asked = if lookup.logins.is_empty() {
+                None
+            } else {
+                self.ask_registry(reference, lookup).await.ok()
+            };
+            let pin = ImagePin {
+                reference: reference.to_owned(),
+                digest: digest.to_owned(),
+                local: false,
+            };
+            return Ok(ResolvedImage { login: asked.and_then(|it| it.login), ..pin.into() });
+        }
+        match own {
+            None => self
+                .ask_registry(reference, lookup)
+                .await
+                .or_else(|fault| lookup.keep(&fault).ok_or(fault)),
+            // Never pushed anywhere: a registry can only know another image of the same name.
+            Some(own) if own.local => Ok(own.into()),
+            // The containerd store gives every image a repository digest, equal to its id.
+            Some(own) => {
+                self.choose(
+                    lookup,
+                    ImagePin { local: copy.is_some_and(|it| it.id == own.digest), ..own },
+                )
+                .await
+            }
+        }
+    }
+
+    /// Chooses between the registry's image and a copy, which is marked local if it may be a build.
+    async fn choose(&self, lookup: &Lookup, own: ImagePin) -> Result<ResolvedImage, PullFault> {
+        let reference = lookup.reference.as_str();
+        // Docker Hub denies a name that it does not have, and one without a namespace cannot be private.
+        let is_unknown = |fault: &PullFault| {
+            fault.reason == PullReason::NotFound
+                || fault.reason == PullReason::Auth && !reference.contains('/')
+        };
+        let warning = match self.ask_registry(reference, lookup).await {
+            Ok(found) if !own.local || found.pin.digest == own.digest => return Ok(found),
+            Ok(found) => match self
+                .ask_registry(&format!("{}@{}", repository(reference), own.digest), lookup)
+                .await
+            {
+                Err(fault) if fault.reason == PullReason::NotFound => {
+                    format!(
+                        "the registry has another {reference}; the local one is used until `docker pull` replaces it"
+                    )
+                }
+                _ => return Ok(found),
+            },
+            Err(fault) if fault.reason == PullReason::NoPlatform => return Err(fault),
+            Err(fault) if own.local && is_unknown(&fault) => {
+                return Ok(own.into());
+            }
+            Err(fault) => {
+                // The copy may be from a pull by hand long ago; an outage must not bring it back.
+                if let Some(kept) = lookup.keep(&fault).filter(|it| {
+                    !own.local || !it.pin.local && fault.reason == PullReason::RateLimited
+                }) {
+                    return Ok(kept);
+                }
+                let reason = fault.reason.as_str();
+                format!(
+                    "the registry could not be asked for {reference} ({reason}: {}); the local copy is used",
+                    fault.message
+                )
+            }
+        };
+        Ok(ResolvedImage { warning: Some(warning), ..own.into() })
+    }
+
+    async fn ask_registry(
+        &self,
+        reference: &str,
+        lookup: &Lookup,
+    ) -> Result<ResolvedImage, PullFault> {
+        let (answer, login) = with_logins(&lookup.logins, |credentials| async {
+            match tokio::time::timeout(
+                REGISTRY,
+                self.asking().inspect_registry_image(reference, credentials),
+            )
+            .await
+            {
+                Ok(answer) => answer.map_err(|error| pull_fault(&error)),
+                Err(_) => Err(PullFault::new(
+                    PullReason::Network,
+                    format!("no answer within {} s", REGISTRY.as_secs()),
+                )),
+            }
+        })
+        .await?;
+        if let Some(wanted) = &lookup.platform
+            && !answer.platforms.is_empty()
+            && !answer.platforms.iter().any(|offered| matches_platform(offered, wanted))
+        {
+            return Err(PullFault::new(
+                PullReason::NoPlatform,
+                format!("{reference} is not offered for {wanted}"),
+            ));
+        }
+        let digest = answer
+            .descriptor
+            .digest
+            .ok_or_else(|| PullFault::new(PullReason::Network, "the registry gave no digest"))?;
+        Ok(ResolvedImage {
+            login,
+            ..ImagePin { reference: reference.to_owned(), digest, local: false }.into()
+        })
+    }
+}
+
+/// Pins an engine's image: by its digest in the repository of `reference`, or else by its id.
+pub fn pin_of(reference: &str, image: &EngineImage) -> ImagePin {
+    let mut digests = image.repo_digests.iter().filter_map(|it| it.split_once('@'));
+    let digest =
+        digests.find(|(name, _)| canonical_repository(name) == canonical_repository(reference));
     ImagePin {
         reference: reference.to_owned(),
-        digest: digest.map_or_else(|| image.id.clone().unwrap_or_default(), str::to_owned),
+        digest: digest.map_or(image.id.as_str(), |(_, digest)| digest).to_owned(),
         local: digest.is_none(),
     }
 }
 
-fn certain(pin: ImagePin) -> ResolvedImage {
-    ResolvedImage { pin, warning: None }
-}
-
-fn network(message: String) -> PullFault {
-    PullFault { reason: PullReason::Network, message, retry_after_ms: None }
+fn is_image_id(text: &str) -> bool {
+    let digits = text.strip_prefix("sha256:").unwrap_or("");
+    digits.len() == 64 && digits.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
 pub(super) fn absent(reference: &str) -> PullFault {
-    PullFault {
-        reason: PullReason::NotFound,
-        message: format!("{reference} is not on this node and may not be pulled"),
-        retry_after_ms: None,
-    }
+    PullFault::new(
+        PullReason::NotFound,
+        format!("{reference} is not on this node and may not be pulled"),
+    )
 }
 
 /// Whether an offered platform serves `os/arch[/variant]`. A wish without a variant takes any.
@@ -166,15 +250,14 @@ mod tests {
 
     #[test]
     fn an_image_without_digest_of_its_repository_is_local() {
-        let image = |repo_digests: &[&str]| ImageInspect {
-            id: Some("sha256:id".to_owned()),
-            repo_digests: Some(repo_digests.iter().map(|d| (*d).to_owned()).collect()),
-            ..ImageInspect::default()
+        let image = |repo_digests: &[&str]| EngineImage {
+            id: "sha256:id".to_owned(),
+            repo_digests: repo_digests.iter().map(|d| (*d).to_owned()).collect(),
+            ..EngineImage::default()
         };
-        let parsed = Reference::parse("web:1");
-        let pin = local_pin("web:1", &parsed, &image(&[]));
+        let pin = pin_of("web:1", &image(&[]));
         assert_eq!((pin.digest.as_str(), pin.local), ("sha256:id", true));
-        let pin = local_pin("web:1", &parsed, &image(&["other@sha256:aa", "web@sha256:bb"]));
+        let pin = pin_of("docker.io/library/web:1", &image(&["other@sha256:aa", "web@sha256:bb"]));
         assert_eq!((pin.digest.as_str(), pin.local), ("sha256:bb", false));
     }
 }

@@ -38,7 +38,8 @@ impl Bench {
         host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
         let (sender, inputs) = unbounded_channel();
         let files = host.run_dir().join("files");
-        let config = EngineConfig { content: None, docker_host: docker_host(host), files };
+        let config =
+            EngineConfig { content: None, images: None, docker_host: docker_host(host), files };
         let driver = Driver::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             // The receiver goes first when a test ends.
             let _gone = sender.send(input);

@@ -3,42 +3,27 @@
 use crate::bench::{Bench, IMAGE};
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::PullPolicy;
+use jaco_runtime::{Lookup, ResolvedImage};
 use jaco_runtime_core::{Effect, Input, PullFault, PullReason};
-use std::process::{Child, Stdio};
-use std::time::Duration;
 
 const PUSHED: &str = "127.0.0.1:5000/jaco/probe:v1";
 
-/// A registry that listens inside the host's network.
-struct Registry(Child);
-
-impl Registry {
-    fn start(bench: &Bench) -> Registry {
-        let dir = bench.host().data_dir().join("registry");
-        std::fs::create_dir_all(&dir).unwrap();
-        let config = dir.join("config.yml");
-        let text = format!(
-            "version: 0.1\nlog: {{level: error}}\nhttp: {{addr: '127.0.0.1:5000'}}\n\
-             storage: {{filesystem: {{rootdirectory: '{}'}}}}\n",
-            dir.join("data").display()
-        );
-        std::fs::write(&config, text).unwrap();
-        let mut command = bench.host().command("docker-registry");
-        command.arg("serve").arg(config).stdout(Stdio::null()).stderr(Stdio::null());
-        Registry(command.spawn().expect("docker-registry is installed"))
-    }
-}
-
-impl Drop for Registry {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
-
-fn docker(bench: &Bench, args: &[&str]) -> bool {
-    let mut command = bench.host().docker(args);
-    command.stdout(Stdio::null()).status().unwrap().success()
+async fn resolve(
+    bench: &Bench,
+    reference: &str,
+    policy: PullPolicy,
+    platform: Option<&str>,
+) -> Result<ResolvedImage, PullFault> {
+    let lookup = Lookup {
+        reference: reference.to_owned(),
+        policy,
+        platform: platform.map(str::to_owned),
+        ..Lookup::default()
+    };
+    bench
+        .engine()
+        .resolve_image(&lookup, bench.engine().local_image(reference).await?.as_ref())
+        .await
 }
 
 async fn pull(bench: &mut Bench, image: &ImagePin, policy: PullPolicy) -> Result<(), PullFault> {
@@ -52,27 +37,24 @@ async fn pull(bench: &mut Bench, image: &ImagePin, policy: PullPolicy) -> Result
 #[tokio::test]
 async fn references_are_pinned_and_pulled_by_digest() {
     let mut bench = Bench::up("runtime-images").await;
-    let local = bench.engine().resolve_image(IMAGE, PullPolicy::Missing, None).await.unwrap();
+    let local = resolve(&bench, IMAGE, PullPolicy::Missing, None).await.unwrap();
     assert!(local.pin.local && local.pin.digest.starts_with("sha256:"), "{local:?}");
     assert_eq!(pull(&mut bench, &local.pin, PullPolicy::Missing).await, Ok(()));
 
-    let registry = Registry::start(&bench);
-    assert!(docker(&bench, &["tag", IMAGE, PUSHED]));
-    jaco_lab::until("push", Duration::from_secs(20), || {
-        Ok(docker(&bench, &["push", "--quiet", PUSHED]).then_some(()))
-    })
-    .unwrap();
-    let found = bench.engine().resolve_image(PUSHED, PullPolicy::Always, None).await.unwrap();
+    let registry = jaco_lab::Server::registry(bench.host()).unwrap();
+    bench.host().run_docker(&["tag", IMAGE, PUSHED]).unwrap();
+    bench.host().run_docker(&["push", PUSHED]).unwrap();
+    let found = resolve(&bench, PUSHED, PullPolicy::Always, None).await.unwrap();
     assert!(!found.pin.local && found.warning.is_none(), "{found:?}");
     assert_ne!(found.pin.digest, local.pin.digest);
-    let never = bench.engine().resolve_image(PUSHED, PullPolicy::Never, None).await.unwrap();
+    let never = resolve(&bench, PUSHED, PullPolicy::Never, None).await.unwrap();
     assert_eq!(never.pin, found.pin);
     let arm = Some("linux/arm64");
-    let fault = bench.engine().resolve_image(PUSHED, PullPolicy::Missing, arm).await.unwrap_err();
+    let fault = resolve(&bench, PUSHED, PullPolicy::Missing, arm).await.unwrap_err();
     assert_eq!(fault.reason, PullReason::NoPlatform, "{fault:?}");
 
     // The engine forgets the image, and both of two pulls at once bring it back.
-    assert!(docker(&bench, &["rmi", "--force", PUSHED, IMAGE]));
+    bench.host().run_docker(&["rmi", "--force", PUSHED, IMAGE]).unwrap();
     let absent = pull(&mut bench, &found.pin, PullPolicy::Never).await.unwrap_err();
     assert_eq!(absent.reason, PullReason::NotFound);
     let id = |n: u64| jaco_kit_core::OpId(1_000 + n);
@@ -93,7 +75,7 @@ async fn references_are_pinned_and_pulled_by_digest() {
 
     let missing = "127.0.0.1:5000/jaco/absent:v1";
     for policy in [PullPolicy::Missing, PullPolicy::Never] {
-        let fault = bench.engine().resolve_image(missing, policy, None).await.unwrap_err();
+        let fault = resolve(&bench, missing, policy, None).await.unwrap_err();
         assert_eq!(fault.reason, PullReason::NotFound, "{fault:?}");
     }
     let reference = missing.to_owned();
@@ -104,11 +86,8 @@ async fn references_are_pinned_and_pulled_by_digest() {
     drop(registry);
     let fault = pull(&mut bench, &pin, PullPolicy::Missing).await.unwrap_err();
     assert_eq!(fault.reason, PullReason::Network, "{fault:?}");
-    assert!(docker(
-        &bench,
-        &["tag", &format!("127.0.0.1:5000/jaco/probe@{}", found.pin.digest), PUSHED]
-    ));
-    let stale = bench.engine().resolve_image(PUSHED, PullPolicy::Always, None).await.unwrap();
+    bench.host().run_docker(&["tag", &found.pin.exact_name(), PUSHED]).unwrap();
+    let stale = resolve(&bench, PUSHED, PullPolicy::Always, None).await.unwrap();
     assert_eq!(stale.pin, found.pin);
     assert!(stale.warning.unwrap().contains("(network: "));
     bench.lab.down().unwrap();

@@ -303,6 +303,6 @@ async fn logs_are_whole_lines() {
     );
     let error = bench.engine().logs("shop-gone-0.g1", follow).await.err().unwrap();
     assert_eq!(error, LogError::Missing("shop-gone-0.g1".to_owned()));
-    assert!(bench.engine().resolve_image(IMAGE, Default::default(), None).await.unwrap().pin.local);
+    assert!(bench.engine().local_image(IMAGE).await.unwrap().is_some());
     bench.lab.down().unwrap();
 }

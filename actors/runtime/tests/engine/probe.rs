@@ -33,6 +33,7 @@ impl Prober {
         let (sender, inputs) = unbounded_channel();
         let config = EngineConfig {
             content: None,
+            images: None,
             docker_host: "unix:///nonexistent".to_owned(),
             files: "/nonexistent".into(),
         };

@@ -12,6 +12,7 @@ mod claims;
 mod clock;
 mod deploy;
 mod domains;
+mod image;
 mod keyring;
 mod member;
 mod node;

@@ -1,8 +1,8 @@
 //! Secrets, configs and networks of the cluster: create, rotate, remove.
 
-use super::Tx;
 use super::node::invalid;
 use super::revise::{Content, revise};
+use super::{Tx, image};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::{
     ClusterNetwork, Object, ObjectKey, RevisionRecord, RevisionStatus, Scope,
@@ -30,22 +30,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
                 Object { key, version: 1, content, labels, created_at: tx.now, updated_at: tx.now },
             );
         }
-        ResourceChange::RotateObject { key, content, roll } => {
-            let old = tx.state.object(key)?.clone();
-            if old.content != *content {
-                write(
-                    tx,
-                    Object {
-                        version: old.version + 1,
-                        content: content.clone(),
-                        updated_at: tx.now,
-                        ..old
-                    },
-                );
-            }
-            let users: Vec<_> = tx.state.current_users(key).filter(|_| *roll).cloned().collect();
-            users.iter().for_each(|record| repin(tx, record, key, content));
-        }
+        ResourceChange::RotateObject { key, content, roll } => rotate(tx, key, content, *roll)?,
         ResourceChange::RemoveObject { key, force } => {
             tx.state.object(key)?;
             let users =
@@ -77,15 +62,41 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
             tx.state.take::<ClusterNetwork>(name);
             network_changed(tx, "network_remove", name);
         }
+        ResourceChange::StoreImage(stored) => image::store(tx, stored.clone()),
+        ResourceChange::RemoveImageName(reference) => image::remove_name(tx, reference),
+        ResourceChange::RemoveImages(digests) => {
+            digests
+                .iter()
+                .try_for_each(|it| check_unused("image", it, tx.state.image_users(it)))?;
+            image::remove(tx, digests);
+        }
+        ResourceChange::StoreCredential(credential) => image::store_credential(tx, credential),
+        ResourceChange::RemoveCredential(key) => image::remove_credential(tx, key),
     }
     Ok(())
 }
 
-/// Removes the secrets and configs that only this deployment saw.
+/// Removes the credentials, secrets and configs that only this deployment saw.
 pub(super) fn purge(tx: &mut Tx<'_>, name: &DeploymentName) {
+    for key in
+        tx.state.credentials.clone().keys().filter(|key| key.deployment.as_ref() == Some(name))
+    {
+        image::remove_credential(tx, key);
+    }
     for key in tx.state.objects.clone().keys().filter(|key| key.deployment.as_ref() == Some(name)) {
         tx.state.take::<Object>(key);
     }
+}
+
+fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> Result<(), Fault> {
+    let old = tx.state.object(key)?.clone();
+    if old.content != *content {
+        let (version, content) = (old.version + 1, content.clone());
+        write(tx, Object { version, content, updated_at: tx.now, ..old });
+    }
+    let users: Vec<_> = tx.state.current_users(key).filter(|_| roll).cloned().collect();
+    users.iter().for_each(|record| repin(tx, record, key, content));
+    Ok(())
 }
 
 fn write(tx: &mut Tx<'_>, object: Object) {

@@ -1,9 +1,9 @@
-//! Secrets, configs, networks of the cluster and content: which exist, and who uses them.
+//! Secrets, configs, networks of the cluster, images and content: which exist, and who uses them.
 
 use crate::State;
-use jaco_model::entity::{Keyring, Object, ObjectKey, RevisionRecord, Scope};
+use jaco_model::entity::{Keyring, Object, ObjectKey, RevisionRecord, Scope, StoredImage};
 use jaco_model::spec::{DeploymentSpec, NetworkSpec, ObjectRef};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs, image};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -54,13 +54,41 @@ impl State {
         alive.filter_map(|it| self.current(&it.name)).filter(|record| self.uses(&record.spec, key))
     }
 
-    /// All content that a kept revision or an object refers to. The rest is garbage.
+    /// All content that the state refers to. The rest is garbage.
     pub fn live_content(&self) -> BTreeSet<&ContentId> {
         let mounted = self.revisions.values().flat_map(|record| record.spec.files());
         mounted
             .map(|file| &file.content)
             .chain(self.objects.values().map(|it| &it.content))
+            .chain(self.images.values().map(|it| &it.content))
+            .chain(self.credentials.values().map(|it| &it.content))
             .collect()
+    }
+
+    /// The stored image that a reference stands for.
+    pub fn image_called(&self, reference: &str) -> Option<&StoredImage> {
+        let reference = image::canonical_reference(reference);
+        self.images
+            .values()
+            .map(AsRef::as_ref)
+            .find(|it: &&StoredImage| it.references.contains(&reference))
+    }
+
+    /// The deployments with a kept revision that runs an image.
+    pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
+        let users =
+            self.revisions.values().filter(|it| it.images.values().any(|pin| pin.digest == digest));
+        users.map(|it| &it.spec.name).collect()
+    }
+
+    /// The images stored before a time that no kept revision runs. A pushed one that still has a name
+    /// may be waiting for its first apply, so it counts only with `all`.
+    pub fn unused_images(&self, before: WallMs, all: bool) -> Vec<String> {
+        let old = self
+            .images
+            .values()
+            .filter(|it| it.stored_at < before && (all || !it.pushed || it.references.is_empty()));
+        old.map(|it| it.digest.clone()).filter(|it| self.image_users(it).is_empty()).collect()
     }
 
     /// The networks of the cluster, created or in use, with the deployments that join each.

@@ -1,9 +1,11 @@
-//! Secrets, configs, networks of the cluster and the keyring as entities.
+//! Secrets, configs, networks of the cluster, images, credentials and the keyring as entities.
 
 use super::Entity;
 use crate::State;
 use imbl::OrdMap;
-use jaco_model::entity::{ClusterNetwork, Keyring, Object, ObjectKey};
+use jaco_model::entity::{
+    ClusterNetwork, Credential, CredentialKey, Keyring, Object, ObjectKey, StoredImage,
+};
 use std::sync::Arc;
 
 impl Entity for Keyring {
@@ -37,5 +39,29 @@ impl Entity for ClusterNetwork {
     }
     fn map(state: &mut State) -> &mut OrdMap<String, Arc<ClusterNetwork>> {
         &mut state.cluster_networks
+    }
+}
+
+impl Entity for StoredImage {
+    const TAG: u8 = 39;
+    type Key = String;
+
+    fn key(&self) -> String {
+        self.digest.clone()
+    }
+    fn map(state: &mut State) -> &mut OrdMap<String, Arc<StoredImage>> {
+        &mut state.images
+    }
+}
+
+impl Entity for Credential {
+    const TAG: u8 = 40;
+    type Key = CredentialKey;
+
+    fn key(&self) -> CredentialKey {
+        self.key.clone()
+    }
+    fn map(state: &mut State) -> &mut OrdMap<CredentialKey, Arc<Credential>> {
+        &mut state.credentials
     }
 }

@@ -1,8 +1,9 @@
 //! Secrets and the revisions that pin them.
 
 use crate::fixture::{self, Bench};
+use jaco_model::WallMs;
 use jaco_model::command::{Command, KeyringChange, ResourceChange};
-use jaco_model::entity::{ClusterNetwork, ObjectKey};
+use jaco_model::entity::{ClusterNetwork, Credential, CredentialKey, ObjectKey, StoredImage};
 use jaco_model::spec::{FileMount, FileSource, ObjectKind, ObjectRef};
 use jaco_model::{DeploymentName, ErrorCode};
 
@@ -26,7 +27,7 @@ pub(crate) fn with_one_of_each() -> Bench {
             node: "n1".into(),
             change: KeyringChange::Enrol("ab".to_owned()),
         })
-        .unwrap();
+        .expect("it is accepted");
     change(
         &mut bench,
         ResourceChange::CreateNetwork(ClusterNetwork {
@@ -35,7 +36,16 @@ pub(crate) fn with_one_of_each() -> Bench {
             labels: [].into(),
         }),
     )
-    .unwrap();
+    .expect("it is accepted");
+    store_image(&mut bench, "sha256:first");
+    let scope = CredentialKey { deployment: Some("blog".into()), registry: "ghcr.io".to_owned() };
+    let credential = Credential {
+        key: scope,
+        username: "me".to_owned(),
+        content: "password".into(),
+        updated_at: WallMs(0),
+    };
+    change(&mut bench, ResourceChange::StoreCredential(credential)).expect("it is accepted");
     for (name, scope, content) in [("shop", None, "old"), ("blog", Some("blog"), "own")] {
         change(
             &mut bench,
@@ -45,7 +55,7 @@ pub(crate) fn with_one_of_each() -> Bench {
                 labels: [].into(),
             },
         )
-        .unwrap();
+        .expect("it is accepted");
         let object = ObjectRef {
             kind: ObjectKind::Secret,
             name: "token".to_owned(),
@@ -61,7 +71,9 @@ pub(crate) fn with_one_of_each() -> Bench {
             target: "/t".to_owned(),
             read_only: true,
         });
-        bench.run(fixture::apply_command(name, vec![web, fixture::service("db", 1)])).unwrap();
+        bench
+            .run(fixture::apply_command(name, vec![web, fixture::service("db", 1)]))
+            .expect("it is accepted");
     }
     bench
 }
@@ -90,5 +102,40 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
             expected
         );
     }
-    assert!(bench.state.live_content().iter().map(|it| it.as_str()).eq(["new", "old", "own"]));
+    assert!(
+        bench
+            .state
+            .live_content()
+            .iter()
+            .map(|it| it.as_str())
+            .eq(["archive", "new", "old", "own", "password"])
+    );
+}
+
+fn store_image(bench: &mut Bench, digest: &str) {
+    let image = StoredImage {
+        digest: digest.to_owned(),
+        local: true,
+        references: ["docker.io/library/app:latest".to_owned()].into(),
+        content: "archive".into(),
+        size: 7,
+        arch: "amd64".to_owned(),
+        pushed: true,
+        stored_at: WallMs(0),
+    };
+    change(bench, ResourceChange::StoreImage(image)).expect("it is accepted");
+}
+
+#[test]
+fn a_name_moves_to_the_newer_image_and_a_revision_keeps_the_older() {
+    let mut bench = with_one_of_each();
+    let running =
+        bench.state.current(&"shop".into()).unwrap().images.values().next().unwrap().digest.clone();
+    store_image(&mut bench, &running);
+    store_image(&mut bench, "sha256:last");
+    assert_eq!(bench.state.image_called("app").unwrap().digest, "sha256:last");
+    assert_eq!(bench.state.unused_images(WallMs(u64::MAX), false), ["sha256:first"]);
+    assert_eq!(bench.state.unused_images(WallMs(u64::MAX), true), ["sha256:first", "sha256:last"]);
+    let both = ResourceChange::RemoveImages(vec!["sha256:first".to_owned(), running]);
+    assert_eq!((change(&mut bench, both), bench.state.images.len()), (Err(ErrorCode::InUse), 3));
 }

@@ -1,6 +1,8 @@
-//! Changes of secrets, configs, networks of the cluster, and the keyring.
+//! Changes of secrets, configs, networks of the cluster, images, credentials and the keyring.
 
-use crate::entity::{ClusterNetwork, KeyringMember, ObjectKey};
+use crate::entity::{
+    ClusterNetwork, Credential, CredentialKey, KeyringMember, ObjectKey, StoredImage,
+};
 use crate::{ContentId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -38,6 +40,16 @@ pub enum ResourceChange {
     CreateNetwork(ClusterNetwork),
     /// Removes the network of this name.
     RemoveNetwork(String),
+    /// Records an image, and moves its references to it.
+    StoreImage(StoredImage),
+    /// Takes a reference from its image. The image goes too if nothing else names or runs it.
+    RemoveImageName(String),
+    /// Removes the images with these digests, if no kept revision runs any of them.
+    RemoveImages(Vec<String>),
+    /// Adds or replaces a credential.
+    StoreCredential(Credential),
+    /// Removes a credential, if it is there.
+    RemoveCredential(CredentialKey),
 }
 
 /// A member's change of the keyring.

@@ -106,6 +106,16 @@ pub struct ImagePin {
     pub local: bool,
 }
 
+impl ImagePin {
+    /// `name@digest`, or the image's id when no registry knows it.
+    pub fn exact_name(&self) -> String {
+        if self.local {
+            return self.digest.clone();
+        }
+        format!("{}@{}", crate::name::repository(&self.reference), self.digest)
+    }
+}
+
 /// What a node says about an instance. Only transitions are reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceStatus {

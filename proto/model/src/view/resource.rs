@@ -35,7 +35,7 @@ pub enum PathKind {
     Other,
 }
 
-/// The caller's project directory, as far as the documents refer to it.
+/// The caller's project directory and Docker, as far as the documents refer to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectFiles {
@@ -57,6 +57,12 @@ pub struct ProjectFiles {
     /// The caller's decision about data that exists already.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeChoice>,
+    /// The images in the caller's engine, by reference. An uploaded one is in `content` under its id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<String, super::EngineImage>,
+    /// The caller's credentials for the registries of the images.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub logins: Vec<super::Login>,
 }
 
 /// A decision about data from before an apply.

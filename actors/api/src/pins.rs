@@ -1,0 +1,132 @@
+//! The images of an apply: pinned to digests, and within reach of every node.
+
+use crate::answer::Answer;
+use crate::server::{Api, Request};
+use jaco_images::{Lookup, ResolvedImage};
+use jaco_model::command::ResourceChange;
+use jaco_model::entity::ImagePin;
+use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
+use jaco_model::view::{ProjectFiles, ResolveImage, Warning};
+use jaco_model::{ErrorCode, Fault, ServiceName, level};
+use jaco_state::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The image of each service.
+pub(crate) struct Pins {
+    found: BTreeMap<ServiceName, ResolvedImage>,
+    caller: ProjectFiles,
+}
+
+impl Pins {
+    /// Resolves each reference once. It changes nothing.
+    pub(crate) async fn resolve(
+        api: &Api,
+        state: &State,
+        spec: &DeploymentSpec,
+        when: ResolveImage,
+        caller: ProjectFiles,
+    ) -> Result<Pins, Fault> {
+        let (mut found, mut answers) = (BTreeMap::new(), BTreeMap::new());
+        for ServiceSpec { name, container, .. } in spec.services.values() {
+            let old = state.current(&spec.name).and_then(|record| record.images.get(name));
+            let old = old.filter(|pin| pin.reference == container.image).cloned();
+            if let Some(pin) = old.clone().filter(|_| when != ResolveImage::Always) {
+                found.insert(name.clone(), pin.into());
+                continue;
+            }
+            let policy =
+                if when == ResolveImage::Never { PullPolicy::Never } else { container.pull_policy };
+            let key = (&container.image, policy, &container.platform);
+            let image = match answers.get(&key) {
+                Some(pin) => ImagePin::clone(pin).into(),
+                None => {
+                    let lookup = Lookup {
+                        reference: container.image.clone(),
+                        policy,
+                        platform: container.platform.clone(),
+                        current: old,
+                        ..Lookup::default()
+                    };
+                    api.backend
+                        .images()?
+                        .resolve(&spec.name, lookup, &caller)
+                        .await
+                        .map_err(|fault| fault.with("service", name))?
+                }
+            };
+            answers.insert(key, image.pin.clone());
+            found.insert(name.clone(), image);
+        }
+        Ok(Pins { found, caller })
+    }
+
+    pub(crate) fn by_service(&self) -> BTreeMap<ServiceName, ImagePin> {
+        self.found.iter().map(|(name, it)| (name.clone(), it.pin.clone())).collect()
+    }
+
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
+        self.found
+            .iter()
+            .filter_map(|(name, it)| Some(warning(name, &it.pin, it.warning.as_ref()?)))
+    }
+
+    /// Stores the credentials and images that other nodes will need. Warns of those that some cannot use.
+    pub(crate) async fn share(
+        &self,
+        api: &Api,
+        request: &Request,
+        spec: &DeploymentSpec,
+    ) -> Answer<Vec<Warning>> {
+        let (images, state, mut seen) = (api.backend.images()?, api.state()?, BTreeSet::new());
+        let shared = self.found.iter().filter(|(_, it)| {
+            state.feature_level() >= level::COMPOSE && seen.insert(it.pin.exact_name())
+        });
+        for (name, found) in shared {
+            // Only one that has just worked: a colleague's stale login must not replace a good one.
+            if let Some(login) = found.login.as_ref().filter(|it| self.caller.logins.contains(it)) {
+                let new = images.seal(login, Some(spec.name.clone())).await?;
+                if api.state()?.credentials.get(&new.key).is_none_or(|old| {
+                    (&old.username, &old.content) != (&new.username, &new.content)
+                }) {
+                    api.change(&request.another()?, ResourceChange::StoreCredential(new)).await?;
+                }
+            }
+            let platform = spec.services[name].container.platform.clone();
+            if let Some(image) = images.keep_available(found, platform, &self.caller).await? {
+                api.change(&request.another()?, ResourceChange::StoreImage(image)).await?;
+            }
+        }
+        let state = api.state()?;
+        let local = self.found.iter().filter(|(_, it)| it.pin.local);
+        Ok(local
+            .filter_map(|(name, it)| {
+                Some(warning(name, &it.pin, &out_of_reach(&state, &spec.services[name], &it.pin)?))
+            })
+            .collect())
+    }
+}
+
+/// The reason for which some node cannot run an image that no registry has.
+fn out_of_reach(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<String> {
+    if state.feature_level() < level::COMPOSE && state.nodes.len() > 1 {
+        return Some(format!(
+            "below feature level {}, every node's engine must have {}",
+            level::COMPOSE,
+            pin.reference
+        ));
+    }
+    let arch = &state.images.get(&pin.digest)?.arch;
+    let node = state
+        .nodes
+        .values()
+        .find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
+    Some(format!(
+        "{} is built for {arch}, and {} is {}; set `platform` for the build, or the constraint node.platform.arch=={arch}",
+        pin.reference, node.name, node.facts.platform.arch
+    ))
+}
+
+fn warning(service: &ServiceName, pin: &ImagePin, text: &str) -> Warning {
+    Fault::new(ErrorCode::ImagePullFailed, format!("services.{service}.image: {text}"))
+        .with("image", &pin.reference)
+}

@@ -1,0 +1,81 @@
+//! Calls about credentials for registries.
+
+use crate::answer::Answer;
+use crate::change::body;
+use crate::server::{Api, Request};
+use actix_web::HttpResponse;
+use actix_web::web::{Bytes, Data, Query};
+use jaco_model::command::ResourceChange;
+use jaco_model::entity::{Credential, CredentialKey};
+use jaco_model::image::{is_under, registry_key};
+use jaco_model::view::{CredentialView, Login, RemovedView};
+use jaco_model::{ErrorCode, Fault};
+use serde::Deserialize;
+
+/// Bytes of a credential. The engine takes it in an HTTP header.
+const LOGIN_MAX: usize = 64 << 10;
+
+/// Query of `POST /v1/registries`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LoginQuery {
+    #[serde(default)]
+    no_verify: bool,
+}
+
+/// `GET /v1/registries`
+pub(crate) async fn list(api: Data<Api>) -> Answer<HttpResponse> {
+    Ok(HttpResponse::Ok()
+        .json(api.state()?.credentials.values().map(|it| view(it)).collect::<Vec<_>>()))
+}
+
+/// `POST /v1/registries`
+pub(crate) async fn login(
+    api: Data<Api>,
+    query: Query<LoginQuery>,
+    request: Request,
+    bytes: Bytes,
+) -> Answer<HttpResponse> {
+    api.member()?;
+    let (mut login, images) = (body::<Login>(&bytes)?, api.backend.images()?);
+    login.registry = registry_key(&login.registry);
+    let invalid = |message| Err(Fault::new(ErrorCode::ValidationFailed, message).into());
+    // The address is not repeated: it may have `user:password@` in front.
+    if !is_under(&format!("{}/image", login.registry), &login.registry) {
+        return invalid("a registry is host[:port][/namespace], such as docker.io or ghcr.io/team");
+    }
+    if login.username.is_empty() || login.secret.reveal().is_empty() || bytes.len() > LOGIN_MAX {
+        return invalid("a credential has a user and a password, together at most 64 KiB");
+    }
+    if !query.no_verify {
+        images.verify(&login).await.map_err(|fault| {
+            fault.with("hint", "nothing was stored; --no-verify stores it untried")
+        })?;
+    }
+    let credential =
+        Credential { updated_at: api.backend.now(), ..images.seal(&login, None).await? };
+    api.change(&request, ResourceChange::StoreCredential(credential.clone())).await?;
+    Ok(HttpResponse::Ok().json(view(&credential)))
+}
+
+/// `POST /v1/registries/logout`
+pub(crate) async fn logout(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
+    api.member()?;
+    let key: CredentialKey = body(&bytes)?;
+    let name = registry_key(&key.registry);
+    api.change(
+        &request,
+        ResourceChange::RemoveCredential(CredentialKey { registry: name.clone(), ..key }),
+    )
+    .await?;
+    Ok(HttpResponse::Ok().json(RemovedView { name }))
+}
+
+fn view(credential: &Credential) -> CredentialView {
+    CredentialView {
+        registry: credential.key.registry.clone(),
+        username: credential.username.clone(),
+        deployment: credential.key.deployment.as_ref().map(ToString::to_string),
+        updated_at: credential.updated_at.to_string(),
+    }
+}

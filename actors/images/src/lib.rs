@@ -1,0 +1,80 @@
+//! Images across the cluster: look-ups, credentials, and copies without a registry (ADR 0030).
+//!
+//! It joins this node's engine with the content store and with the engines of the other members.
+
+#![forbid(unsafe_code)]
+
+mod logins;
+mod peers;
+mod resolve;
+mod stored;
+
+pub use jaco_runtime::{Lookup, ResolvedImage};
+
+use jaco_content::{Cluster, Store};
+use jaco_model::view::EngineImage;
+use jaco_model::{ContentId, ErrorCode, Fault, InstanceId};
+use jaco_runtime::{DriverHandle, Engine, PullFault};
+use jaco_state::State;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::Mutex;
+
+/// The images of the cluster, as one node reaches them.
+pub struct Images {
+    cluster: Arc<dyn Cluster>,
+    store: Arc<Store>,
+    driver: Arc<OnceLock<DriverHandle>>,
+    /// The archives of this engine's images, by image id. Held during an export, so that ten nodes
+    /// that ask cause one.
+    exports: Mutex<BTreeMap<String, ContentId>>,
+    lookups: Mutex<Vec<resolve::Cached>>,
+    /// The last known progress of pulls on other nodes.
+    progress: Arc<Mutex<BTreeMap<InstanceId, String>>>,
+}
+
+impl Images {
+    /// The calls of `cluster` must reach [`Images::serve`]. `driver` is set once this node is a member.
+    pub fn new(
+        cluster: impl Cluster,
+        store: Arc<Store>,
+        driver: Arc<OnceLock<DriverHandle>>,
+    ) -> Images {
+        Images {
+            cluster: Arc::new(cluster),
+            store,
+            driver,
+            exports: Mutex::default(),
+            lookups: Mutex::default(),
+            progress: Arc::default(),
+        }
+    }
+
+    fn state(&self) -> Arc<State> {
+        self.cluster.states().borrow().clone()
+    }
+
+    fn engine(&self) -> Result<Engine, Fault> {
+        self.driver.get().and_then(DriverHandle::engine).ok_or_else(jaco_runtime::engine_away)
+    }
+
+    /// This engine's copy of a pinned image.
+    async fn find(&self, exact: &str) -> Result<Option<EngineImage>, Fault> {
+        Ok(self.engine()?.pinned_image(exact).await.map_err(failed(exact))?.map(|(_, image)| image))
+    }
+}
+
+impl fmt::Debug for Images {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Images").finish_non_exhaustive()
+    }
+}
+
+fn failed(image: &str) -> impl FnOnce(PullFault) -> Fault {
+    move |fault| {
+        Fault::new(ErrorCode::ImagePullFailed, format!("{image}: {}", fault.message))
+            .with("image", image)
+            .with("reason", fault.reason.as_str())
+    }
+}

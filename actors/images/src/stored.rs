@@ -1,0 +1,131 @@
+//! Puts images into the content store. The caller writes the returned records to the state.
+
+use crate::logins::is_short_lived;
+use crate::{Images, failed};
+use jaco_model::entity::{ImagePin, StoredImage};
+use jaco_model::image::canonical_reference;
+use jaco_model::spec::PullPolicy;
+use jaco_model::view::{EngineImage, ProjectFiles};
+use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
+use jaco_runtime::{ResolvedImage, WantedImage, pin_of};
+
+impl Images {
+    /// Stores an image of this node's engine, which must have `id` if that is given.
+    pub async fn push(&self, reference: &str, id: Option<&str>) -> Result<StoredImage, Fault> {
+        let image = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
+        let image = image
+            .filter(|it| id.is_none_or(|id| it.id == id))
+            .ok_or_else(|| not_here(reference))?;
+        let stored =
+            self.record(&pin_of(reference, &image), &image, self.export(&image).await?).await?;
+        Ok(StoredImage { pushed: true, ..stored })
+    }
+
+    /// Loads an uploaded archive into this node's engine, and stores each image in it.
+    pub async fn load(&self, archive: ContentId) -> Result<Vec<StoredImage>, Fault> {
+        let names =
+            self.engine()?.load_images(self.store.clone().stream(archive.clone()).await?).await;
+        self.store.release(archive).await?;
+        let names = names.map_err(|fault| {
+            let fault = Fault::new(
+                ErrorCode::ValidationFailed,
+                format!("the engine cannot load the archive: {}", fault.message),
+            );
+            fault.with("hint", "`docker save` writes one that it can")
+        })?;
+        let mut stored = Vec::new();
+        for name in names {
+            stored.push(self.push(&name, None).await?);
+        }
+        Ok(stored)
+    }
+
+    /// Stores the image of an apply, if some node could not get it otherwise.
+    ///
+    /// # Errors
+    /// `not_found` with the `image` if only the caller has it and has not uploaded it.
+    pub async fn keep_available(
+        &self,
+        found: &ResolvedImage,
+        platform: Option<String>,
+        caller: &ProjectFiles,
+    ) -> Result<Option<StoredImage>, Fault> {
+        let (state, pin, exact) = (self.state(), &found.pin, found.pin.exact_name());
+        if let Some(stored) = state.images.get(&pin.digest)
+            && !self.store.holders(&stored.content).await.is_empty()
+        {
+            let references = names(pin);
+            return Ok((!references.is_subset(&stored.references))
+                .then(|| StoredImage { references, ..stored.as_ref().clone() }));
+        }
+        let callers = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
+        if let Some((image, upload)) = callers.zip(caller.content.get(&pin.digest)) {
+            return self.record(pin, image, upload.clone()).await.map(Some);
+        }
+        let token = found.login.as_ref().filter(|it| is_short_lived(it));
+        if let Some(login) = token {
+            let image = WantedImage { pin: pin.clone(), policy: PullPolicy::Missing, platform };
+            self.engine()?
+                .pull_image(image, std::slice::from_ref(login))
+                .await
+                .map_err(failed(&pin.reference))?;
+        } else if !pin.local {
+            return Ok(None);
+        }
+        match self.find(&exact).await? {
+            Some(image)
+                if token.is_some()
+                    || self.peer_copies(&exact).await.iter().any(|(_, copy)| copy.is_none()) =>
+            {
+                self.record(pin, &image, self.export(&image).await?).await.map(Some)
+            }
+            None if callers.is_some() => Err(not_here(&pin.reference)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Puts the archive of one of this engine's images into this node's store.
+    pub(crate) async fn export(&self, image: &EngineImage) -> Result<ContentId, Fault> {
+        let mut exports = self.exports.lock().await;
+        if let Some(content) = exports.get(&image.id)
+            && self.store.has(content).await?
+        {
+            return Ok(content.clone());
+        }
+        self.store.check_space(image.size).await?;
+        let content = self.store.add_stream(self.engine()?.export_image(image)).await?;
+        exports.insert(image.id.clone(), content.clone());
+        Ok(content)
+    }
+
+    async fn record(
+        &self,
+        pin: &ImagePin,
+        image: &EngineImage,
+        content: ContentId,
+    ) -> Result<StoredImage, Fault> {
+        self.store.replicate(&content).await?;
+        Ok(StoredImage {
+            digest: pin.digest.clone(),
+            local: pin.local,
+            references: names(pin),
+            content,
+            size: image.size,
+            arch: image.arch.clone(),
+            pushed: false,
+            stored_at: WallMs(0),
+        })
+    }
+}
+
+fn names(pin: &ImagePin) -> std::collections::BTreeSet<String> {
+    [canonical_reference(&pin.reference)].into()
+}
+
+fn not_here(reference: &str) -> Fault {
+    let fault = Fault::new(
+        ErrorCode::NotFound,
+        format!("the engine of this node has no image {reference}"),
+    );
+    fault.with("kind", "image").with("image", reference)
+}

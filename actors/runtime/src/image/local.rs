@@ -1,0 +1,125 @@
+//! The images in the engine: find, export, load and remove.
+
+use super::fault::pull_fault;
+use super::pull::STALL;
+use crate::engine::Engine;
+use crate::error::is_missing;
+use bollard::query_parameters::{
+    ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+};
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use jaco_model::view::EngineImage;
+use jaco_runtime_core::{PullFault, PullReason};
+use std::collections::HashMap;
+use std::io;
+use std::time::Duration;
+
+/// The repository of images that came from another node, each tagged with the digest of its pin. An
+/// archive does not keep a registry's digest, and Docker's two image stores give one image different ids.
+const CACHE: &str = "jaco-cache";
+/// The longest wait for a load. The engine answers only after it has read the whole archive.
+const LOAD: Duration = Duration::from_secs(6 * 3_600);
+
+/// The bytes of `docker save`.
+pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;
+
+impl Engine {
+    /// The engine's own copy of an image, by reference, digest or id.
+    pub async fn local_image(&self, name: &str) -> Result<Option<EngineImage>, PullFault> {
+        match self.asking().inspect_image(name).await {
+            Ok(image) => Ok(Some(EngineImage {
+                id: image.id.unwrap_or_default(),
+                repo_digests: image.repo_digests.unwrap_or_default(),
+                arch: image.architecture.unwrap_or_default(),
+                size: image.size.unwrap_or_default().unsigned_abs(),
+            })),
+            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) => Err(pull_fault(&error)),
+        }
+    }
+
+    /// A pinned image, however it came here, and the name that the engine has for it.
+    pub async fn pinned_image(
+        &self,
+        exact: &str,
+    ) -> Result<Option<(String, EngineImage)>, PullFault> {
+        // The containerd store finds an image whose tag has moved only by the bare digest.
+        let digest = exact.rsplit('@').next().unwrap_or(exact);
+        for name in [exact, &format!("{CACHE}:{}", cache_tag(digest)), digest] {
+            if let Some(image) = self.local_image(name).await? {
+                return Ok(Some((name.to_owned(), image)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The archive of an image. It has no tags, so loading it renames nothing.
+    pub fn export_image(&self, image: &EngineImage) -> Archive {
+        self.waiting(STALL)
+            .export_image(&image.id)
+            .map_ok(Vec::from)
+            .map_err(io::Error::other)
+            .boxed()
+    }
+
+    /// Loads an archive, and returns the reference or else the id of each image in it.
+    pub async fn load_images(&self, archive: Archive) -> Result<Vec<String>, PullFault> {
+        let options = ImportImageOptionsBuilder::new().quiet(true).build();
+        let lines = self.waiting(LOAD).import_image_stream(
+            options,
+            archive.map_ok(bytes::Bytes::from),
+            None,
+        );
+        let text: String = lines
+            .map_ok(|it| it.stream.unwrap_or_default())
+            .try_collect()
+            .await
+            .map_err(|error| pull_fault(&error))?;
+        let names =
+            text.lines().filter_map(|line| line.strip_prefix("Loaded image")?.split_once(": "));
+        match names.map(|(_, name)| name.to_owned()).collect::<Vec<_>>() {
+            names if names.is_empty() => Err(PullFault::new(
+                PullReason::NotFound,
+                format!("the archive has no image. {text}"),
+            )),
+            names => Ok(names),
+        }
+    }
+
+    /// Loads the archive of one image so that [`Engine::pinned_image`] finds it.
+    pub(super) async fn load_pinned(
+        &self,
+        digest: &str,
+        archive: Archive,
+    ) -> Result<(), PullFault> {
+        let names = self.load_images(archive).await?;
+        let tag = TagImageOptionsBuilder::new().repo(CACHE).tag(&cache_tag(digest)).build();
+        self.ordering().tag_image(&names[0], Some(tag)).await.map_err(|error| pull_fault(&error))
+    }
+
+    /// Removes the images that came from other nodes, except those with a needed digest.
+    pub async fn prune_loaded(&self, is_needed: impl Fn(&str) -> bool) {
+        for name in self.names_in(CACHE).await {
+            if name
+                .strip_prefix(&format!("{CACHE}:"))
+                .is_some_and(|tag| !is_needed(&tag.replace('-', ":")))
+            {
+                // The engine refuses while a container has the image; the next prune tries again.
+                let _ = self.ordering().remove_image(&name, None::<RemoveImageOptions>, None).await;
+            }
+        }
+    }
+
+    /// The tags and digests that the engine has of a repository.
+    pub(super) async fn names_in(&self, repository: &str) -> Vec<String> {
+        let options = ListImagesOptionsBuilder::new()
+            .filters(&HashMap::from([("reference", vec![repository])]))
+            .build();
+        let images = self.asking().list_images(Some(options)).await.unwrap_or_default();
+        images.into_iter().flat_map(|it| [it.repo_tags, it.repo_digests]).flatten().collect()
+    }
+}
+
+fn cache_tag(digest: &str) -> String {
+    digest.replace(':', "-")
+}

@@ -1,0 +1,63 @@
+//! Stored images, and credentials for registries.
+
+use super::Tx;
+use jaco_model::WallMs;
+use jaco_model::entity::{Credential, CredentialKey, StoredImage};
+
+/// The time in milliseconds for which an image may wait for the apply that stored it.
+const GRACE: u64 = 86_400_000;
+
+pub(super) fn store(tx: &mut Tx<'_>, mut image: StoredImage) {
+    // Each build adds an image, so each build also takes away those whose revisions are gone.
+    let unused = tx.state.unused_images(WallMs(tx.now.0.saturating_sub(GRACE)), false);
+    remove(tx, &unused);
+    let names = image.references.iter().cloned().collect::<Vec<_>>().join(",");
+    tx.audit("image_push", &[("digest", image.digest.clone()), ("reference", names)]);
+    for old in tx.state.images.clone().values() {
+        if old.digest == image.digest {
+            image.references.extend(old.references.clone());
+            image.pushed |= old.pushed;
+        } else if !old.references.is_disjoint(&image.references) {
+            tx.state.put(StoredImage {
+                references: &old.references - &image.references,
+                ..old.as_ref().clone()
+            });
+        }
+    }
+    tx.state.put(StoredImage { stored_at: tx.now, ..image });
+}
+
+pub(super) fn remove_name(tx: &mut Tx<'_>, reference: &str) {
+    let Some(mut image) = tx.state.image_called(reference).cloned() else { return };
+    image.references.remove(&jaco_model::image::canonical_reference(reference));
+    tx.audit("image_prune", &[("reference", reference.to_owned())]);
+    if image.references.is_empty() && tx.state.image_users(&image.digest).is_empty() {
+        tx.state.take::<StoredImage>(&image.digest);
+    } else {
+        tx.state.put(StoredImage { pushed: image.pushed && !image.references.is_empty(), ..image });
+    }
+}
+
+pub(super) fn remove(tx: &mut Tx<'_>, digests: &[String]) {
+    for digest in digests {
+        if tx.state.take::<StoredImage>(digest).is_some() {
+            tx.audit("image_prune", &[("digest", digest.clone())]);
+        }
+    }
+}
+
+pub(super) fn store_credential(tx: &mut Tx<'_>, credential: &Credential) {
+    tx.state.put(Credential { updated_at: tx.now, ..credential.clone() });
+    tx.audit("registry_credential_upsert", &facts(credential));
+}
+
+pub(super) fn remove_credential(tx: &mut Tx<'_>, key: &CredentialKey) {
+    if let Some(credential) = tx.state.take::<Credential>(key) {
+        tx.audit("registry_credential_remove", &facts(&credential));
+    }
+}
+
+fn facts(Credential { key, username, .. }: &Credential) -> Vec<(&'static str, String)> {
+    let deployment = key.deployment.iter().map(|name| ("deployment", name.to_string()));
+    deployment.chain([("registry", key.registry.clone()), ("username", username.clone())]).collect()
+}

@@ -1,0 +1,3 @@
+FROM postgres:15
+COPY worker.sh /
+CMD ["sh", "/worker.sh"]

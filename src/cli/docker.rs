@@ -1,0 +1,85 @@
+//! The images in the caller's own engine. The `docker` command reaches it, so that contexts and
+//! `ssh://` work as the caller is used to.
+
+use super::client::Client;
+use super::{Failure, upload};
+use jaco_model::image::canonical_reference;
+use jaco_model::view::EngineImage;
+use jaco_model::{ContentId, ErrorCode, Fault};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The longest wait for an engine that an apply may not need at all.
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// The engine at `host`, or the one that `docker` chooses.
+pub(crate) struct Docker<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) host: Option<&'a str>,
+}
+
+#[derive(Deserialize)]
+struct Inspected {
+    #[serde(rename = "RepoTags", default)]
+    tags: Vec<String>,
+    #[serde(flatten)]
+    image: EngineImage,
+}
+
+impl Docker<'_> {
+    /// Those of some images that the engine has; none if the caller has no Docker.
+    pub(crate) fn images(&self, references: &BTreeSet<&str>) -> BTreeMap<String, EngineImage> {
+        let mut command = tokio::process::Command::from(self.command("inspect"));
+        command.args(references).kill_on_drop(true);
+        let output = self
+            .client
+            .block_on(async { tokio::time::timeout(LIMIT, command.output()).await.ok()?.ok() });
+        // It fails if one is missing, and prints the others all the same.
+        let listed: Vec<Inspected> =
+            output.and_then(|it| serde_json::from_slice(&it.stdout).ok()).unwrap_or_default();
+        let find = |reference: &&str| {
+            let wanted = canonical_reference(reference);
+            let found = listed
+                .iter()
+                .find(|it| it.tags.iter().any(|tag| canonical_reference(tag) == wanted))?;
+            Some(((*reference).to_owned(), found.image.clone()))
+        };
+        references.iter().filter_map(find).collect()
+    }
+
+    /// Uploads the archive of an image.
+    pub(crate) fn upload(&self, name: &str) -> Result<ContentId, Failure> {
+        let failed = |reason: &dyn std::fmt::Display| {
+            Failure::from(
+                Fault::new(ErrorCode::DockerError, format!("docker save {name}: {reason}"))
+                    .with("op", "save"),
+            )
+        };
+        let mut child = self
+            .command("save")
+            .arg(name)
+            .stdout(Stdio::piped())
+            .spawn()
+            .map_err(|error| failed(&error))?;
+        let sent =
+            child.stdout.take().map(|archive| upload::content(self.client, archive)).transpose();
+        let status = child.wait().map_err(|error| failed(&error))?;
+        sent?.filter(|_| status.success()).ok_or_else(|| failed(&status))
+    }
+
+    fn command(&self, verb: &str) -> Command {
+        let mut command = Command::new("docker");
+        command
+            .args(self.host.map(|host| format!("--host={host}")))
+            .args(["image", verb, "--"])
+            .stdin(Stdio::null());
+        command
+    }
+}
+
+/// The image that a call failed for because the node does not have it.
+pub(crate) fn missing_image(failure: &Failure) -> Option<&str> {
+    failure.fault().filter(|it| it.code == ErrorCode::NotFound)?.detail("image")
+}

@@ -1,0 +1,180 @@
+//! `jaco image`: images that reach the nodes without a registry.
+
+use super::apply::confirm_removal;
+use crate::cli::client::{Call, Client, escape};
+use crate::cli::docker::{Docker, missing_image};
+use crate::cli::output::{Table, notice, short_id, show};
+use crate::cli::{Failure, Globals, Outcome, time, upload};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::view::{ImageView, PruneRequest, PrunedView, PushRequest};
+use jaco_model::{ErrorCode, Fault};
+use std::io::{self, IsTerminal};
+
+const PATH: &str = "/v1/images";
+
+/// manage the images that the cluster stores itself
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "image")]
+pub(crate) struct Image {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Push(Push),
+    Load(Load),
+    Ls(Ls),
+    Rm(Rm),
+    Prune(Prune),
+}
+
+/// store images of your Docker in the cluster
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "push")]
+struct Push {
+    /// their names, as in `docker image ls`
+    #[argh(positional, arg_name = "IMAGE")]
+    images: Vec<String>,
+    /// the engine that has them, such as ssh://builder
+    #[argh(option)]
+    docker_host: Option<String>,
+}
+
+/// store the images of an archive from `docker save`
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "load")]
+struct Load {
+    /// the archive, which may be compressed (default: standard input)
+    #[argh(option, short = 'i', default = "\"-\".to_owned()")]
+    input: String,
+}
+
+/// list the stored images
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+struct Ls {}
+
+/// remove a name, and its image unless a kept revision runs it
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "rm")]
+struct Rm {
+    /// the name
+    #[argh(positional, arg_name = "IMAGE")]
+    image: String,
+}
+
+/// remove the stored images that no kept revision runs
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "prune")]
+struct Prune {
+    /// also pushed and loaded images that still have a name
+    #[argh(switch)]
+    all_unused: bool,
+    /// only those stored longer ago than this, such as 72h
+    #[argh(option)]
+    older_than: Option<String>,
+    /// list them and remove nothing
+    #[argh(switch)]
+    dry_run: bool,
+}
+
+/// Runs the verb.
+pub(crate) fn run(globals: &Globals, verb: &Image) -> Outcome {
+    let client = Client::new(globals)?;
+    match &verb.verb {
+        Verb::Push(verb) => list(globals, &push(globals, &client, verb)?),
+        Verb::Load(Load { input }) => list(globals, &load(&client, input)?),
+        Verb::Ls(Ls {}) => list(globals, &client.call::<Vec<_>>(&Call::get(PATH).slow())?),
+        Verb::Rm(Rm { image }) => {
+            let gone: PrunedView =
+                client.call(&Call::delete(format!("{PATH}/{}", escape(image))).slow())?;
+            let rest = if gone.removed.is_empty() {
+                "; the image stays for a revision or another name"
+            } else {
+                ""
+            };
+            show(globals, &gone, || format!("Removed {image}{rest}\n"));
+        }
+        Verb::Prune(verb) => prune(globals, &client, verb)?,
+    }
+    Ok(0)
+}
+
+fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView>, Failure> {
+    if verb.images.is_empty() {
+        return Err(Failure::usage("image push needs the name of an image"));
+    }
+    let (docker, mut rows) = (Docker { client, host: verb.docker_host.as_deref() }, Vec::new());
+    let own = docker.images(&verb.images.iter().map(String::as_str).collect());
+    for reference in &verb.images {
+        notice(globals, &format!("Pushing {reference}"));
+        let upload = || store(client, &PushRequest::Archive(docker.upload(reference)?));
+        rows.extend(match own.get(reference).map(|it| it.id.clone()) {
+            // Docker says what is wrong with the engine or the name.
+            None if docker.host.is_some() => upload(),
+            id => match store(
+                client,
+                &PushRequest::Engine { reference: reference.clone(), id: id.clone() },
+            ) {
+                Err(failure) if id.is_some() && missing_image(&failure).is_some() => upload(),
+                stored => stored,
+            },
+        }?);
+    }
+    Ok(rows)
+}
+
+fn load(client: &Client, input: &str) -> Result<Vec<ImageView>, Failure> {
+    let archive = match input {
+        "-" if io::stdin().is_terminal() => {
+            Err(Failure::usage("image load needs -i FILE, or an archive piped in"))
+        }
+        "-" => upload::content(client, io::stdin()),
+        path => {
+            let unread =
+                |error| Fault::new(ErrorCode::ValidationFailed, format!("{path}: {error}"));
+            upload::content(client, std::fs::File::open(path).map_err(unread)?)
+        }
+    };
+    store(client, &PushRequest::Archive(archive?))
+}
+
+fn store(client: &Client, request: &PushRequest) -> Result<Vec<ImageView>, Failure> {
+    client.call(&Call::post(PATH, request).slow())
+}
+
+fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure> {
+    let before = time::moment("--older-than", verb.older_than.as_deref(), time::now())?;
+    if !verb.dry_run {
+        confirm_removal(globals, "image prune", "the stored images that no kept revision runs")?;
+    }
+    let request = PruneRequest { all_unused: verb.all_unused, before, dry_run: verb.dry_run };
+    let gone: PrunedView = client.call(&Call::post(format!("{PATH}/prune"), &request).slow())?;
+    let action = if verb.dry_run { "Would remove" } else { "Removed" };
+    let lines = gone.removed.iter().map(|digest| format!("{action} {digest}\n"));
+    show(globals, &gone, || {
+        lines.chain([format!("Total: {}\n", megabytes(gone.freed_bytes))]).collect()
+    });
+    Ok(())
+}
+
+fn list(globals: &Globals, rows: &[ImageView]) {
+    let mut table = Table::new(&["REFERENCE", "DIGEST", "SIZE", "NODES", "USED_BY"]);
+    for it in rows {
+        let digest = short_id(globals, it.digest.trim_start_matches("sha256:"));
+        table.row([
+            it.reference.clone(),
+            digest,
+            megabytes(it.size_bytes),
+            it.nodes.join(","),
+            it.used_by.join(","),
+        ]);
+    }
+    show(globals, &rows, || table.fit(globals.width()));
+}
+
+fn megabytes(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / 1e6)
+}

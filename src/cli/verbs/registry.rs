@@ -1,0 +1,117 @@
+//! `jaco registry`: the cluster's credentials for private registries.
+
+use super::object::prompt;
+use crate::cli::client::{Call, Client};
+use crate::cli::output::{Table, show};
+use crate::cli::{Failure, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::entity::CredentialKey;
+use jaco_model::spec::SecretText;
+use jaco_model::view::{self, CredentialView, RemovedView};
+use std::io::{self, IsTerminal};
+
+const PATH: &str = "/v1/registries";
+
+/// manage the credentials for private registries
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "registry")]
+pub(crate) struct Registry {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Login(Login),
+    Logout(Logout),
+    Ls(Ls),
+    List(List),
+}
+
+/// store a credential for all deployments
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "login")]
+struct Login {
+    /// a host or a namespace on it, such as docker.io or ghcr.io/team
+    #[argh(positional, arg_name = "REGISTRY")]
+    registry: String,
+    /// the user
+    #[argh(option, short = 'u')]
+    username: String,
+    /// read the password from standard input instead of asking
+    #[argh(switch)]
+    password_stdin: bool,
+    /// store it without trying it
+    #[argh(switch)]
+    no_verify: bool,
+}
+
+/// remove a credential
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "logout")]
+struct Logout {
+    /// as in `jaco registry ls`
+    #[argh(positional, arg_name = "REGISTRY")]
+    registry: String,
+    /// the one that an apply left with this deployment
+    #[argh(option)]
+    deployment: Option<String>,
+}
+
+/// list the credentials, without their passwords
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+struct Ls {}
+
+/// the same as ls
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "list")]
+struct List {}
+
+/// Runs the verb.
+pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
+    let client = Client::new(globals)?;
+    match verb.verb {
+        Verb::Login(Login { registry, username, password_stdin, no_verify }) => {
+            let login = view::Login { registry, username, secret: password(password_stdin)? };
+            let made: CredentialView =
+                client.call(&Call::post(PATH, &login).with("no_verify", no_verify).slow())?;
+            show(globals, &made, || {
+                format!("Stored credential for {} (user {})\n", made.registry, made.username)
+            });
+        }
+        Verb::Logout(Logout { registry, deployment }) => {
+            let key = CredentialKey { registry, deployment: deployment.as_deref().map(Into::into) };
+            let gone: RemovedView = client.call(&Call::post(format!("{PATH}/logout"), &key))?;
+            show(globals, &gone, || format!("Removed credential for {}\n", gone.name));
+        }
+        Verb::Ls(Ls {}) | Verb::List(List {}) => {
+            let rows: Vec<CredentialView> = client.call(&Call::get(PATH))?;
+            let mut table = Table::new(&["REGISTRY", "USERNAME", "UPDATED", "SCOPE"]);
+            for it in rows.clone() {
+                table.row([
+                    it.registry,
+                    it.username,
+                    it.updated_at,
+                    it.deployment.unwrap_or_else(|| "cluster".to_owned()),
+                ]);
+            }
+            show(globals, &rows, || table.fit(globals.width()));
+        }
+    }
+    Ok(0)
+}
+
+fn password(from_stdin: bool) -> Result<SecretText, Failure> {
+    let text = match from_stdin {
+        true => io::read_to_string(io::stdin()),
+        false if io::stdin().is_terminal() => prompt("Password:"),
+        false => {
+            return Err(Failure::usage("registry login needs --password-stdin without a terminal"));
+        }
+    };
+    let text =
+        text.map_err(|error| Failure::usage(format!("cannot read the password: {error}")))?;
+    Ok(SecretText::new(text.trim_end_matches(['\r', '\n'])))
+}

@@ -1,0 +1,35 @@
+//! Deployments that tell which build of an image each node runs.
+
+use crate::{Cluster, IMAGE, Stack, probe};
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+/// Builds the test image on one node under another name, marked with a version.
+pub fn build(c: &Cluster, node: usize, tag: &str, version: &str) -> Result<()> {
+    c.node(node).host().build_image(tag, IMAGE, version, version.as_bytes())
+}
+
+/// A deployment with one replica of an image on every node.
+pub fn everywhere(name: &str, image: &str) -> Result<Stack> {
+    let at_once = json!({ "monitor": "0s", "parallelism": 0 });
+    let deploy = json!({ "mode": "global", "update_config": at_once, "rollback_config": at_once });
+    let app = probe(
+        json!({ "image": image, "pull_policy": "missing", "network_mode": "none", "deploy": deploy }),
+    );
+    Stack::new(name, json!({ "services": { "app": app } }))
+}
+
+/// Checks that every node runs one version of [`build`].
+pub fn all_run(c: &Cluster, stack: &Stack, version: &str) -> Result<()> {
+    for node in c.nodes() {
+        let container = node.engine().inspect(&node.container(stack.name(), "app")?.id)?;
+        let found = &container["Config"]["Labels"]["file"];
+        ensure!(
+            found == version,
+            "{} runs {found} of {}, not {version}",
+            node.name(),
+            stack.name()
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,274 @@
+//! Images without a registry, and from a private one with namespaces, a mirror and a rate limit.
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::images::{all_run, build, everywhere};
+use jaco_it::{Cluster, Run, Stack, with_cluster};
+use jaco_lab::{Program, Server};
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Port 5001 has a namespace for each user; 5002 is a mirror of Docker Hub.
+const GATE: &str = r#"
+daemon off; master_process off; pid DIR/pid; events {}
+http {
+    access_log DIR/access.log;
+    client_body_temp_path DIR; proxy_temp_path DIR; fastcgi_temp_path DIR; scgi_temp_path DIR; uwsgi_temp_path DIR;
+    default_type application/json;
+    server {
+        listen 5001;
+        auth_basic registry; auth_basic_user_file DIR/users;
+        location = /v2/ { proxy_pass http://127.0.0.1:5000; }
+        location / {
+            if (-f DIR/spent) { return 429 '{"errors":[{"code":"TOOMANYREQUESTS","message":"later"}]}'; }
+            set $asked $remote_user$uri;
+            if ($asked !~* "^(\w+)/v2/\1/") { return 403 '{"errors":[{"code":"DENIED","message":"not yours"}]}'; }
+            proxy_pass http://127.0.0.1:5000;
+        }
+    }
+    server { listen 5002; location / { proxy_pass http://127.0.0.1:5000; } }
+}
+"#;
+const USERS: &str = "red:{PLAIN}red-secret\nblue:{PLAIN}blue-secret\nAWS:{PLAIN}aws-secret\n";
+
+struct Setup<'a> {
+    c: &'a Cluster,
+    /// The gate's files, and the caller's `DOCKER_CONFIG`.
+    dir: PathBuf,
+    registry: String,
+}
+
+#[test]
+fn every_node_gets_its_image() -> Result<()> {
+    with_cluster("images", 3, 3, |c| {
+        let host = c.node(0).host();
+        let setup = Setup {
+            c,
+            dir: host.data_dir().to_owned(),
+            registry: format!("{}:5001", host.address()),
+        };
+        let settings = json!({ "insecure-registries": [format!("{}/32", host.address())], "registry-mirrors": [format!("http://{}:5002", host.address())] });
+        c.nodes().iter().try_for_each(|node| node.host().configure_engine(&settings))?;
+        fs::write(setup.dir.join("users"), USERS)?;
+        let gate = GATE.replace("DIR", &setup.dir.display().to_string());
+        let _servers = [
+            Server::registry(host)?,
+            Server::start(host, &Program::fetch("nginx", "nginx")?, &["-c"], &gate, 5001)?,
+        ];
+        c.healthy(&[0, 1, 2])?;
+
+        setup.builds_travel()?;
+        setup.archives_are_stored_and_pruned()?;
+        setup.the_mirror_is_asked_once()?;
+        setup.an_image_outlives_its_token()?;
+        let red = setup.credentials_keep_to_their_scope()?;
+        setup.a_pin_outlives_its_tag_and_the_allowance(&red)?;
+        let directories = c.nodes().iter().map(jaco_it::Node::daemon_dir);
+        Run::of(Command::new("grep").args(["-rlE", "(red|blue|aws)-secret"]).args(directories))?
+            .exits(1)
+            .map(drop)
+    })
+}
+
+impl Setup<'_> {
+    fn builds_travel(&self) -> Result<()> {
+        let (c, stack) = (self.c, everywhere("built", "built")?);
+        build(c, 0, "built", "one")?;
+        c.node(0).ok(&["plan", &stack.path()])?;
+        ensure!(c.node(0).ok(&["image", "ls"])? == json!([]), "a plan stores nothing");
+        self.apply(&stack)?.exits(0)?;
+        all_run(c, &stack, "one")?;
+
+        // The caller's engine is not the node's, which still has the older build under this name.
+        build(c, 2, "built", "two")?;
+        let sent = Run::of(
+            c.node(0)
+                .command(&["apply", &stack.path()])
+                .env("DOCKER_HOST", c.node(2).host().docker_host()),
+        )?
+        .exits(0)?;
+        ensure!(sent.stderr.contains("Sending built"), "{sent:?}");
+        all_run(c, &stack, "two")?;
+        ensure!(
+            c.node(0).ok(&["image", "prune", "--all-unused", "--yes"])?["removed"] == json!([])
+        );
+        c.node(0).ok(&["delete", "built", "--yes"]).map(drop)
+    }
+
+    fn archives_are_stored_and_pruned(&self) -> Result<()> {
+        let (c, node) = (self.c, self.c.node(1));
+        let file = self.dir.join("saved.tar").display().to_string();
+        fs::write(&file, "no archive")?;
+        ensure!(node.fails(1, &["image", "load", "-i", &file])?["code"] == "validation_failed");
+        build(c, 0, "team/saved:1", "saved")?;
+        c.node(0).host().run_docker(&["save", "-o", &file, "team/saved:1"])?;
+        let loaded = node.ok(&["image", "load", "-i", &file])?;
+        ensure!(
+            loaded[0]["reference"] == "team/saved:1" && loaded[0]["nodes"][1].is_string(),
+            "{loaded}"
+        );
+        c.node(2).ok(&["plan", &everywhere("saved", "team/saved:1")?.path()])?;
+
+        ensure!(node.fails(1, &["image", "push", "built"])?["code"] == "not_found");
+        node.ok(&["image", "push", "built", "--docker-host", &c.node(2).host().docker_host()])?;
+        ensure!(
+            column(&node.ok(&["image", "ls"])?, "reference")
+                == ["<none>", "built:latest", "team/saved:1"]
+        );
+        node.ok(&["image", "prune", "--yes"])?;
+        node.ok(&["image", "rm", "team/saved:1"])?;
+        ensure!(column(&node.ok(&["image", "ls"])?, "reference") == ["built:latest"]);
+        ensure!(!c.node(2).engine().get("/images/json")?.to_string().contains("jaco-cache"));
+        Ok(())
+    }
+
+    fn the_mirror_is_asked_once(&self) -> Result<()> {
+        self.publish("library/official", "mirrored")?;
+        let stack = everywhere("mirrored", "official")?;
+        self.apply(&stack)?.exits(0)?;
+        all_run(self.c, &stack, "mirrored")?;
+        let before = self.requests()?;
+        ensure!(
+            self.apply(&stack)?.exits(0)?.json()?["changed"] == false && self.requests()? == before
+        );
+        Ok(())
+    }
+
+    fn an_image_outlives_its_token(&self) -> Result<()> {
+        let stack = everywhere("token", &self.publish("aws/app", "token")?)?;
+        let helper = self.dir.join("docker-credential-lab");
+        fs::write(
+            &helper,
+            "#!/bin/sh\nread server\necho '{\"Username\": \"AWS\", \"Secret\": \"aws-secret\"}'\n",
+        )?;
+        fs::set_permissions(helper, fs::Permissions::from_mode(0o755))?;
+        self.configure(&json!({ "credHelpers": { &self.registry: "lab" } }))?;
+        self.apply(&stack)?.exits(0)?;
+        fs::write(self.dir.join("users"), USERS.replace("aws-secret", "expired"))?;
+        self.lose_image(&stack, &[0, 1, 2])?;
+        all_run(self.c, &stack, "token")?;
+        self.c.node(0).ok(&["delete", "token", "--yes"]).map(drop)
+    }
+
+    fn credentials_keep_to_their_scope(&self) -> Result<Stack> {
+        let (image, registry) = (self.publish("red/app", "red")?, self.registry.as_str());
+        let (red, blue) =
+            (everywhere("red", &image)?, everywhere("blue", &self.publish("blue/app", "blue")?)?);
+        let refusal = |stack: &Stack| Ok::<_, anyhow::Error>(self.apply(stack)?.exits(1)?.stderr);
+        let stale = json!({ "auths": { registry: { "username": "red", "password": "old" } } });
+        self.configure(&stale)?;
+        ensure!(refusal(&red)?.contains("refused user red"), "{}", refusal(&red)?);
+        let directory = self.dir.display().to_string();
+        self.c.node(0).host().run_docker(&[
+            "--config",
+            &directory,
+            "login",
+            "-ured",
+            "-pred-secret",
+            registry,
+        ])?;
+        ensure!(refusal(&everywhere("red", &format!("{image}:typo"))?)?.contains("not_found"));
+
+        let login = |password: &str| {
+            let file = self.dir.join("password");
+            fs::write(&file, password)?;
+            let args = [
+                "registry",
+                "login",
+                &format!("http://{registry}/blue/"),
+                "-u",
+                "blue",
+                "--password-stdin",
+            ];
+            self.c.node(0).command(&args).stdin(File::open(file)?).status()
+        };
+        ensure!(login("wrong")?.code() == Some(1) && login("blue-secret\n")?.success());
+        for stack in [&red, &blue] {
+            self.apply(stack)?.exits(0)?;
+            all_run(self.c, stack, stack.name())?;
+        }
+        ensure!(
+            !self.requests()?.lines().any(|it| it.contains(" red ") && it.contains("/v2/blue/")),
+            "the longest prefix is first"
+        );
+        self.configure(&stale)?;
+        self.apply(&red)?.exits(0)?;
+        ensure!(refusal(&everywhere("other", &image)?)?.contains("refused user red"));
+        let listed = self.c.node(0).ok(&["registry", "ls"])?;
+        ensure!(
+            column(&listed, "username") == ["blue", "red"]
+                && column(&listed, "deployment") == ["red"],
+            "{listed}"
+        );
+        self.c.node(0).ok(&["registry", "logout", &format!("{registry}/blue")])?;
+        refusal(&blue).map(|_| red)
+    }
+
+    fn a_pin_outlives_its_tag_and_the_allowance(&self, red: &Stack) -> Result<()> {
+        self.publish("red/app", "moved")?;
+        self.lose_image(red, &[0, 1, 2])?;
+        all_run(self.c, red, "red")?;
+
+        fs::write(self.dir.join("spent"), "")?;
+        self.configure(&json!({}))?;
+        let again = self.apply(red)?.exits(0)?.json()?;
+        ensure!(
+            again["changed"] == false && again["warnings"].to_string().contains("keeping"),
+            "{again}"
+        );
+        let before = self.requests()?;
+        self.lose_image(red, &[2])?;
+        ensure!(self.requests()? == before, "another node sends it");
+        all_run(self.c, red, "red")
+    }
+
+    /// Puts a build into the registry and into no engine. Returns its name behind the gate.
+    fn publish(&self, path: &str, version: &str) -> Result<String> {
+        let (host, open) = (self.c.node(0).host(), format!("127.0.0.1:5000/{path}"));
+        build(self.c, 0, &open, version)?;
+        host.run_docker(&["push", &open])?;
+        host.run_docker(&["rmi", &open])?;
+        Ok(format!("{}/{path}", self.registry))
+    }
+
+    /// Takes container and image from some nodes, and waits until they run again.
+    fn lose_image(&self, stack: &Stack, nodes: &[usize]) -> Result<()> {
+        let nodes = || nodes.iter().map(|node| self.c.node(*node));
+        for node in nodes() {
+            let id = node.container(stack.name(), "app")?.id;
+            let container = node.engine().inspect(&id)?;
+            node.process().pause()?;
+            node.host().run_docker(&["rm", "--force", &id])?;
+            node.host().run_docker(&[
+                "rmi",
+                "--force",
+                container["Image"].as_str().context("its image")?,
+            ])?;
+        }
+        nodes().try_for_each(|node| node.process().resume())?;
+        jaco_lab::until("the containers to be back", std::time::Duration::from_secs(60), || {
+            Ok(nodes().all(|node| node.container(stack.name(), "app").is_ok()).then_some(()))
+        })
+    }
+
+    fn configure(&self, config: &Value) -> Result<()> {
+        Ok(fs::write(self.dir.join("config.json"), config.to_string())?)
+    }
+
+    fn apply(&self, stack: &Stack) -> Result<Run> {
+        let mut command =
+            self.c.node(0).command(&["-o", "json", "apply", &stack.path(), "--timeout", "60s"]);
+        let path = format!("{}:{}", std::env::var("PATH")?, self.dir.display());
+        Run::of(command.env("DOCKER_CONFIG", &self.dir).env("PATH", path))
+    }
+
+    fn requests(&self) -> Result<String> {
+        Ok(fs::read_to_string(self.dir.join("access.log"))?)
+    }
+}
+
+fn column<'a>(rows: &'a Value, field: &str) -> Vec<&'a str> {
+    rows.as_array().into_iter().flatten().filter_map(|row| row[field].as_str()).collect()
+}

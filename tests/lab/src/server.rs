@@ -1,0 +1,59 @@
+//! Servers of Debian's packages on a host, such as a registry for images.
+
+use std::fs;
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::json;
+
+use crate::{Host, Program, until};
+
+/// A running server. Dropping it ends the process.
+#[derive(Debug)]
+pub struct Server(Child);
+
+impl Server {
+    /// Starts a program with `config` in a file as its last argument, and waits until it listens.
+    pub fn start(
+        host: &Host,
+        program: &Program,
+        args: &[&str],
+        config: &str,
+        port: u16,
+    ) -> Result<Server> {
+        let file = host.data_dir().join(format!("server-{port}.conf"));
+        fs::write(&file, config)?;
+        let mut command = host.command(program.path());
+        command.envs(program.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let server = Server(
+            command.args(args).arg(file).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?,
+        );
+        until(&format!("{} to listen", program.path().display()), Duration::from_secs(30), || {
+            let listed = host.command("ss").args(["-Hltn", &format!("sport = {port}")]).output()?;
+            Ok((!listed.stdout.is_empty()).then_some(()))
+        })?;
+        Ok(server)
+    }
+
+    /// Starts an open registry on port 5000.
+    pub fn registry(host: &Host) -> Result<Server> {
+        let storage =
+            json!({ "filesystem": { "rootdirectory": host.data_dir().join("registry") } });
+        let config = json!({ "version": "0.1", "http": { "addr": ":5000" }, "storage": storage });
+        Server::start(
+            host,
+            &Program::fetch("docker-registry", "docker-registry")?,
+            &["serve"],
+            &config.to_string(),
+            5000,
+        )
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // It may have ended with its host.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
