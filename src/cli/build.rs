@@ -1,28 +1,48 @@
 //! `apply --build`: images from source, by the caller's own Docker.
 
+use super::client::{Call, Client};
 use super::manifest::Checked;
 use super::output::notice;
 use super::{Failure, Globals};
 use jaco_manifest::{Build, Loaded};
 use jaco_model::spec::ContainerSpec;
+use jaco_model::view::NodesView;
 use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 
-/// Builds the image of each service with `build`.
-pub(crate) fn all(globals: &Globals, checked: &Checked) -> Result<(), Failure> {
+/// Builds the image of each service with `build`, for the platform of the nodes if they have only one.
+/// Returns the references.
+pub(crate) fn all(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+) -> Result<Vec<String>, Failure> {
+    let nodes =
+        client.look::<NodesView>(&Call::get("/v1/nodes")).into_iter().flat_map(|it| it.nodes);
+    let platforms: BTreeSet<_> = nodes
+        .filter(|it| !it.platform.arch.is_empty())
+        .map(|it| format!("{}/{}", it.platform.os, it.platform.arch))
+        .collect();
+    let (common, mut built) = (platforms.first().filter(|_| platforms.len() == 1), Vec::new());
     for service in checked.outcome.spec.iter().flat_map(|spec| spec.services.values()) {
         let Some(build) = checked.outcome.builds.get(&service.name) else { continue };
         notice(globals, &format!("Building {}", service.container.image));
-        run(globals, &checked.loaded, &service.container, build).map_err(|error| {
+        let container = ContainerSpec {
+            platform: service.container.platform.as_ref().or(common).cloned(),
+            ..service.container.clone()
+        };
+        run(globals, &checked.loaded, &container, build).map_err(|error| {
             let message =
                 format!("docker build for service {}: {error}; nothing was applied", service.name);
             Fault::new(ErrorCode::DockerError, message)
                 .with("op", "build")
                 .with("service", &service.name)
         })?;
+        built.push(container.image);
     }
-    Ok(())
+    Ok(built)
 }
 
 fn run(

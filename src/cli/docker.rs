@@ -5,7 +5,7 @@ use super::client::Client;
 use super::{Failure, upload};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::EngineImage;
-use jaco_model::{ContentId, ErrorCode, Fault};
+use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
@@ -24,6 +24,8 @@ pub(crate) struct Docker<'a> {
 struct Inspected {
     #[serde(rename = "RepoTags", default)]
     tags: Vec<String>,
+    #[serde(rename = "Metadata", default)]
+    metadata: serde_json::Value,
     #[serde(flatten)]
     image: EngineImage,
 }
@@ -44,7 +46,8 @@ impl Docker<'_> {
             let found = listed
                 .iter()
                 .find(|it| it.tags.iter().any(|tag| canonical_reference(tag) == wanted))?;
-            Some(((*reference).to_owned(), found.image.clone()))
+            let tagged_at = found.metadata["LastTagTime"].as_str().and_then(WallMs::parse_rfc3339);
+            Some(((*reference).to_owned(), EngineImage { tagged_at, ..found.image.clone() }))
         };
         references.iter().filter_map(find).collect()
     }

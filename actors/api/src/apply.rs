@@ -44,6 +44,11 @@ pub(crate) async fn apply(api: Data<Api>, request: Request, bytes: Bytes) -> Ans
     }
     warnings.extend(pins.share(&api, &request, &wish.spec).await?);
     let deployment = wish.spec.name.clone();
+    // The caller may have given up on a long transfer and applied something else meanwhile.
+    if !api.state()?.images.ptr_eq(&state.images) {
+        wish.expected_revision
+            .get_or_insert(state.current(&deployment).map_or(Revision(0), |it| it.number));
+    }
     let reply = api.propose(&request, Command::Apply(Box::new(wish))).await?;
     Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
 }

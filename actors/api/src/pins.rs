@@ -81,6 +81,7 @@ impl Pins {
         let shared = self.found.iter().filter(|(_, it)| {
             state.feature_level() >= level::COMPOSE && seen.insert(it.pin.exact_name())
         });
+        let mut warnings = Vec::new();
         for (name, found) in shared {
             // Only one that has just worked: a colleague's stale login must not replace a good one.
             if let Some(login) = found.login.as_ref().filter(|it| self.caller.logins.contains(it)) {
@@ -91,24 +92,39 @@ impl Pins {
                     api.change(&request.another()?, ResourceChange::StoreCredential(new)).await?;
                 }
             }
-            let platform = spec.services[name].container.platform.clone();
-            if let Some(image) = images.keep_available(found, platform, &self.caller).await? {
-                api.change(&request.another()?, ResourceChange::StoreImage(image)).await?;
+            match images.keep_available(found, &spec.services[name], &self.caller).await {
+                Ok(Some(image)) => {
+                    api.change(&request.another()?, ResourceChange::StoreImage(image)).await?
+                }
+                Ok(None) => {}
+                Err(fault)
+                    if fault.code == ErrorCode::NotFound
+                        || self.caller.content.contains_key(&found.pin.digest) =>
+                {
+                    return Err(fault.into());
+                }
+                // This node or the registry still has it.
+                Err(fault) => warnings.push(warning(
+                    name,
+                    &found.pin,
+                    &format!("the cluster keeps no copy: {}", fault.message),
+                )),
             }
         }
         let state = api.state()?;
-        let local = self.found.iter().filter(|(_, it)| it.pin.local);
-        Ok(local
-            .filter_map(|(name, it)| {
-                Some(warning(name, &it.pin, &out_of_reach(&state, &spec.services[name], &it.pin)?))
-            })
-            .collect())
+        for (name, ResolvedImage { pin, .. }) in &self.found {
+            warnings.extend(
+                out_of_reach(&state, &spec.services[name], pin)
+                    .map(|text| warning(name, pin, &text)),
+            );
+        }
+        Ok(warnings)
     }
 }
 
-/// The reason for which some node cannot run an image that no registry has.
+/// The reason for which some node cannot use the cluster's copy of an image.
 fn out_of_reach(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<String> {
-    if state.feature_level() < level::COMPOSE && state.nodes.len() > 1 {
+    if pin.local && state.feature_level() < level::COMPOSE && state.nodes.len() > 1 {
         return Some(format!(
             "below feature level {}, every node's engine must have {}",
             level::COMPOSE,
@@ -121,7 +137,7 @@ fn out_of_reach(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<
         .values()
         .find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
     Some(format!(
-        "{} is built for {arch}, and {} is {}; set `platform` for the build, or the constraint node.platform.arch=={arch}",
+        "the cluster's copy of {} is for {arch}, and {} is {}; `platform` or a constraint keeps the service away",
         pin.reference, node.name, node.facts.platform.arch
     ))
 }

@@ -96,11 +96,13 @@ impl Store {
         self.fetch_some(&id, 0).await?;
         let index = id.clone();
         let chunks = self.on_disk(move |disk| disk.index(&index)).await?;
+        // Each batch checks the whole index, so their number is bounded.
+        let batch = BATCH.max(chunks.len() / 32);
         let read = move |chunk| {
             let (store, id) = (self.clone(), id.clone());
             async move {
                 if !store.disk().await?.has_chunk(&chunk) {
-                    store.fetch_some(&id, BATCH).await?;
+                    store.fetch_some(&id, batch).await?;
                 }
                 store.on_disk(move |disk| disk.read(Area::Chunks, &chunk)).await
             }

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod choice;
 mod logins;
 mod peers;
 mod resolve;

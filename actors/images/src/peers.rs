@@ -2,15 +2,16 @@
 
 use crate::Images;
 use futures_util::future::{BoxFuture, join_all};
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt, stream};
 use jaco_content::Cluster;
 use jaco_model::entity::{Instance, NodeStatus};
 use jaco_model::view::{EngineImage, Login};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId, level};
-use jaco_runtime::{Archive, ImageSources, WantedImage};
+use jaco_runtime::{Archive, ImageSources, PullFault, PullReason, WantedImage};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest wait for a member that only has to look. Applies and pulls wait this long for a dead one.
@@ -78,7 +79,7 @@ impl Images {
     }
 
     async fn release_here(&self, archives: Vec<ContentId>) -> Result<(), Fault> {
-        self.engine()?.prune_loaded(|digest| !self.state().image_users(digest).is_empty()).await;
+        self.prune_engine().await?;
         for archive in archives {
             self.store.release(archive).await?;
         }
@@ -86,11 +87,11 @@ impl Images {
     }
 
     /// The members that answer, each with its copy of a pinned image.
-    pub(crate) async fn peer_copies(&self, exact: &str) -> Vec<(NodeId, Option<EngineImage>)> {
+    pub(crate) async fn peer_copies(&self, exact: &str) -> BTreeMap<NodeId, Option<EngineImage>> {
         self.ask_peers(Request::Find(exact.to_owned())).await
     }
 
-    async fn ask_peers<T: DeserializeOwned>(&self, request: Request) -> Vec<(NodeId, T)> {
+    async fn ask_peers<T: DeserializeOwned>(&self, request: Request) -> BTreeMap<NodeId, T> {
         let peers = self.peers();
         let answers =
             join_all(peers.iter().map(|node| ask(self.cluster.as_ref(), node, &request))).await;
@@ -111,34 +112,52 @@ impl Images {
         up.map(|it| it.id.clone()).filter(|it| Some(it) != me.as_ref()).collect()
     }
 
-    async fn find_archive(&self, image: &WantedImage, ask_peers: bool) -> Option<(Archive, u64)> {
+    async fn prune_engine(&self) -> Result<(), Fault> {
+        self.engine()?.prune_loaded(|digest| !self.state().image_users(digest).is_empty()).await;
+        Ok(())
+    }
+
+    /// Returns `None` only if another try would find nothing either.
+    async fn find_archive(
+        &self,
+        image: &WantedImage,
+        ask_peers: bool,
+    ) -> Result<Option<(Archive, u64)>, Fault> {
         // Each new image is the occasion to drop those whose revisions are gone.
-        self.release_here(Vec::new()).await.ok()?;
-        let state = self.state();
+        self.prune_engine().await?;
+        let (state, mut outcome) = (self.state(), Ok(None));
         // A registry's digest stands for all platforms, and an archive has one of them.
-        let arch =
-            image.arch().unwrap_or(&state.nodes.get(&self.cluster.me()?)?.facts.platform.arch);
-        let fits = |offered: &str| image.pin.local || offered == arch;
-        if let Some(stored) = state.images.get(&image.pin.digest).filter(|it| fits(&it.arch))
-            && let Ok(archive) = self.store.clone().stream(stored.content.clone()).await
-        {
-            return Some((archive, stored.size));
+        let arch = image
+            .arch()
+            .or_else(|| Some(&state.nodes.get(&self.cluster.me()?)?.facts.platform.arch));
+        let fits = |offered: &str| image.pin.local || Some(offered) == arch;
+        if let Some(stored) = state.images.get(&image.pin.digest).filter(|it| fits(&it.arch)) {
+            outcome = self
+                .store
+                .clone()
+                .stream(stored.content.clone())
+                .await
+                .map(|it| Some((it, stored.size)))
+                .map_err(Fault::from);
         }
-        if !ask_peers {
-            return None;
+        if !ask_peers || matches!(outcome, Ok(Some(_))) {
+            return outcome;
         }
-        for (node, copy) in self.peer_copies(&image.pin.exact_name()).await {
+        let copies = self.peer_copies(&image.pin.exact_name()).await;
+        if copies.len() < self.peers().len() {
+            outcome = Err(Fault::new(
+                ErrorCode::NodeUnreachable,
+                "a node that may have it does not answer",
+            ));
+        }
+        for (node, copy) in copies {
             let Some(copy) = copy.filter(|it| fits(&it.arch)) else { continue };
-            match self.borrow_from(node, &copy).await {
-                Ok(archive) => return Some((archive, copy.size)),
-                Err(fault) => tracing::warn!(
-                    image.pin.reference,
-                    fault.message,
-                    "a member did not send its image"
-                ),
+            outcome = self.borrow_from(node, &copy).await.map(|it| Some((it, copy.size)));
+            if outcome.is_ok() {
+                break;
             }
         }
-        None
+        outcome
     }
 
     /// The archive of a member's image. Both nodes release it once it has been read.
@@ -175,8 +194,11 @@ impl ImageSources for Images {
         &'a self,
         image: &'a WantedImage,
         ask_peers: bool,
-    ) -> BoxFuture<'a, Option<(Archive, u64)>> {
-        Box::pin(self.find_archive(image, ask_peers))
+    ) -> BoxFuture<'a, Result<Option<(Archive, u64)>, PullFault>> {
+        Box::pin(self.find_archive(image, ask_peers).map_err(|fault| match fault.code {
+            ErrorCode::StorageLow => PullFault::new(PullReason::DiskFull, fault.message),
+            _ => PullFault::new(PullReason::Network, fault.message),
+        }))
     }
 }
 

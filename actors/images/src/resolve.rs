@@ -1,5 +1,7 @@
 //! From a reference to a pin: a local build, else a pushed image, else the registry's.
 
+use crate::choice::{Candidates, Choice};
+use crate::logins::is_short_lived;
 use crate::{Images, failed};
 use jaco_kit::Clock;
 use jaco_model::entity::{ImagePin, StoredImage};
@@ -7,7 +9,7 @@ use jaco_model::image::is_under;
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{DeploymentName, Fault};
-use jaco_runtime::{Lookup, ResolvedImage, pin_of};
+use jaco_runtime::{Lookup, ResolvedImage};
 
 /// The only images whose look-ups are cached. They count against Docker Hub's allowance, and unlike
 /// with others the user cannot have pushed one a moment ago.
@@ -30,35 +32,58 @@ impl Images {
     ) -> Result<ResolvedImage, Fault> {
         let (state, reference) = (self.state(), &lookup.reference.clone());
         let own = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
-        let stored = state.image_called(reference);
-        let pushed = stored.filter(|it| it.pushed);
-        let may_be_built = |image: &&EngineImage| pin_of(reference, image).digest == image.id;
-        let built =
-            [caller.images.get(reference), own.as_ref()].into_iter().flatten().find(may_be_built);
-        if let Some(image) = pushed.filter(|it| built.is_none_or(|built| built.id == it.digest)) {
-            let warning = format!(
-                "the pushed {reference} is used and no registry is asked; `jaco image rm` ends that"
-            );
-            return Ok(from_store(reference, image, reference.contains('/').then_some(warning)));
-        }
-        let logins = self.logins_for(deployment, reference, &caller.logins).await;
-        let lookup = Lookup { logins, ..lookup };
-        // An old build of this name does not stand in for the registry's image that has replaced it.
-        let stored = stored.filter(|it| {
-            lookup.current.as_ref().is_none_or(|pin| pin.local || pin.digest == it.digest)
-        });
-        let found = match built {
-            None if is_under(reference, OFFICIAL) && lookup.policy == PullPolicy::Missing => {
-                self.look_up_cached(lookup, own.as_ref()).await
+        let running = lookup
+            .current
+            .as_ref()
+            .filter(|pin| !pin.local && lookup.policy != PullPolicy::Never)
+            .and_then(|pin| {
+                let with_it = state
+                    .revisions
+                    .values()
+                    .filter(|it| it.images.values().any(|other| other == pin));
+                Some((pin, with_it.map(|it| it.applied_at).min()?))
+            });
+        let (callers, stored) = (caller.images.get(reference), state.image_called(reference));
+        let lookup = Lookup {
+            logins: self.logins_for(deployment, reference, &caller.logins).await,
+            ..lookup.clone()
+        };
+        let (found, stored) = match (Candidates {
+            reference,
+            callers,
+            nodes: own.as_ref(),
+            stored,
+            running,
+        })
+        .choose()
+        {
+            Choice::Pushed(image) => {
+                let warning = format!(
+                    "the pushed {reference} is used and no registry is asked; `jaco image rm` ends that"
+                );
+                return Ok(from_store(
+                    reference,
+                    image,
+                    reference.contains('/').then_some(warning),
+                ));
             }
-            _ => self.look_up(&lookup, built.or(own.as_ref())).await,
+            Choice::Newer(image) => {
+                let warning = format!(
+                    "the cluster's {reference} is newer than the one here and is used; `jaco image push` replaces it"
+                );
+                return Ok(from_store(reference, image, Some(warning)));
+            }
+            Choice::Build(image) => (self.look_up(&lookup, Some(image)).await, None),
+            Choice::Registry(copy, stored) => (self.look_up_cached(lookup, copy).await, stored),
         };
         match (found, stored) {
-            (Err(fault), Some(image)) => Ok(from_store(
-                reference,
-                image,
-                Some(format!("{}; the cluster's copy is used", fault.message)),
-            )),
+            (Err(fault), Some(image)) if fault.detail("reason") != Some("no_platform") => {
+                Ok(from_store(
+                    reference,
+                    image,
+                    Some(format!("{}; the cluster's copy is used", fault.message)),
+                ))
+            }
             (Err(fault), None) if fault.detail("reason") == Some("auth") => Err(fault.with(
                 "hint",
                 "check the name; a private image needs `docker login` or `jaco registry login`",
@@ -72,7 +97,14 @@ impl Images {
         lookup: &Lookup,
         copy: Option<&EngineImage>,
     ) -> Result<ResolvedImage, Fault> {
-        self.engine()?.resolve_image(lookup, copy).await.map_err(failed(&lookup.reference))
+        let engine = self.engine()?;
+        let found = engine.resolve_image(lookup, copy).await.map_err(failed(&lookup.reference))?;
+        // A public image does not depend on a token that happened to be there.
+        let anonymous = Lookup { reference: lookup.reference.clone(), ..Lookup::default() };
+        let is_public = found.login.as_ref().is_some_and(is_short_lived)
+            && !lookup.reference.contains('@')
+            && engine.resolve_image(&anonymous, None).await.is_ok();
+        Ok(ResolvedImage { login: found.login.filter(|_| !is_public), ..found })
     }
 
     async fn look_up_cached(
@@ -86,7 +118,10 @@ impl Images {
             return Ok(cached.found.clone());
         }
         let found = self.look_up(&lookup, copy).await?;
-        if found.warning.is_none() {
+        if found.warning.is_none()
+            && is_under(&key.reference, OFFICIAL)
+            && key.policy == PullPolicy::Missing
+        {
             self.lookups.lock().await.push(Cached {
                 lookup: key,
                 found: found.clone(),

@@ -4,7 +4,7 @@ use crate::logins::is_short_lived;
 use crate::{Images, failed};
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
-use jaco_model::spec::PullPolicy;
+use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use jaco_runtime::{ResolvedImage, WantedImage, pin_of};
@@ -47,7 +47,7 @@ impl Images {
     pub async fn keep_available(
         &self,
         found: &ResolvedImage,
-        platform: Option<String>,
+        service: &ServiceSpec,
         caller: &ProjectFiles,
     ) -> Result<Option<StoredImage>, Fault> {
         let (state, pin, exact) = (self.state(), &found.pin, found.pin.exact_name());
@@ -64,7 +64,11 @@ impl Images {
         }
         let token = found.login.as_ref().filter(|it| is_short_lived(it));
         if let Some(login) = token {
-            let image = WantedImage { pin: pin.clone(), policy: PullPolicy::Missing, platform };
+            let image = WantedImage {
+                pin: pin.clone(),
+                policy: PullPolicy::Missing,
+                platform: service.container.platform.clone(),
+            };
             self.engine()?
                 .pull_image(image, std::slice::from_ref(login))
                 .await
@@ -73,15 +77,27 @@ impl Images {
             return Ok(None);
         }
         match self.find(&exact).await? {
-            Some(image)
-                if token.is_some()
-                    || self.peer_copies(&exact).await.iter().any(|(_, copy)| copy.is_none()) =>
-            {
+            Some(image) if token.is_some() || self.is_needed_elsewhere(pin, service).await => {
                 self.record(pin, &image, self.export(&image).await?).await.map(Some)
             }
             None if callers.is_some() => Err(not_here(&pin.reference)),
             _ => Ok(None),
         }
+    }
+
+    async fn is_needed_elsewhere(&self, pin: &ImagePin, service: &ServiceSpec) -> bool {
+        let (state, me) = (self.state(), self.cluster.me());
+        // A stored name must not go on standing for the build before.
+        if state.image_called(&pin.reference).is_some() {
+            return true;
+        }
+        let (copies, is_new) =
+            (self.peer_copies(&pin.exact_name()).await, state.image_users(&pin.digest).is_empty());
+        let mut others = state
+            .nodes
+            .values()
+            .filter(|it| Some(&it.id) != me.as_ref() && service.placement.admits(it));
+        others.any(|node| copies.get(&node.id).map_or(is_new, Option::is_none))
     }
 
     /// Puts the archive of one of this engine's images into this node's store.

@@ -7,6 +7,7 @@ use crate::board::{NodeIndex, Room};
 use crate::need::{Amounts, PortClaim};
 use jaco_model::ReplicaId;
 use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::image::docker_arch;
 use jaco_model::spec::{Constraint, ConstraintKey, PlacementPolicy, ServiceSpec};
 use std::collections::BTreeSet;
 
@@ -103,15 +104,6 @@ fn runs_platform(node: &Node, wanted: &str) -> bool {
     let arch = parts.next().unwrap_or_default();
     let platform = &node.facts.platform;
     platform.os == os && (arch.is_empty() || docker_arch(&platform.arch) == docker_arch(arch))
-}
-
-/// Kernels and people have names of their own for the architectures that images name.
-fn docker_arch(arch: &str) -> &str {
-    match arch {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 fn constraint_text(constraint: &Constraint) -> String {

@@ -64,6 +64,15 @@ pub fn is_under(reference: &str, key: &str) -> bool {
     (canonical_repository(reference) + "/").starts_with(&format!("{key}/"))
 }
 
+/// An architecture as images name it. Kernels and people have names of their own.
+pub fn docker_arch(arch: &str) -> &str {
+    match arch {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

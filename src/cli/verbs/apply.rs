@@ -90,12 +90,14 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let origin = origin::of(&checked.loaded.compose_dir);
     confirm(globals, &client, &checked, &origin)?;
     confirm_routes(globals, &client, &checked)?;
-    if verb.build {
-        build::all(globals, &checked)?;
-    }
+    let built = if verb.build { build::all(globals, &client, &checked)? } else { Vec::new() };
+    let mut documents = upload::project(&client, &checked, volumes)?;
+    // A build that came whole from the cache may have kept its old date, and is wanted all the same.
+    let images = documents.project.iter_mut().flat_map(|it| &mut it.images);
+    images.filter(|(name, _)| built.contains(name)).for_each(|(_, image)| image.tagged_at = None);
     let request = ApplyRequest {
         origin,
-        documents: upload::project(&client, &checked, volumes)?,
+        documents,
         expect_revision: verb.expect_revision,
         resolve_image: resolve_image(&verb.resolve_image)?,
         no_rollback: verb.no_rollback,

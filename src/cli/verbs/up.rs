@@ -55,7 +55,7 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
     super::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(&verb, &checked.loaded.compose_dir)?;
     if verb.build {
-        build::all(globals, &checked)?;
+        build::all(globals, &client, &checked)?;
     }
     let session = Session { verb, dir, checked };
     if has_member(&client)? {

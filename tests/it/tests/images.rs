@@ -92,6 +92,10 @@ impl Setup<'_> {
         ensure!(sent.stderr.contains("Sending built"), "{sent:?}");
         all_run(c, &stack, "two")?;
         ensure!(
+            self.apply(&stack)?.exits(0)?.json()?["changed"] == false,
+            "the older build came back"
+        );
+        ensure!(
             c.node(0).ok(&["image", "prune", "--all-unused", "--yes"])?["removed"] == json!([])
         );
         c.node(0).ok(&["delete", "built", "--yes"]).map(drop)

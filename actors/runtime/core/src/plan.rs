@@ -253,27 +253,3 @@ fn published(service: &ServiceSpec) -> Vec<PortSpec> {
     let by_docker = |port: &&PortSpec| port.published.is_some() && port.mode == PortMode::Host;
     service.ports.iter().filter(by_docker).cloned().collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn images_are_named_by_digest() {
-        let pin = |reference: &str, local| jaco_model::entity::ImagePin {
-            reference: reference.to_owned(),
-            digest: "sha256:d".to_owned(),
-            local,
-        };
-        for (reference, name) in [
-            ("web", "web@sha256:d"),
-            ("web:1.2", "web@sha256:d"),
-            ("registry.test:5000/a/web:1.2", "registry.test:5000/a/web@sha256:d"),
-            ("registry.test:5000/web", "registry.test:5000/web@sha256:d"),
-            ("web:1@sha256:e", "web@sha256:d"),
-        ] {
-            assert_eq!(pin(reference, false).exact_name(), name);
-        }
-        assert_eq!(pin("web:1", true).exact_name(), "sha256:d");
-    }
-}

@@ -32,6 +32,9 @@ impl Engine {
                 repo_digests: image.repo_digests.unwrap_or_default(),
                 arch: image.architecture.unwrap_or_default(),
                 size: image.size.unwrap_or_default().unsigned_abs(),
+                tagged_at: image
+                    .metadata
+                    .and_then(|it| jaco_model::WallMs::parse_rfc3339(&it.last_tag_time?)),
             })),
             Err(error) if is_missing(&error) => Ok(None),
             Err(error) => Err(pull_fault(&error)),

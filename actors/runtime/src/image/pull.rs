@@ -40,7 +40,7 @@ pub struct WantedImage {
 impl WantedImage {
     /// The architecture in its platform.
     pub fn arch(&self) -> Option<&str> {
-        self.platform.as_deref()?.split('/').nth(1)
+        self.platform.as_deref()?.split('/').nth(1).map(jaco_model::image::docker_arch)
     }
 }
 
@@ -54,7 +54,7 @@ pub trait ImageSources: fmt::Debug + Send + Sync {
         &'a self,
         image: &'a WantedImage,
         ask_peers: bool,
-    ) -> BoxFuture<'a, Option<(Archive, u64)>>;
+    ) -> BoxFuture<'a, Result<Option<(Archive, u64)>, PullFault>>;
 }
 
 /// How far a pull has come.
@@ -207,7 +207,9 @@ impl Pull {
             None => {}
         }
         match self.download(&sources.logins(instance).await).await {
-            Err(fault) if !peers_first => self.load(sources, true).await.unwrap_or(Err(fault)),
+            Err(fault) if !peers_first => {
+                self.load(sources, true).await.and_then(Result::ok).ok_or(fault)
+            }
             outcome => outcome,
         }
     }
@@ -218,7 +220,10 @@ impl Pull {
 
     /// Loads the cluster's copy, if there is one.
     async fn load(&self, sources: &dyn ImageSources, ask_peers: bool) -> Option<Outcome> {
-        let (archive, bytes_total) = sources.archive(&self.image, ask_peers).await?;
+        let (archive, bytes_total) = match sources.archive(&self.image, ask_peers).await {
+            Ok(found) => found?,
+            Err(fault) => return Some(Err(fault)),
+        };
         let progress = self.progress.clone();
         *held(&progress) = PullProgress { bytes_total, ..PullProgress::default() };
         let archive =

@@ -98,13 +98,11 @@ impl Engine {
                 .or_else(|fault| lookup.keep(&fault).ok_or(fault)),
             // Never pushed anywhere: a registry can only know another image of the same name.
             Some(own) if own.local => Ok(own.into()),
-            // The containerd store gives every image a repository digest, equal to its id.
             Some(own) => {
-                self.choose(
-                    lookup,
-                    ImagePin { local: copy.is_some_and(|it| it.id == own.digest), ..own },
-                )
-                .await
+                // The containerd store gives every image a repository digest, equal to its id.
+                let local = copy.is_some_and(|it| it.id == own.digest)
+                    && lookup.current.as_ref() != Some(&own);
+                self.choose(lookup, ImagePin { local, ..own }).await
             }
         }
     }

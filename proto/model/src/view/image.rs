@@ -1,7 +1,7 @@
 //! Requests and answers about images and registries.
 
-use crate::ContentId;
 use crate::spec::SecretText;
+use crate::{ContentId, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// An image in one engine. It also reads the output of `docker image inspect`.
@@ -20,6 +20,8 @@ pub struct EngineImage {
     /// Its size in bytes.
     #[serde(alias = "Size")]
     pub size: u64,
+    /// The time of its last build or `docker tag`. The classic store has none after a load or a pull.
+    pub tagged_at: Option<WallMs>,
 }
 
 /// A credential with its secret. Body of `POST /v1/registries`.
