@@ -224,8 +224,9 @@ impl Setup<'_> {
         );
         let before = self.requests()?;
         self.lose_image(red, &[2])?;
+        all_run(self.c, red, "red")?;
         ensure!(self.requests()? == before, "another node sends it");
-        all_run(self.c, red, "red")
+        Ok(())
     }
 
     /// Puts a build into the registry and into no engine. Returns its name behind the gate.
@@ -237,7 +238,7 @@ impl Setup<'_> {
         Ok(format!("{}/{path}", self.registry))
     }
 
-    /// Takes container and image from some nodes, and waits until they run again.
+    /// Takes container and image from some nodes, behind the back of their daemons.
     fn lose_image(&self, stack: &Stack, nodes: &[usize]) -> Result<()> {
         let nodes = || nodes.iter().map(|node| self.c.node(*node));
         for node in nodes() {
@@ -251,10 +252,7 @@ impl Setup<'_> {
                 container["Image"].as_str().context("its image")?,
             ])?;
         }
-        nodes().try_for_each(|node| node.process().resume())?;
-        jaco_lab::until("the containers to be back", std::time::Duration::from_secs(60), || {
-            Ok(nodes().all(|node| node.container(stack.name(), "app").is_ok()).then_some(()))
-        })
+        nodes().try_for_each(|node| node.process().resume())
     }
 
     fn configure(&self, config: &Value) -> Result<()> {
