@@ -2,8 +2,8 @@
 
 use crate::{Cluster, IMAGE, Stack, probe};
 use anyhow::{Result, ensure};
-use serde_json::json;
 use jaco_lab::until;
+use serde_json::json;
 use std::time::Duration;
 
 /// Builds the test image on one node under another name, marked with a version.
@@ -24,7 +24,9 @@ pub fn everywhere(name: &str, image: &str) -> Result<Stack> {
 /// Waits until every node has one container, and checks that it is of this version of [`build`].
 pub fn all_run(c: &Cluster, stack: &Stack, version: &str) -> Result<()> {
     for node in c.nodes() {
-        let only = until("one container", Duration::from_secs(60), || Ok(node.container(stack.name(), "app").ok().filter(|it| it.state == "running")))?;
+        let only = until("one container", Duration::from_secs(60), || {
+            Ok(node.container(stack.name(), "app").ok().filter(|it| it.state == "running"))
+        })?;
         let container = node.engine().inspect(&only.id)?;
         let found = &container["Config"]["Labels"]["file"];
         ensure!(

@@ -41,19 +41,25 @@ fn three_engines_of_the_middle_release_are_one_network() -> Result<()> {
 #[test]
 fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
     use jaco_it::images::{all_run, build, everywhere};
-    const TAG: &str = "127.0.0.1:5000/app:1";
+
     with_engines("stores", &[V28, Installed, V28], |c| {
-        let host = c.node(0).host();
-        host.configure_engine(&json!({ "features": { "containerd-snapshotter": true }, "storage-driver": "overlayfs" }))?;
+        let (host, registry) = (c.node(0).host(), format!("{}:5000", c.node(1).host().address()));
+        let tag = &format!("{registry}/app:1");
+        host.configure_engine(&json!({
+            "features": { "containerd-snapshotter": true },
+            "storage-driver": "overlayfs",
+            "insecure-registries": [registry],
+        }))?;
         host.import_probe(c.probe(), jaco_it::IMAGE)?;
-        let (_registry, stack) = (jaco_lab::Server::registry(host)?, everywhere("stores", TAG)?);
-        build(c, 0, TAG, "pushed")?;
-        host.run_docker(&["push", TAG])?;
+        let (_registry, stack) =
+            (jaco_lab::Server::registry(c.node(1).host())?, everywhere("stores", tag)?);
+        build(c, 0, tag, "pushed")?;
+        host.run_docker(&["push", tag])?;
         c.healthy(&[0, 1, 2])?;
-        // The other nodes cannot reach this registry, so its image comes from the first node too.
+        // The other nodes do not trust this registry, so its image comes from the first node too.
         for (node, version) in [(0, "pushed"), (0, "unpushed"), (0, "rebuilt"), (1, "classic")] {
             if version != "pushed" {
-                build(c, node, TAG, version)?;
+                build(c, node, tag, version)?;
             }
             c.node(node).ok(&["apply", &stack.path(), "--timeout", "60s"])?;
             all_run(c, &stack, version)?;

@@ -100,17 +100,18 @@ impl Images {
             Program::fetch("openssh-server", "sshd")?,
             hosts[0].data_dir().join("key").display().to_string(),
         );
-        shell(
-            &hosts[0],
-            &format!("mkdir -p /run/sshd && ssh-keygen -q -t ed25519 -N '' -f {key}"),
-        )?;
-        let config = format!(
-            "HostKey {key}\nAuthorizedKeysFile {key}.pub\nAuthenticationMethods publickey\nStrictModes no\nPidFile none\n"
+        shell(&hosts[0], &format!("ssh-keygen -q -t ed25519 -N '' -f {key}"))?;
+        shell(&hosts[0], &format!("(cat /etc/passwd; echo sshd:x:65534:65534::/:) >{key}.users"))?;
+        // Its package is not installed, so its user exists in a mount namespace alone.
+        let script = format!(
+            "mkdir -p /run/sshd; mount --bind {key}.users /etc/passwd; exec env {:?} -D -f /dev/null -h {key} \
+             -o AuthorizedKeysFile={key}.pub -o AuthenticationMethods=publickey -o StrictModes=no -o PidFile=none",
+            sshd.command()
         );
-        // Without -r it starts itself anew for each connection, which an unpacked program cannot.
+        let unshare = Program::fetch("util-linux", "unshare")?;
         let _servers = hosts[1..]
             .iter()
-            .map(|host| Server::start(host, &sshd, &["-Drf"], &config, 22))
+            .map(|host| Server::start(host, &unshare, &["--mount", "sh"], &script, 22))
             .collect::<Result<Vec<_>>>()?;
         let ssh = format!(
             "ssh -q -F none -i {key} -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null"
