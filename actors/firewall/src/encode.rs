@@ -76,32 +76,21 @@ pub(crate) fn elements(delta: &Delta) -> Batch {
 
 fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
     batch.add(operation::NEW_SET, flag::CREATE, format!("set {name}"), |body| {
-        let is_concat = set.fields.len() > 1;
         let key_type = set.fields.iter().fold(0, |all, field| all << shown::BITS | shown(*field));
         body.text(ANY_TABLE, TABLE).text(set::NAME, name);
-        body.number(set::FLAGS, set_flags(name, set));
+        body.number(set::FLAGS, set_flags(name));
         if is_map(name) {
             body.number(set::DATA_TYPE, shown::ADDRESS)
                 .number(set::DATA_LEN, len(Field::Address.width()));
         }
         body.number(set::KEY_TYPE, key_type).number(set::KEY_LEN, len(set.key_len()));
         body.number(set::ID, id);
-        if is_concat {
-            body.nest(set::DESCRIPTION, |description| {
-                description.nest(set::DESCRIPTION_CONCAT, |fields| {
-                    for field in &set.fields {
-                        let width = len(field.width());
-                        fields.nest(LIST_ITEM, |item| _ = item.number(set::FIELD_LEN, width));
-                    }
-                });
-            });
-        }
     });
 }
 
-pub(crate) fn set_flags(name: &str, set: &Set) -> u32 {
-    let concat = if set.fields.len() > 1 { set::FLAG_CONCAT } else { 0 };
-    concat | if is_map(name) { set::FLAG_MAP } else { 0 }
+/// Keys of several fields need no flag unless they are ranges, and Linux before 5.7 refuses it.
+pub(crate) fn set_flags(name: &str) -> u32 {
+    if is_map(name) { set::FLAG_MAP } else { 0 }
 }
 
 fn add_elements(batch: &mut Batch, operation: u16, name: &str, elements: &BTreeSet<Element>) {

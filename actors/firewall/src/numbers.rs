@@ -112,10 +112,7 @@ pub(crate) mod set {
     pub(crate) const KEY_LEN: u16 = 5;
     pub(crate) const DATA_TYPE: u16 = 6;
     pub(crate) const DATA_LEN: u16 = 7;
-    pub(crate) const DESCRIPTION: u16 = 9;
     pub(crate) const ID: u16 = 10;
-    pub(crate) const DESCRIPTION_CONCAT: u16 = 2;
-    pub(crate) const FIELD_LEN: u16 = 1;
     pub(crate) const FLAG_MAP: u32 = 0x08;
     pub(crate) const FLAG_CONCAT: u32 = 0x80;
 }

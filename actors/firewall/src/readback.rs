@@ -84,7 +84,8 @@ fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
     let key_len = find(body, set::KEY_LEN).and_then(number).unwrap_or(0);
 
     let has_len = usize::try_from(key_len).is_ok_and(|len| len == set.key_len());
-    if flags != set_flags(&name, &set) || !has_len || set.fields.is_empty() {
+    // A table that an earlier version wrote has this flag.
+    if flags & !set::FLAG_CONCAT != set_flags(&name) || !has_len || set.fields.is_empty() {
         ruleset.foreign.insert(format!("set {name} of flags {flags:#x}, type {key_type:#x}"));
         return None;
     }

@@ -81,6 +81,10 @@ fn clock(now: u64) -> Check {
 /// What this version needs of the kernel.
 fn kernel() -> Check {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
+    if is_too_old(&release) {
+        let hint = "the packet filter needs Linux 5.4, or its nftables as a backport";
+        return Check::warn("kernel", format!("Linux {release}"), hint);
+    }
     match Path::new("/sys/fs/cgroup/cgroup.controllers").try_exists() {
         Ok(true) => Check::ok("kernel", format!("Linux {release}, cgroup v2")),
         Ok(false) | Err(_) => Check::warn(
@@ -89,6 +93,10 @@ fn kernel() -> Check {
             "limits of containers hold less well; boot with systemd.unified_cgroup_hierarchy=1",
         ),
     }
+}
+
+fn is_too_old(release: &str) -> bool {
+    release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([5, 4])
 }
 
 /// Containers start only behind a packet filter.
@@ -184,5 +192,13 @@ mod tests {
     #[test]
     fn an_engine_that_is_not_there_fails() {
         assert_eq!(docker("unix:///nonexistent/docker.sock").result, "fail");
+    }
+
+    #[test]
+    fn kernels_are_compared_by_number() {
+        assert!(is_too_old("4.19.0-27-amd64") && is_too_old("5.3.18"));
+        assert!(
+            !is_too_old("5.4.0-216-generic") && !is_too_old("5.15.0") && !is_too_old("6.1-rc1")
+        );
     }
 }
