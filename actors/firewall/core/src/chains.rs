@@ -199,9 +199,9 @@ fn nat_post(policy: &Policy) -> Vec<Rule> {
         pool().tagged().mapped(&caller, sets::SLOT_SOURCES).translate(Source),
         // The other node filters by the caller's own address.
         pool().mesh(Out).accept(),
-        pool().redirected().masquerade(false),
+        pool().redirected().masquerade(),
         pool().within(Destination, policy.pool).accept(),
-        pool().not_ours(Out).masquerade(true),
+        pool().not_ours(Out).masquerade(),
     ]
 }
 

@@ -285,9 +285,10 @@ impl Builder {
         Rule(self.0)
     }
 
-    /// Gives it the address of the outgoing interface.
-    pub(crate) fn masquerade(mut self, random: bool) -> Rule {
-        self.0.push(Expr::Masquerade { random });
+    /// Gives it the address of the outgoing interface. The port stays if it is free, which
+    /// peer-to-peer protocols rely on.
+    pub(crate) fn masquerade(mut self) -> Rule {
+        self.0.push(Expr::Masquerade { random: false });
         Rule(self.0)
     }
 

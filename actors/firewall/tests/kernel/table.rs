@@ -42,7 +42,7 @@ fn nft_understands_what_was_written() {
             "ct status dnat accept",
             "counter name \"drop_cross_scope\" drop",
             "tcp option maxseg size set rt mtu",
-            "fully-random",
+            "oifname != \"wg-jaco\" masquerade\n",
         ] {
             assert!(listing.contains(line), "{line}\n{listing}");
         }
