@@ -136,7 +136,7 @@ fn a_cut_answer_is_fetched_by_tcp() {
     let _world = World::new(&[upstream.address]);
     // Too long for this asker by UDP, so it comes by TCP.
     let cut = ask(web(), "big.example TXT");
-    assert!(cut.metadata.truncation && cut.answers.is_empty());
+    assert!(cut.metadata.truncation && !cut.answers.is_empty());
     let mut stream = stream(web());
     write_framed(&mut stream, &[question(5, "big.example TXT")]);
     assert_eq!(read_framed(&mut stream).answers.len(), 10);

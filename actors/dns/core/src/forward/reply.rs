@@ -19,8 +19,8 @@ pub struct Reply {
     bytes: Vec<u8>,
     /// Counts of the records that are left.
     counts: [u16; 3],
-    /// Where each time to live is.
-    ttls: Vec<usize>,
+    /// The offsets of each record's time to live and of its end.
+    offsets: Vec<(usize, usize)>,
     rcode: u16,
     keep_for: Option<u32>,
 }
@@ -81,13 +81,13 @@ impl Reply {
     }
 
     fn failure(rcode: u16) -> Reply {
-        Reply { bytes: Vec::new(), counts: [0; 3], ttls: Vec::new(), rcode, keep_for: None }
+        Reply { bytes: Vec::new(), counts: [0; 3], offsets: Vec::new(), rcode, keep_for: None }
     }
 
     fn read_records(bytes: &[u8], end: usize, mut code: u16) -> Option<Reply> {
         let mut records = Records::new(bytes, end);
         let mut counts = [0; 3];
-        let mut ttls = Vec::new();
+        let mut offsets = Vec::new();
         let mut shortest = u32::MAX;
         let mut absence = None;
         let mut cut = None;
@@ -104,7 +104,7 @@ impl Reply {
                     continue;
                 }
                 *kept += 1;
-                ttls.push(record.ttl_at);
+                offsets.push((record.ttl_at, records.at));
                 shortest = shortest.min(record.ttl);
                 if section == 1 && record.kind == kind::SOA {
                     absence =
@@ -118,7 +118,7 @@ impl Reply {
             _ => None,
         };
         let bytes = bytes.get(..cut.unwrap_or(records.at))?.to_vec();
-        Some(Reply { bytes, counts, ttls, rcode: code, keep_for })
+        Some(Reply { bytes, counts, offsets, rcode: code, keep_for })
     }
 
     /// Whether the search ends here.
@@ -136,7 +136,7 @@ impl Reply {
 
     /// About how many bytes it takes.
     pub(crate) fn size(&self) -> usize {
-        self.bytes.len() + self.ttls.len() * size_of::<usize>()
+        self.bytes.len() + size_of_val(self.offsets.as_slice())
     }
 
     /// Writes it as the answer to `request`, `age` seconds after it was heard; `is_stale` when it
@@ -151,21 +151,19 @@ impl Reply {
     ) {
         out.clear();
         let opt = if request.edns.is_some() { 11 } else { 0 };
-        let is_cut = self.bytes.len() + opt > request.room(transport);
+        let (kept, is_cut) = self.fitting(request.room(transport).saturating_sub(opt));
         let mut flags = response_flags(request.flags) | self.rcode & flag::RCODE;
-        let mut counts = [1, 0, 0, 0];
         if is_cut {
             flags |= flag::TRUNCATED;
-        } else {
-            counts[1..].copy_from_slice(&self.counts);
         }
-        counts[3] += u16::from(request.edns.is_some());
+        let counts = [1, kept[0], kept[1], kept[2] + u16::from(request.edns.is_some())];
         write_header(out, request.id, flags, counts);
         out.extend_from_slice(request.question);
-        if !is_cut {
+        let offsets = &self.offsets[..kept.into_iter().map(usize::from).sum()];
+        if let Some((_, end)) = offsets.last() {
             let answered = HEADER + request.question.len();
-            out.extend_from_slice(self.bytes.get(answered..).unwrap_or_default());
-            for at in &self.ttls {
+            out.extend_from_slice(self.bytes.get(answered..*end).unwrap_or_default());
+            for (at, _) in offsets {
                 if let Some(bytes) = out.get_mut(*at..*at + 4) {
                     let ttl = u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
                     let left = if is_stale { STALE_TTL } else { ttl.saturating_sub(age) };
@@ -174,6 +172,17 @@ impl Reply {
             }
         }
         request.write_edns(self.rcode, out);
+    }
+
+    /// Counts the records of each section that are sent within `room` bytes, and tells whether
+    /// required ones are missing (RFC 2181 §9). Clients without TCP use the answers that fit.
+    fn fitting(&self, room: usize) -> ([u16; 3], bool) {
+        let [answers, authorities, _] = self.counts;
+        match self.offsets.partition_point(|(_, end)| *end <= room) {
+            fit if fit == self.offsets.len() => (self.counts, false),
+            fit if fit >= usize::from(answers + authorities) => ([answers, authorities, 0], false),
+            fit => ([answers.min(fit as u16), 0, 0], true),
+        }
     }
 }
 

@@ -212,8 +212,23 @@ fn a_long_answer_is_cut_for_those_who_take_less() {
         });
         Message::from_vec(&out).unwrap()
     };
-    assert_eq!(tell(&write(Transport::Udp)), "NOERROR | TC");
+    let cut = write(Transport::Udp);
+    assert_eq!((cut.metadata.truncation, cut.answers.len()), (true, 2));
     assert_eq!(write(Transport::Tcp).answers.len(), 4);
+}
+
+#[test]
+fn additional_records_are_left_out_without_truncation() {
+    let asked = question("www.example.com A");
+    let query = query(&asked);
+    let bytes = answer(&query, |m| {
+        m.add_answer(a("www.example.com.", 60, 1));
+        m.additionals.extend((0..40).map(|last| a("ns.example.com.", 60, last)));
+    });
+    let reply = Reply::read(&query, &bytes, Transport::Udp).unwrap();
+    let mut out = Vec::new();
+    with_request(&asked, |request| reply.write(request, Transport::Udp, 0, false, &mut out));
+    assert_eq!(tell(&Message::from_vec(&out).unwrap()), "NOERROR | 192.0.2.1 ttl=60");
 }
 
 fn list(text: &str) -> Arc<[SocketAddr]> {
