@@ -9,8 +9,9 @@ use std::net::Ipv4Addr;
 /// Where the file is in a container.
 const PATH: &str = "/etc/resolv.conf";
 
-/// No search list is tried for names without a dot, and a lost packet costs two seconds.
-const OPTIONS: [&str; 3] = ["ndots:0", "timeout:2", "attempts:3"];
+/// A name is tried as it is before any search domain. For musl the timeout covers all attempts, so it
+/// outlasts the two seconds that the responder waits for its first upstream.
+const OPTIONS: [&str; 3] = ["ndots:0", "timeout:3", "attempts:3"];
 
 /// Namespaces that are followed from guest to host.
 const HOPS: usize = 8;
@@ -52,8 +53,11 @@ fn host_of<'a>(spec: &'a DeploymentSpec, service: &'a ServiceSpec) -> Option<&'a
 }
 
 fn text(server: &str, container: &ContainerSpec) -> String {
-    let own = OPTIONS.into_iter().map(str::to_owned);
-    // Of two values of one option the later one counts.
+    // Of two values of one option glibc takes the last, and musl the first.
+    let is_set = |own: &str| {
+        container.dns_opt.iter().any(|set| set.split(':').next() == own.split(':').next())
+    };
+    let own = OPTIONS.into_iter().filter(|own| !is_set(own)).map(str::to_owned);
     let options: Vec<String> = own.chain(container.dns_opt.iter().cloned()).collect();
     let mut text = format!("nameserver {server}\noptions {}\n", options.join(" "));
     if !container.dns_search.is_empty() {
@@ -67,15 +71,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_users_options_come_last() {
+    fn the_users_options_replace_ours() {
         let mut container = ContainerSpec::default();
-        let usual = "nameserver 10.80.32.1\noptions ndots:0 timeout:2 attempts:3\n";
+        let usual = "nameserver 10.80.32.1\noptions ndots:0 timeout:3 attempts:3\n";
         assert_eq!(text("10.80.32.1", &container), usual);
         container.dns_opt = vec!["ndots:2".to_owned()];
         container.dns_search = vec!["a.test".to_owned(), "b.test".to_owned()];
         assert_eq!(
             text("10.80.32.1", &container),
-            "nameserver 10.80.32.1\noptions ndots:0 timeout:2 attempts:3 ndots:2\n\
+            "nameserver 10.80.32.1\noptions timeout:3 attempts:3 ndots:2\n\
              search a.test b.test\n"
         );
     }
