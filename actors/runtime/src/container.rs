@@ -14,7 +14,7 @@ use bollard::query_parameters::{
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::Millis;
-use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault};
+use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault, inherit_search};
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -90,7 +90,8 @@ impl Engine {
         let mut request =
             create_request(plan, self.api(), &image).map_err(|error| refused(error.to_string()))?;
         if let Some(text) = &plan.resolv_conf {
-            let file = files.write(&request.name, text).await;
+            let of_host = tokio::fs::read_to_string("/etc/resolv.conf").await.unwrap_or_default();
+            let file = files.write(&request.name, &inherit_search(text, &of_host)).await;
             let file = file.map_err(|reason| EngineFault { retry: true, ..refused(reason) })?;
             request.bind(file, "/etc/resolv.conf", true);
         }

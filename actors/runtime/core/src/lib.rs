@@ -45,4 +45,5 @@ pub use input::{
     ObservedNetwork, ObservedVolume, PullFault, PullReason,
 };
 pub use node::Condition;
+pub use resolver::inherit_search;
 pub use settings::{Host, Settings};

@@ -66,6 +66,19 @@ fn text(server: &str, container: &ContainerSpec) -> String {
     text
 }
 
+/// Adds the search domains of the host's file to a container's that has none, as Docker does.
+pub fn inherit_search(own: &str, of_host: &str) -> String {
+    let domains = |text: &str| {
+        let mut lines = text.lines().filter_map(|line| line.split_once([' ', '\t']));
+        let (_, domains) = lines.rfind(|(key, _)| matches!(*key, "search" | "domain"))?;
+        Some(domains.trim().to_owned())
+    };
+    match (domains(own), domains(of_host)) {
+        (None, Some(domains)) if domains != "." => format!("{own}search {domains}\n"),
+        _ => own.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,5 +95,13 @@ mod tests {
             "nameserver 10.80.32.1\noptions timeout:3 attempts:3 ndots:2\n\
              search a.test b.test\n"
         );
+    }
+
+    #[test]
+    fn search_domains_are_the_hosts_unless_the_service_has_some() {
+        let host = "domain old.test\nsearch a.test b.test\n# search c.test\n";
+        assert_eq!(inherit_search("options x\n", host), "options x\nsearch a.test b.test\n");
+        assert_eq!(inherit_search("search .\n", host), "search .\n");
+        assert_eq!(inherit_search("options x\n", "search .\n"), "options x\n");
     }
 }

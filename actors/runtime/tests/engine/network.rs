@@ -93,7 +93,7 @@ async fn a_network_is_made_as_planned_or_not_at_all() {
 async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     let mut bench = Bench::up("runtime-address").await;
     bench.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
-    let text = "nameserver 10.80.32.1\noptions ndots:0\n";
+    let text = "nameserver 10.80.32.1\noptions ndots:0\nsearch .\n";
     let mut plan = at("shop-web-0.g1", 9);
     plan.resolv_conf = Some(text.to_owned());
     let id = bench.create(plan).await.unwrap();
