@@ -93,7 +93,9 @@ impl Engine {
             let of_host = tokio::fs::read_to_string("/etc/resolv.conf").await.unwrap_or_default();
             let file = files.write(&request.name, &inherit_search(text, &of_host)).await;
             let file = file.map_err(|reason| EngineFault { retry: true, ..refused(reason) })?;
-            request.bind(file, "/etc/resolv.conf", true);
+            let service = plan.spec.services.get(&plan.service);
+            let read_only = service.is_some_and(|it| it.container.read_only);
+            request.bind(file, "/etc/resolv.conf", read_only);
         }
         for file in plan.spec.services.get(&plan.service).map_or(&[][..], |it| &it.container.files)
         {

@@ -5,6 +5,7 @@ use futures_util::future::BoxFuture;
 use jaco_model::spec::FileMount;
 use jaco_model::{DeploymentName, Fault};
 use jaco_runtime_core::EngineFault;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -79,6 +80,8 @@ impl Files {
 fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     if let Some(directory) = path.parent() {
         std::fs::create_dir_all(directory)?;
+        // A container may turn its file into a setuid program, which no user of the host must reach.
+        std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o700))?;
     }
     let new = path.with_added_extension("new");
     std::fs::write(&new, text)?;

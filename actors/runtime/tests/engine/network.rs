@@ -109,7 +109,7 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
 
     let raw = bench.host().engine().inspect(&id).unwrap();
     assert_eq!(raw["Mounts"][0]["Destination"], "/etc/resolv.conf");
-    assert_eq!(raw["Mounts"][0]["RW"], false);
+    assert_eq!(raw["Mounts"][0]["RW"], true);
     assert_eq!(raw["HostConfig"]["CapDrop"], json!(["NET_RAW"]));
     let file = raw["Mounts"][0]["Source"].as_str().unwrap().to_owned();
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
