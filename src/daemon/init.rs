@@ -98,7 +98,7 @@ pub(crate) fn begin(
 /// The configured pool. The usual one, which nobody chose, gives way to what the host uses already;
 /// then also why.
 fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
-    let in_use = match jaco_netmesh::in_use() {
+    let mut in_use = match jaco_netmesh::in_use() {
         Ok(in_use) => in_use,
         Err(error) => {
             let error = logging::chain(&error);
@@ -106,6 +106,10 @@ fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
             return Ok((config.ipam_pool, None));
         }
     };
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
+        let table = std::fs::read_to_string(table).unwrap_or_default();
+        in_use.extend(jaco_netmesh_core::connected_peers(&table, &in_use));
+    }
     choose_pool(config.ipam_pool, config.has_ipam_pool, &in_use)
 }
 
@@ -114,11 +118,16 @@ fn choose_pool(
     is_chosen: bool,
     in_use: &BTreeSet<InUse>,
 ) -> Result<(Ipv4Net, Option<String>), Error> {
-    let Some(other) = jaco_netmesh_core::conflict(pool, in_use) else { return Ok((pool, None)) };
-    match jaco_netmesh_core::free_pool(in_use).filter(|_| !is_chosen) {
-        Some(free) => Ok((free, Some(format!("this host has {other}")))),
-        None => Err(Error::Pool { pool, other: other.clone() }),
+    let overlap = |pool| jaco_netmesh_core::overlaps(pool, in_use).next();
+    let Some(other) = overlap(pool) else { return Ok((pool, None)) };
+    let best = jaco_netmesh_core::free_pool(in_use).filter(|_| !is_chosen).unwrap_or(pool);
+    if let Some(other) = jaco_netmesh_core::conflict(best, in_use) {
+        return Err(Error::Pool { pool, other: other.clone() });
     }
+    if let Some(route) = overlap(best) {
+        tracing::warn!(pool = %best, %route, "the address pool hides a part of a wider route");
+    }
+    Ok((best, (best != pool).then(|| format!("this host has {other}"))))
 }
 
 /// What is known without an engine: a node that joins soon must find this one.

@@ -232,6 +232,7 @@ pub(crate) async fn in_use(
         .map_err(Error::netlink("list addresses"))?;
     for message in &addresses {
         add(message.header.index, local_net(message));
+        add(message.header.index, local_net(message).map(|net| net.addr().into()));
     }
     for message in routes.iter().filter(|message| message.header.kind == RouteType::Unicast) {
         let Ends { to, out, .. } = Ends::of(message);

@@ -33,7 +33,7 @@ pub use mesh::{
     Route, Sysctl,
 };
 pub use plan::{Change, PeerChange, plan};
-pub use pool::{InUse, conflict, free_pool};
+pub use pool::{InUse, conflict, connected_peers, free_pool, overlaps};
 pub use prefixes::aggregated;
 pub use probe::{PROBE_PORT, Probe};
 pub use settings::Settings;

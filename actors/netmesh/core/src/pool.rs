@@ -26,20 +26,53 @@ impl fmt::Display for InUse {
 /// the pool's own route comes before them.
 const SHORTEST: u8 = 8;
 
-/// The pools that a cluster may begin with, the usual one first.
-const POOLS: [([u8; 4], u8); 4] =
-    [([10, 80, 0, 0], 12), ([10, 64, 0, 0], 12), ([10, 112, 0, 0], 12), ([10, 48, 0, 0], 12)];
+/// The longest prefix of a summary route, such as a VPN's to 10.0.0.0/8 or 172.16.0.0/12.
+const SUMMARY: u8 = 12;
 
-/// What else on the host uses addresses of a pool.
-pub fn conflict(pool: Ipv4Net, in_use: &BTreeSet<InUse>) -> Option<&InUse> {
-    let meets = |other: &&InUse| other.net.prefix_len() >= SHORTEST && overlap(&pool, &other.net);
-    in_use.iter().find(meets)
+/// The pools that a cluster may begin with, the usual one first.
+const POOLS: [([u8; 4], u8); 5] = [
+    ([10, 80, 0, 0], 12),
+    ([10, 64, 0, 0], 12),
+    ([10, 112, 0, 0], 12),
+    ([10, 48, 0, 0], 12),
+    ([172, 24, 0, 0], 14),
+];
+
+/// The host's networks and routes that have addresses of a pool.
+pub fn overlaps(pool: Ipv4Net, in_use: &BTreeSet<InUse>) -> impl Iterator<Item = &InUse> {
+    in_use
+        .iter()
+        .filter(move |other| other.net.prefix_len() >= SHORTEST && overlap(&pool, &other.net))
 }
 
-/// The first of the usual pools that nothing else on the host uses.
+/// The first overlap that rules a pool out. A wider summary route does not: most of it is unused.
+pub fn conflict(pool: Ipv4Net, in_use: &BTreeSet<InUse>) -> Option<&InUse> {
+    overlaps(pool, in_use)
+        .find(|other| other.net.prefix_len() >= pool.prefix_len().min(SUMMARY + 1))
+}
+
+/// The first of the usual pools without an overlap, else the first without a conflict.
 pub fn free_pool(in_use: &BTreeSet<InUse>) -> Option<Ipv4Net> {
     let pools = POOLS.map(|(octets, prefix)| Ipv4Net::new_assert(Ipv4Addr::from(octets), prefix));
-    pools.into_iter().find(|pool| conflict(*pool, in_use).is_none())
+    let usable = pools.into_iter().filter(|pool| conflict(*pool, in_use).is_none());
+    usable.min_by_key(|pool| overlaps(*pool, in_use).next().is_some())
+}
+
+/// The peers in a table of TCP sockets (proc_net(5)) that are connected to an address in use. An
+/// operator who comes through the default route shows nowhere else.
+pub fn connected_peers(table: &str, in_use: &BTreeSet<InUse>) -> Vec<InUse> {
+    let address = |field: &str| {
+        let hex = field.split_once(':')?.0;
+        let hex = hex.strip_prefix("0000000000000000FFFF0000").unwrap_or(hex);
+        Some(Ipv4Net::from(Ipv4Addr::from(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes())))
+    };
+    let peer = |line: &str| {
+        let mut fields = line.split_ascii_whitespace().skip(1);
+        let (local, net) = (address(fields.next()?)?, address(fields.next()?)?);
+        let counts = fields.next()? == "01" && in_use.iter().any(|own| own.net == local);
+        counts.then(|| InUse { net, interface: "an open connection".to_owned() })
+    };
+    table.lines().filter_map(peer).collect()
 }
 
 #[cfg(test)]
@@ -59,7 +92,8 @@ mod tests {
             (&["10.96.0.0/16", "10.79.255.0/24"], None),
             (&["0.0.0.0/0", "0.0.0.0/1", "8.0.0.0/6"], None),
             (&["10.95.255.0/24"], Some("10.95.255.0/24 on eth0")),
-            (&["10.0.0.0/8"], Some("10.0.0.0/8 on eth0")),
+            (&["10.0.0.0/8"], None),
+            (&["10.80.0.0/12"], Some("10.80.0.0/12 on eth0")),
             (&["10.81.2.3/32"], Some("10.81.2.3/32 on eth0")),
         ] {
             let found = conflict(pool, &in_use(nets)).map(ToString::to_string);
@@ -73,6 +107,18 @@ mod tests {
         assert_eq!(free(&[]).as_deref(), Some("10.80.0.0/12"));
         assert_eq!(free(&["10.80.0.0/16"]).as_deref(), Some("10.64.0.0/12"));
         assert_eq!(free(&["10.64.0.0/10"]).as_deref(), Some("10.48.0.0/12"));
-        assert_eq!(free(&["10.0.0.0/8"]), None);
+        assert_eq!(free(&["10.0.0.0/8"]).as_deref(), Some("172.24.0.0/14"));
+        assert_eq!(free(&["10.0.0.0/8", "172.16.0.0/12"]).as_deref(), Some("10.80.0.0/12"));
+    }
+
+    #[test]
+    fn peers_of_the_hosts_own_addresses_are_in_use() {
+        let table = "sl local_address rem_address st\n\
+            0: 0201A8C0:0016 0302510A:D431 01\n\
+            1: 0201A8C0:0016 0402510A:D431 06\n\
+            2: 0120500A:D431 0220500A:0050 01\n";
+        let peers = connected_peers(table, &in_use(&["192.168.1.2/32"]));
+        let peers: Vec<_> = peers.iter().map(ToString::to_string).collect();
+        assert_eq!(peers, ["10.81.2.3/32 on an open connection"]);
     }
 }
