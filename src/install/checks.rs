@@ -9,6 +9,13 @@ pub(super) fn run(target: &Target) -> Result<Vec<String>, Error> {
     if target.systemd && !is_dir("/run/systemd/system") {
         return Err(Error::Unfit("systemd does not run here; use --no-systemd".to_owned()));
     }
+    let search = std::env::var_os("PATH").unwrap_or_default();
+    if !std::env::split_paths(&search).any(|directory| directory.join("usermod").is_file()) {
+        return Err(Error::Unfit("usermod is not in PATH; install the package shadow".to_owned()));
+    }
+    if !target.systemd {
+        warnings.push("nothing starts jacod at boot; add it to this host's init system".to_owned());
+    }
     if !is_there("/var/run/docker.sock") {
         warnings.push(
             "Docker Engine does not run here; jacod starts without it and waits for it".to_owned(),
@@ -27,6 +34,16 @@ pub(super) fn data(directory: &Path) -> Result<(), Error> {
         Err(error @ jaco_raft::Error::NeedsNewer { .. }) => Err(Error::Data(error.to_string())),
         _ => Ok(()),
     }
+}
+
+/// Whether sudo has a search path of its own that lacks the binary's directory, as on RHEL.
+pub(super) fn is_hidden_from_sudo(target: &Target) -> bool {
+    let sudoers = std::fs::read_to_string(target.at("/etc/sudoers")).unwrap_or_default();
+    let line =
+        sudoers.lines().rfind(|line| line.starts_with("Defaults") && line.contains("secure_path"));
+    line.is_some_and(|line| {
+        !line.split([':', '=', '"', ' ']).any(|it| Path::new(it) == target.prefix)
+    })
 }
 
 fn is_there(path: &str) -> bool {

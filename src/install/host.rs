@@ -20,20 +20,15 @@ pub(super) fn make_user(sysusers: &str) -> Result<Vec<String>, Error> {
         Err(error) => return Err(error),
         Ok(Ran::Done) => {}
     }
-    let mut warnings = vec![
-        "members of group jaco are administrators of the cluster, like root on this host".into(),
-    ];
-    if id_of("/etc/group", "docker")?.is_some() {
-        must("usermod", &["-a", "-G", "docker", "jaco"])?;
-        warnings.push("user jaco is now in group docker, which equals root on this host".into());
-    } else {
-        warnings.push(
-            "there is no group docker: give user jaco access to the Docker socket, and remove \
-             SupplementaryGroups=docker with a drop-in"
-                .into(),
-        );
+    // The unit does not start without the group. A Docker that is installed later adopts it.
+    if id_of("/etc/group", "docker")?.is_none() {
+        must("groupadd", &["--system", "docker"])?;
     }
-    Ok(warnings)
+    must("usermod", &["-a", "-G", "docker", "jaco"])?;
+    Ok(vec![
+        "members of group jaco are administrators of the cluster, like root on this host".into(),
+        "user jaco is now in group docker, which equals root on this host".into(),
+    ])
 }
 
 /// Hosts without systemd-sysusers have the shadow tools.

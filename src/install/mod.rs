@@ -35,6 +35,9 @@ mod dist {
 /// The directory that the units name.
 pub(crate) const PREFIX: &str = "/usr/local/bin";
 
+/// A link to the binary for hosts whose sudo does not search its directory.
+const SUDO_LINK: &str = "/usr/bin/jaco";
+
 /// The data directory that the unit gives the daemon.
 const STATE_DIR: &str = "/var/lib/jaco";
 
@@ -139,6 +142,9 @@ pub(crate) fn install(
     let prefix = target.at(&target.prefix);
     placer.copy(binary, &prefix.join("jaco"))?;
     placer.link("jaco", &prefix.join("jacod"))?;
+    if checks::is_hidden_from_sudo(target) && !target.at(SUDO_LINK).is_file() {
+        placer.link(&target.prefix.join("jaco").to_string_lossy(), &target.at(SUDO_LINK))?;
+    }
     step("Writing the configuration");
     placer.keep("/etc/jaco/jacod.yaml", dist::CONFIG, 0o640, Owner::RootJaco)?;
     if target.is_live() {

@@ -98,7 +98,7 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// Links a name to another one in the same directory.
+    /// Links a name to another one.
     pub(super) fn link(&mut self, to: &str, at: &Path) -> Result<(), Error> {
         let action = match fs::read_link(at) {
             Ok(there) if there == Path::new(to) => Action::Kept,

@@ -4,7 +4,7 @@
 //! is interrupted runs the same command again.
 
 use super::place::remove as remove_file;
-use super::{Error, Target, containers, host, network};
+use super::{Error, SUDO_LINK, Target, containers, host, network};
 use serde::Serialize;
 use std::fs;
 use std::io;
@@ -65,7 +65,11 @@ pub(crate) fn remove(
     step("Removing the units and the binary");
     let prefix = target.prefix.display();
     let binaries = ["jacod", "jaco.prev", "jaco"].map(|name| format!("{prefix}/{name}"));
-    for path in units.iter().map(ToString::to_string).chain(binaries) {
+    let is_ours = |link: &&str| {
+        fs::read_link(target.at(link)).is_ok_and(|to| to == target.prefix.join("jaco"))
+    };
+    let link = Some(SUDO_LINK).filter(is_ours);
+    for path in units.into_iter().chain(link).map(str::to_owned).chain(binaries) {
         if remove_file(&target.at(&path))? {
             done.removed.push(path);
         }

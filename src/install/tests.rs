@@ -134,3 +134,22 @@ fn the_default_configuration_holds_with_and_without_its_comments() {
         assert!(sample || shown.value == default.value, "{shown:?} {default:?}");
     }
 }
+
+#[test]
+fn the_binary_is_linked_where_sudo_would_not_find_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (target, binary) = (target(dir.path()), dir.path().join("built"));
+    fs::write(&binary, "binary").unwrap();
+    for directory in ["/etc", "/usr/bin"] {
+        fs::create_dir_all(target.at(directory)).unwrap();
+    }
+    for (line, is_linked) in [
+        ("Defaults\tsecure_path=\"/usr/local/bin:/usr/bin\"", false),
+        ("Defaults    secure_path = /sbin:/bin:/usr/sbin:/usr/bin", true),
+    ] {
+        fs::write(target.at("/etc/sudoers"), line).unwrap();
+        assert_eq!(run(&target, &binary).contains_key(SUDO_LINK), is_linked);
+    }
+    remove(&target, Path::new(STATE_DIR), None, &mut |_| {}).unwrap();
+    assert!(!target.at(SUDO_LINK).is_symlink());
+}
