@@ -10,6 +10,7 @@ mod broken;
 mod clocks;
 mod dismissed;
 mod drivers;
+mod host;
 mod look;
 mod measure;
 mod overlay;

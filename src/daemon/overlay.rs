@@ -20,13 +20,9 @@ use jaco_model::spec::{AccessLog, DnsProvider, SecretText};
 use jaco_model::{ClusterId, NodeId};
 use jaco_netmesh_core::NetmeshCore;
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-
-/// Between two looks at the engine's own packet filter.
-const EXEMPT_EVERY: Duration = Duration::from_secs(10);
 
 /// What keys of cookies are derived for, so that every node reads those of the others.
 const COOKIE_KEY: &str = "jaco 2026 cookies that keep clients at their replicas";
@@ -59,7 +55,7 @@ impl Site<'_> {
             self.hub.expect_mesh();
             self.netmesh(Seeds.seed()?);
         }
-        actix::spawn(keep_exempt());
+        actix::spawn(self.hub.clone().watch_host());
         Ok(())
     }
 
@@ -329,26 +325,6 @@ pub(crate) fn forwarders(texts: &[String]) -> Vec<SocketAddr> {
     let parse =
         |text: &String| text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, 53)));
     texts.iter().filter_map(parse).collect()
-}
-
-/// Keeps the two rules that let the mesh through the engine's own filter. The engine writes its
-/// rules anew when it starts, and others may flush them.
-async fn keep_exempt() {
-    let mut failed = BTreeSet::new();
-    loop {
-        let outcome = tokio::task::spawn_blocking(jaco_firewall::exempt).await;
-        match outcome {
-            Ok(Ok(_)) => failed.clear(),
-            Ok(Err(error)) => {
-                let text = logging::chain(&error);
-                if failed.insert(text.clone()) {
-                    tracing::warn!(target: "firewall", error = text, "overlay_exempt_failed");
-                }
-            }
-            Err(_) => return,
-        }
-        tokio::time::sleep(EXEMPT_EVERY).await;
-    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub(super) fn take_down(data_dir: &Path) -> Vec<String> {
     {
         warnings.push(format!("the interface {MESH_INTERFACE} stays: {why}"));
     }
+    jaco_firewall::remove_exemptions();
     if let Err(error) = jaco_firewall::remove_table() {
         warnings.push(format!("the table \"inet jaco\" of nftables stays: {error}"));
     }

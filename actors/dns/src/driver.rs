@@ -58,8 +58,15 @@ pub struct DriverHandle {
     listening: Listening,
 }
 
-/// The gateways with open sockets.
-type Listening = Arc<ArcSwap<BTreeSet<Ipv4Addr>>>;
+type Listening = Arc<Gateways>;
+
+/// The state of the sockets, for other threads.
+#[derive(Default)]
+struct Gateways {
+    open: ArcSwap<BTreeSet<Ipv4Addr>>,
+    /// Those whose port another program has.
+    taken: ArcSwap<BTreeSet<Ipv4Addr>>,
+}
 
 type Deliver = Box<dyn Fn(Input) + Send>;
 
@@ -125,7 +132,12 @@ impl DriverHandle {
 
     /// The gateways on which it answers.
     pub fn listening(&self) -> Arc<BTreeSet<Ipv4Addr>> {
-        self.listening.load_full()
+        self.listening.open.load_full()
+    }
+
+    /// Whether another program has the port on some gateway.
+    pub fn is_port_taken(&self) -> bool {
+        !self.listening.taken.load().is_empty()
     }
 
     /// The node's own upstreams, as far as they were needed yet.
@@ -163,10 +175,15 @@ impl Hands {
             match order {
                 Order::Listen { op, bridge, gateway } => {
                     let result = self.listen(&bridge, gateway).await;
+                    let kind = result.as_ref().err().map(io::Error::kind);
+                    self.show_taken(gateway, kind == Some(io::ErrorKind::AddrInUse));
                     let result = result.map_err(|error| error.to_string());
                     (self.deliver)(Input::Listening { op, result });
                 }
-                Order::Unlisten { gateway } => self.close(gateway).await,
+                Order::Unlisten { gateway } => {
+                    self.show_taken(gateway, false);
+                    self.close(gateway).await;
+                }
             }
         }
     }
@@ -211,8 +228,15 @@ impl Hands {
         }
     }
 
+    fn show_taken(&self, gateway: Ipv4Addr, is_taken: bool) {
+        let mut taken = BTreeSet::clone(&self.listening.taken.load());
+        taken.remove(&gateway);
+        taken.extend(is_taken.then_some(gateway));
+        self.listening.taken.store(Arc::new(taken));
+    }
+
     /// Shows to others where it answers.
     fn show(&self) {
-        self.listening.store(Arc::new(self.open.keys().copied().collect()));
+        self.listening.open.store(Arc::new(self.open.keys().copied().collect()));
     }
 }

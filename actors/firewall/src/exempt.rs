@@ -1,45 +1,71 @@
-//! Lets our traffic through the engine's own packet filter.
+//! Lets our traffic through the packet filters of the engine and of the host.
 //!
 //! Docker Engine up to 27 drops what it did not publish itself: the forward policy and its
 //! isolation chains. `DOCKER-USER` comes before both and is kept for others' rules. From 28.2 on it
 //! also drops, in the raw table, whatever does not come from a container's own bridge, unless the
 //! network was made with options that older releases refuse: one that was made before the engine
 //! was upgraded lacks them. What is allowed in both places is decided by our own table, in which a
-//! drop always wins.
+//! drop always wins. The same holds for `INPUT`, which firewalls such as ufw close: containers ask
+//! for names there, and nodes probe the mesh. Nothing is opened to the outside.
 
 use crate::error::Error;
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
+use std::io::ErrorKind;
 use std::process::{Command, Stdio};
 
-/// Puts our rules at the top of `DOCKER-USER` and, where containers of ours are closed to the mesh
-/// there, of the raw table's `PREROUTING`, with the program that the engine itself uses. Tells how
-/// many were missing; an engine without these chains needs none.
+/// Puts our rules at the top of `DOCKER-USER`, of an `INPUT` that filters and, where containers of
+/// ours are closed to the mesh there, of the raw table's `PREROUTING`, with the program that the
+/// engine itself uses. Tells how many were missing; a host without `iptables` needs none.
+///
+/// # Errors
+/// When `iptables` refuses.
+pub fn exempt() -> Result<usize, Error> {
+    let listed = match list_host_filter() {
+        Err(Error::Program { source }) if source.kind() == ErrorKind::NotFound => return Ok(0),
+        listed => listed?,
+    };
+    let missing = missing(&listed);
+    missing.iter().try_for_each(|rule| change("-I", rule))?;
+    Ok(missing.len() + exempt_raw()?)
+}
+
+/// Removes our rules from the filter table, as far as they are there.
+pub fn remove_exemptions() {
+    for rule in rules() {
+        while change("-D", &rule).is_ok() {}
+    }
+}
+
+/// Lists the filter table as `iptables -S` does.
 ///
 /// # Errors
 /// When `iptables` is missing or refuses.
-pub fn exempt() -> Result<usize, Error> {
-    Ok(exempt_forwarded()? + exempt_raw()?)
+pub fn list_host_filter() -> Result<String, Error> {
+    iptables(&["-S"])?.done()
 }
 
-fn exempt_forwarded() -> Result<usize, Error> {
-    if !iptables(&["-n", "-L", "DOCKER-USER"])?.is_done {
-        return Ok(0);
-    }
-    // What comes out of the mesh towards a container, and what was published by a translated port.
-    let bridges = format!("{BRIDGE_PREFIX}+");
-    let rules: [&[&str]; 2] = [
-        &["-i", MESH_INTERFACE, "-o", &bridges, "-j", "ACCEPT"],
-        &["-o", &bridges, "-m", "conntrack", "--ctstate", "DNAT", "-j", "ACCEPT"],
-    ];
-    let mut missing = 0;
-    for rule in rules {
-        if iptables(&[&["-C", "DOCKER-USER"], rule].concat())?.is_done {
-            continue;
-        }
-        iptables(&[&["-I", "DOCKER-USER", "1"], rule].concat())?.done()?;
-        missing += 1;
-    }
-    Ok(missing)
+/// Our rules in the filter table, spelled as they are listed.
+fn rules() -> [String; 4] {
+    [
+        format!("DOCKER-USER -i {MESH_INTERFACE} -o {BRIDGE_PREFIX}+ -j ACCEPT"),
+        format!("DOCKER-USER -o {BRIDGE_PREFIX}+ -m conntrack --ctstate DNAT -j ACCEPT"),
+        format!("INPUT -i {BRIDGE_PREFIX}+ -j ACCEPT"),
+        format!("INPUT -i {MESH_INTERFACE} -j ACCEPT"),
+    ]
+}
+
+fn missing(listed: &str) -> Vec<String> {
+    let has = |start: &str| listed.lines().any(|line| line.starts_with(start));
+    let is_needed = |rule: &str| match rule.starts_with("INPUT") {
+        true => has("-P INPUT DROP") || has("-A INPUT "),
+        false => has("-N DOCKER-USER"),
+    };
+    rules().into_iter().filter(|rule| is_needed(rule) && !has(&format!("-A {rule}"))).collect()
+}
+
+fn change(verb: &str, rule: &str) -> Result<(), Error> {
+    let args: Vec<&str> = [verb].into_iter().chain(rule.split(' ')).collect();
+    iptables(&args)?.done().map(drop)
 }
 
 fn exempt_raw() -> Result<usize, Error> {
@@ -73,8 +99,8 @@ struct Answer {
 }
 
 impl Answer {
-    fn done(self) -> Result<(), Error> {
-        if self.is_done { Ok(()) } else { Err(Error::Exempt { said: self.said }) }
+    fn done(self) -> Result<String, Error> {
+        if self.is_done { Ok(self.out) } else { Err(Error::Exempt { said: self.said }) }
     }
 }
 
@@ -114,5 +140,13 @@ mod tests {
             assert_eq!(is_closed(&rules.concat()), closed, "{rules:?}");
         }
         assert!(!is_closed(""));
+    }
+
+    #[test]
+    fn rules_are_added_once_and_only_to_chains_that_filter() {
+        assert!(missing("-P INPUT ACCEPT\n").is_empty());
+        assert_eq!(missing("-P INPUT ACCEPT\n-N DOCKER-USER\n"), rules()[..2]);
+        assert_eq!(missing("-P INPUT ACCEPT\n-A INPUT -j REJECT\n"), rules()[2..]);
+        assert_eq!(missing("-P INPUT DROP\n-A INPUT -i jaco-+ -j ACCEPT\n"), rules()[3..]);
     }
 }

@@ -29,6 +29,6 @@ mod removal;
 pub use counters::{Counted, drop_counters};
 pub use driver::{Driver, DriverHandle};
 pub use error::Error;
-pub use exempt::exempt;
+pub use exempt::{exempt, list_host_filter, remove_exemptions};
 pub use reading::read_table;
 pub use removal::remove_table;

@@ -227,6 +227,9 @@ fn remedy(condition: &str) -> &'static str {
     match condition {
         "disk_pressure" => "free space on Docker's disk; `docker system df` shows what takes it",
         "witness_missing" => "set `witness: [HOST:PORT]` in jacod.yaml to a third machine",
+        "iptables_failed" => "run `jaco install` there again; the daemon's log has the refusal",
+        "dns_port_in_use" => "bind the host's name server to single addresses; `ss -lunp` names it",
+        "pool_conflict" => "remove the route or address that the daemon's log names",
         _ => "see the daemon's log",
     }
 }

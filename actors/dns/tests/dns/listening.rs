@@ -14,8 +14,10 @@ fn what_cannot_be_opened_says_why() {
     assert!(world.listen("lo", elsewhere).unwrap_err().contains("address"));
     let taken = UdpSocket::bind((own(6), PORT)).unwrap();
     assert!(world.listen("lo", own(6)).unwrap_err().contains("in use"));
+    assert!(world.handle.is_port_taken());
     drop(taken);
     world.listen("lo", own(6)).unwrap();
+    assert!(!world.handle.is_port_taken());
 }
 
 #[test]

@@ -24,6 +24,10 @@ pub enum Condition {
     DiskPressure,
     /// It leads a cluster of two, and no witness answers.
     WitnessMissing,
+    /// iptables refuses the rules that let containers and the mesh through.
+    IptablesFailed,
+    /// Another name server has port 53 on the bridges.
+    DnsPortInUse,
 }
 
 impl Condition {
@@ -34,6 +38,8 @@ impl Condition {
             Condition::PortInUse => "port_in_use",
             Condition::DiskPressure => "disk_pressure",
             Condition::WitnessMissing => "witness_missing",
+            Condition::IptablesFailed => "iptables_failed",
+            Condition::DnsPortInUse => "dns_port_in_use",
         }
     }
 }
