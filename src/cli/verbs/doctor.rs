@@ -1,5 +1,6 @@
 //! `jaco doctor`: what this host has and lacks, and what the configuration means.
 
+mod firewall;
 mod host;
 
 use crate::cli::client::{Call, Client};
@@ -89,6 +90,15 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     if report.ok { Ok(0) } else { Err(Failure::Silent(1)) }
 }
 
+/// Warns if this host's firewall closes ports of JACO.
+pub(super) fn warn_of_firewall(globals: &Globals) {
+    let loaded = config::load(None, &crate::daemon::variables()).ok();
+    if let Some(check) = loaded.and_then(|loaded| firewall::check(&loaded.config)) {
+        let hint = check.hint.unwrap_or_default();
+        crate::cli::output::notice(globals, &format!("warning: {} ({hint})", check.message));
+    }
+}
+
 fn table(report: &Report) -> String {
     let mut table = Table::new(&["CHECK", "NODE", "RESULT", "MESSAGE"]);
     for check in &report.checks {
@@ -127,6 +137,7 @@ fn daemon(globals: &Globals) -> Vec<Check> {
     });
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
+    checks.extend(host::boot());
     checks.extend(addresses(&view));
     checks.extend(certificates(globals));
     checks

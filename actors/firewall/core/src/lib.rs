@@ -43,5 +43,5 @@ pub use prefix::Prefix;
 pub use ruleset::{
     Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, interface_key,
 };
-pub use sets::is_map;
+pub use sets::{PUBLISHED_TCP, PUBLISHED_UDP, is_map};
 pub use settings::{Options, Settings};

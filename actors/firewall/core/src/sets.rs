@@ -10,8 +10,10 @@ pub(crate) const OPEN: &str = "open";
 pub(crate) const NODE_ADDR: &str = "node_addr";
 pub(crate) const CONTROL_PORTS: &str = "control_ports";
 pub(crate) const BRIDGE_GW: &str = "bridge_gw";
-pub(crate) const PUBLISHED_TCP: &str = "published_tcp";
-pub(crate) const PUBLISHED_UDP: &str = "published_udp";
+/// The set of TCP ports that are open to everybody.
+pub const PUBLISHED_TCP: &str = "published_tcp";
+/// The set of UDP ports that are open to everybody.
+pub const PUBLISHED_UDP: &str = "published_udp";
 pub(crate) const HOST_PORTS: &str = "host_ports";
 
 pub(crate) const SLOT_TARGETS: &str = "slot_targets";

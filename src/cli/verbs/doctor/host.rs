@@ -5,6 +5,7 @@ use crate::cli::time;
 use crate::daemon::config;
 use jaco_runtime::Engine;
 use std::path::Path;
+use std::process::Command;
 
 /// All checks, with this host's name.
 pub(super) fn checks() -> Vec<Check> {
@@ -12,7 +13,9 @@ pub(super) fn checks() -> Vec<Check> {
     let mut checks = match config::load(None, &crate::daemon::variables()) {
         Ok(loaded) => {
             let config = loaded.config;
-            vec![settings(&loaded.warnings), docker(&config.docker_host), disk(&config.data_dir)]
+            let always =
+                [settings(&loaded.warnings), docker(&config.docker_host), disk(&config.data_dir)];
+            always.into_iter().chain(super::firewall::check(&config)).collect()
         }
         Err(faults) => {
             vec![Check::fail("config", faults.join("; "), "jaco doctor --config says more")]
@@ -20,6 +23,13 @@ pub(super) fn checks() -> Vec<Check> {
     };
     checks.extend([clock(time::now()), kernel(), packet_filter(), tunnel()]);
     checks.into_iter().map(|check| Check { node: name.clone(), ..check }).collect()
+}
+
+/// Warns of a unit that does not start at boot.
+pub(super) fn boot() -> Option<Check> {
+    let output = Command::new("systemctl").args(["is-enabled", "jaco.service"]).output().ok()?;
+    let check = Check::warn("boot", "jacod does not start at boot", "systemctl enable jaco");
+    output.stdout.starts_with(b"disabled").then_some(check)
 }
 
 fn settings(warnings: &[String]) -> Check {

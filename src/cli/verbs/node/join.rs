@@ -4,6 +4,7 @@ use super::list::members;
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{complain, notice, show};
 use crate::cli::progress::limit;
+use crate::cli::verbs::doctor::warn_of_firewall;
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_kit::Clock;
@@ -75,6 +76,7 @@ pub(super) fn issue(globals: &Globals, verb: &IssueJoinToken) -> Outcome {
         }
         text
     });
+    warn_of_firewall(globals);
     Ok(0)
 }
 
@@ -83,6 +85,7 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     let limit = limit(&verb.timeout)?;
     let token = token(&verb)?;
     let client = Client::new(&globals.patient(JOIN_LIMIT))?;
+    warn_of_firewall(globals);
     let request = JoinRequest { peer: verb.peer, token };
     let view: JoinView = client.call(&Call::post("/v1/cluster/join", &request))?;
     finish(globals, view, limit)?;
