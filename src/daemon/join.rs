@@ -42,7 +42,8 @@ pub(crate) async fn join(
     clock: &Clock,
     request: JoinRequest,
 ) -> Result<Joined, Fault> {
-    let token: JoinToken = request.token.trim().parse().map_err(|error: pki::BadToken| {
+    let token: String = request.token.split_whitespace().collect();
+    let token: JoinToken = token.parse().map_err(|error: pki::BadToken| {
         Fault::new(ErrorCode::TokenInvalid, error.to_string())
             .with("kind", "join")
             .with("reason", "malformed")

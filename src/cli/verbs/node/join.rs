@@ -10,6 +10,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_kit::Clock;
 use jaco_model::view::{JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, NodeView};
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_peers::pki::JoinToken;
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Read};
 use std::path::Path;
@@ -88,10 +89,11 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     warn_of_firewall(globals);
     let request = JoinRequest { peer: verb.peer, token };
     let view: JoinView = client.call(&Call::post("/v1/cluster/join", &request))?;
-    finish(globals, view, limit)?;
+    // It is a member now, also if the wait is interrupted.
     if !verb.no_systemd_enable {
         crate::install::enable(globals);
     }
+    finish(globals, view, limit)?;
     Ok(0)
 }
 
@@ -168,11 +170,21 @@ fn token(verb: &Join) -> Result<String, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage("join needs a token: --token-file, JACO_JOIN_TOKEN or --token"));
     }
-    complain("Join token:");
-    let mut line = String::new();
-    let read = std::io::stdin().lock().read_line(&mut line);
-    read.map_err(|error| Failure::internal(error.to_string()))?;
-    Ok(line)
+    complain("Join token (an empty line ends it):");
+    read_wrapped(std::io::stdin().lock()).map_err(|error| Failure::internal(error.to_string()))
+}
+
+/// Reads lines up to a whole token or an empty line: a terminal may have wrapped what was copied.
+fn read_wrapped(input: impl BufRead) -> std::io::Result<String> {
+    let mut token = String::new();
+    for line in input.lines() {
+        let line = line?;
+        token.push_str(line.trim());
+        if line.is_empty() || token.parse::<JoinToken>().is_ok() {
+            break;
+        }
+    }
+    Ok(token)
 }
 
 fn from_file(path: &str) -> Result<String, Failure> {
@@ -187,4 +199,14 @@ fn from_file(path: &str) -> Result<String, Failure> {
         return Ok(text);
     }
     std::fs::read_to_string(Path::new(path)).map_err(unreadable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrapped_token_is_read_whole() {
+        assert_eq!(read_wrapped(&b"JACO1-AB\n  CD-EF\n\nmore\n"[..]).unwrap(), "JACO1-ABCD-EF");
+    }
 }
