@@ -3,8 +3,10 @@
 //! An unspecified host in the configuration means one private address of this machine: a port that
 //! speaks for the cluster is never opened to the Internet by default.
 
+use crate::daemon::identity::{ADDRESS, node_dir, write_whole};
 use nix::ifaddrs::getifaddrs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::path::Path;
 
 /// Where this node is, for itself and for others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,10 +48,16 @@ pub(crate) enum Error {
     },
 }
 
-/// Resolves the keys `listen_addr`, `cluster_addr` and `advertise_addr`.
-pub(crate) fn resolve(listen: &str, cluster: &str, advertise: &str) -> Result<Addresses, Error> {
-    let api = bound("listen_addr", listen)?;
-    let peer = bound("cluster_addr", cluster)?;
+/// Resolves the keys `listen_addr`, `cluster_addr` and `advertise_addr`. An unspecified host is the
+/// preferred address while the machine has it.
+pub(crate) fn resolve(
+    listen: &str,
+    cluster: &str,
+    advertise: &str,
+    preferred: Option<IpAddr>,
+) -> Result<Addresses, Error> {
+    let api = bound("listen_addr", listen, preferred)?;
+    let peer = bound("cluster_addr", cluster, preferred)?;
     let public = |at: SocketAddr| match advertise {
         "" => at.to_string(),
         host if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{}", at.port()),
@@ -58,14 +66,33 @@ pub(crate) fn resolve(listen: &str, cluster: &str, advertise: &str) -> Result<Ad
     Ok(Addresses { api, peer, public_api: public(api), public_peer: public(peer) })
 }
 
-fn bound(key: &'static str, value: &str) -> Result<SocketAddr, Error> {
+/// The address that this node became a member with.
+pub(crate) fn preferred(data_dir: &Path) -> Option<IpAddr> {
+    std::fs::read_to_string(node_dir(data_dir).join(ADDRESS)).ok()?.parse().ok()
+}
+
+/// Stores the preferred address.
+pub(crate) fn prefer(data_dir: &Path, ip: IpAddr) {
+    if let Err(error) = write_whole(&node_dir(data_dir).join(ADDRESS), ip.to_string().as_bytes()) {
+        tracing::warn!(%error, "cannot keep the address of this node");
+    }
+}
+
+/// The source address of the route to a peer. Blocks to resolve a name, and sends the peer nothing.
+pub(crate) fn towards(peer: &str) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect(peer).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+fn bound(key: &'static str, value: &str, preferred: Option<IpAddr>) -> Result<SocketAddr, Error> {
     let unknown = || Error::Unknown { key, value: value.to_owned() };
     let found = value.to_socket_addrs().ok().and_then(|mut found| found.next());
     let at = found.ok_or_else(unknown)?;
     if !at.ip().is_unspecified() {
         return Ok(at);
     }
-    let ip = choose(&interfaces()).ok_or(Error::NoPrivate)?;
+    let ip = choose(&interfaces(), preferred).ok_or(Error::NoPrivate)?;
     Ok(SocketAddr::from((ip, at.port())))
 }
 
@@ -85,17 +112,22 @@ fn interfaces() -> Vec<(String, IpAddr)> {
 /// Bridges and links that container engines and this daemon make, by the start of their name.
 const INTERNAL: [&str; 7] = ["lo", "docker", "br-", "veth", "virbr", "jaco", "wg-jaco"];
 
-/// The best private address: RFC 1918 before overlay networks before link-local, then by the name
-/// of the interface.
-fn choose(interfaces: &[(String, IpAddr)]) -> Option<Ipv4Addr> {
-    let usable = interfaces
-        .iter()
-        .filter(|(name, _)| !INTERNAL.iter().any(|prefix| name.starts_with(prefix)));
-    let v4 = usable.filter_map(|(name, ip)| match ip {
-        IpAddr::V4(ip) => Some((name, *ip)),
-        IpAddr::V6(_) => None,
-    });
-    v4.filter_map(|(name, ip)| Some((rank(ip)?, name, ip))).min().map(|(_, _, ip)| ip)
+/// The best private address: the preferred one, else RFC 1918 before overlay networks before
+/// link-local, then by the name of the interface.
+fn choose(interfaces: &[(String, IpAddr)], preferred: Option<IpAddr>) -> Option<Ipv4Addr> {
+    let ranked = external(interfaces)
+        .filter_map(|(name, ip)| Some((preferred != Some(ip.into()), rank(ip)?, name, ip)));
+    ranked.min().map(|(.., ip)| ip)
+}
+
+/// The IPv4 addresses of interfaces that lead to other machines.
+fn external(interfaces: &[(String, IpAddr)]) -> impl Iterator<Item = (&String, Ipv4Addr)> {
+    interfaces.iter().filter_map(|(name, ip)| match ip {
+        IpAddr::V4(ip) if !INTERNAL.iter().any(|prefix| name.starts_with(prefix)) => {
+            Some((name, *ip))
+        }
+        _ => None,
+    })
 }
 
 /// `None` for public addresses. 100.64.0.0/10 is the shared space of RFC 6598, which overlay
@@ -120,7 +152,7 @@ mod tests {
     fn chosen(interfaces: &[(&str, [u8; 4])]) -> Option<[u8; 4]> {
         let all: Vec<_> =
             interfaces.iter().map(|(name, ip)| ((*name).to_owned(), IpAddr::from(*ip))).collect();
-        choose(&all).map(|ip| ip.octets())
+        choose(&all, None).map(|ip| ip.octets())
     }
 
     #[test]
@@ -135,12 +167,23 @@ mod tests {
 
     #[test]
     fn what_is_said_is_used() {
-        let found = resolve("127.0.0.1:7000", "127.0.0.1:7001", "node.example.com").unwrap();
+        let found = resolve("127.0.0.1:7000", "127.0.0.1:7001", "node.example.com", None).unwrap();
         assert_eq!(found.peer.to_string(), "127.0.0.1:7001");
         assert_eq!(found.public_peer, "node.example.com:7001");
-        let found = resolve("127.0.0.1:7000", "127.0.0.1:7001", "fd00::7").unwrap();
+        let found = resolve("127.0.0.1:7000", "127.0.0.1:7001", "fd00::7", None).unwrap();
         assert_eq!(found.public_api, "[fd00::7]:7000");
-        let error = resolve("no such host:7000", "127.0.0.1:7001", "").unwrap_err();
+        let error = resolve("no such host:7000", "127.0.0.1:7001", "", None).unwrap_err();
         assert!(error.to_string().starts_with("listen_addr: no such host:7000"), "{error}");
+    }
+
+    #[test]
+    fn the_preferred_address_wins_if_it_is_here_and_private() {
+        let [first, second, public, gone] =
+            [[10, 0, 2, 15], [192, 168, 56, 2], [203, 0, 113, 5], [10, 9, 9, 9]].map(IpAddr::from);
+        let all = [first, second, public].map(|ip| ("eth0".to_owned(), ip));
+        for (preferred, chosen) in [(second, second), (public, first), (gone, first)] {
+            assert_eq!(choose(&all, Some(preferred)).map(IpAddr::V4), Some(chosen));
+        }
+        assert_eq!(towards("127.0.0.1:7000"), Some(Ipv4Addr::LOCALHOST.into()));
     }
 }

@@ -147,7 +147,13 @@ impl Running {
 
 /// Where this node listens; `None` when it does not, for a reason that is logged.
 pub(crate) fn addresses(config: &Config) -> Option<Addresses> {
-    let found = address::resolve(&config.listen_addr, &config.cluster_addr, &config.advertise_addr);
+    let preferred = address::preferred(&config.data_dir);
+    let found = address::resolve(
+        &config.listen_addr,
+        &config.cluster_addr,
+        &config.advertise_addr,
+        preferred,
+    );
     match found {
         Ok(addresses) => Some(addresses),
         Err(error) => {
@@ -215,6 +221,9 @@ pub(crate) fn start(
     let mut running = Running { hub: hub.clone(), network: None, around, marker };
     if let Some(addresses) = &addresses {
         running.open_ports(config, addresses)?;
+        if address::preferred(&config.data_dir).is_none() {
+            address::prefer(&config.data_dir, addresses.peer.ip());
+        }
     }
 
     let host = host(config, node.clone(), cluster, addresses.as_ref());

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 
 const PEERS: &str = "peers.json";
 
+/// The address that this node prefers among those of its host.
+pub(crate) const ADDRESS: &str = "address";
+
 /// The marker of the cluster that this node was in last.
 const LEFT: &str = "left";
 
@@ -44,7 +47,7 @@ pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED] {
+    for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS] {
         match std::fs::remove_file(node.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}

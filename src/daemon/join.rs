@@ -2,7 +2,7 @@
 
 mod key;
 
-use crate::daemon::address::Addresses;
+use crate::daemon::address::{self, Addresses};
 use crate::daemon::cluster::{
     AdmitReply, AdmitRequest, CALL_LIMIT, LEVELS_BEFORE, RejoinReply, RejoinRequest, internal,
 };
@@ -48,8 +48,12 @@ pub(crate) async fn join(
             .with("kind", "join")
             .with("reason", "malformed")
     })?;
-    let addresses = own_addresses(config)?;
     let key = key::keep(&config.data_dir, &token)?;
+    let peer = request.peer.clone();
+    if let Ok(Some(ip)) = tokio::task::spawn_blocking(move || address::towards(&peer)).await {
+        address::prefer(&config.data_dir, ip);
+    }
+    let addresses = own_addresses(config)?;
     let wish = AdmitRequest {
         secret: token.secret_text(),
         csr: pki::hex(&key.csr_der),

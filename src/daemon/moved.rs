@@ -4,7 +4,7 @@
 //! ends, and its service manager does the rest. While the host keeps the address in use it stays:
 //! another interface, such as that of a VPN, is no reason to move.
 
-use crate::daemon::address::{Addresses, resolve};
+use crate::daemon::address::{Addresses, preferred, resolve};
 use crate::daemon::config::Config;
 use std::time::Duration;
 
@@ -21,7 +21,12 @@ impl Moved {
     pub(super) fn look(&mut self, config: &Config, used: Option<&Addresses>) -> Option<String> {
         let keys = (&config.listen_addr, &config.cluster_addr, &config.advertise_addr);
         let is_lost = !used.is_some_and(Addresses::are_here);
-        self.note(is_lost.then(|| resolve(keys.0, keys.1, keys.2).ok()).flatten(), used)
+        self.note(
+            is_lost
+                .then(|| resolve(keys.0, keys.1, keys.2, preferred(&config.data_dir)).ok())
+                .flatten(),
+            used,
+        )
     }
 
     fn note(&mut self, found: Option<Addresses>, used: Option<&Addresses>) -> Option<String> {
@@ -37,7 +42,7 @@ mod tests {
     use super::*;
 
     fn at(host: &str) -> Addresses {
-        resolve(&format!("{host}:7000"), &format!("{host}:7001"), "").unwrap()
+        resolve(&format!("{host}:7000"), &format!("{host}:7001"), "", None).unwrap()
     }
 
     #[test]
