@@ -5,6 +5,8 @@
 
 use crate::daemon::identity::{ADDRESS, node_dir, write_whole};
 use nix::ifaddrs::getifaddrs;
+use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
@@ -27,6 +29,35 @@ impl Addresses {
         let here: Vec<IpAddr> = interfaces().into_iter().map(|(_, ip)| ip).collect();
         [self.api, self.peer].iter().all(|at| here.contains(&at.ip()))
     }
+
+    /// Finds the endpoints of the tunnel and the host's addresses that `public_peer` does not spell
+    /// out. `endpoint` is the key `wireguard.endpoint`. Blocks, and fails if a name does not resolve.
+    pub(crate) fn locate(
+        &self,
+        endpoint: &str,
+        port: u16,
+    ) -> io::Result<(Vec<SocketAddr>, Vec<Ipv4Addr>)> {
+        let told = self.public_peer.parse::<SocketAddr>().ok().map(|at| at.ip());
+        let mut others: BTreeSet<_> = external(&interfaces()).map(|(_, ip)| ip).collect();
+        let mut endpoints = if endpoint.is_empty() { Vec::new() } else { look_up(endpoint)? };
+        if told.is_none() {
+            // Many hosts resolve their own name to loopback, so the listening address comes last.
+            for at in look_up(&self.public_peer)?.into_iter().chain([self.peer]) {
+                endpoints.push(SocketAddr::new(at.ip(), port));
+                if let IpAddr::V4(ip) = at.ip() {
+                    others.insert(ip);
+                }
+            }
+        }
+        endpoints.dedup();
+        Ok((endpoints, others.into_iter().filter(|ip| told != Some((*ip).into())).collect()))
+    }
+}
+
+/// Resolves host and port, in an order that does not depend on the name server's.
+fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
+    let found: BTreeSet<_> = name.to_socket_addrs()?.collect();
+    Ok(found.into_iter().filter(|at| !at.ip().is_loopback()).collect())
 }
 
 /// The addresses cannot be used.
@@ -185,5 +216,16 @@ mod tests {
             assert_eq!(choose(&all, Some(preferred)).map(IpAddr::V4), Some(chosen));
         }
         assert_eq!(towards("127.0.0.1:7000"), Some(Ipv4Addr::LOCALHOST.into()));
+    }
+
+    #[test]
+    fn a_name_and_a_configured_endpoint_become_endpoints() {
+        let endpoints = |advertise, endpoint| {
+            let addresses = resolve("192.0.2.1:7000", "192.0.2.1:7001", advertise, None).unwrap();
+            format!("{:?}", addresses.locate(endpoint, 51820).unwrap().0)
+        };
+        assert_eq!(endpoints("", ""), "[]");
+        assert_eq!(endpoints("localhost", ""), "[192.0.2.1:51820]");
+        assert_eq!(endpoints("", "203.0.113.1:4000"), "[203.0.113.1:4000]");
     }
 }

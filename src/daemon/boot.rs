@@ -231,6 +231,10 @@ pub(crate) fn start(
     let cluster = host.cluster.clone();
     actix::spawn(hub.clone().sample_load(cluster.clone(), config.sample_interval_ms()));
     start_runtime(&hub, supervisor, host, &runtime_mailbox, Seeds.seed()?);
+    if let Some(addresses) = addresses {
+        let endpoint = config.wireguard.endpoint.clone();
+        actix::spawn(hub.clone().watch_addresses(addresses, endpoint, config.wg_port));
+    }
     start_liveness(&hub, supervisor, node.clone(), Seeds.seed()?);
     let site = Site { config, supervisor, hub: &hub, node, cluster, listens: *listens };
     site.start(passed)?;

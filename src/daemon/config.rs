@@ -133,6 +133,8 @@ pub(crate) struct Reserved {
 /// The tunnel between nodes.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct WireGuard {
+    /// Host and port at which others reach the tunnel; empty for this node's address.
+    pub(crate) endpoint: String,
     /// `auto`, `kernel` or `userspace`.
     pub(crate) mode: String,
     /// Largest packet in bytes; 0 follows the path.

@@ -60,7 +60,8 @@ fn dns(view: View<'_>, host: &str, resolved: &Resolved) -> Link {
 
 /// The address that other nodes know a node by.
 fn at(node: &Node) -> Option<IpAddr> {
-    node.facts.address.parse::<SocketAddr>().ok().map(|address| address.ip())
+    let told = node.facts.address.parse::<SocketAddr>().ok();
+    told.or(node.facts.endpoints.first().copied()).map(|address| address.ip())
 }
 
 /// Whether the name leads to a node.

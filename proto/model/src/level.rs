@@ -9,7 +9,7 @@
 //! | 1 | 0.1.0 | the first release |
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
-//! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53 |
+//! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
 
 use crate::command::{Command, Sight};
 use crate::spec::{DnsMethod, RouteTimeouts};

@@ -149,7 +149,7 @@ pub(super) const KEYS: &[Key] = &[
     used("unix_socket", Kind::Socket, "/var/run/jaco/jaco.sock"),
     later("voter_replace_after", Kind::Duration(30_000, DAY), "5m"),
     used("wg_port", Kind::Int(1, 65_535), "51820"),
-    later("wireguard.endpoint", Kind::HostPort, ""),
+    used("wireguard.endpoint", Kind::HostPort, ""),
     used("wireguard.mode", Kind::Enum(&["auto", "kernel", "userspace"]), "auto"),
     used("wireguard.mtu", Kind::Int(0, 8_920), "0"),
     used("witness", Kind::List, ""),

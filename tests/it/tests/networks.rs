@@ -25,7 +25,8 @@ fn at_home(networks: &[&str]) -> Value {
 
 #[test]
 fn each_network_is_a_world_of_its_own() -> Result<()> {
-    with_cluster("networks", 2, 2, |c| {
+    with_cluster("networks", 2, 0, |c| {
+        form_by_names(c)?;
         for node in c.nodes() {
             // As on Red Hat's systems.
             Run::of(node.host().command("sh").args(["-c", "echo 1 | tee /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/conf/default/rp_filter"]))?.exits(0)?;
@@ -66,6 +67,21 @@ fn each_network_is_a_world_of_its_own() -> Result<()> {
         eprintln!("{}", m.summary());
         outcome
     })
+}
+
+/// Both nodes advertise a name. An address written as one number is a name to JACO, and the C
+/// library resolves it without a server.
+fn form_by_names(c: &mut Cluster) -> Result<()> {
+    for node in 0..2 {
+        let name = c.node(node).host().address().to_bits().to_string();
+        let daemon = c.node_mut(node).daemon();
+        daemon.stop()?;
+        daemon.set("JACO_ADVERTISE_ADDR", &name);
+        daemon.start_again()?;
+    }
+    c.node(0).init("networks")?;
+    c.join(1, 0)?;
+    c.healthy(&[0, 1]).map(drop)
 }
 
 fn all(m: &mut Matrix<'_>) -> Result<()> {

@@ -53,7 +53,11 @@ pub(crate) fn policy(
         open,
         bridges,
         scopes,
-        node_addresses: state.nodes.values().flat_map(|node| addresses(node)).collect(),
+        node_addresses: state
+            .nodes
+            .values()
+            .flat_map(|node| addresses(node).chain(node.facts.other_addresses.iter().copied()))
+            .collect(),
         published_tcp: &published(Protocol::Tcp) | &options.ingress_ports,
         published_udp: published(Protocol::Udp),
         host_ports: options.host_ports.clone(),

@@ -43,7 +43,7 @@ pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
 
 /// Where a node says it is reached, with the port of its tunnel.
 fn endpoints(node: &Node, port: u16) -> Vec<SocketAddr> {
-    let mut endpoints = Vec::new();
+    let mut endpoints = node.facts.endpoints.clone();
     for text in [&node.facts.address, &node.facts.api_address] {
         let host = text.rsplit_once(':').map_or(text.as_str(), |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');

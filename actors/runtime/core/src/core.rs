@@ -106,6 +106,7 @@ impl RuntimeCore {
                 self.engine.set_condition(Condition::IsolationUnavailable, result.is_err());
                 self.isolation = Some(result);
             }
+            Input::Located(endpoints, others) => self.engine.location = Some((endpoints, others)),
             Input::Mesh(mesh) => self.engine.meshed(mesh),
             Input::Condition(condition, holds) => self.engine.set_condition(condition, holds),
             Input::DiskSampled { used, available } => self.engine.disk_sampled(used, available),
@@ -385,9 +386,7 @@ impl RuntimeCore {
             &self.settings,
             &mut self.orders,
         );
-        if let Some(node) = state.nodes.get(&self.host.node) {
-            self.engine.report(now.mono, node, &self.host, &self.settings, &mut self.orders);
-        }
+        self.engine.report(now.mono, state, &self.host, &self.settings, &mut self.orders);
     }
 }
 

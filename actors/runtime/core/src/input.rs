@@ -7,7 +7,7 @@ use jaco_model::spec::Probe;
 use jaco_model::{Fault, InstanceId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// Facts and outcomes from outside.
@@ -34,6 +34,8 @@ pub enum Input {
     },
     /// This node's part of the mesh, for what it says about itself.
     Mesh(MeshFacts),
+    /// The endpoints of this node's tunnel and the other addresses of its host, likewise.
+    Located(Vec<SocketAddr>, Vec<Ipv4Addr>),
     /// A proposal of this core was applied, refused, or its fate is unknown.
     Proposed {
         /// Which one.

@@ -5,7 +5,10 @@ use crate::{Effect, EngineFacts, Host, Settings};
 use jaco_kit_core::{Backoff, Mono, OpId};
 use jaco_model::command::Command;
 use jaco_model::entity::{MeshFacts, Node, NodeFacts, NodeStatus};
+use jaco_model::level;
+use jaco_state::State;
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// The condition of a node whose engine does not answer.
@@ -58,6 +61,8 @@ pub(crate) struct Engine {
     facts: Option<EngineFacts>,
     /// Its part of the mesh, once that is known.
     mesh: Option<MeshFacts>,
+    /// The endpoints of its tunnel and its other addresses, once they are known.
+    pub(crate) location: Option<(Vec<SocketAddr>, Vec<Ipv4Addr>)>,
     /// Whether everything was observed since it came up.
     seen: bool,
     /// The observation under way: its order, when it was asked for, and the count of inputs then.
@@ -78,6 +83,7 @@ impl Engine {
         Engine {
             facts: None,
             mesh: None,
+            location: None,
             seen: false,
             asked: None,
             observe_at: Mono(0),
@@ -177,7 +183,7 @@ impl Engine {
     pub(crate) fn report(
         &mut self,
         now: Mono,
-        node: &Node,
+        state: &State,
         host: &Host,
         settings: &Settings,
         orders: &mut Orders,
@@ -185,7 +191,13 @@ impl Engine {
         if self.report.is_some() || now < self.report_at {
             return;
         }
-        let Some((status, facts)) = self.wanted(now, node, host, settings) else { return };
+        let Some(node) = state.nodes.get(&host.node) else { return };
+        let Some((status, mut facts)) = self.wanted(now, node, host, settings) else { return };
+        if let Some(location) = &self.location
+            && state.feature_level() >= level::COMPOSE
+        {
+            (facts.endpoints, facts.other_addresses) = location.clone();
+        }
         if node.status == status && node.facts == facts {
             self.report_retry.reset();
             return;

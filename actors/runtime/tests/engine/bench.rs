@@ -172,6 +172,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::DiskSampled { .. }
         | Input::Condition(..)
         | Input::Mesh(_)
+        | Input::Located(..)
         | Input::EngineUp(_)
         | Input::EngineDown { .. }
         | Input::Event { .. } => None,

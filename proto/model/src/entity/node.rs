@@ -5,7 +5,7 @@ use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, Identity, Millis, NodeId, NodeName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// Facts of the whole cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -297,6 +297,12 @@ pub struct NodeFacts {
     /// How it takes part in the mesh; `None` while it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<MeshFacts>,
+    /// Endpoints of its tunnel that are tried before `address`, which may be a name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<SocketAddr>,
+    /// IPv4 addresses of the host besides `address`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_addresses: Vec<Ipv4Addr>,
 }
 
 /// Operating system and architecture in Docker's words, such as `linux` and `amd64`.

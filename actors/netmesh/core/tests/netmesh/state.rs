@@ -91,3 +91,12 @@ fn what_is_given_twice_has_one_holder() {
     assert!(mesh.peers[&key(4)].allowed.is_empty());
     assert!(mesh.peers[&key(5)].allowed.is_empty());
 }
+
+#[test]
+fn a_node_with_a_name_is_reached_at_its_endpoints() {
+    let endpoints = vec!["203.0.113.2:4000".parse().unwrap()];
+    let mut named = node(2, "two.example.com:7001");
+    named.facts.endpoints.clone_from(&endpoints);
+    let mesh = desired(&state([node(1, ""), named]), &settings(None)).unwrap();
+    assert_eq!(mesh.peers[&key(2)].endpoints, endpoints);
+}
