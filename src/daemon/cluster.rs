@@ -7,7 +7,7 @@ use crate::daemon::address::Addresses;
 use crate::daemon::hub::Hub;
 use jaco_kit::Seeds;
 use jaco_model::command::{Command, Envelope, JoinNode, Reply};
-use jaco_model::entity::{Node, NodeFacts, Trust};
+use jaco_model::entity::{Node, NodeFacts, NodeStatus, Trust};
 use jaco_model::view::JoinTokenView;
 use jaco_model::{ClusterId, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
 use jaco_peers::NodeFiles;
@@ -204,8 +204,16 @@ pub(crate) async fn admit(hub: &Hub, payload: Vec<u8>) -> Result<Vec<u8>, Fault>
     }
     check_token(hub, &secret_hash).await?;
     let node = newcomer(&request)?;
+    check_address(&hub.state(), &node)?;
+    let is_clone = is_clone(&hub.state(), &node);
     let join = JoinNode { secret_hash, key_digest, node };
-    let reply = decide(hub, Command::JoinNode(Box::new(join))).await?;
+    let reply = decide(hub, Command::JoinNode(Box::new(join))).await;
+    let reply = reply.map_err(|fault| match fault.code {
+        ErrorCode::NodeAlreadyMember if is_clone => {
+            fault.with("hint", "give this host its own name: node_name in jacod.yaml")
+        }
+        _ => fault,
+    })?;
     let Reply::Joined { node, raft_id } = reply else {
         return Err(Fault::new(ErrorCode::Internal, "a join was answered as something else"));
     };
@@ -222,6 +230,25 @@ pub(crate) async fn admit(hub: &Hub, payload: Vec<u8>) -> Result<Vec<u8>, Fault>
         peers: peer_records(hub, &state),
     };
     serde_json::to_vec(&reply).map_err(internal)
+}
+
+fn members_up(state: &State) -> impl Iterator<Item = &Node> {
+    state.nodes.values().map(|node| &**node).filter(|node| node.status != NodeStatus::Down)
+}
+
+/// Whether another host that is up has the newcomer's name, as copies of one machine do.
+fn is_clone(state: &State, new: &Node) -> bool {
+    members_up(state).any(|it| it.name == new.name && it.facts.address != new.facts.address)
+}
+
+/// Refuses the address of another member that is up.
+fn check_address(state: &State, new: &Node) -> Result<(), Fault> {
+    let has_it = |it: &&Node| it.name != new.name && it.facts.address == new.facts.address;
+    let Some(member) = members_up(state).find(has_it) else { return Ok(()) };
+    let message = format!("{} is the address of the member {}", new.facts.address, member.name);
+    Err(Fault::new(ErrorCode::Conflict, message)
+        .with("operation", "join")
+        .with("hint", "set listen_addr and cluster_addr to an address that this host alone has"))
 }
 
 fn bad_request(field: &str) -> Fault {
@@ -369,5 +396,19 @@ mod tests {
         for bad in ["", "-a", "a-", "A", "a.b", "a_b", &"x".repeat(64)] {
             assert!(!is_node_name(bad), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_copy_of_a_member_is_told_apart_from_the_member_itself() {
+        let node = |name: &str, address: &str| Node {
+            facts: NodeFacts { address: address.to_owned(), ..NodeFacts::default() },
+            ..Node::new(name.into(), name.into(), 1)
+        };
+        let mut state = State::default();
+        state.nodes.insert("a".into(), node("a", "x").into());
+        let judge = |new| (is_clone(&state, &new), check_address(&state, &new).is_err());
+        assert_eq!(judge(node("a", "x")), (false, false));
+        assert_eq!(judge(node("a", "y")), (true, false));
+        assert_eq!(judge(node("b", "x")), (false, true));
     }
 }
