@@ -26,8 +26,17 @@ impl Drop for Guest {
     }
 }
 
+/// The file system that a guest starts from.
+#[derive(Clone, Copy)]
+pub(super) enum Root<'a> {
+    /// An initial RAM disk.
+    Memory(&'a Path),
+    /// An image of ext4, which keeps what the guest writes.
+    Disk(&'a Path),
+}
+
 /// Boots it and listens until it powers off.
-pub(super) fn boot(cache: &Path, system: &System, image: &Path) -> Result<Report> {
+pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report> {
     let mut qemu = system.command(system.file("usr/bin/qemu-system-x86_64")?);
     for place in ["usr/share/qemu", "usr/share/seabios"] {
         qemu.arg("-L").arg(system.directory(place));
@@ -36,15 +45,19 @@ pub(super) fn boot(cache: &Path, system: &System, image: &Path) -> Result<Report
         .args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"])
         .args(["-serial", "stdio", "-kernel"])
         .arg(system.kernel())
-        .arg("-initrd")
-        .arg(image)
         // A guest that panics resets, which ends it.
-        .args(["-append", "console=ttyS0 panic=-1 quiet mitigations=off"])
+        .args(["-append", "console=ttyS0 panic=-1 quiet mitigations=off root=/dev/nvme0n1 rw"])
         .stdout(Stdio::piped());
+    match root {
+        Root::Memory(image) => qemu.arg("-initrd").arg(image),
+        // The kernel needs no module for NVMe.
+        Root::Disk(image) => qemu
+            .args(["-device", "nvme,drive=root,serial=root", "-drive"])
+            .arg(format!("id=root,if=none,format=raw,cache=unsafe,file={}", image.display())),
+    };
     let mut guest = Guest(qemu.spawn().context("cannot start qemu")?);
     let output = guest.0.stdout.take().context("qemu has no output")?;
-    let log = cache.join("serial.log");
-    let mut log = File::create(&log).with_context(|| format!("make {}", log.display()))?;
+    let mut log = File::create(log).with_context(|| format!("make {}", log.display()))?;
     let (send, lines) = channel();
     std::thread::spawn(move || {
         let mut output = BufReader::new(output);

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 /// What a guest is made of.
-const PACKAGES: [&str; 3] = ["qemu-system-x86", "busybox-static", "kmod"];
+const PACKAGES: [&str; 4] = ["qemu-system-x86", "busybox-static", "kmod", "debootstrap"];
 /// Depends on the newest kernel for guests, in which WireGuard is a module.
 const KERNEL: &str = "linux-image-cloud-amd64";
 /// Where Debian keeps libraries.
@@ -60,7 +60,7 @@ impl System {
 /// Downloads and unpacks what is missing in `cache`.
 pub(super) fn fetch(cache: &Path) -> Result<System> {
     let (root, mark) = (cache.join("root"), cache.join("root.complete"));
-    if !mark.is_file() {
+    if fs::read_to_string(&mark).ok() != Some(PACKAGES.join(" ")) {
         let debs = cache.join("debs");
         for old in [&root, &debs] {
             if old.is_dir() {
@@ -70,7 +70,8 @@ pub(super) fn fetch(cache: &Path) -> Result<System> {
         fs::create_dir_all(&debs).with_context(|| format!("make {}", debs.display()))?;
         download(&debs)?;
         unpack(&debs, &root)?;
-        fs::write(&mark, "").with_context(|| format!("write {}", mark.display()))?;
+        fs::write(&mark, PACKAGES.join(" "))
+            .with_context(|| format!("write {}", mark.display()))?;
     }
     let modules = root.join("lib/modules");
     let mut versions = fs::read_dir(&modules).context("no kernel was unpacked")?;

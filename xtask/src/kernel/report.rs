@@ -1,9 +1,6 @@
 //! What a guest's serial line says about the tests.
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
-
-use super::plan::Run;
 
 /// Results by the name of the run.
 #[derive(Debug, Default)]
@@ -53,15 +50,15 @@ impl Report {
     }
 
     /// Prints the results; success only when every run ended well and ran something.
-    pub(super) fn conclude(&self, wanted: &[Run]) -> ExitCode {
+    pub(super) fn conclude(&self, wanted: &[&str]) -> bool {
         println!("==> results of the guest");
         let none = Outcome::default();
         for run in wanted {
-            let outcome = self.runs.get(run.name).unwrap_or(&none);
+            let outcome = self.runs.get(*run).unwrap_or(&none);
             let word = if outcome.is_good() { "ok" } else { "FAILED" };
             let Outcome { passed, failed, code } = outcome;
             let code = code.map_or("did not end".to_owned(), |code| format!("code {code}"));
-            println!("{word:6} {:24} {passed} passed, {failed} failed, {code}", run.name);
+            println!("{word:6} {run:24} {passed} passed, {failed} failed, {code}");
         }
         for complaint in &self.complaints {
             println!("FAILED {complaint}");
@@ -69,11 +66,11 @@ impl Report {
         if !self.is_done {
             println!("FAILED the guest did not come to its end");
         }
-        if self.is_good(wanted) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        self.is_good(wanted)
     }
 
-    fn is_good(&self, wanted: &[Run]) -> bool {
-        let ran = |run: &Run| self.runs.get(run.name).is_some_and(Outcome::is_good);
+    fn is_good(&self, wanted: &[&str]) -> bool {
+        let ran = |run: &&str| self.runs.get(*run).is_some_and(Outcome::is_good);
         self.is_done && self.complaints.is_empty() && wanted.iter().all(ran)
     }
 }
@@ -94,11 +91,6 @@ fn count(text: &str, word: &str) -> u32 {
 mod tests {
     use super::*;
 
-    fn run(name: &'static str) -> Run {
-        let (environment, before) = ("", "");
-        Run { name, binary: "/t".into(), environment, arguments: String::new(), before }
-    }
-
     fn report(lines: &[&str]) -> Report {
         let mut report = Report::default();
         lines.iter().for_each(|line| report.line(line));
@@ -116,15 +108,15 @@ mod tests {
     fn a_run_that_passed_is_good() {
         let report = report(&GOOD);
         assert_eq!(report.runs["mesh"], Outcome { code: Some(0), passed: 12, failed: 0 });
-        assert!(report.is_good(&[run("mesh")]));
-        assert!(!report.is_good(&[run("mesh"), run("other")]), "a run is missing");
+        assert!(report.is_good(&["mesh"]));
+        assert!(!report.is_good(&["mesh", "other"]), "a run is missing");
     }
 
     #[test]
     fn anything_else_is_not() {
         for left_out in 0..GOOD.len() {
             let lines: Vec<_> = (0..4).filter(|at| *at != left_out).map(|at| GOOD[at]).collect();
-            assert!(!report(&lines).is_good(&[run("mesh")]), "without line {left_out}");
+            assert!(!report(&lines).is_good(&["mesh"]), "without line {left_out}");
         }
         for (at, line) in [
             (1, "test result: ok. 0 passed; 0 failed; 0 ignored"),
@@ -133,10 +125,10 @@ mod tests {
         ] {
             let mut lines = GOOD;
             lines[at] = line;
-            assert!(!report(&lines).is_good(&[run("mesh")]), "{line}");
+            assert!(!report(&lines).is_good(&["mesh"]), "{line}");
         }
         let panic = ["[ 1.0] Kernel panic - not syncing: no init"];
         let lines: Vec<_> = GOOD.into_iter().chain(panic).collect();
-        assert!(!report(&lines).is_good(&[run("mesh")]));
+        assert!(!report(&lines).is_good(&["mesh"]));
     }
 }

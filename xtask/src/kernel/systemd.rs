@@ -1,0 +1,89 @@
+//! A Debian guest with systemd, Docker and ufw, in which JACO is installed as a user would.
+//!
+//! The steps are in `systemd.sh`, which the guest runs at each of its two boots.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use super::guest::{self, Root};
+use super::packages::{System, output};
+
+/// The filter that picks this guest.
+pub(super) const RUN: &str = "systemd";
+
+const PACKAGES: &str = "systemd-sysv,dbus,kmod,iproute2,docker.io,apparmor,ufw,busybox-static";
+
+const UNIT: &str = "[Unit]
+After=docker.service ufw.service
+SuccessAction=reboot
+FailureAction=reboot
+[Service]
+ExecStart=/bin/bash /opt/test.sh
+StandardOutput=tty
+";
+
+/// Boots the guest twice from one disk, and tells whether all steps passed.
+pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
+    println!("==> make a disk with Debian and JACO");
+    let base = debian(cache, system)?;
+    let (root, disk) = (cache.join("staged"), cache.join("debian.ext4"));
+    output(Command::new("rm").arg("-rf").args([&root, &disk]))?;
+    output(Command::new("cp").arg("-al").args([&base, &root]))?;
+    furnish(&root, system)?;
+    output(Command::new("mkfs.ext4").arg("-d").args([&root, &disk]).arg("4G"))?;
+    let mut is_good = true;
+    for boot in ["install", "reboot"] {
+        let log = cache.join(format!("serial-{boot}.log"));
+        is_good &= guest::boot(&log, system, Root::Disk(&disk))?.conclude(&[boot]);
+    }
+    Ok(is_good)
+}
+
+/// Installs Debian into a directory, once.
+fn debian(cache: &Path, system: &System) -> Result<PathBuf> {
+    let (root, mark) = (cache.join("debian"), cache.join("debian.complete"));
+    if !mark.is_file() {
+        output(Command::new("rm").arg("-rf").arg(&root))?;
+        let mut unpack = Command::new(system.file("usr/sbin/debootstrap")?);
+        unpack.env("DEBOOTSTRAP_DIR", system.directory("usr/share/debootstrap"));
+        unpack.args(["--foreign", "--variant=minbase", &format!("--include={PACKAGES}")]);
+        output(unpack.arg("bookworm").arg(&root))?;
+        // The scripts of packages must not reach this machine's firewall, mounts or processes.
+        let mut configure = Command::new("unshare");
+        configure.args(["--net", "--mount", "--pid", "--fork", "chroot"]).arg(&root);
+        output(configure.args(["/debootstrap/debootstrap", "--second-stage"]))?;
+        fs::write(mark, "")?;
+    }
+    Ok(root)
+}
+
+/// Adds modules, both versions of JACO and the test. Existing files are hard links into the cache.
+fn furnish(root: &Path, system: &System) -> Result<()> {
+    let modules = root.join("usr/lib/modules");
+    fs::create_dir_all(&modules)?;
+    output(Command::new("cp").arg("-al").args([system.modules(), modules]))?;
+    output(Command::new("chroot").arg(root).args(["depmod", &system.version]))?;
+    let legacy = ["update-alternatives", "--set", "iptables", "/usr/sbin/iptables-legacy"];
+    output(Command::new("chroot").arg(root).args(legacy))?;
+    let old = jaco_lab::first_release()?.context("the history lacks the first release")?;
+    let new = match std::env::var_os("JACO_TEST_BIN") {
+        Some(built) => built.into(),
+        None => jaco_lab::build_jaco_and_tests()?,
+    };
+    for (binary, place) in [(old, "opt/jaco-old"), (new, "opt/jaco-new")] {
+        output(Command::new("strip").arg("-o").args([root.join(place), binary]))?;
+    }
+    fs::write(root.join("opt/test.sh"), include_str!("systemd.sh"))?;
+    fs::write(root.join("etc/hostname"), "guest\n")?;
+    let units = root.join("etc/systemd/system");
+    fs::write(units.join("test.service"), UNIT)?;
+    symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
+    for masked in ["getty.target", "timers.target"] {
+        symlink("/dev/null", units.join(masked))?;
+    }
+    Ok(())
+}
