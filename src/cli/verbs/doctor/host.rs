@@ -22,6 +22,7 @@ pub(super) fn checks() -> Vec<Check> {
         }
     };
     checks.extend([clock(time::now()), kernel(), packet_filter(), tunnel()]);
+    checks.extend(conntrack(Path::new("/proc/sys/net/netfilter")));
     checks.into_iter().map(|check| Check { node: name.clone(), ..check }).collect()
 }
 
@@ -134,6 +135,15 @@ fn packet_filter() -> Check {
     }
 }
 
+/// Warns of a table of connections that is four fifths full: a full one drops new connections.
+fn conntrack(settings: &Path) -> Option<Check> {
+    let read = |name| std::fs::read_to_string(settings.join(name)).ok()?.trim().parse::<u64>().ok();
+    let (count, most) = (read("nf_conntrack_count")?, read("nf_conntrack_max")?);
+    let message = format!("the kernel tracks {count} of at most {most} connections");
+    let hint = format!("sysctl net.netfilter.nf_conntrack_max={}", most * 4);
+    (most > 0 && count * 5 >= most * 4).then(|| Check::warn("conntrack", message, &hint))
+}
+
 fn is_there(path: &str) -> bool {
     Path::new(path).try_exists().unwrap_or(false)
 }
@@ -210,5 +220,15 @@ mod tests {
         assert!(
             !is_too_old("5.4.0-216-generic") && !is_too_old("5.15.0") && !is_too_old("6.1-rc1")
         );
+    }
+
+    #[test]
+    fn a_table_of_connections_that_fills_up_is_reported() {
+        let settings = tempfile::tempdir().unwrap();
+        std::fs::write(settings.path().join("nf_conntrack_max"), "100\n").unwrap();
+        for (count, warns) in [("79\n", false), ("80\n", true)] {
+            std::fs::write(settings.path().join("nf_conntrack_count"), count).unwrap();
+            assert_eq!(conntrack(settings.path()).is_some(), warns);
+        }
     }
 }
