@@ -20,14 +20,15 @@ pub(crate) struct Docker<'a> {
     pub(crate) host: Option<&'a str>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 struct Inspected {
-    #[serde(rename = "RepoTags", default)]
-    tags: Vec<String>,
-    #[serde(rename = "Metadata", default)]
+    id: String,
+    repo_tags: Vec<String>,
+    repo_digests: Vec<String>,
+    architecture: String,
+    size: u64,
     metadata: serde_json::Value,
-    #[serde(flatten)]
-    image: EngineImage,
 }
 
 impl Docker<'_> {
@@ -45,9 +46,15 @@ impl Docker<'_> {
             let wanted = canonical_reference(reference);
             let found = listed
                 .iter()
-                .find(|it| it.tags.iter().any(|tag| canonical_reference(tag) == wanted))?;
-            let tagged_at = found.metadata["LastTagTime"].as_str().and_then(WallMs::parse_rfc3339);
-            Some(((*reference).to_owned(), EngineImage { tagged_at, ..found.image.clone() }))
+                .find(|it| it.repo_tags.iter().any(|tag| canonical_reference(tag) == wanted))?;
+            let image = EngineImage {
+                id: found.id.clone(),
+                repo_digests: found.repo_digests.clone(),
+                arch: found.architecture.clone(),
+                size: found.size,
+                tagged_at: found.metadata["LastTagTime"].as_str().and_then(WallMs::parse_rfc3339),
+            };
+            Some(((*reference).to_owned(), image))
         };
         references.iter().filter_map(find).collect()
     }

@@ -4,21 +4,17 @@ use crate::spec::SecretText;
 use crate::{ContentId, WallMs};
 use serde::{Deserialize, Serialize};
 
-/// An image in one engine. It also reads the output of `docker image inspect`.
+/// An image in one engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EngineImage {
     /// The engine's id for it.
-    #[serde(alias = "Id")]
     pub id: String,
     /// Each `repository@digest` that the engine knows it by.
-    #[serde(alias = "RepoDigests")]
     pub repo_digests: Vec<String>,
     /// Its architecture, such as `amd64`.
-    #[serde(alias = "Architecture")]
     pub arch: String,
     /// Its size in bytes.
-    #[serde(alias = "Size")]
     pub size: u64,
     /// The time of its last build or `docker tag`. The classic store has none after a load or a pull.
     pub tagged_at: Option<WallMs>,
