@@ -41,6 +41,11 @@ pub(crate) fn faults(known: &str, found: &BTreeSet<String>) -> Vec<String> {
             || owner(line).ends_with(" body") && !line.ends_with(" optional")
     };
     let added = found.iter().filter(|line| !known.contains(line.as_str()));
+    // Nobody has to send a new optional object, so its fields demand nothing.
+    let new_objects: Vec<_> =
+        added.clone().filter_map(|line| line.strip_suffix(" object optional")).collect();
+    let added =
+        added.filter(|line| !new_objects.iter().any(|it| line.starts_with(&format!("{it}."))));
     let added = added.filter(|line| owners.contains(&owner(line)) && is_demand(line));
     gone.chain(added.map(|line| format!("not optional: {line}"))).collect()
 }
