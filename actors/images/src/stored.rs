@@ -91,13 +91,16 @@ impl Images {
         if state.image_called(&pin.reference).is_some() {
             return true;
         }
-        let (copies, is_new) =
-            (self.peer_copies(&pin.exact_name()).await, state.image_users(&pin.digest).is_empty());
+        // Decided at its first apply. Asking again would make each apply wait for a node that is cut off.
+        if !state.image_users(&pin.digest).is_empty() {
+            return false;
+        }
+        let copies = self.peer_copies(&pin.exact_name()).await;
         let mut others = state
             .nodes
             .values()
             .filter(|it| Some(&it.id) != me.as_ref() && service.placement.admits(it));
-        others.any(|node| copies.get(&node.id).map_or(is_new, Option::is_none))
+        others.any(|node| copies.get(&node.id).is_none_or(Option::is_none))
     }
 
     /// Puts the archive of one of this engine's images into this node's store.
