@@ -12,7 +12,7 @@ use jaco_manifest::node::{FileId, Node};
 use jaco_manifest::{Input, Outcome, PathKind, Problems, Site, parse_document_of};
 use jaco_model::command::{ApplyDeployment, Command, Reply};
 use jaco_model::entity::{Documents, Origin};
-use jaco_model::spec::{DeploymentSpec, FailureAction, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, FailureAction, PortMode, ServiceSpec};
 use jaco_model::view::{
     AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, Warning,
 };
@@ -89,7 +89,7 @@ async fn prepare(
                 fault.detail("service").is_some_and(|name| built.contains(&ServiceName::new(name)));
             if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
         })?;
-    warnings.extend(pins.warnings());
+    warnings.extend(pins.warnings().chain(hidden_clients(&spec)));
     let documents = Documents {
         compose: project::without_secrets(documents.compose, &spec),
         jaco: documents.jaco,
@@ -104,6 +104,17 @@ async fn prepare(
     };
     warnings.extend(jaco_state::budget_warnings(&state, &wish.spec, api.backend.now()));
     Ok(Prepared { state, wish, pins, warnings })
+}
+
+/// Names the services whose address lists would take every client for a neighbour.
+fn hidden_clients(spec: &DeploymentSpec) -> impl Iterator<Item = Warning> {
+    spec.services.values().filter_map(|service| {
+        let mut balanced = service.ports.iter().filter(|it| it.mode == PortMode::Ingress && it.options.proxy_protocol.is_none());
+        let (port, reason) = balanced.find_map(|port| port.published.zip(spec.hides_clients(service, port)))?;
+        let name = &service.name;
+        let message = format!("services.{name}: clients of port {port} appear with a private address, because {reason}; `mode: host` keeps theirs");
+        Some(Fault::new(ErrorCode::Unsupported, message).with("service", name))
+    })
 }
 
 fn pause_on_failure(service: &mut ServiceSpec) {

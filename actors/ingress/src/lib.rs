@@ -1,6 +1,6 @@
 //! The front door's sockets: what the decisions of `jaco-ingress-core` are carried out with.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod acme;
 mod hold;

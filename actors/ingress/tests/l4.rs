@@ -68,6 +68,7 @@ impl World {
             drain_timeout,
         };
         let target = PortTarget {
+            shows_client: true,
             deployment: service.deployment.clone(),
             service: service.name.clone(),
             port: self.port,

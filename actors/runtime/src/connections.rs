@@ -19,7 +19,7 @@ impl Engine {
         &self,
         container: &str,
         ports: &BTreeSet<u16>,
-        from: &BTreeSet<Ipv4Addr>,
+        from: impl Fn(Ipv4Addr) -> bool,
     ) -> Result<u32, EngineFault> {
         let table = self.socket_table(container).await?;
         let ports = if ports.is_empty() { &listening(&table) } else { ports };
@@ -64,10 +64,9 @@ fn sockets<'a>(table: &'a str, state: &'a str) -> impl Iterator<Item = (&'a str,
     })
 }
 
-fn established(table: &str, ports: &BTreeSet<u16>, from: &BTreeSet<Ipv4Addr>) -> u32 {
-    let counted = sockets(table, ESTABLISHED).filter(|(_, port, peer)| {
-        ports.contains(port) && address(peer).is_some_and(|peer| from.contains(&peer))
-    });
+fn established(table: &str, ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bool) -> u32 {
+    let counted = sockets(table, ESTABLISHED)
+        .filter(|(_, port, peer)| ports.contains(port) && address(peer).is_some_and(&from));
     u32::try_from(counted.count()).unwrap_or(u32::MAX)
 }
 
@@ -120,11 +119,11 @@ mod tests {
     fn counts_what_is_established_with_a_front_door() {
         let gateway = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1)]);
         let ports = BTreeSet::from([8080]);
-        assert_eq!(established(TABLE, &ports, &gateway), 1);
-        assert_eq!(established(TABLE6, &ports, &gateway), 1);
+        assert_eq!(established(TABLE, &ports, |it| gateway.contains(&it)), 1);
+        assert_eq!(established(TABLE6, &ports, |it| gateway.contains(&it)), 1);
         let both = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1), Ipv4Addr::new(10, 80, 32, 3)]);
-        assert_eq!(established(TABLE, &BTreeSet::from([8080, 8081]), &both), 3);
-        assert_eq!(established(TABLE, &ports, &BTreeSet::new()), 0);
-        assert_eq!(established("nonsense\n\n: : 01", &ports, &gateway), 0);
+        assert_eq!(established(TABLE, &BTreeSet::from([8080, 8081]), |it| both.contains(&it)), 3);
+        assert_eq!(established(TABLE, &ports, |_| false), 0);
+        assert_eq!(established("nonsense\n\n: : 01", &ports, |it| gateway.contains(&it)), 0);
     }
 }

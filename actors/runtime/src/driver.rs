@@ -12,6 +12,7 @@ use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis
 use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -169,9 +170,13 @@ impl Hands {
             Effect::Probe { op, address, check, timeout, container } => {
                 Input::Probed { op, result: self.probe(&address, check, timeout, &container).await }
             }
-            Effect::CountConnections { op, container, ports, from } => {
+            Effect::CountConnections { op, container, ports, from, outside } => {
+                let is_client = |peer: Ipv4Addr| {
+                    from.contains(&peer)
+                        || !peer.is_loopback() && outside.is_some_and(|pool| !pool.contains(&peer))
+                };
                 let counted = async {
-                    self.up("count connections")?.connections(&container, &ports, &from).await
+                    self.up("count connections")?.connections(&container, &ports, is_client).await
                 };
                 Input::Counted { op, result: counted.await }
             }

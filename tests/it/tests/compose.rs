@@ -5,6 +5,8 @@ use jaco_it::{Cluster, Run, Stack, import_stock_images, pause, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpStream, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ fn projects_run_with_their_files_secrets_and_data() -> Result<()> {
                 versions_roll_and_come_back,
                 data_stays_where_it_is,
                 templates_and_defaults_are_dockers,
+                services_see_their_clients,
             ];
             parts
                 .map(|part| scope.spawn(move || part(c)))
@@ -229,6 +232,61 @@ fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
     ensure!(once["state"] == "completed", "{once}");
     node.ok(&["delete", "swarm", "--volumes", "--yes"])?;
     node.ok(&["network", "rm", "closed", "--yes"]).map(drop)
+}
+
+/// Each service has one replica, so two of the three nodes forward through the mesh.
+fn services_see_their_clients(c: &Cluster) -> Result<()> {
+    let config =
+        "events {} http { access_log off; server { return 200 $$remote_addr; } }";
+    let configs = json!([{ "source": "nginx", "target": "/etc/nginx/nginx.conf" }]);
+    let echo = |port, caps: &[&str]| {
+        jaco_it::probe(
+            json!({ "environment": ["PROBE_UDP_PORT=9002"], "ports": [format!("{port}:9002/udp")], "cap_add": caps }),
+        )
+    };
+    let stack = Stack::new(
+        "clients",
+        json!({
+            "services": {
+                "web": { "image": "nginx:stable", "ports": ["9301:80"], "configs": configs, "networks": ["front", "back"] },
+                "echo": echo(9302, &[]),
+                "vpn": echo(9303, &["NET_ADMIN"]),
+            },
+            "configs": { "nginx": { "content": config } },
+            "networks": { "front": null, "back": { "internal": true } },
+        }),
+    )?;
+    ensure!(
+        c.node(0).ok(&["apply", &stack.path()])?["warnings"]
+            .to_string()
+            .contains("clients of port 9303")
+    );
+    for node in c.nodes() {
+        let (mut tcp, mut page) =
+            (TcpStream::connect((node.host().address(), 9301))?, String::new());
+        let me = tcp.local_addr()?.ip().to_string();
+        tcp.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+        tcp.read_to_string(&mut page)?;
+        ensure!(page.ends_with(&me), "{me} through {}: {page}", node.name());
+        // The long one is cut into fragments on its way.
+        for (port, length) in [(9302, 8), (9302, 4_000), (9303, 8)] {
+            let (udp, mut answer) = (UdpSocket::bind((me.as_str(), 0))?, [0; 16]);
+            udp.set_read_timeout(Some(Duration::from_secs(10)))?;
+            udp.send_to(
+                format!("{:length$}", "who am I").as_bytes(),
+                (node.host().address(), port),
+            )?;
+            let count = udp
+                .recv(&mut answer)
+                .with_context(|| format!("{length} bytes to {}:{port}", node.name()))?;
+            ensure!(
+                (answer[..count] == *me.as_bytes()) == (port == 9302),
+                "{}:{port}",
+                node.name()
+            );
+        }
+    }
+    c.node(0).ok(&["delete", "clients", "--yes"]).map(drop)
 }
 
 /// A service that only waits. Its image declares a volume at `$PGDATA`.

@@ -194,6 +194,9 @@ fn nat_post(policy: &Policy) -> Vec<Rule> {
     let pool = || Builder::ipv4().within(Source, policy.pool);
     let caller = [Part::OutName, Part::Address(Source)];
     vec![
+        // Only a balancer is believed: that of this host, or of another node.
+        Builder::ipv4().listed(&caller, sets::BRIDGE_GW).show_client(policy.pool),
+        Builder::ipv4().bridge(Out).within(Source, policy.mesh).show_client(policy.pool),
         // The callee sees what the caller's name resolves to. That address is on no bridge, so replies
         // come back through this host, also from a neighbour.
         pool().tagged().mapped(&caller, sets::SLOT_SOURCES).translate(Source),

@@ -4,6 +4,7 @@ use crate::Prefix;
 use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
 use crate::ruleset::{Rule, interface_key};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
+use jaco_model::spec::PortSpec;
 
 /// Numbers of protocols above IP, as IANA assigned them.
 pub(crate) const ICMP: u8 = 1;
@@ -35,6 +36,12 @@ const DSCP: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 2);
 /// DSCP 63, of the pool for local use (RFC 2474 §6), tags the first packet to a slot address. Unlike
 /// a mark of the kernel it crosses the mesh.
 const SLOT_TAG: [u8; 2] = [0, 0xfc];
+
+/// The first byte of an IPv4 header with eight bytes of options, and the two halves of those.
+const WITH_OPTION: u8 = 0x47;
+const VERSION_AND_LENGTH: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 1);
+const OPTION: (HeaderBase, u32, u32) = (HeaderBase::Network, 20, 4);
+const CLIENT: (HeaderBase, u32, u32) = (HeaderBase::Network, 24, 4);
 
 const ECHO_REQUEST: u8 = 8;
 const TCP_SYN: u8 = 2;
@@ -129,16 +136,16 @@ impl Builder {
 
     /// An address inside a prefix.
     pub(crate) fn within(self, end: End, prefix: Prefix) -> Builder {
-        self.address(end, prefix, Compare::Equal)
+        self.address(place(end), prefix, Compare::Equal)
     }
 
     /// An address outside a prefix.
     pub(crate) fn outside(self, end: End, prefix: Prefix) -> Builder {
-        self.address(end, prefix, Compare::Differ)
+        self.address(place(end), prefix, Compare::Differ)
     }
 
-    fn address(self, end: End, prefix: Prefix, with: Compare) -> Builder {
-        let mut rule = self.payload(place(end), FIRST);
+    fn address(self, field: (HeaderBase, u32, u32), prefix: Prefix, with: Compare) -> Builder {
+        let mut rule = self.payload(field, FIRST);
         if prefix.len() < 32 {
             rule.0.push(Expr::Mask { at: FIRST, mask: prefix.mask().octets().to_vec() });
         }
@@ -167,6 +174,16 @@ impl Builder {
     /// Replaces an address by the value that was [`Builder::mapped`].
     pub(crate) fn translate(self, end: End) -> Rule {
         Rule(self.with(Expr::Nat { end, at: MAPPED }).0)
+    }
+
+    /// Replaces the source by the client that the balancer has named in the packet. A client in the pool
+    /// stays unnamed: a neighbour would get the replies directly, past the translation.
+    pub(crate) fn show_client(self, pool: Prefix) -> Rule {
+        let long =
+            self.payload(VERSION_AND_LENGTH, FIRST).compare(Compare::Equal, vec![WITH_OPTION]);
+        let named =
+            long.payload(OPTION, FIRST).compare(Compare::Equal, PortSpec::CLIENT_OPTION.to_vec());
+        named.address(CLIENT, pool, Compare::Differ).payload(CLIENT, MAPPED).translate(End::Source)
     }
 
     /// Tags the packet as one that was sent to a slot address.

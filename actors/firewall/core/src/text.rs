@@ -129,6 +129,9 @@ fn payload_name(base: HeaderBase, offset: u32, len: u32) -> String {
         (HeaderBase::Network, 0, 2) => "dscp".to_owned(),
         (HeaderBase::Network, 12, 4) => "source".to_owned(),
         (HeaderBase::Network, 16, 4) => "destination".to_owned(),
+        (HeaderBase::Network, 0, 1) => "version and length".to_owned(),
+        (HeaderBase::Network, 20, 4) => "option".to_owned(),
+        (HeaderBase::Network, 24, 4) => "client".to_owned(),
         (HeaderBase::Transport, 2, 2) => "port".to_owned(),
         (HeaderBase::Transport, 0, 1) => "icmp type".to_owned(),
         (HeaderBase::Transport, 13, 1) => "tcp flags".to_owned(),
@@ -144,7 +147,9 @@ fn value_text(name: &str, value: &[u8]) -> String {
             let text = text.trim_end_matches('\0');
             if is_whole { text.to_owned() } else { format!("{text}*") }
         }
-        (Some("source" | "destination"), &[a, b, c, d]) => Ipv4Addr::new(a, b, c, d).to_string(),
+        (Some("source" | "destination" | "client"), &[a, b, c, d]) => {
+            Ipv4Addr::new(a, b, c, d).to_string()
+        }
         (Some("ct"), &[a, b, c, d]) => format!("{:#x}", u32::from_ne_bytes([a, b, c, d])),
         (Some("family"), [2]) => "IPv4".to_owned(),
         (Some("family"), [10]) => "IPv6".to_owned(),

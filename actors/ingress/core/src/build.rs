@@ -255,6 +255,8 @@ fn ports(state: &State, before: &Table) -> BTreeMap<ListenKey, Arc<PortTarget>> 
                     service: service.name.clone(),
                     port: port.target,
                     options: port.options.clone(),
+                    shows_client: spec.hides_clients(service, port).is_none()
+                        && port.options.proxy_protocol.is_none(),
                 };
                 // Commands are refused that would publish a port twice.
                 ports.entry(key).or_insert_with(|| reuse(before.ports.get(&key), target));

@@ -10,7 +10,7 @@ use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// Everything one node serves.
@@ -238,4 +238,18 @@ pub struct PortTarget {
     pub port: u16,
     /// How it is balanced.
     pub options: PortOptions,
+    /// Replicas see the client's address, not the node's.
+    pub shows_client: bool,
+}
+
+impl PortTarget {
+    /// The address that replicas see of a client, unless it is the node's.
+    pub fn shown_client(&self, client: IpAddr) -> Option<Ipv4Addr> {
+        match client.to_canonical() {
+            IpAddr::V4(ip) if self.shows_client && !ip.is_loopback() && !ip.is_unspecified() => {
+                Some(ip)
+            }
+            IpAddr::V4(_) | IpAddr::V6(_) => None,
+        }
+    }
 }

@@ -6,6 +6,7 @@ mod dns_port;
 mod header;
 mod listener;
 mod sessions;
+mod sys;
 mod tcp;
 mod udp;
 

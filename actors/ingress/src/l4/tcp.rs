@@ -4,16 +4,17 @@ use super::copy;
 use super::counters::add;
 use super::header::header;
 use super::listener::{Listener, Seat};
+use super::sys::name_client;
 use crate::hold::hold_while;
 use jaco_ingress_core::{PortTarget, ProxyEnds, Service, idle_timeout};
 use jaco_model::spec::Protocol;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 const BACKLOG: i32 = 1_024;
@@ -132,12 +133,26 @@ async fn connect(
         let endpoint = listener.choose(target, service, client, &tried)?;
         // It counts from here, so that a burst does not all go to one.
         let seat = listener.sit(&endpoint.instance);
-        match timeout(CONNECT, TcpStream::connect((endpoint.address, target.port))).await {
+        match timeout(
+            CONNECT,
+            dial((endpoint.address, target.port).into(), target.shown_client(client)),
+        )
+        .await
+        {
             Ok(Ok(stream)) => return Some((stream, seat)),
             Ok(Err(_)) | Err(_) => tried.push(endpoint.instance),
         }
     }
     None
+}
+
+async fn dial(replica: SocketAddr, client: Option<Ipv4Addr>) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    name_client(&socket, client);
+    let stream = socket.connect(replica).await?;
+    // Connection tracking knows the client now, and packets with options miss the kernel's fast paths.
+    name_client(&stream, None);
+    Ok(stream)
 }
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {

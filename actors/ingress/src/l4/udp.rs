@@ -144,6 +144,8 @@ impl Port {
             add(&counters.no_upstream, 1);
             return None;
         };
+        // In every datagram, because connection tracking forgets a session sooner than we do.
+        super::sys::name_client(&socket, target.shown_client(source));
         let (socket, moves) = (Rc::new(socket), Rc::new(Cell::new(0)));
         let seat = self.listener.sit(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);

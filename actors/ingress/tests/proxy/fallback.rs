@@ -17,7 +17,13 @@ fn publishing(mut table: Table, address: &str, port: u16) -> Proxy {
     let key =
         ListenKey { kind: ListenKind::Port(Protocol::Tcp), address: address.parse().unwrap() };
     let (deployment, service) = table.services.keys().next().unwrap().clone();
-    let target = PortTarget { deployment, service, port, options: PortOptions::default() };
+    let target = PortTarget {
+        shows_client: true,
+        deployment,
+        service,
+        port,
+        options: PortOptions::default(),
+    };
     table.sites.extend(Site::of_fallback(key, &target).map(Arc::new));
     table.ports.insert(key, Arc::new(target));
     let balancer = L4::start().unwrap();

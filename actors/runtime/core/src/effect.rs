@@ -139,6 +139,8 @@ pub enum Effect {
         ports: BTreeSet<u16>,
         /// From these addresses: the container's gateways, the nodes, and slots.
         from: BTreeSet<Ipv4Addr>,
+        /// Also from any address outside this pool: the clients of published ports.
+        outside: Option<Ipv4Net>,
     },
     /// List the TCP ports that a container listens on, without those on loopback.
     ListPorts {

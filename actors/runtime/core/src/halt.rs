@@ -225,7 +225,7 @@ impl Task {
             scopes.iter().filter_map(|scope| Some(cx.state.block(scope, &cx.host.node)?.gateway()));
         let nodes = cx.state.nodes.values().filter_map(|node| node.mesh_address);
         let mut from: BTreeSet<_> = gateways.chain(nodes).collect();
-        let mut ports = BTreeSet::new();
+        let (mut ports, mut outside) = (BTreeSet::new(), None);
         if self.keeps_service_off(cx) {
             // Clients of a database stay connected for ever, so only HTTP requests are waited for.
             ports.extend(self.routed_ports());
@@ -233,12 +233,14 @@ impl Task {
             let slots =
                 cx.state.slot_addresses.values().filter(|slot| scopes.contains(&slot.scope));
             from.extend(slots.map(|slot| slot.address));
+            outside = self.published_ports().next().map(|_| cx.state.ipam().pool);
         }
         let op = cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::CountConnections {
             op,
             container: container.to_owned(),
             ports,
             from,
+            outside,
         });
         Step::Count { op, limit }
     }

@@ -174,7 +174,9 @@ impl Drop for Held {
 
 async fn count(bench: &mut Bench, container: &str, port: u16, from: Ipv4Addr) -> u32 {
     let (container, ports, from) = (container.to_owned(), [port].into(), [from].into());
-    let asked = bench.run(|op| Effect::CountConnections { op, container, ports, from }).await;
+    let asked = bench
+        .run(|op| Effect::CountConnections { op, container, ports, from, outside: None })
+        .await;
     let Input::Counted { result, .. } = asked else { panic!("{asked:?}") };
     result.unwrap()
 }

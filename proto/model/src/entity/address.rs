@@ -2,7 +2,7 @@
 //! address of the mesh for each member.
 
 use super::Slot;
-use crate::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
+use crate::spec::{DeploymentSpec, NetworkMode, PortSpec, Protocol, ServiceSpec};
 use crate::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, WallMs, name};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
@@ -93,6 +93,20 @@ impl DeploymentSpec {
             security.privileged
                 || security.cap_add.iter().any(|name| name == "NET_ADMIN" || name == "ALL")
         })
+    }
+
+    /// The reason for which a balanced port cannot give a service its clients' addresses: the replies
+    /// would not come back.
+    pub fn hides_clients(&self, service: &ServiceSpec, port: &PortSpec) -> Option<&'static str> {
+        if service.container.network_mode != NetworkMode::Networks {
+            Some("it has a network_mode")
+        } else if self.manages_routes(service) {
+            Some("it may change its routes (NET_ADMIN or privileged)")
+        } else if port.protocol == Protocol::Udp && service.container.networks.len() > 1 {
+            Some("it takes UDP in several networks")
+        } else {
+            None
+        }
     }
 
     /// The scopes that an instance of a service joins, in the order of its networks and once each;

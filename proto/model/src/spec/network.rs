@@ -112,6 +112,8 @@ impl PortSpec {
     pub const HTTPS: u16 = 443;
     /// The port of DNS, which the gateway of each bridge has.
     pub const DNS: u16 = 53;
+    /// The IPv4 options in front of a client's address (ADR 0031): two of padding, then number and length.
+    pub const CLIENT_OPTION: [u8; 4] = [1, 1, 30, 6];
 
     /// Whether it has no socket of its own, and gets from the ingress what no route claims.
     pub fn is_fallback(&self) -> bool {

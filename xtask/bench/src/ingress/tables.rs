@@ -46,6 +46,7 @@ pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Tabl
     let service = ServiceName::new("web-0");
     for (here, there) in [(Proxy::Jaco.source(), SOURCE), (Proxy::Jaco.echo(), ECHO)] {
         let target = PortTarget {
+            shows_client: true,
             deployment: deployment(),
             service: service.clone(),
             port: there,

@@ -1,0 +1,23 @@
+//! The IPv4 option that carries a client's address to the packet filter of the replica's node (ADR 0031).
+
+#![expect(unsafe_code, reason = "no library has a call for IP_OPTIONS")]
+
+use jaco_model::spec::PortSpec;
+use nix::libc::{IP_OPTIONS, IPPROTO_IP, setsockopt, socklen_t};
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd;
+use std::sync::Once;
+
+/// Names a client in the packets that a socket sends from now on, or nobody.
+pub(super) fn name_client(socket: &impl AsRawFd, client: Option<Ipv4Addr>) {
+    static WARNED: Once = Once::new();
+    let option =
+        client.map(|it| [PortSpec::CLIENT_OPTION, it.octets()].concat()).unwrap_or_default();
+    let (bytes, length) = (option.as_ptr().cast(), option.len() as socklen_t);
+    // SAFETY: the kernel only copies `length` bytes from `option`, which outlives the call.
+    if unsafe { setsockopt(socket.as_raw_fd(), IPPROTO_IP, IP_OPTIONS, bytes, length) } != 0 {
+        let error = io::Error::last_os_error();
+        WARNED.call_once(|| tracing::warn!(%error, "services do not see their clients' addresses; that needs CAP_NET_RAW"));
+    }
+}
