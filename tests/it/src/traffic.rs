@@ -36,7 +36,7 @@ http {
 /// # Errors
 /// When there is no nginx to be had.
 pub fn import_client(c: &Cluster) -> Result<()> {
-    let mut files = with_libraries(Program::fetch("nginx", "nginx")?.path(), "nginx")?;
+    let mut files = with_libraries(&Program::fetch("nginx", "nginx")?, "nginx")?;
     let texts = [
         ("etc/nginx/nginx.conf", NGINX_CONF),
         ("etc/passwd", "root:x:0:0::/:\n"),

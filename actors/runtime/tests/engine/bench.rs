@@ -39,7 +39,7 @@ impl Bench {
         let (sender, inputs) = unbounded_channel();
         let files = host.run_dir().join("files");
         let config =
-            EngineConfig { content: None, images: None, docker_host: docker_host(host), files };
+            EngineConfig { content: None, images: None, docker_host: host.docker_host(), files };
         let driver = Driver::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             // The receiver goes first when a test ends.
             let _gone = sender.send(input);
@@ -146,10 +146,6 @@ impl Bench {
         let found = tokio::time::timeout(LIMIT, next).await;
         found.unwrap_or_else(|_| panic!("no {what}; instead {:?}", self.early))
     }
-}
-
-pub(crate) fn docker_host(host: &Host) -> String {
-    format!("unix://{}", host.docker_socket().display())
 }
 
 fn op_of(input: &Input) -> Option<OpId> {
