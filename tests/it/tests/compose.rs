@@ -236,8 +236,7 @@ fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
 
 /// Each service has one replica, so two of the three nodes forward through the mesh.
 fn services_see_their_clients(c: &Cluster) -> Result<()> {
-    let config =
-        "events {} http { access_log off; server { return 200 $$remote_addr; } }";
+    let config = "events {} http { access_log off; server { return 200 $$remote_addr; } }";
     let configs = json!([{ "source": "nginx", "target": "/etc/nginx/nginx.conf" }]);
     let echo = |port, caps: &[&str]| {
         jaco_it::probe(

@@ -157,7 +157,10 @@ fn not_told_for_long(
 /// The probe (static glibc), getent (dynamic glibc) and a program of musl.
 fn client_files(c: &Cluster) -> Result<Vec<(String, Vec<u8>)>> {
     let mut files = vec![("probe".to_owned(), fs::read(c.probe())?)];
-    files.extend(jaco_it::with_libraries(&jaco_lab::Program::fetch("libc-bin", "getent")?, "usr/bin/getent")?);
+    files.extend(jaco_it::with_libraries(
+        &jaco_lab::Program::fetch("libc-bin", "getent")?,
+        "usr/bin/getent",
+    )?);
     let directory = tempfile::tempdir()?;
     let (source, program) = (directory.path().join("resolve.c"), directory.path().join("resolve"));
     fs::write(&source, RESOLVE)?;
