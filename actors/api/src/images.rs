@@ -1,4 +1,4 @@
-//! Calls about the images in the content store.
+//! Handlers for the images in the content store.
 
 use crate::answer::Answer;
 use crate::change::body;
@@ -13,7 +13,7 @@ use jaco_model::view::{ImageView, PruneRequest, PrunedView, PushRequest};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::State;
 
-/// Images whose holders are asked for at a time.
+/// Images whose holders are queried concurrently.
 const AT_ONCE: usize = 16;
 
 /// `GET /v1/images`

@@ -1,4 +1,4 @@
-//! The images of an apply: pinned to digests, and within reach of every node.
+//! Pins the images of an apply to digests, and makes them available to every node.
 
 use crate::answer::Answer;
 use crate::server::{Api, Request};
@@ -9,7 +9,7 @@ use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 use jaco_model::view::{ProjectFiles, ResolveImage, Warning};
 use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The image of each service.
 pub(crate) struct Pins {
@@ -77,12 +77,16 @@ impl Pins {
         request: &Request,
         spec: &DeploymentSpec,
     ) -> Answer<Vec<Warning>> {
-        let (images, state, mut seen) = (api.backend.images()?, api.state()?, BTreeSet::new());
-        let shared = self.found.iter().filter(|(_, it)| {
-            state.feature_level() >= level::COMPOSE && seen.insert(it.pin.exact_name())
-        });
+        let (images, state, mut seen) = (api.backend.images()?, api.state()?, Vec::new());
+        let shared = self.found.iter().filter(|_| state.feature_level() >= level::COMPOSE);
         let mut warnings = Vec::new();
         for (name, found) in shared {
+            // Services that share an image may need it on different nodes.
+            let usage = (found.pin.exact_name(), &spec.services[name].placement);
+            if seen.contains(&usage) {
+                continue;
+            }
+            seen.push(usage);
             // Only one that has just worked: a colleague's stale login must not replace a good one.
             if let Some(login) = found.login.as_ref().filter(|it| self.caller.logins.contains(it)) {
                 let new = images.seal(login, Some(spec.name.clone())).await?;
@@ -114,7 +118,7 @@ impl Pins {
         let state = api.state()?;
         for (name, ResolvedImage { pin, .. }) in &self.found {
             warnings.extend(
-                out_of_reach(&state, &spec.services[name], pin)
+                availability_warning(&state, &spec.services[name], pin)
                     .map(|text| warning(name, pin, &text)),
             );
         }
@@ -122,8 +126,8 @@ impl Pins {
     }
 }
 
-/// The reason for which some node cannot use the cluster's copy of an image.
-fn out_of_reach(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<String> {
+/// Returns a warning if some node cannot use the cluster's copy of an image.
+fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<String> {
     if pin.local && state.feature_level() < level::COMPOSE && state.nodes.len() > 1 {
         return Some(format!(
             "below feature level {}, every node's engine must have {}",

@@ -137,12 +137,12 @@ impl Attributes {
         header
     }
 
-    /// Syncs a file and gives it away. The owner comes last: the daemon has `CAP_CHOWN`, but no right
-    /// to change the files of others.
+    /// Syncs a file and sets its mode and owner. The owner comes last, because the daemon has
+    /// `CAP_CHOWN` but may not change files that it does not own.
     pub(crate) fn apply(self, path: &Path) -> io::Result<()> {
         if !path.is_symlink() {
             let file = File::open(path)?;
-            // A whole second, by which a later write is noticed.
+            // A whole second, so that a later write is recognised by its nanoseconds.
             file.set_modified(
                 UNIX_EPOCH + Duration::from_secs(file.metadata()?.mtime().unsigned_abs()),
             )?;
@@ -202,7 +202,7 @@ pub(crate) fn unpack(archive: impl Read, target: &Path) -> io::Result<()> {
     made.iter().rev().try_for_each(|(path, (_, attributes))| attributes.apply(path))
 }
 
-/// Removes what was unpacked, taking each directory back first.
+/// Removes an unpacked tree. Each directory is first made the daemon's own again.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,7 +1,7 @@
 //! The sealed files of one node. Every function here blocks.
 
 use crate::error::{Error, Result};
-use crate::keys::{DataKeys, HEADER, Unopened};
+use crate::keys::{DataKeys, DecryptError, HEADER};
 use jaco_kit::Clock;
 use jaco_model::ContentId;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,8 @@ impl Area {
         }
     }
 
-    /// A file's path in the store. Ids come from clients and peers, so anything else names nothing.
+    /// Returns a file's path in the store. Ids come from clients and peers, so all but digests are
+    /// rejected.
     fn name(self, id: &ContentId) -> Result<String> {
         blake3::Hash::from_hex(id.as_str()).map_err(|_| Error::Missing(id.clone()))?;
         Ok(format!("{}/{id}", self.as_str()))
@@ -49,7 +50,7 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn add_chunk(&self, bytes: &[u8]) -> Result<ContentId> {
         let id = id_of(self.keys.hasher().update(bytes));
-        // Read, not only looked for: an upload repairs a damaged copy.
+        // An existing chunk is decrypted, so that an upload repairs a damaged copy.
         if self.read(Area::Chunks, &id).is_err() || !self.touch(Area::Chunks, &id) {
             self.check_space(bytes.len() as u64)?;
             self.write(Area::Chunks, &id, bytes)?;
@@ -154,7 +155,7 @@ impl Disk {
         })
     }
 
-    /// Removes what `live` does not need and nobody has touched for `age`.
+    /// Removes the files that `live` does not need and that were not used for `age`.
     pub(crate) fn collect_garbage(&self, live: &BTreeSet<ContentId>, age: Duration) -> Result<()> {
         let is_old = |path: &Path| {
             path.metadata().and_then(|it| it.modified()).is_ok_and(|at| at + age <= now())
@@ -176,7 +177,7 @@ impl Disk {
         Ok(garbage.map(|(_, path)| path).try_for_each(fs::remove_file)?)
     }
 
-    /// Seals with the newest key whatever an older one sealed.
+    /// Re-encrypts all files of an older key with the newest key.
     pub(crate) fn reseal(&self) -> Result<()> {
         for area in [Area::Indexes, Area::Chunks] {
             for (id, path) in self.list(area)? {
@@ -217,8 +218,8 @@ impl Disk {
 
     fn open(&self, area: Area, id: &ContentId, sealed: &[u8]) -> Result<Vec<u8>> {
         self.keys.open(&area.name(id)?, sealed).map_err(|reason| match reason {
-            Unopened::TooNew => Error::NoKey,
-            Unopened::Damaged => Error::Damaged(id.clone()),
+            DecryptError::TooNew => Error::NoKey,
+            DecryptError::Damaged => Error::Damaged(id.clone()),
         })
     }
 

@@ -6,19 +6,18 @@ use std::io;
 /// Content cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The disk refused.
     #[error("content store: {0}")]
     Io(#[from] io::Error),
     /// This node lacks the data key, or the newest one.
     #[error("this node has not received the data key; a member that has it must be up")]
     NoKey,
-    /// The content is neither here nor on a member that answers.
+    /// The content is neither on this node nor on a reachable peer.
     #[error("no node that answers has content {0}")]
     Missing(ContentId),
     /// The content does not decrypt.
     #[error("content {0} is damaged")]
     Damaged(ContentId),
-    /// A peer or the leader refused.
+    /// A peer or the leader returned an error.
     #[error("{}", .0.message)]
     Cluster(Fault),
 }

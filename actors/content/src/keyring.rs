@@ -25,16 +25,16 @@ impl Store {
                 if let Some(disk) = self.open(&state).await? {
                     return Ok(disk);
                 }
-                self.tend_keyring().await?;
+                self.update_keyring().await?;
                 states.changed().await.map_err(|_| Error::NoKey)?;
             }
         };
         tokio::time::timeout(KEY_WAIT, opened).await.unwrap_or(Err(Error::NoKey))
     }
 
-    /// Proposes the change that is this node's to make, if there is one.
-    pub(crate) async fn tend_keyring(&self) -> Result<()> {
-        let _one_at_a_time = self.tending.lock().await;
+    /// Proposes the next change of the keyring, if this node is responsible for it.
+    pub(crate) async fn update_keyring(&self) -> Result<()> {
+        let _one_at_a_time = self.updating_keyring.lock().await;
         let state = self.state();
         let Some((node, cluster)) = self.cluster.me().zip(state.cluster.as_ref()) else {
             return Ok(());

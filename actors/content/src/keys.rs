@@ -72,10 +72,10 @@ pub(crate) struct DataKeys {
     sealing: Vec<Key>,
 }
 
-/// The reason why sealed bytes do not open.
+/// The reason why decryption failed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unopened {
-    /// They name a format or a key that is not known here yet.
+pub(crate) enum DecryptError {
+    /// The header names a format or a key that this node does not have yet.
     TooNew,
     Damaged,
 }
@@ -128,14 +128,14 @@ impl DataKeys {
             .concat())
     }
 
-    pub(crate) fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
-        let (header, rest) = sealed.split_first_chunk().ok_or(Unopened::Damaged)?;
-        let (nonce, msg) = rest.split_first_chunk::<NONCE>().ok_or(Unopened::Damaged)?;
+    pub(crate) fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, DecryptError> {
+        let (header, rest) = sealed.split_first_chunk().ok_or(DecryptError::Damaged)?;
+        let (nonce, msg) = rest.split_first_chunk::<NONCE>().ok_or(DecryptError::Damaged)?;
         let payload = Payload { msg, aad: &self.associated_data(header, name) };
         self.cipher(header)
-            .ok_or(Unopened::TooNew)?
+            .ok_or(DecryptError::TooNew)?
             .decrypt(nonce.into(), payload)
-            .map_err(|_| Unopened::Damaged)
+            .map_err(|_| DecryptError::Damaged)
     }
 
     fn cipher(&self, [format, number @ ..]: &[u8; HEADER]) -> Option<XChaCha20Poly1305> {
@@ -183,10 +183,10 @@ mod tests {
         let sealed = keys.seal("chunks/a", b"hush").unwrap();
         let newer = keys.clone().rotated().unwrap();
         assert_eq!(newer.open("chunks/a", &sealed).unwrap(), b"hush");
-        assert_eq!(keys.open("chunks/b", &sealed), Err(Unopened::Damaged));
+        assert_eq!(keys.open("chunks/b", &sealed), Err(DecryptError::Damaged));
         assert_eq!(
             keys.open("chunks/a", &newer.seal("chunks/a", b"hush").unwrap()),
-            Err(Unopened::TooNew)
+            Err(DecryptError::TooNew)
         );
         for index in 0..sealed.len() {
             let mut changed = sealed.clone();
@@ -198,7 +198,7 @@ mod tests {
         }
         assert_eq!(
             DataKeys { cluster: "two".into(), ..keys }.open("chunks/a", &sealed),
-            Err(Unopened::Damaged)
+            Err(DecryptError::Damaged)
         );
     }
 

@@ -13,11 +13,11 @@ mod keyring;
 mod keys;
 mod mounts;
 mod policy;
+mod reconcile;
 mod store;
 #[cfg(test)]
 mod tests;
 mod transfer;
-mod upkeep;
 
 pub use archive::{Excludes, pack};
 pub use error::Error;

@@ -48,10 +48,12 @@ impl Store {
         }
         let roots =
             [false, true].map(|is_secret| mount_root(&self.data_dir, &self.run_dir, is_secret));
-        let attic = self.data_dir.join("changed-files");
+        let changed_files = self.data_dir.join("changed-files");
         blocking(move || {
             for root in roots.iter().filter(|root| check_private(root).is_ok()) {
-                entries(root)?.difference(&used).try_for_each(|path| discard(path, &attic))?;
+                entries(root)?
+                    .difference(&used)
+                    .try_for_each(|path| discard(path, &changed_files))?;
                 // This fails while something is in it.
                 let _ = fs::remove_dir(root);
             }
@@ -73,7 +75,7 @@ impl Store {
     }
 }
 
-/// Removes all that a node's store has written, but for the files that services have changed.
+/// Removes all files of a node's store, except those that services have changed.
 pub fn wipe(data_dir: &Path, run_dir: &Path) -> io::Result<()> {
     for root in [true, false].map(|is_secret| mount_root(data_dir, run_dir, is_secret)) {
         if check_private(&root).is_ok() {
@@ -88,21 +90,22 @@ pub fn wipe(data_dir: &Path, run_dir: &Path) -> io::Result<()> {
         .try_for_each(|name| archive::remove(&data_dir.join(name)))
 }
 
-/// Removes an unpacked file, or moves it to `attic` if a service has written to it.
-fn discard(path: &Path, attic: &Path) -> io::Result<()> {
+/// Removes an unpacked file, or moves it to `changed_files` if a service has written to it.
+fn discard(path: &Path, changed_files: &Path) -> io::Result<()> {
     let found = path.symlink_metadata()?;
     // Unpacking leaves a whole second as the time; a write does not.
     if !found.is_file()
         || found.mtime_nsec() == 0
         || path.extension().is_some()
-        || !path.starts_with(attic.with_file_name("mounts"))
+        || !path.starts_with(changed_files.with_file_name("mounts"))
     {
         return archive::remove(path);
     }
-    let kept =
-        attic.join(path.file_name().unwrap_or_default()).with_extension(found.mtime().to_string());
+    let kept = changed_files
+        .join(path.file_name().unwrap_or_default())
+        .with_extension(found.mtime().to_string());
     tracing::warn!(path = %kept.display(), "a service has changed a mounted file; its version is kept");
-    make_private_directory(attic).and_then(|()| fs::rename(path, kept))
+    make_private_directory(changed_files).and_then(|()| fs::rename(path, kept))
 }
 
 fn mount_root(data_dir: &Path, run_dir: &Path, is_secret: bool) -> PathBuf {
@@ -138,7 +141,7 @@ fn unpack(disk: &Disk, file: &FileMount, path: &Path) -> Result<()> {
     Ok(fs::rename(partial, path)?)
 }
 
-/// Refuses a directory that others can enter: anybody may make one in /dev/shm.
+/// Rejects a directory that other users can enter, because any user can create one in /dev/shm.
 fn check_private(path: &Path) -> io::Result<()> {
     let found = path.symlink_metadata()?;
     if found.is_dir()

@@ -11,20 +11,21 @@ const COPIES: usize = 3;
 const DISK_HIGH: u64 = 85;
 
 /// The members that are up.
-pub(crate) fn up(state: &State) -> impl Iterator<Item = &NodeId> {
+pub(crate) fn live_nodes(state: &State) -> impl Iterator<Item = &NodeId> {
     state.nodes.values().filter(|node| node.status != NodeStatus::Down).map(|node| &node.id)
 }
 
 /// The members in the order in which they keep one content. This is rendezvous hashing: a join or a
 /// loss moves only that node's share, and nobody has to record who has what.
 pub(crate) fn ranking<'a>(state: &'a State, id: &ContentId) -> Vec<&'a NodeId> {
-    let mut nodes: Vec<_> = up(state).filter(|node| state.nodes[*node].leaving.is_none()).collect();
+    let mut nodes: Vec<_> =
+        live_nodes(state).filter(|node| state.nodes[*node].leaving.is_none()).collect();
     nodes.sort_by_cached_key(|node| *blake3::hash(format!("{id}/{node}").as_bytes()).as_bytes());
     nodes
 }
 
 /// The content that a node has to keep.
-pub(crate) fn duties<'a>(state: &'a State, me: &NodeId) -> Vec<&'a ContentId> {
+pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a ContentId> {
     let is_mine =
         |id: &&ContentId| ranking(state, id).into_iter().take(COPIES).any(|node| node == me);
     state.live_content().into_iter().filter(is_mine).collect()
@@ -60,7 +61,7 @@ pub(crate) fn key_step(
         Some(KeyStep::Enrol)
     } else if !state.nodes.keys().any(|node| has_keys(&node)) {
         Some(KeyStep::Generate)
-    } else if up(state).find(has_keys) != Some(me) {
+    } else if live_nodes(state).find(has_keys) != Some(me) {
         // One member acts for all.
         None
     } else if members.keys().any(|node| !state.nodes.contains_key(node)) {

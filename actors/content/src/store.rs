@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, OnceCell, watch};
 
-/// The other members, as the store reaches them.
+/// The store's access to the replicated state and to its peers.
 pub trait Cluster: Send + Sync + 'static {
     /// This node, once it is a member that has caught up.
     fn me(&self) -> Option<NodeId>;
@@ -27,7 +27,7 @@ pub trait Cluster: Send + Sync + 'static {
     /// Writes a command in this node's name.
     fn propose(&self, command: Command) -> BoxFuture<'static, std::result::Result<(), Fault>>;
 
-    /// Hands a request to the same part of another member, such as [`Store::serve`].
+    /// Sends a request to the matching handler on a peer, such as [`Store::serve`].
     fn call(
         &self,
         node: &NodeId,
@@ -45,7 +45,7 @@ pub struct Store {
     /// The wrapped keys that were last unwrapped, and the result.
     pub(crate) opened: Mutex<Option<(String, Arc<Disk>)>>,
     /// Held while a change of the keyring is under way.
-    pub(crate) tending: Mutex<()>,
+    pub(crate) updating_keyring: Mutex<()>,
     /// Held while a chunk is downloaded, so that ten replicas fetch it once.
     pub(crate) downloading: Mutex<()>,
     /// Held while unpacked files are made or removed.
@@ -62,7 +62,7 @@ impl Store {
             run_dir: run_dir.to_owned(),
             seal_key: OnceCell::new(),
             opened: Mutex::default(),
-            tending: Mutex::default(),
+            updating_keyring: Mutex::default(),
             downloading: Mutex::default(),
             unpacking: Mutex::default(),
         }
@@ -132,8 +132,8 @@ impl fmt::Debug for Store {
     }
 }
 
-/// Cuts content where its own bytes say (FastCDC), so that an insertion changes only the chunks
-/// around it.
+/// Splits content at content-defined boundaries (FastCDC), so that an insertion changes only the
+/// chunks around it.
 pub fn chunks(content: impl Read) -> impl Iterator<Item = io::Result<Vec<u8>>> {
     fastcdc::v2020::StreamCDC::new(content, 128 << 10, 512 << 10, 2 << 20)
         .map(|chunk| Ok(chunk?.data))

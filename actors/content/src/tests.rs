@@ -52,12 +52,12 @@ impl Cluster for Link {
         let world = self.1.upgrade().unwrap();
         let store = world.stores.lock().unwrap().get(node).cloned();
         Box::pin(async move {
-            let answer = store
+            let reply = store
                 .ok_or(Fault::new(ErrorCode::NodeUnreachable, "away"))?
                 .serve(&request)
                 .await?;
-            world.transferred.fetch_add(answer.len(), Relaxed);
-            Ok(answer)
+            world.transferred.fetch_add(reply.len(), Relaxed);
+            Ok(reply)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Content between members. It travels sealed, and the node that needs it pulls it.
+//! Transfers content between nodes. The receiver pulls it, and it stays encrypted on the way.
 
 use crate::disk::Area;
 use crate::error::{Error, Result};
@@ -11,27 +11,27 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of one answer. Liveness probes share the connection and wait behind it.
+/// Bytes of one reply. Kept small, because liveness probes share the connection.
 const PIECE: usize = 256 << 10;
 /// Chunks that a member fetches for one `Keep`, so that each call ends soon.
 const BATCH: usize = 16;
-const CALL_LIMIT: Duration = Duration::from_secs(15);
-const KEEP_LIMIT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+const KEEP_TIMEOUT: Duration = Duration::from_secs(60);
 const YES: [u8; 1] = [1];
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Request {
-    /// Answers yes if all of the content is there.
+    /// Replies yes if the peer has all of the content.
     Has(ContentId),
-    /// Fetches a batch of the content, and answers yes once all of it is there.
+    /// Makes the peer fetch one batch of the content. Replies yes once it has all of it.
     Keep(ContentId),
-    /// Answers one piece of a sealed file.
+    /// Replies with one piece of a sealed file.
     Read { area: Area, id: ContentId, offset: usize },
 }
 
 impl Store {
-    /// Answers another member.
+    /// Handles a peer's request.
     pub async fn serve(&self, request: &[u8]) -> Result<Vec<u8>> {
         match serde_json::from_slice(request).map_err(io::Error::other)? {
             Request::Has(id) => Ok(vec![self.has(&id).await?.into()]),
@@ -57,7 +57,7 @@ impl Store {
         for node in
             policy::ranking(&state, id).into_iter().filter(|node| Some(*node) != me.as_ref())
         {
-            outcome = self.hand_to(node, id).await;
+            outcome = self.copy_to(node, id).await;
             if outcome.is_ok() {
                 break;
             }
@@ -76,9 +76,9 @@ impl Store {
             let kept = if Some(node) == self.cluster.me().as_ref() {
                 self.fetch(id).await
             } else {
-                self.hand_to(node, id).await
+                self.copy_to(node, id).await
             };
-            // A loss that has happened already is no reason to stay.
+            // Content that is already lost must not block the removal.
             if let Some(fault) =
                 kept.err().map(Fault::from).filter(|it| it.code != ErrorCode::NotFound)
             {
@@ -110,21 +110,26 @@ impl Store {
         Ok(stream::iter(chunks).then(read).map_err(io::Error::other).boxed())
     }
 
+    /// Returns true as soon as one node is found to have all of the content.
+    pub async fn exists(&self, id: &ContentId) -> bool {
+        self.fetch_some(id, 0).await.is_ok()
+    }
+
     /// The members that are up and have all of some content.
     pub async fn holders(&self, id: &ContentId) -> Vec<NodeId> {
         let state = self.state();
-        let answers = policy::up(&state).map(|node| async move {
+        let replies = policy::live_nodes(&state).map(|node| async move {
             let has = match self.cluster.me().as_ref() == Some(node) {
                 true => self.has(id).await,
-                false => self.ask(node, &Request::Has(id.clone())).await.map(|it| it == YES),
+                false => self.call_peer(node, &Request::Has(id.clone())).await.map(|it| it == YES),
             };
             has.ok()?.then(|| node.clone())
         });
-        futures_util::future::join_all(answers).await.into_iter().flatten().collect()
+        futures_util::future::join_all(replies).await.into_iter().flatten().collect()
     }
 
-    async fn hand_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {
-        while self.ask(node, &Request::Keep(id.clone())).await? != YES {}
+    async fn copy_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {
+        while self.call_peer(node, &Request::Keep(id.clone())).await? != YES {}
         Ok(())
     }
 
@@ -139,15 +144,16 @@ impl Store {
             return Ok(true);
         }
         let (state, me) = (self.state(), self.cluster.me());
-        let mut answers = FuturesUnordered::new();
+        let mut replies = FuturesUnordered::new();
         for node in state.nodes.keys().filter(|node| Some(*node) != me.as_ref()) {
-            answers.push(async move { (node, self.ask(node, &Request::Has(id.clone())).await) });
+            replies
+                .push(async move { (node, self.call_peer(node, &Request::Has(id.clone())).await) });
         }
         let mut outcome = Err(Error::Missing(id.clone()));
         while outcome.is_err()
-            && let Some((node, answer)) = answers.next().await
+            && let Some((node, reply)) = replies.next().await
         {
-            if answer.is_ok_and(|answer| answer == YES) {
+            if reply.is_ok_and(|reply| reply == YES) {
                 outcome = self.fetch_from(node, id, most).await;
             }
         }
@@ -180,7 +186,7 @@ impl Store {
         let mut sealed = Vec::new();
         loop {
             let piece = self
-                .ask(node, &Request::Read { area, id: id.clone(), offset: sealed.len() })
+                .call_peer(node, &Request::Read { area, id: id.clone(), offset: sealed.len() })
                 .await?;
             sealed.extend_from_slice(&piece);
             if piece.len() < PIECE {
@@ -189,14 +195,14 @@ impl Store {
         }
     }
 
-    /// Whether all of some content is on this node.
+    /// Returns true if all chunks of the content are on this node.
     pub async fn has(&self, id: &ContentId) -> Result<bool> {
         let id = id.clone();
         self.on_disk(move |disk| Ok(disk.touch(Area::Indexes, &id) && disk.is_complete(&id))).await
     }
 
-    async fn ask(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
-        let limit = if matches!(request, Request::Keep(_)) { KEEP_LIMIT } else { CALL_LIMIT };
+    async fn call_peer(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
+        let limit = if matches!(request, Request::Keep(_)) { KEEP_TIMEOUT } else { CALL_TIMEOUT };
         let request = serde_json::to_vec(request).map_err(io::Error::other)?;
         self.cluster.call(node, request, limit).await.map_err(Error::Cluster)
     }

@@ -1,4 +1,4 @@
-//! The choice among the images that have one name, before any registry is asked. It is pure.
+//! Chooses among the images that share a name, before any registry is queried.
 
 use jaco_model::WallMs;
 use jaco_model::entity::{ImagePin, StoredImage};
@@ -66,7 +66,7 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// Whether an image got its name before another one did.
+/// Returns true if `image` was tagged before the image with digest `other`.
 fn is_before(image: &EngineImage, other: &str, named_at: WallMs) -> bool {
     image.id != other && image.tagged_at.is_some_and(|at| at < named_at)
 }

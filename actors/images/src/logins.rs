@@ -1,4 +1,4 @@
-//! Credentials for registries: which to try, and how they are kept.
+//! Selection and storage of registry credentials.
 
 use crate::{Images, failed};
 use jaco_model::entity::{Credential, CredentialKey};
@@ -34,8 +34,10 @@ impl Images {
     ) -> Result<Credential, Fault> {
         let chunk = self.store.add_chunk(login.secret.reveal().into()).await?;
         let content = self.store.add(vec![chunk]).await?;
-        self.store.replicate(&content).await?;
         let key = CredentialKey { deployment, registry: login.registry.clone() };
+        if self.state().credentials.get(&key).is_none_or(|old| old.content != content) {
+            self.store.replicate(&content).await?;
+        }
         Ok(Credential { key, username: login.username.clone(), content, updated_at: WallMs(0) })
     }
 
@@ -74,7 +76,7 @@ impl Images {
     }
 }
 
-/// Whether a credential will have expired by the time a failover needs the image.
+/// Returns true if a credential will have expired by the time a failover needs the image.
 pub(crate) fn is_short_lived(login: &Login) -> bool {
     TOKEN_USERS.contains(&login.username.as_str()) || login.secret.reveal().starts_with(JOB_TOKEN)
 }

@@ -14,34 +14,34 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest wait for a member that only has to look. Applies and pulls wait this long for a dead one.
-const LOOK_LIMIT: Duration = Duration::from_secs(1);
-const RELEASE_LIMIT: Duration = Duration::from_secs(15);
-const EXPORT_LIMIT: Duration = Duration::from_secs(1_800);
+/// Timeout of a peer's look-up. Applies and pulls wait this long for a dead peer.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Request {
-    /// Answers the engine's copy of a pinned image, if it has one.
+    /// Replies with the engine's copy of a pinned image, if it has one.
     Find(String),
-    /// Puts an image into the member's content store, and answers its id there.
+    /// Exports an image to the peer's content store, and replies with its content id.
     Export(EngineImage),
-    /// Lets archives go, and with them the loaded images that nothing needs.
+    /// Releases archives, and removes the loaded images that nothing needs.
     Release(Vec<ContentId>),
-    /// Answers the progress of the pull that an instance waits for.
+    /// Replies with the progress of the pull that an instance waits for.
     Progress(InstanceId),
 }
 
 impl Images {
-    /// Answers another member.
+    /// Handles a peer's request.
     pub async fn serve(&self, request: &[u8]) -> Result<Vec<u8>, Fault> {
-        let answer = match decode(request)? {
+        let reply = match decode(request)? {
             Request::Find(exact) => json!(self.find(&exact).await?),
             Request::Export(image) => json!(self.export(&image).await?),
             Request::Release(archives) => json!(self.release_here(archives).await?),
             Request::Progress(instance) => json!(self.own_progress(&instance)),
         };
-        Ok(answer.to_string().into_bytes())
+        Ok(reply.to_string().into_bytes())
     }
 
     /// Frees the space of removed images on all nodes. One that is missed frees it within a week.
@@ -64,11 +64,11 @@ impl Images {
             instance.node.clone(),
         );
         tokio::spawn(async move {
-            let answer: Result<Option<String>, _> =
-                ask(cluster.as_ref(), &node, &Request::Progress(id.clone())).await;
+            let reply: Result<Option<String>, _> =
+                call_peer(cluster.as_ref(), &node, &Request::Progress(id.clone())).await;
             let (mut known, states) = (known.lock().await, cluster.states());
             known.retain(|id, _| states.borrow().instances.contains_key(id));
-            known.extend(answer.ok().flatten().map(|text| (id, text)));
+            known.extend(reply.ok().flatten().map(|text| (id, text)));
         });
         self.progress.try_lock().ok()?.get(&instance.id).cloned()
     }
@@ -93,12 +93,13 @@ impl Images {
 
     async fn ask_peers<T: DeserializeOwned>(&self, request: Request) -> BTreeMap<NodeId, T> {
         let peers = self.peers();
-        let answers =
-            join_all(peers.iter().map(|node| ask(self.cluster.as_ref(), node, &request))).await;
+        let replies =
+            join_all(peers.iter().map(|node| call_peer(self.cluster.as_ref(), node, &request)))
+                .await;
         peers
             .into_iter()
-            .zip(answers)
-            .filter_map(|(node, answer)| Some((node, answer.ok()?)))
+            .zip(replies)
+            .filter_map(|(node, reply)| Some((node, reply.ok()?)))
             .collect()
     }
 
@@ -152,7 +153,7 @@ impl Images {
         }
         for (node, copy) in copies {
             let Some(copy) = copy.filter(|it| fits(&it.arch)) else { continue };
-            outcome = self.borrow_from(node, &copy).await.map(|it| Some((it, copy.size)));
+            outcome = self.fetch_from_peer(node, &copy).await.map(|it| Some((it, copy.size)));
             if outcome.is_ok() {
                 break;
             }
@@ -161,15 +162,16 @@ impl Images {
     }
 
     /// The archive of a member's image. Both nodes release it once it has been read.
-    async fn borrow_from(&self, node: NodeId, image: &EngineImage) -> Result<Archive, Fault> {
+    async fn fetch_from_peer(&self, node: NodeId, image: &EngineImage) -> Result<Archive, Fault> {
         self.store.check_space(image.size * 2).await?;
         let (store, cluster) = (self.store.clone(), self.cluster.clone());
         let content: ContentId =
-            ask(cluster.as_ref(), &node, &Request::Export(image.clone())).await?;
+            call_peer(cluster.as_ref(), &node, &Request::Export(image.clone())).await?;
         let archive = store.clone().stream(content.clone()).await?;
         let release = async move {
             let _ =
-                ask::<()>(cluster.as_ref(), &node, &Request::Release(vec![content.clone()])).await;
+                call_peer::<()>(cluster.as_ref(), &node, &Request::Release(vec![content.clone()]))
+                    .await;
             store.release(content).await
         };
         let at_end = async {
@@ -202,15 +204,15 @@ impl ImageSources for Images {
     }
 }
 
-async fn ask<T: DeserializeOwned>(
+async fn call_peer<T: DeserializeOwned>(
     cluster: &dyn Cluster,
     node: &NodeId,
     request: &Request,
 ) -> Result<T, Fault> {
     let limit = match request {
-        Request::Find(_) | Request::Progress(_) => LOOK_LIMIT,
-        Request::Release(_) => RELEASE_LIMIT,
-        Request::Export(_) => EXPORT_LIMIT,
+        Request::Find(_) | Request::Progress(_) => LOOKUP_TIMEOUT,
+        Request::Release(_) => RELEASE_TIMEOUT,
+        Request::Export(_) => EXPORT_TIMEOUT,
     };
     decode(&cluster.call(node, json!(request).to_string().into_bytes(), limit).await?)
 }

@@ -1,4 +1,4 @@
-//! From a reference to a pin: a local build, else a pushed image, else the registry's.
+//! Resolves a reference to a pin: a local build, else a pushed image, else the registry's image.
 
 use crate::choice::{Candidates, Choice};
 use crate::logins::is_short_lived;
@@ -23,7 +23,7 @@ pub(crate) struct Cached {
 }
 
 impl Images {
-    /// Resolves the image of a service, with the credentials that are due to it.
+    /// Resolves the image of a service, with the credentials that its deployment may use.
     pub async fn resolve(
         &self,
         deployment: &DeploymentName,

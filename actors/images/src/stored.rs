@@ -2,12 +2,15 @@
 
 use crate::logins::is_short_lived;
 use crate::{Images, failed};
-use jaco_model::entity::{ImagePin, StoredImage};
+use jaco_model::entity::{ImagePin, Node, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use jaco_runtime::{ResolvedImage, WantedImage, pin_of};
+
+/// Exports that are remembered. A forgotten one only costs another `docker save`.
+const EXPORTS_MAX: usize = 256;
 
 impl Images {
     /// Stores an image of this node's engine, which must have `id` if that is given.
@@ -15,7 +18,7 @@ impl Images {
         let image = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
         let image = image
             .filter(|it| id.is_none_or(|id| it.id == id))
-            .ok_or_else(|| not_here(reference))?;
+            .ok_or_else(|| missing_image(reference))?;
         let stored =
             self.record(&pin_of(reference, &image), &image, self.export(&image).await?).await?;
         Ok(StoredImage { pushed: true, ..stored })
@@ -52,7 +55,7 @@ impl Images {
     ) -> Result<Option<StoredImage>, Fault> {
         let (state, pin, exact) = (self.state(), &found.pin, found.pin.exact_name());
         if let Some(stored) = state.images.get(&pin.digest)
-            && !self.store.holders(&stored.content).await.is_empty()
+            && self.store.exists(&stored.content).await
         {
             let references = names(pin);
             return Ok((!references.is_subset(&stored.references))
@@ -80,7 +83,7 @@ impl Images {
             Some(image) if token.is_some() || self.is_needed_elsewhere(pin, service).await => {
                 self.record(pin, &image, self.export(&image).await?).await.map(Some)
             }
-            None if callers.is_some() => Err(not_here(&pin.reference)),
+            None if callers.is_some() => Err(missing_image(&pin.reference)),
             _ => Ok(None),
         }
     }
@@ -91,16 +94,30 @@ impl Images {
         if state.image_called(&pin.reference).is_some() {
             return true;
         }
-        // Decided at its first apply. Asking again would make each apply wait for a node that is cut off.
-        if !state.image_users(&pin.digest).is_empty() {
+        // A node that has run the image has it, and a query would wait for one that is cut off.
+        let has_run = |node: &Node| {
+            state
+                .instances_on(&node.id)
+                .any(|it| it.image.digest == pin.digest && it.status.container_id.is_some())
+        };
+        let first_use = state
+            .revisions
+            .values()
+            .filter(|it| it.images.values().any(|other| other == pin))
+            .map(|it| it.applied_at)
+            .min();
+        // The nodes that were members at the image's first apply were checked then.
+        let unchecked: Vec<_> = state
+            .nodes
+            .values()
+            .filter(|it| Some(&it.id) != me.as_ref() && service.placement.admits(it))
+            .filter(|it| first_use.is_none_or(|at| at < it.joined_at) && !has_run(it))
+            .collect();
+        if unchecked.is_empty() {
             return false;
         }
         let copies = self.peer_copies(&pin.exact_name()).await;
-        let mut others = state
-            .nodes
-            .values()
-            .filter(|it| Some(&it.id) != me.as_ref() && service.placement.admits(it));
-        others.any(|node| copies.get(&node.id).is_none_or(Option::is_none))
+        unchecked.iter().any(|node| copies.get(&node.id).is_none_or(Option::is_none))
     }
 
     /// Puts the archive of one of this engine's images into this node's store.
@@ -113,6 +130,9 @@ impl Images {
         }
         self.store.check_space(image.size).await?;
         let content = self.store.add_stream(self.engine()?.export_image(image)).await?;
+        if exports.len() >= EXPORTS_MAX {
+            exports.clear();
+        }
         exports.insert(image.id.clone(), content.clone());
         Ok(content)
     }
@@ -141,7 +161,7 @@ fn names(pin: &ImagePin) -> std::collections::BTreeSet<String> {
     [canonical_reference(&pin.reference)].into()
 }
 
-fn not_here(reference: &str) -> Fault {
+fn missing_image(reference: &str) -> Fault {
     let fault = Fault::new(
         ErrorCode::NotFound,
         format!("the engine of this node has no image {reference}"),

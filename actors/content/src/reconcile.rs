@@ -1,4 +1,4 @@
-//! The loops that keep keys, copies and unpacked files as the state wants them.
+//! Background loops that reconcile keys, copies and unpacked files with the state.
 
 use crate::error::Result;
 use crate::policy;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The pause after a pass that succeeded, unless the state changes.
-const REST: Duration = Duration::from_secs(600);
-/// The same after one that failed.
+const INTERVAL: Duration = Duration::from_secs(600);
+/// The pause after a pass that failed.
 const RETRY: Duration = Duration::from_secs(5);
 
 impl Store {
@@ -17,7 +17,7 @@ impl Store {
     pub async fn run(&self) {
         let same_members =
             |a: &State, b: &State| a.nodes.ptr_eq(&b.nodes) && a.keyrings.ptr_eq(&b.keyrings);
-        let same_duties = |a: &State, b: &State| {
+        let same_assignments = |a: &State, b: &State| {
             same_members(a, b)
                 && a.revisions.ptr_eq(&b.revisions)
                 && a.objects.ptr_eq(&b.objects)
@@ -30,8 +30,8 @@ impl Store {
             })
         };
         tokio::join!(
-            self.repeat("keyring", same_members, || self.tend_keyring()),
-            self.repeat("copies", same_duties, || self.keep_copies()),
+            self.repeat("keyring", same_members, || self.update_keyring()),
+            self.repeat("copies", same_assignments, || self.keep_copies()),
             self.repeat("garbage", |a, b| a.keyrings.ptr_eq(&b.keyrings), || self.clean()),
             self.repeat("mounts", none_ended, || self.remove_unused_mounts()),
         );
@@ -53,7 +53,7 @@ impl Store {
                 tracing::warn!(task, %error, "content store upkeep failed and is tried again");
             }
             has_failed = matches!(outcome, Some(Err(_)));
-            let pause = if matches!(outcome, Some(Ok(()))) { REST } else { RETRY };
+            let pause = if matches!(outcome, Some(Ok(()))) { INTERVAL } else { RETRY };
             let changed = states.wait_for(|state| {
                 !is_same(&std::mem::replace::<Arc<State>>(&mut seen, state.clone()), state)
             });
@@ -65,7 +65,7 @@ impl Store {
         let Some(me) = self.cluster.me() else { return Ok(()) };
         self.disk().await?;
         let (state, mut outcome) = (self.state(), Ok(()));
-        for id in policy::duties(&state, &me) {
+        for id in policy::assigned_content(&state, &me) {
             outcome = self.fetch(id).await.and(outcome);
         }
         outcome
