@@ -8,11 +8,11 @@ const LIMIT: Duration = Duration::from_secs(15);
 
 const POLL: Duration = Duration::from_millis(20);
 
-/// The clients that one node holds. More are refused at once, so that a slow starter does not use up
-/// the connections of other services.
+/// Limits the held clients per node. Further clients are rejected immediately, so that a slow start
+/// does not use up the connections of other services.
 static PLACES: Semaphore = Semaphore::const_new(1_024);
 
-/// Waits while `awaits_successor` holds, within the limits.
+/// Waits until `awaits_successor` returns false or a limit is reached.
 pub(crate) async fn hold_while(awaits_successor: impl Fn() -> bool) {
     let Some(Ok(_place)) = awaits_successor().then(|| PLACES.try_acquire()) else { return };
     let until = tokio::time::Instant::now() + LIMIT;

@@ -1,4 +1,5 @@
-//! The front door's sockets: what the decisions of `jaco-ingress-core` are carried out with.
+//! The I/O side of the ingress: HTTP proxy, port balancer and ACME client. The decisions are in
+//! `jaco-ingress-core`.
 
 #![deny(unsafe_code)]
 
@@ -14,7 +15,8 @@ pub use l4::{L4, L4Error, PortCounts, PortMeters};
 use jaco_ingress_core::SocketFault;
 use std::io;
 
-/// Why a socket could not be opened, as the core takes it.
+/// Converts a bind error for the core.
+//~ listen_error
 pub fn socket_fault(error: &io::Error) -> SocketFault {
     SocketFault { is_taken: error.kind() == io::ErrorKind::AddrInUse, why: error.to_string() }
 }

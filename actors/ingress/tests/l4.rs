@@ -1,4 +1,4 @@
-//! Published ports on loopback: back-ends at addresses of their own, real sockets.
+//! Published ports over real loopback sockets. Each backend has its own address.
 
 use jaco_ingress::{L4, PortCounts};
 use jaco_ingress_core::{Endpoint, ListenKey, ListenKind, PortTarget, Service, Table};
@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Until a datagram is sent again.
+/// Delay before a datagram is resent.
 const AGAIN: Duration = Duration::from_millis(100);
 
 struct World {
@@ -91,7 +91,7 @@ impl World {
         self.l4.counts()[&self.key]
     }
 
-    /// A back-end that says its number, then gives back what it gets; after the end of it `!`.
+    /// Starts a backend that sends its number, echoes its input, and sends `!` after EOF.
     fn echo(&self, last: u8) {
         let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 0, last), self.port));
         let listener = listener.expect("a back-end");
@@ -149,7 +149,7 @@ fn bytes_go_both_ways_and_each_direction_ends_by_itself() {
 fn a_dead_replica_is_passed_over_and_none_is_a_reset() {
     let world = World::new(Protocol::Tcp, PortOptions::default());
     world.echo(3);
-    // The local one goes first and refuses.
+    // The local replica is tried first and refuses the connection.
     world.serve(&[2, 3]);
     assert_eq!(said(&mut world.connect(), 1), [3]);
     world.serve(&[]);
@@ -162,7 +162,7 @@ fn a_dead_replica_is_passed_over_and_none_is_a_reset() {
 fn a_connection_is_held_until_the_successor_serves() {
     let world = World { is_replacing: true, ..World::new(Protocol::Tcp, PortOptions::default()) };
     world.serve(&[]);
-    // Orders are carried out in turn: after this one the table is in use.
+    // Commands run in order, so the table is in use once this returns.
     world.open();
     let mut held = world.connect();
     held.write_all(b"early").expect("room");
@@ -245,13 +245,13 @@ fn the_replica_is_told_who_its_client_is() {
     }
 }
 
-/// A world whose port is published on all addresses, and where it is on IPv6.
+/// Publishes the port on all addresses. Also returns its IPv6 address.
 fn on_all_addresses(protocol: Protocol, options: PortOptions) -> (World, SocketAddr) {
     let mut world = World::new(protocol, options);
     world.l4.close(world.key);
     let port = world.port;
     world.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
-    // Back-ends have addresses of their own at a port that is free there.
+    // The wildcard listener occupies its port on every address, so backends use another.
     world.port = port.checked_sub(1).expect("a port");
     (world, SocketAddr::from((Ipv6Addr::LOCALHOST, port)))
 }
@@ -284,7 +284,7 @@ fn a_port_on_all_addresses_takes_ipv6_and_says_so_in_the_header() {
     }
 }
 
-/// The socket on IPv6 opens a moment after that on IPv4.
+/// Retries connecting, because the IPv6 socket opens shortly after the IPv4 socket.
 fn connect_soon(at: SocketAddr) -> TcpStream {
     let clock = Clock::new();
     loop {
@@ -370,7 +370,7 @@ fn two_hundred_connections_live_through_changes_of_the_table() {
     world.serve(&[2, 3]);
     let mut streams: Vec<TcpStream> = (0..200).map(|_| world.connect()).collect();
     for (round, stream) in streams.iter_mut().enumerate() {
-        // Gone for less than the drain timeout, and back.
+        // Remove a replica for less than the drain timeout.
         if round % 50 == 0 {
             world.serve(&[3]);
             world.serve(&[3, 2]);
@@ -386,7 +386,7 @@ fn two_hundred_connections_live_through_changes_of_the_table() {
 fn datagrams_come_back_from_the_address_that_was_asked_and_move_with_their_replica() {
     let options = PortOptions { proxy_protocol: Some(ProxyVersion::V2), ..PortOptions::default() };
     let mut world = World::new(Protocol::Udp, options);
-    // A listener on all addresses, at a port where the back-ends' own addresses are free.
+    // Listen on all addresses and move the backends to another port.
     world.l4.close(world.key);
     world.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, world.port));
     world.port = world.port.checked_sub(1).expect("a port");
@@ -403,13 +403,13 @@ fn datagrams_come_back_from_the_address_that_was_asked_and_move_with_their_repli
     assert_eq!(buffer[20..24], [127, 0, 0, 9]);
     assert_eq!(&buffer[28..length], b"one");
     two.send_to(b"back", session).expect("sent");
-    // Another one than the replica is not heard.
+    // Datagrams from other senders than the replica are dropped.
     three.send_to(b"stranger", session).expect("sent");
     assert_eq!(client.recv_from(&mut buffer).expect("a reply"), (4, asked));
     client.send_to(b"two", asked).expect("sent");
     assert_eq!(two.recv_from(&mut buffer).expect("a datagram"), (3, session));
     world.serve(&[3]);
-    // The table is taken a moment later; until then the one before is used.
+    // The table is replaced asynchronously, so resend until it applies.
     three.set_read_timeout(Some(AGAIN)).expect("a timeout");
     let heard = (0..PATIENCE.as_millis() / AGAIN.as_millis()).find_map(|_| {
         client.send_to(b"three", asked).expect("sent");
@@ -423,7 +423,7 @@ fn datagrams_come_back_from_the_address_that_was_asked_and_move_with_their_repli
     assert_eq!(world.counts().connections, 2);
 }
 
-/// So many sockets have sent a datagram through the balancer to `two`, each so often.
+/// Creates `count` clients that each send `datagrams` datagrams through the balancer to `two`.
 fn senders(world: &World, two: &UdpSocket, count: usize, datagrams: usize) -> Vec<UdpSocket> {
     let client = |_| {
         let client = UdpSocket::bind("127.0.0.1:0").expect("udp");

@@ -1,7 +1,7 @@
-//! From the replicated state to a [`Table`], with as much of the one before as still holds.
+//! Builds a [`Table`] from the replicated state, reusing unchanged parts of the previous table.
 //!
-//! What is equal keeps its `Arc`, so that two tables are compared by pointers, and a change of one
-//! replica costs as much as its deployment has services, not as much as the cluster has routes.
+//! Equal values keep their `Arc`, so tables can be compared by pointer. The cost of a replica
+//! change grows with the services of its deployment, not with the routes of the cluster.
 
 use crate::endpoints::{Extra, service_of};
 use crate::listeners::{ListenKey, ListenKind};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const TICKETS: &str = "jaco 2026 secret of TLS session tickets";
 
 impl Table {
-    /// What the state says now. `before` lends what has not changed.
+    /// Builds the table for `state`, sharing unchanged values with `before`.
     pub(crate) fn build(state: &State, extra: &Extra, before: &Table) -> Table {
         let mut certificates = Certificates {
             wildcards: Wildcards::of(state),
@@ -35,6 +35,7 @@ impl Table {
             tokens: state
                 .challenge_tokens
                 .iter()
+                // A token with a record belongs to a DNS-01 challenge.
                 .filter(|(_, token)| token.record.is_none())
                 .map(|(key, token)| (key.clone(), token.key_authorisation.clone()))
                 .collect(),
@@ -58,7 +59,7 @@ impl Table {
         table
     }
 
-    /// The same table with the replicas of some deployments looked at again.
+    /// Returns a copy with the endpoints of the `touched` deployments recomputed.
     pub(crate) fn refreshed(
         &self,
         state: &State,
@@ -76,7 +77,7 @@ impl Table {
         table
     }
 
-    /// Whether both serve the same. Exact for tables of which one was built from the other.
+    /// Compares two tables by pointer. The result is exact if one was built from the other.
     pub(crate) fn is_same(&self, other: &Table) -> bool {
         let mut sites = self.sites.iter().zip(&other.sites);
         self.sites.len() == other.sites.len()
@@ -88,7 +89,7 @@ impl Table {
     }
 }
 
-/// Every member has the key of the cluster's root, and nobody else may.
+/// Derives the session ticket secret from the key of the cluster CA, which only nodes have.
 pub(crate) fn ticket_secret(state: &State) -> Option<TicketSecret> {
     let trust = state.cluster.as_ref()?.trust.as_ref()?;
     Some(TicketSecret(blake3::derive_key(TICKETS, trust.key.as_bytes())))
@@ -99,7 +100,7 @@ fn same<K: Eq, V>(one: &BTreeMap<K, Arc<V>>, other: &BTreeMap<K, Arc<V>>) -> boo
     one.len() == other.len() && pairs.all(|(a, b)| Arc::ptr_eq(a.1, b.1) && a.0 == b.0)
 }
 
-/// The value before when it is equal.
+/// Returns `before` if it equals `now`, otherwise a new `Arc`.
 fn reuse<V: PartialEq>(before: Option<&Arc<V>>, now: V) -> Arc<V> {
     before.filter(|before| ***before == now).map_or_else(|| Arc::new(now), Arc::clone)
 }
@@ -134,7 +135,8 @@ fn sites(state: &State, before: &Table, certificates: &mut Certificates<'_>) -> 
     by_domain.into_iter().filter_map(site).collect()
 }
 
-/// One domain without its certificate: the routes of its owner, and of those it shares it with.
+/// Builds a virtual host, without its certificate, from the routes of the domain's owner and of the
+/// deployments in `shared_with`.
 fn site_of(
     domain: &str,
     routes: &[RouteOf<'_>],
@@ -146,9 +148,11 @@ fn site_of(
         let mut own = routes.iter().filter(|(spec, _)| spec.name == owner.name);
         *name == owner.name || own.any(|(_, route)| route.shared_with.contains(name))
     };
-    // By the path that requests are compared with: nobody takes another's by writing it differently.
+    // Keyed by normalised path, so that a deployment cannot take over another's path by encoding it
+    // differently.
     let mut served: BTreeMap<Cow<'_, str>, Arc<Route>> = BTreeMap::new();
     let (own, others): (Vec<_>, Vec<_>) = routes.iter().partition(|(s, _)| s.name == owner.name);
+    // The first route of a path wins, so the owner's routes go first.
     for (spec, route) in own.into_iter().chain(others) {
         let path = comparable(&route.path);
         if served.contains_key(&path) || !may_add(&spec.name) {
@@ -176,15 +180,15 @@ fn site_of(
     })
 }
 
-/// Options that routes have in common.
+/// Interns route options, so that routes with equal options share one allocation.
 #[derive(Debug, Default)]
 struct Options(VecDeque<Arc<RouteOptions>>);
 
-/// So many different ones are remembered, those met last.
+/// Capacity of the interner. The oldest entry is evicted first.
 const OPTIONS: usize = 8;
 
 impl Options {
-    /// Options that others may share from now on.
+    /// Makes `met` available for sharing.
     fn note(&mut self, met: &Arc<RouteOptions>) {
         if self.0.iter().any(|known| Arc::ptr_eq(known, met)) {
             return;
@@ -193,7 +197,7 @@ impl Options {
         self.0.push_front(met.clone());
     }
 
-    /// Equal ones that were met before, else a copy.
+    /// Returns an interned value equal to `wanted`, adding one if needed.
     fn shared(&mut self, wanted: &RouteOptions) -> Arc<RouteOptions> {
         let known = self.0.iter().find(|known| ***known == *wanted);
         let shared = known.map_or_else(|| Arc::new(wanted.clone()), Arc::clone);
@@ -202,7 +206,7 @@ impl Options {
     }
 }
 
-/// Where certificates come from.
+/// Selects the certificate of each virtual host: custom, wildcard or issued by ACME.
 struct Certificates<'s> {
     wildcards: Wildcards<'s>,
     before: &'s OwnCertificates,
@@ -210,7 +214,7 @@ struct Certificates<'s> {
 }
 
 impl Certificates<'_> {
-    /// The certificate to serve; `kept` when it is equal.
+    /// Returns the certificate to serve, reusing `kept` if it is unchanged.
     fn of(
         &mut self,
         state: &State,
@@ -258,7 +262,8 @@ fn ports(state: &State, before: &Table) -> BTreeMap<ListenKey, Arc<PortTarget>> 
                     shows_client: spec.hides_clients(service, port).is_none()
                         && port.options.proxy_protocol.is_none(),
                 };
-                // Commands are refused that would publish a port twice.
+                // No conflict is possible: the state machine rejects a port that is published
+                // twice.
                 ports.entry(key).or_insert_with(|| reuse(before.ports.get(&key), target));
             }
         }

@@ -1,4 +1,6 @@
-//! The core: from the state and the suspects to a table and sockets.
+//! The ingress core: derives the routing table and the listeners from the replicated state.
+//!
+//! Covered by the tests below and in `listeners.rs`, and by `tests/acme/wildcard.rs`.
 
 use crate::effect::Effect;
 use crate::endpoints::Extra;
@@ -19,7 +21,7 @@ pub struct IngressCore {
     settings: Settings,
     state: Arc<State>,
     extra: Extra,
-    /// What is served from now.
+    /// The table last sent to the driver.
     table: Arc<Table>,
     listeners: Listeners,
     has_begun: bool,
@@ -28,7 +30,7 @@ pub struct IngressCore {
 }
 
 impl IngressCore {
-    /// The core of a node that has seen no state yet. It opens no socket before it has.
+    /// Creates the core. It opens no socket before the first [`Input::StateChanged`].
     pub fn new(settings: Settings) -> IngressCore {
         let me = settings.me.clone();
         IngressCore {
@@ -43,7 +45,7 @@ impl IngressCore {
         }
     }
 
-    /// What is served from now.
+    /// Returns the current routing table.
     pub fn table(&self) -> &Arc<Table> {
         &self.table
     }
@@ -77,7 +79,7 @@ impl IngressCore {
         }
     }
 
-    /// Whose containers are seated elsewhere than before.
+    /// Returns the deployments with a local container whose addresses changed.
     fn deployments_seated(
         &self,
         seated: &BTreeMap<InstanceId, BTreeMap<String, String>>,
@@ -101,7 +103,7 @@ impl IngressCore {
         self.serve(table)
     }
 
-    /// A new table, if it would differ.
+    /// Publishes `table` unless it equals the current table.
     fn serve(&mut self, table: Table) -> Vec<Effect> {
         if table.is_same(&self.table) {
             return Vec::new();
@@ -111,13 +113,14 @@ impl IngressCore {
     }
 
     fn want(&mut self) -> Vec<Effect> {
+        // Published ports 80 and 443 are served through the proxy's own sockets.
         let ports = self.table.ports.keys().copied().filter(|key| !key.is_fallback());
         let wanted = self.settings.fixed().chain(ports).collect();
         self.listeners.want(self.now, &wanted)
     }
 }
 
-/// The deployments whose replicas differ; `None` when more than replicas does.
+/// Returns the deployments whose instances changed, or `None` if the table needs a full rebuild.
 fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<DeploymentName>> {
     let is_same = before.deployments.ptr_eq(&now.deployments)
         && before.revisions.ptr_eq(&now.revisions)
@@ -143,7 +146,8 @@ fn trust_of(state: &State) -> Option<&Trust> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
-/// Whether the same nodes are members and up. They report often, and little of it matters here.
+/// Returns true if both states have the same nodes with the same status. Other node fields change
+/// often and do not affect routing.
 fn are_alive_alike(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)

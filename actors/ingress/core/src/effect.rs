@@ -1,4 +1,4 @@
-//! Everything the ingress core may ask of the outside.
+//! Effects of the ingress core.
 
 use crate::listeners::{ListenKey, SocketFault};
 use crate::table::Table;
@@ -6,24 +6,23 @@ use jaco_kit_core::OpId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Orders to the proxy.
+/// An action for the HTTP proxy or the port balancer.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Serve from this table from now on. Running requests keep theirs.
+    /// Replace the routing table. Requests in flight keep the table they started with.
     Serve(Arc<Table>),
-    /// Open a socket. When it is open already nothing is done.
+    /// Open a listening socket, unless it is already open.
     Listen {
-        /// Returns as `Listening`.
+        /// Echoed in [`crate::Input::Listening`].
         op: OpId,
-        /// Where, and for what.
         key: ListenKey,
     },
-    /// Accept nothing there any more; what runs may end.
+    /// Close a listening socket. Accepted connections may finish.
     Unlisten {
-        /// Which one.
         key: ListenKey,
     },
-    /// All sockets that could not be opened when it was last tried, whenever that changes, and
-    /// once at the beginning. Each is tried again.
+    /// Report all sockets whose last bind failed. Emitted once at startup and on every change. The
+    /// core keeps retrying them.
+    //~ ReportListenErrors
     ShowClosed(BTreeMap<ListenKey, SocketFault>),
 }

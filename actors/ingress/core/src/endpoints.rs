@@ -1,4 +1,4 @@
-//! Which replicas of a service may take requests, and where they are.
+//! Computes the endpoints of a service: the addresses of the replicas that may take requests.
 
 use crate::table::{Endpoint, Service};
 use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Scope};
@@ -8,18 +8,17 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// What the node knows besides the state.
+/// Node-local information that is not in the replicated state.
 #[derive(Debug)]
 pub(crate) struct Extra {
-    /// This node.
     pub(crate) me: NodeId,
-    /// Nodes taken for dead.
+    /// Nodes that liveness suspects to be down.
     pub(crate) suspects: BTreeSet<NodeId>,
     /// Addresses of this node's containers by network key, before they are reported.
     pub(crate) seated: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
-/// One service of the current revision as it is now.
+/// Computes the current endpoints and replica count of a service.
 pub(crate) fn service_of(
     state: &State,
     extra: &Extra,
@@ -52,7 +51,7 @@ pub(crate) fn service_of(
     }
 }
 
-/// Returns whether a slot's instance was retired, and nothing has gone wrong with the next one so far.
+/// Returns true if the slot's instance was retired and its successor has not failed so far.
 fn is_being_replaced(state: &State, replica: &Replica) -> bool {
     use InstanceState::{Pending, Pulling, Starting};
     let with = |desired| state.instances_of(&replica.id).filter(move |it| it.desired == desired);
@@ -64,10 +63,10 @@ fn is_being_replaced(state: &State, replica: &Replica) -> bool {
         })
 }
 
-/// An instance that may take requests, with its address.
+/// Returns the endpoint of an instance that is ready and whose node is up.
 fn endpoint_of(state: &State, extra: &Extra, instance: &Instance) -> Option<Endpoint> {
     let is_local = instance.node == extra.me;
-    // A node speaks for itself, whatever others think of it.
+    // Local replicas stay reachable even if the cluster considers this node down.
     let is_up = is_local || is_alive(state, &instance.node, &extra.suspects);
     if !is_up || !instance.status.state.is_ready() {
         return None;
@@ -86,8 +85,8 @@ fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
     is_up && !suspects.contains(node)
 }
 
-/// The address in the first network of its service where the container has one. A container in the
-/// namespace of another is reached at that one's.
+/// Returns the container's address in the first network of its service in which it has one. With
+/// `network_mode: service:x`, this is the address of the container that owns the namespace.
 fn address_of(state: &State, extra: &Extra, instance: &Instance) -> Option<Ipv4Addr> {
     let (spec, service) = state.specs_of(instance)?;
     let (seat, holder) = match &service.container.network_mode {

@@ -1,7 +1,8 @@
-//! Services that publish port 80 or 443, and get from the ingress what no route claims.
+//! Fallback to services that publish port 80 or 443, for traffic that matches no virtual host.
 //!
-//! Their ports are in the table as any other, but have no socket. Requests on port 80 pass the
-//! proxy, so each such port also is a site, under a name that no request can have as its host.
+//! These ports are in the table like any other, but have no socket of their own. Requests on port
+//! 80 pass through the proxy, so each such port also has a virtual host, whose name is not a valid
+//! `Host` value.
 
 use crate::listeners::{ListenKey, ListenKind};
 use crate::table::{PortTarget, Route, Site, Table, Terms};
@@ -13,17 +14,18 @@ use std::sync::Arc;
 const TCP: ListenKind = ListenKind::Port(Protocol::Tcp);
 
 impl Table {
-    /// The site for plain requests that came to this address and whose host has no route.
+    /// Returns the fallback virtual host for plain HTTP requests to the address `local`.
     pub fn http_fallback(&self, local: IpAddr) -> Option<&Arc<Site>> {
         self.sites.get(&site_name(self.published(local, PortSpec::HTTP)?))
     }
 
-    /// The port for TLS connections that came to this address and whose name has no route.
+    /// Returns the fallback port for TLS connections to the address `local`.
     pub fn tls_fallback(&self, local: IpAddr) -> Option<ListenKey> {
         self.published(local, PortSpec::HTTPS)
     }
 
     fn published(&self, local: IpAddr, port: u16) -> Option<ListenKey> {
+        // A port published on the exact address takes precedence over the wildcard address.
         let addresses = [local.to_canonical(), Ipv4Addr::UNSPECIFIED.into()];
         let keys = addresses.map(|ip| ListenKey { kind: TCP, address: (ip, port).into() });
         keys.into_iter().find(|key| self.ports.contains_key(key))
@@ -31,19 +33,19 @@ impl Table {
 }
 
 impl ListenKey {
-    /// Whether this is a published port whose clients come through the sockets of the ingress.
+    /// Returns true for a published port that is served through the proxy's sockets.
     pub fn is_fallback(&self) -> bool {
         self.kind == TCP && matches!(self.address.port(), PortSpec::HTTP | PortSpec::HTTPS)
     }
 }
 
 impl Site {
-    /// The site of a published port 80; `None` for other ports.
+    /// Builds the virtual host of a published port 80. Returns `None` for other ports.
     pub fn of_fallback(key: ListenKey, port: &PortTarget) -> Option<Site> {
         if (key.kind, key.address.port()) != (TCP, PortSpec::HTTP) {
             return None;
         }
-        // A port has no place to write timeouts, so they are left to the service.
+        // A published port has no HTTP timeout settings, so timeouts are left to the service.
         let mut options = RouteOptions::default();
         options.timeouts.response = Millis(0);
         options.timeouts.read = options.timeouts.stream_idle;

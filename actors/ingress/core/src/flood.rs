@@ -1,4 +1,4 @@
-//! Frames that cost their sender nothing: how many of them an HTTP/2 client may send.
+//! HTTP/2 flood protection: limits the frames that are cheap to send but costly to process.
 //!
 //! | frames, within 10 s | at most |
 //! |---|---|
@@ -9,12 +9,13 @@
 //! | WINDOW_UPDATE | 1,000, and 10 for each DATA frame of ours |
 //! | empty DATA, PRIORITY and unknown ones | 1,000, and 2 for each of its requests |
 //!
-//! The 10 s slide. What DATA frames and requests allow is counted with them; DATA frames count for
-//! twice as long, as updates for them may come late.
+//! The window slides. Allowances expire with the requests that earned them. DATA frames count for
+//! twice as long, because their window updates may arrive late.
 //!
-//! Clients of gRPC measure the way while data comes, with a ping for each DATA frame at most. A map
-//! that is moved cancels most of its tiles: who cancels half of what it asks for may ask for any
-//! number, who cancels all of it gets 100 requests a second, far fewer than it could have answered.
+//! gRPC clients estimate the bandwidth-delay product with at most one PING per DATA frame. A map
+//! application cancels most tile requests while the user pans. A client that cancels half of its
+//! requests is therefore not limited. A client that cancels all of them (Rapid Reset) is limited to
+//! 100 requests per second, far fewer than it could have had served.
 
 mod window;
 
@@ -36,20 +37,15 @@ const IDLE_PER_REQUEST: u32 = 2;
 /// `ENHANCE_YOUR_CALM` (RFC 9113, 7).
 const CALM: u32 = 0xb;
 
-/// What a client sends too much of.
+/// The frame type whose limit a client exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flood {
-    /// RST_STREAM.
     Resets,
-    /// SETTINGS.
     Settings,
-    /// PING.
     Pings,
-    /// CONTINUATION.
     Continuations,
-    /// WINDOW_UPDATE.
     WindowUpdates,
-    /// Frames that do nothing.
+    /// Empty DATA, PRIORITY and unknown frames.
     IdleFrames,
 }
 
@@ -59,14 +55,14 @@ pub struct FloodGuard {
     from_client: Frames,
     to_client: Frames,
     window: Window,
-    /// DATA frames of ours since the client was heard last.
+    /// DATA frames sent since the last read from the client.
     data: u32,
     last_stream: u32,
     refusals: ParserRefusals,
 }
 
 impl FloodGuard {
-    /// Begins with the preface of the client.
+    /// Creates a guard that expects the client's connection preface first.
     pub fn new(now: Mono) -> FloodGuard {
         FloodGuard {
             from_client: Frames::of_client(),
@@ -78,10 +74,10 @@ impl FloodGuard {
         }
     }
 
-    /// Bytes came from the client.
+    /// Counts the frames in bytes received from the client.
     ///
     /// # Errors
-    /// When it is a flood; the client is to be heard no more.
+    /// Fails if a limit is exceeded. The caller must then close the connection.
     pub fn read(&mut self, now: Mono, bytes: &[u8]) -> Result<(), Flood> {
         self.window.slide(now);
         self.window.seen.data += std::mem::take(&mut self.data);
@@ -101,7 +97,7 @@ impl FloodGuard {
         flood.map_or(Ok(()), Err)
     }
 
-    /// Bytes went to the client.
+    /// Counts the frames in bytes sent to the client.
     pub fn wrote(&mut self, bytes: &[u8]) {
         let FloodGuard { to_client, data, refusals, .. } = self;
         to_client.follow(bytes, |part| {
@@ -112,13 +108,14 @@ impl FloodGuard {
         });
     }
 
-    /// Requests that the parser refused by itself since this was asked last.
+    /// Returns the requests that the HTTP/2 parser rejected since the last call.
+    //~ take_rejections
     pub fn refused(&mut self) -> Vec<ParserRefusal> {
         std::mem::take(&mut self.refusals.found)
     }
 
-    /// The frame that tells the client why it is heard no more; `None` while another frame to it
-    /// is not complete.
+    /// Returns the GOAWAY frame for a flooding client, or `None` while an outgoing frame is only
+    /// partly written.
     pub fn farewell(&self) -> Option<[u8; 17]> {
         self.to_client.is_between().then(|| go_away(self.last_stream, CALM))
     }
@@ -134,7 +131,7 @@ impl Seen {
             kind::CONTINUATION => self.continuations += 1,
             kind::WINDOW_UPDATE => self.updates += 1,
             kind::DATA if head.length > 0 || head.flags & END_STREAM != 0 => {}
-            // The two kinds between that we know are errors of a client, and end it.
+            // PUSH_PROMISE and GOAWAY also count here; they end the connection anyway.
             _ => self.idle += 1,
         }
     }
@@ -178,7 +175,7 @@ mod tests {
         guard
     }
 
-    /// How many of a kind are let through at once.
+    /// Returns the number of copies of `frame` that are accepted in one burst.
     fn allowed(guard: &mut FloodGuard, frame: &[u8]) -> (u32, Flood) {
         for count in 0.. {
             if let Err(flood) = guard.read(Mono(1), frame) {
@@ -239,7 +236,7 @@ mod tests {
         }
     }
 
-    /// Each DATA frame is answered by a ping, as by grpc-go while it measures.
+    /// grpc-go sends a PING for each DATA frame while it estimates the bandwidth.
     #[test]
     fn who_measures_while_data_comes_is_no_flood() {
         let mut guard = begun();
@@ -250,8 +247,7 @@ mod tests {
         }
     }
 
-    /// A map asks for tiles and cancels all but every third; who cancels all that it asks for at
-    /// once is a flood.
+    /// A map application that cancels two of three requests passes; Rapid Reset does not.
     #[test]
     fn who_cancels_some_is_no_flood_and_who_cancels_all_is() {
         let request = frame(kind::HEADERS, 5, 1, &[0x82]);
@@ -304,8 +300,8 @@ mod tests {
         }
     }
 
-    /// Whether a list of all that happened has too many of a kind after `since`, with the DATA
-    /// frames of ten seconds more.
+    /// Reference model: returns true if the events after `since` exceed a limit. DATA frames count
+    /// for ten seconds longer.
     fn too_many(all: &[(u64, Step)], since: u64) -> bool {
         let count = |wanted: Step, since: u64| {
             let those = all.iter().rev().take_while(|(at, _)| *at >= since);
@@ -320,7 +316,7 @@ mod tests {
             || count(Step::Update, since) > updates
     }
 
-    /// Where the window may begin, as far as it makes a difference.
+    /// Returns the possible window starts that can give different results.
     fn begins(all: &[(u64, Step)], now: u64) -> impl Iterator<Item = u64> {
         let within = now.saturating_sub(11_000)..=now.saturating_sub(10_000);
         let mut times: Vec<u64> = all.iter().map(|(at, _)| *at).collect();
@@ -391,7 +387,7 @@ mod tests {
                         prop_assert!(begins.any(|since| too_many(&all, since)), "{told:?} at {now}");
                         return Ok(());
                     }
-                    // More frames at one time are no less.
+                    // Counts only grow within a burst, so its last frame is enough to check.
                     let is_within = at < count - 1 || begins.any(|since| !too_many(&all, since));
                     prop_assert!(is_within, "at {now}");
                 }

@@ -1,11 +1,11 @@
-//! Frames of HTTP/2 by their headers, without a look at what is in them (RFC 9113, 4.1).
+//! Incremental scanner of HTTP/2 frame headers (RFC 9113, 4.1). Payloads are not parsed.
 
-/// Bytes before the first frame of a client (3.4).
+/// Length of the client's connection preface (3.4).
 pub(crate) const PREFACE: u32 = 24;
-/// Bytes of a frame's header.
+/// Length of a frame header.
 pub(crate) const HEAD: usize = 9;
 
-/// The kinds that are told apart (6).
+/// Frame types (6).
 pub(crate) mod kind {
     pub(crate) const DATA: u8 = 0;
     pub(crate) const HEADERS: u8 = 1;
@@ -23,25 +23,25 @@ pub(crate) const END_STREAM: u8 = 1;
 /// The header of one frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHead {
-    /// Bytes that follow it.
+    /// Payload length in bytes.
     pub(crate) length: u32,
     pub(crate) kind: u8,
     pub(crate) flags: u8,
     pub(crate) stream: u32,
 }
 
-/// What passes.
+/// An item produced by the scanner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part<'a> {
     Head(FrameHead),
-    /// Bytes of the frame whose header came last, or of the preface; not always all of them.
+    /// A fragment of the current frame's payload, or of the preface.
     Payload(&'a [u8]),
 }
 
-/// Walks along one direction of a connection.
+/// Scans one direction of a connection.
 #[derive(Debug)]
 pub(crate) struct Frames {
-    /// Bytes that are passed over.
+    /// Bytes remaining until the next frame header.
     skip: u32,
     head: [u8; HEAD],
     have: usize,
@@ -56,12 +56,12 @@ impl Frames {
         Frames { skip: 0, head: [0; HEAD], have: 0 }
     }
 
-    /// Whether the next byte begins a frame.
+    /// Returns true if the next byte starts a frame.
     pub(crate) fn is_between(&self) -> bool {
         self.skip == 0 && self.have == 0
     }
 
-    /// Shows each header once it is complete, and what follows it.
+    /// Calls `each` for every complete frame header and every payload fragment.
     pub(crate) fn follow(&mut self, mut bytes: &[u8], mut each: impl FnMut(Part<'_>)) {
         loop {
             let here = u32::try_from(bytes.len()).unwrap_or(u32::MAX).min(self.skip);
@@ -78,7 +78,7 @@ impl Frames {
 
     /// The next header; `None` until it is complete.
     fn take_head(&mut self, bytes: &mut &[u8]) -> Option<[u8; HEAD]> {
-        // Nearly always it is in one piece.
+        // Fast path: the header is not split across reads.
         if self.have == 0
             && let Some((head, rest)) = bytes.split_first_chunk()
         {
@@ -104,7 +104,7 @@ pub(crate) fn parse([a, b, c, kind, flags, d, e, f, g]: [u8; HEAD]) -> FrameHead
     FrameHead { length, kind, flags, stream }
 }
 
-/// A whole GOAWAY frame (6.8).
+/// Encodes a GOAWAY frame (6.8).
 pub(crate) fn go_away(last_stream: u32, code: u32) -> [u8; HEAD + 8] {
     let mut frame = [0; HEAD + 8];
     (frame[2], frame[3]) = (8, kind::GOAWAY);

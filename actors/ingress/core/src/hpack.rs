@@ -1,4 +1,4 @@
-//! As much of HPACK (RFC 7541) as it takes to find the path in the fields of a request.
+//! Minimal HPACK (RFC 7541) decoder that locates `:path` in a request's header block.
 
 mod huffman;
 
@@ -6,18 +6,18 @@ use crate::request::request_target::is_raw;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// Fields of a request that come before all others (RFC 9113, 8.3.1 and 8441, 4).
+/// Maximum number of pseudo-header fields, which come first (RFC 9113, 8.3.1 and RFC 8441, 4).
 const PSEUDO_FIELDS: usize = 5;
 /// `:path` in the static table, with either of its values.
 const PATHS: Range<usize> = 4..6;
 
-/// A path that is written out.
+/// A `:path` field with a literal value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Path<'a> {
-    /// Where its length stands in the block, and where it ends.
+    /// Offsets of the string literal in the block, including its length prefix.
     pub(crate) from: usize,
     pub(crate) to: usize,
-    /// Whether it goes into the dynamic table, where later requests may refer to it.
+    /// True if the field enters the dynamic table, where later requests may refer to it.
     pub(crate) is_indexed: bool,
     text: Text<'a>,
 }
@@ -29,13 +29,16 @@ struct Text<'a> {
 }
 
 impl<'a> Path<'a> {
-    /// Looks among the first fields. `None` when it stands in a table, as mostly, or is not found:
-    /// a name in the dynamic table is not known here, and no client looks for this one there.
+    /// Searches the pseudo-header fields. Returns `None` if the path is a table reference (the
+    /// common case) or is not found. Names in the dynamic table are not resolved; clients take this
+    /// name from the static table.
     pub(crate) fn find(block: &'a [u8]) -> Option<Path<'a>> {
         let mut reader = Reader { block, at: 0 };
         let mut fields = 0;
         while fields < PSEUDO_FIELDS {
             let first = *block.get(reader.at)?;
+            // The prefix length identifies the representation (6): indexed field, literal with
+            // indexing, table size update, literal without indexing.
             let bits = match first {
                 0x80.. => 7,
                 0x40.. => 6,
@@ -62,7 +65,7 @@ impl<'a> Path<'a> {
         None
     }
 
-    /// The path itself, when it has bytes that no address may have.
+    /// Returns the decoded path if it contains bytes that need percent-encoding.
     pub(crate) fn raw(&self) -> Option<Cow<'a, [u8]>> {
         let Text { is_coded, bytes } = self.text;
         if !is_coded {
@@ -87,7 +90,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A number whose first bits are the last ones of a byte (5.1).
+    /// Decodes an integer with a prefix of `bits` bits (5.1).
     fn number(&mut self, bits: u8) -> Option<usize> {
         let most = (1 << bits) - 1;
         let mut number = usize::from(*self.block.get(self.at)?) & most;
@@ -103,7 +106,7 @@ impl<'a> Reader<'a> {
                 return Some(number);
             }
         }
-        // No frame is so long.
+        // The value is larger than any accepted frame.
         None
     }
 
@@ -116,7 +119,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes a text with its length, as it is.
+/// Encodes a string literal without Huffman coding (5.2).
 pub(crate) fn write_text(out: &mut Vec<u8>, text: &[u8]) {
     let mut length = text.len();
     if length < 0x7f {

@@ -1,4 +1,4 @@
-//! Everything that can happen to the ingress core.
+//! Inputs of the ingress core.
 
 use crate::listeners::SocketFault;
 use jaco_kit_core::OpId;
@@ -7,22 +7,20 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Facts and outcomes from outside.
+/// An event or an operation result for [`crate::IngressCore`].
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The replicated state has moved on.
     StateChanged(Arc<State>),
-    /// The nodes that liveness takes for dead, also without a leader who could say so in the
-    /// state. Their replicas get no new requests.
+    /// The nodes that liveness suspects to be down. Their replicas get no new requests, even if
+    /// there is no leader to mark the nodes down.
     Suspects(BTreeSet<NodeId>),
-    /// What this node knows of its own containers before the state does: the address of each by
-    /// network key. Replaces what was said before.
+    /// Addresses of the local containers by network key, available before they are replicated.
+    /// Replaces the previous value.
+    //~ LocalAddresses
     Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
     /// Outcome of [`crate::Effect::Listen`].
     Listening {
-        /// Which order.
         op: OpId,
-        /// Whether it is open.
         result: Result<(), SocketFault>,
     },
 }

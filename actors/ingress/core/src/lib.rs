@@ -1,8 +1,8 @@
-//! Which request reaches which replica, and what is done to it on the way.
+//! Routing and load balancing decisions of the ingress, without I/O.
 //!
-//! Decides from the replicated state which domains, routes and ports this node serves, which
-//! replicas may take a request, and which one does. It opens no socket: the driver moves bytes,
-//! asks [`Table`] about each request, and carries out the [`Effect`]s of [`IngressCore`].
+//! [`IngressCore`] derives a [`Table`] of domains, routes, ports and endpoints from the replicated
+//! state. The driver, `jaco-ingress`, performs its [`Effect`]s and uses the table and the functions
+//! in [`request`] for each request.
 
 #![forbid(unsafe_code)]
 

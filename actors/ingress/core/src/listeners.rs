@@ -1,12 +1,12 @@
-//! The sockets of this node: wanted, ordered, open.
+//! State machine of the node's listening sockets.
 //!
-//! | from | what happens | to |
+//! | from | event | to |
 //! |---|---|---|
-//! | - | wanted | ordered |
-//! | ordered | opened | open |
-//! | ordered | not opened | waiting |
-//! | waiting | the wait is over | ordered |
-//! | any | not wanted any more | -, and closed |
+//! | - | wanted | opening |
+//! | opening | bind succeeded | open |
+//! | opening | bind failed | waiting |
+//! | waiting | retry delay elapsed | opening |
+//! | any | no longer wanted | -, and closed |
 
 use crate::effect::Effect;
 use jaco_kit_core::{Mono, OpId, OpIds};
@@ -17,21 +17,18 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// One listening socket.
+/// Identifies a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListenKey {
-    /// For what.
     pub kind: ListenKind,
-    /// Where.
     pub address: SocketAddr,
 }
 
-/// What a socket is for.
+/// The purpose of a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenKind {
     /// HTTP: redirects, plain routes, ACME challenges.
     Http,
-    /// HTTPS.
     Https,
     /// A published port.
     Port(Protocol),
@@ -49,26 +46,27 @@ impl fmt::Display for ListenKey {
     }
 }
 
-/// Why a socket could not be opened.
+/// The error from opening a listening socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ ListenError
 pub struct SocketFault {
-    /// Whether something else has the address.
+    //~ is_address_in_use
     pub is_taken: bool,
-    /// For people.
+    //~ message
     pub why: String,
 }
 
-/// What this node is told about its front door.
+/// Node-local settings of the ingress core.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// This node.
     pub me: NodeId,
-    /// Where HTTP is served; empty, as `https`, for a node without ingress. Published ports are
-    /// opened all the same.
+    /// HTTP listen addresses. Empty, like `https`, if the ingress is disabled; published ports are
+    /// still opened.
     pub http: Vec<SocketAddr>,
-    /// Where HTTPS is served.
+    /// HTTPS listen addresses.
     pub https: Vec<SocketAddr>,
-    /// Wait before a socket that could not be opened is tried again.
+    /// Delay before a failed bind is retried.
     pub retry: Duration,
 }
 
@@ -85,14 +83,14 @@ impl Settings {
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     by_key: BTreeMap<ListenKey, Listener>,
-    /// Sockets that were last shown as closed.
+    /// The errors last reported.
     shown: Option<BTreeMap<ListenKey, SocketFault>>,
 }
 
 #[derive(Debug)]
 struct Listener {
     phase: Phase,
-    /// Why it was not opened the last time.
+    /// The error of the last attempt.
     fault: Option<SocketFault>,
 }
 
@@ -104,7 +102,7 @@ enum Phase {
 }
 
 impl Listeners {
-    /// Listens there and nowhere else; returns what to close.
+    /// Replaces the set of wanted sockets. Returns the effects that close the others.
     pub(crate) fn want(&mut self, now: Mono, wanted: &BTreeSet<ListenKey>) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.by_key.retain(|key, _| {
@@ -121,7 +119,7 @@ impl Listeners {
         effects
     }
 
-    /// An order came back.
+    /// Records the result of a `Listen` operation.
     pub(crate) fn heard(
         &mut self,
         now: Mono,
@@ -129,7 +127,7 @@ impl Listeners {
         result: Result<(), SocketFault>,
         retry: Duration,
     ) {
-        // The order of a socket that is not wanted any more is answered too.
+        // Results also arrive for sockets that were removed in the meantime.
         let mut all = self.by_key.values_mut();
         let Some(listener) = all.find(|own| own.phase == Phase::Ordered(op)) else { return };
         listener.fault = result.err();
@@ -139,7 +137,7 @@ impl Listeners {
         };
     }
 
-    /// Orders what is due.
+    /// Starts a `Listen` operation for each socket that is due.
     pub(crate) fn order_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
         let mut effects = Vec::new();
         for (key, listener) in &mut self.by_key {
@@ -152,7 +150,7 @@ impl Listeners {
         effects
     }
 
-    /// When something is due next.
+    /// Returns the time of the next retry.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let due = |listener: &Listener| match listener.phase {
             Phase::Waiting { until } => Some(until),
@@ -161,7 +159,7 @@ impl Listeners {
         self.by_key.values().filter_map(due).min()
     }
 
-    /// What to show, if it is not what was shown last: sockets that could not be opened.
+    /// Returns a report of the bind errors if they changed since the last report.
     pub(crate) fn news(&mut self) -> Option<Effect> {
         let closed = self.by_key.iter();
         let closed: BTreeMap<_, _> =

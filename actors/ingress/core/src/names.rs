@@ -1,16 +1,14 @@
-//! Values by their names, found with one look however many there are: hosts, and the paths of one.
+//! Immutable hash index by name, for hosts and for the paths of a host.
 //!
-//! The index holds hashes beside places, so that a look reads one slot and the value it is after,
-//! not a dozen names on the way to it. It is made with the values.
+//! Each slot stores part of the hash, so a lookup usually reads one slot and compares one name.
 
 use jaco_kit_core::mix::{Fnv, mix};
 use std::fmt;
 use std::slice;
 use std::sync::Arc;
 
-/// What has a name.
+/// A value that can be stored in a [`NameIndex`].
 pub trait Named {
-    /// It.
     fn name(&self) -> &str;
 }
 
@@ -20,36 +18,36 @@ impl<V: Named> Named for Arc<V> {
     }
 }
 
-/// Values with different names.
+/// A set of values with unique names, with exact, wildcard and prefix lookup.
 #[derive(Clone)]
 pub struct Names<V> {
-    /// By name.
+    /// Sorted by name.
     sorted: Vec<V>,
-    /// Open addressing: at most half of the slots are taken. Their number is a power of two.
+    /// Open addressing with linear probing. The length is a power of two; at most half is occupied.
     slots: Vec<Slot>,
     /// Bytes of the longest name.
     longest: usize,
 }
 
-/// A place in the index.
+/// An entry of the hash table.
 #[derive(Clone, Copy)]
 struct Slot {
     /// The upper half of the name's hash.
     tag: u32,
-    /// Which value, counted from one; zero is none.
+    /// One-based index into `sorted`; zero marks a free slot.
     number: u32,
 }
 
 const FREE: Slot = Slot { tag: 0, number: 0 };
 
 impl<V: Named> Names<V> {
-    /// The value of exactly this name.
+    /// Looks up an exact name.
     pub fn get(&self, name: &str) -> Option<&V> {
         self.find(Fnv::of(name.bytes()), |found| found == name)
     }
 
-    /// The value of a host that is lower case and has neither port nor trailing dot: its own, else
-    /// that of the wildcard of exactly one label.
+    /// Looks up a host, falling back to its single-label wildcard. `host` must be lower case,
+    /// without port or trailing dot.
     pub fn host(&self, host: &str) -> Option<&V> {
         self.get(host).or_else(|| {
             let (_, parent) = host.split_at(host.find('.')?);
@@ -58,8 +56,9 @@ impl<V: Named> Names<V> {
         })
     }
 
-    /// The value of the longest name that a path begins with up to a segment's border.
+    /// Looks up the longest name that is a prefix of `path` and ends at a segment boundary.
     pub fn prefix(&self, path: &str) -> Option<&V> {
+        // FNV is incremental, so one pass yields the hash of every prefix.
         let mut hash = Fnv::default();
         let mut best = None;
         for (at, byte) in path.bytes().enumerate().take(self.longest + 1) {
@@ -86,34 +85,32 @@ impl<V: Named> Names<V> {
 }
 
 impl<V> Names<V> {
-    /// The values by name.
+    /// Iterates in name order.
     pub fn iter(&self) -> slice::Iter<'_, V> {
         self.sorted.iter()
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.sorted.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.sorted.is_empty()
     }
 }
 
-/// The tag of a hash, and the slot from which it is looked for.
+/// Splits a hash into its tag and the first slot to probe.
 fn parts(hash: Fnv) -> (u32, usize) {
     let hash = mix(hash.value());
     let (tag, slot) = ((hash >> 32) as u32, hash as u32);
     (tag, slot as usize)
 }
 
-/// Of values with one name the last is taken.
+/// Among values with the same name, the last wins.
 impl<V: Named> FromIterator<V> for Names<V> {
     fn from_iter<I: IntoIterator<Item = V>>(values: I) -> Names<V> {
         let mut sorted: Vec<V> = values.into_iter().collect();
-        // Equal names stay in their order.
+        // The sort must be stable for the last duplicate to win.
         sorted.sort_by(|a, b| a.name().cmp(b.name()));
         sorted.dedup_by(|later, kept| {
             let is_same = later.name() == kept.name();
@@ -140,7 +137,7 @@ impl<V: Named> FromIterator<V> for Names<V> {
     }
 }
 
-/// What comes takes the place of what has its name. The index is made anew.
+/// Replaces values with the same name and rebuilds the index.
 impl<V: Named> Extend<V> for Names<V> {
     fn extend<I: IntoIterator<Item = V>>(&mut self, values: I) {
         *self = std::mem::take(self).into_iter().chain(values).collect();

@@ -1,11 +1,10 @@
-//! Paths of HTTP/2 requests with bytes that no address may have, which the parser would refuse.
+//! Percent-encodes bytes in HTTP/2 request paths that the parser would otherwise reject.
 //!
-//! Each becomes its escape before the parser sees it. That is longer, and a path that the client puts
-//! into the dynamic table of HPACK (RFC 7541, 2.3.2) must be as long as it was: the parser's table
-//! would else lose other entries than the client's, and both would disagree on all that follows. So
-//! the parser gets a mark of the same length instead, here and wherever the client refers to the
-//! entry, and the mark is exchanged for the path once the request is read. A mark begins with `?`,
-//! as no path may.
+//! Encoding makes a path longer. A path that enters the HPACK dynamic table (RFC 7541, 2.3.2) must
+//! keep its length, or client and parser would evict different entries and decode later requests
+//! differently. Such a path is replaced with a mark: a placeholder of the same length. The parser
+//! also yields the mark for later references to the entry, and the proxy swaps in the encoded path
+//! after parsing. Marks start with `?`, which no valid path does.
 
 use crate::frames::{HEAD, PREFACE, kind, parse};
 use crate::hpack::{Path, write_text};
@@ -13,23 +12,23 @@ use crate::request::framing::TARGET;
 use crate::request::request_target::{escaped, raw_bytes};
 use std::collections::VecDeque;
 
-/// The longest frame that the parser takes (RFC 9113, 4.2).
+/// Maximum frame payload that the parser accepts (RFC 9113, 4.2).
 const FRAME: usize = 16 * 1024;
 // Flags of a HEADERS frame (6.2).
 const PADDED: u8 = 8;
 const PRIORITY: u8 = 0x20;
-/// Marks that are remembered, and the bytes of their paths. The table has room for a hundred of
-/// them with 4 KiB in all; the others are of requests that are on their way through the parser.
+/// Limits on the number of marks and the total size of their paths. The 4 KiB dynamic table holds
+/// about a hundred; the rest is for requests that are still queued in the parser.
 const MARKS: usize = 512;
 const BYTES: usize = 256 * 1024;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Reads along with one client, from its beginning.
+/// Rewrites the incoming bytes of one connection, starting at the preface.
 #[derive(Debug)]
 pub struct PathEscaper {
-    /// Bytes that are passed on without a look.
+    /// Bytes to pass through until the next frame header.
     skip: usize,
-    /// The beginning of a frame that must be seen as a whole.
+    /// An incomplete frame header or HEADERS frame.
     held: Vec<u8>,
     marks: VecDeque<(String, String)>,
     bytes: usize,
@@ -44,8 +43,8 @@ impl Default for PathEscaper {
 }
 
 impl PathEscaper {
-    /// Follows these bytes. Returns what the parser is to see in their place, which may be nothing
-    /// yet; `None` when it is just them.
+    /// Processes received bytes. Returns `None` if they pass unchanged, otherwise their
+    /// replacement, which is empty while a frame is being buffered.
     pub fn follow(&mut self, fresh: &[u8]) -> Option<Vec<u8>> {
         if self.held.is_empty() && self.skip >= fresh.len() {
             self.skip -= fresh.len();
@@ -87,13 +86,13 @@ impl PathEscaper {
         Some(out)
     }
 
-    /// The path that a mark stands for.
+    /// Returns the encoded path for a mark.
     pub fn path(&self, mark: &str) -> Option<&str> {
         let found = self.marks.iter().rfind(|(known, _)| known == mark)?;
         Some(&found.1)
     }
 
-    /// A HEADERS frame with another path.
+    /// Returns the HEADERS frame with its path rewritten, or `None` to leave it unchanged.
     fn changed(&mut self, frame: &[u8]) -> Option<Vec<u8>> {
         let (flags, mut begin, mut end) = (frame[4], HEAD, frame.len());
         if flags & PADDED != 0 {
@@ -105,7 +104,7 @@ impl PathEscaper {
         }
         let path = Path::find(frame.get(begin..end)?)?;
         let raw = path.raw()?;
-        // What has illegal bytes too is for the parser to refuse.
+        // Leave paths with spaces or control characters for the parser to reject.
         raw_bytes(&raw)?;
         let escaped = escaped(&raw);
         let text = if path.is_indexed { self.mark(raw.len(), escaped)? } else { escaped };
@@ -117,7 +116,8 @@ impl PathEscaper {
         (length <= FRAME).then_some(changed)
     }
 
-    /// A new mark of this length for a path. There are too few that are shorter than three bytes.
+    /// Allocates a mark of `length` bytes. Fails below three bytes, where marks would repeat too
+    /// soon.
     fn mark(&mut self, length: usize, path: String) -> Option<String> {
         if length < 3 || path.len() > TARGET || !path.starts_with('/') {
             return None;
@@ -148,7 +148,8 @@ mod tests {
         [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// The fields of curl or Go around one that begins so and has this text.
+    /// Builds a header block like those of curl or Go, around a field with this first byte and
+    /// value.
     fn block(first: u8, text: &[u8]) -> Vec<u8> {
         let mut block = vec![0x82, first];
         write_text(&mut block, text);

@@ -1,5 +1,7 @@
-//! Certificates that users gave, as they are served. Each text is read once: tables are made anew at
-//! every change, and one wildcard may be for a thousand domains.
+//! Parse cache for certificates supplied by users.
+//!
+//! The table is rebuilt on every change, and one wildcard certificate may cover a thousand domains,
+//! so each PEM text is parsed only once.
 
 use crate::table::ServedCertificate;
 use jaco_model::pem_bundle::PemBundle;
@@ -7,10 +9,10 @@ use jaco_model::spec::SecretText;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Certificates by the hash of the text that they were read from; `None` for what cannot be served.
+/// Parsed certificates by the hash of their PEM text; `None` if the text is invalid.
 pub type OwnCertificates = BTreeMap<[u8; 32], Option<Arc<ServedCertificate>>>;
 
-/// The certificate in a text: taken from `before` where that has it, and kept in `now`.
+/// Parses `text` unless `before` has the result, and stores the result in `now`.
 pub(crate) fn own_certificate(
     before: &OwnCertificates,
     now: &mut OwnCertificates,
@@ -22,8 +24,8 @@ pub(crate) fn own_certificate(
     now.entry(hash).or_insert_with(read).clone()
 }
 
-/// Splits a text of PEM blocks into the chain, sorted for clients, and the key. `None` when it cannot
-/// be served; such a text is refused when it is applied.
+/// Splits a PEM bundle into its chain (leaf first) and key. Returns `None` for an invalid bundle,
+/// which `jaco apply` rejects.
 pub fn split_pem(text: &str) -> Option<ServedCertificate> {
     let PemBundle { chain, key, .. } = PemBundle::read(text).ok()?;
     Some(ServedCertificate { chain_pem: chain, key_pem: key })

@@ -1,4 +1,4 @@
-//! Which replica takes a connection to a published port, and how long it may be silent.
+//! Load balancing and idle timeouts for published TCP and UDP ports.
 
 use crate::table::Endpoint;
 use jaco_kit_core::mix::{fnv, mix};
@@ -8,12 +8,11 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Longest silence of a UDP session unless the port says another one: longer than the pauses of
-/// VPNs, games and phones.
+/// Default idle timeout of a UDP session. It exceeds the pauses of VPNs, games and VoIP.
 const UDP_IDLE: Duration = Duration::from_secs(180);
 
-/// Longest silence of a connection or session to a port. TCP has none unless one is written: pools
-/// of databases, SSH and MQTT are silent for hours, and keepalive finds peers that are gone.
+/// Returns the idle timeout of a port. TCP has none by default: database pools, SSH and MQTT idle
+/// for hours, and TCP keepalive detects dead clients.
 pub fn idle_timeout(protocol: Protocol, options: &PortOptions) -> Option<Duration> {
     let default = match protocol {
         Protocol::Tcp => None,
@@ -22,10 +21,10 @@ pub fn idle_timeout(protocol: Protocol, options: &PortOptions) -> Option<Duratio
     options.idle_timeout.map(|idle| idle.std()).or(default)
 }
 
-/// Chooses a replica, or none when all were tried. `load` tells how many connections this node
-/// has to an instance; `roll` is any number and decides between equals.
+/// Chooses a replica that is not in `tried`. `load` returns this node's connections to an instance;
+/// `tie_breaker` should differ between calls.
 ///
-/// Without a policy a replica of this node goes first, then the least busy one.
+/// The default policy prefers local replicas, then the fewest connections.
 pub fn choose<'a>(
     endpoints: &'a [Endpoint],
     policy: Option<PortPolicy>,
@@ -39,7 +38,7 @@ pub fn choose<'a>(
     match policy {
         None => fresh.min_by_key(|e| (!e.is_local, load(&e.instance), tie(e))),
         Some(PortPolicy::LeastConnections) => fresh.min_by_key(|e| (load(&e.instance), tie(e))),
-        // Rendezvous: when a replica goes only its own clients move.
+        // Rendezvous hashing: removing a replica moves only its own clients.
         Some(PortPolicy::SourceHash) => {
             let source = address_hash(client);
             fresh.min_by_key(|e| Reverse(mix(source ^ hash(&e.instance))))

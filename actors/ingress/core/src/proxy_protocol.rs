@@ -1,11 +1,11 @@
-//! The PROXY protocol as its receiver reads it: a load balancer in front says who really asks
-//! (haproxy's `proxy-protocol.txt`, sections 2.1 and 2.2).
+//! Parser of the PROXY protocol header, in which a load balancer passes on the client's address
+//! (HAProxy's `proxy-protocol.txt`, 2.1 and 2.2).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Longest header of version 1 in bytes, its line end included (2.1).
+/// Maximum length of a version 1 header, including CRLF (2.1).
 const LINE_MAX: usize = 107;
-/// Longest header of version 2 in bytes that is read, extensions included.
+/// Maximum accepted length of a version 2 header, including TLVs.
 const BINARY_MAX: usize = 4096;
 const LINE_BEGIN: &[u8] = b"PROXY ";
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -15,30 +15,29 @@ const FIXED: usize = 16;
 /// A complete header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProxyHeader {
-    /// Its bytes; what follows them is the connection's own.
+    /// Length in bytes. Application data follows.
     pub length: usize,
-    /// Who talks to whom; `None` when the load balancer speaks for itself or does not know.
+    /// `None` for the load balancer's own connections and for unknown address families.
     pub ends: Option<ProxyEnds>,
 }
 
-/// The two ends of a connection as the load balancer saw it.
+/// The addresses of the original client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProxyEnds {
-    /// Who asks.
     pub client: SocketAddr,
-    /// What was asked.
+    /// The address that the client connected to.
     pub local: SocketAddr,
 }
 
-/// These bytes begin no PROXY header.
+/// The input does not start with a valid PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotProxied;
 
-/// Reads the header that a connection begins with. `None` means that more bytes are needed, and
-/// that all of these belong to the header.
+/// Parses the header at the start of `bytes`. Returns `None` if it is incomplete, in which case all
+/// of `bytes` belong to it.
 ///
 /// # Errors
-/// When no header begins so, or one that is longer than is read.
+/// Fails if the header is malformed or too long.
 pub fn read_proxy_header(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
     if begins(bytes, LINE_BEGIN) {
         line(bytes)
@@ -49,16 +48,16 @@ pub fn read_proxy_header(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied
     }
 }
 
-/// Whether the bytes, few as they may be, agree with this beginning.
+/// Returns true if either argument is a prefix of the other.
 fn begins(bytes: &[u8], with: &[u8]) -> bool {
     bytes.iter().zip(with).all(|(one, other)| one == other)
 }
 
-/// Version 1.
+/// Parses the text format (version 1).
 fn line(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
     let window = &bytes[..bytes.len().min(LINE_MAX)];
     let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
-        // A carriage return is the last but one byte of a line or none of it.
+        // CR is only valid directly before the final LF.
         let is_over = window[..window.len().saturating_sub(1)].contains(&b'\r');
         let is_legal = window.len() < LINE_MAX && !is_over;
         return if is_legal { Ok(None) } else { Err(NotProxied) };
@@ -68,7 +67,7 @@ fn line(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
     let text = text.strip_prefix("PROXY ").ok_or(NotProxied)?;
     let words: Vec<&str> = text.split(' ').collect();
     let ends = match words[..] {
-        // What follows is to be ignored.
+        // The specification requires ignoring the rest of the line.
         ["UNKNOWN", ..] => None,
         ["TCP4", from, to, from_port, to_port] => {
             let address = |text: &str| text.parse::<Ipv4Addr>().ok().map(IpAddr::V4);
@@ -99,7 +98,7 @@ fn ends_of(
     })
 }
 
-/// Version 2.
+/// Parses the binary format (version 2).
 fn binary(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
     let at = |index: usize| bytes.get(index).copied();
     // Version in the upper half, command in the lower.
@@ -122,10 +121,10 @@ fn binary(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
     Ok(Some(ProxyHeader { length, ends }))
 }
 
-/// The addresses in front of the extensions, which say nothing we need.
+/// Parses the address block. The TLVs after it are ignored.
 fn addresses(kind: u8, rest: &[u8]) -> Result<Option<ProxyEnds>, NotProxied> {
     let ends = match (kind >> 4, kind & 0xf) {
-        // Neither family nor transport known.
+        // The family or the transport is unspecified.
         (0, _) | (_, 0) => return Ok(None),
         (1, _) => {
             let (from, to, ports) = split::<4>(rest).ok_or(NotProxied)?;
@@ -224,7 +223,7 @@ mod tests {
             let found = read_proxy_header(&bytes);
             assert_eq!(found, wanted.ok_or(NotProxied), "{command:x} {kind:x} {rest:?}");
         }
-        // An extension behind the addresses: its kind, its length, its value.
+        // A TLV after the addresses.
         four.extend([4, 0, 1, 0]);
         let found = read_proxy_header(&version2(0x21, 0x11, &four));
         assert_eq!(found, Ok(Some(ProxyHeader { length: 32, ends: wanted })));

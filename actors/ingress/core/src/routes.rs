@@ -1,4 +1,7 @@
-//! The routes of one host by path, with the guards that hold for other spellings of a path.
+//! Path lookup in the routes of one host.
+//!
+//! Guards are route options that can block a request, such as a password or an IP list. They also
+//! apply to alternative spellings of the route's path.
 
 use crate::names::{Named, Names};
 use crate::request::readings::{Reading, climbs, folded, is_ambiguous, may_climb};
@@ -10,24 +13,24 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct HostRoutes {
     by_path: Names<Arc<Route>>,
-    /// Those that match by characters, the longest path first.
+    /// Routes that match by string prefix instead of by segment, longest path first.
     by_characters: Vec<Arc<Route>>,
-    /// `None` when no route has a guard that could be meant instead of another.
+    /// `None` if no guard could be bypassed through another route.
     spellings: Option<Box<Spellings>>,
 }
 
-/// What finds routes for paths that are spelled in another way.
+/// Index for matching alternative spellings of a path.
 #[derive(Clone, Debug, Default)]
 struct Spellings {
-    /// By path without regard to capitals.
+    /// Routes by case-folded path.
     by_folded_path: Names<SameButCase>,
-    /// Those whose own path can be read in several ways, or matches by characters.
+    /// Routes whose own path is ambiguous or matches by string prefix.
     ambiguous: Vec<Arc<Route>>,
-    /// Whether a request without capitals can mean a route with some.
+    /// True if any route's path has an upper-case letter.
     has_capitals: bool,
 }
 
-/// Routes whose paths differ in capitals alone.
+/// Routes whose paths differ only in case.
 #[derive(Clone, Debug)]
 struct SameButCase {
     path: String,
@@ -40,17 +43,17 @@ impl Named for SameButCase {
     }
 }
 
-/// A path that leads out of the host in one of its readings.
+/// The path escapes the root in one of its interpretations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Climbs;
 
 impl HostRoutes {
-    /// The route of exactly this path, as it is written in its spec.
+    /// Looks up a route by its exact path.
     pub fn get(&self, path: &str) -> Option<&Arc<Route>> {
         self.by_path.get(path)
     }
 
-    /// The route with the longest path that takes this one, which is normalised.
+    /// Returns the route with the longest prefix of the normalised `path`.
     pub fn prefix(&self, path: &str) -> Option<&Arc<Route>> {
         let whole = self.by_path.prefix(path);
         let partial = self.by_characters.iter().find(|route| path.starts_with(&route.spec.path));
@@ -58,23 +61,21 @@ impl HostRoutes {
         whole.filter(|whole| whole.spec.path.len() > partial.spec.path.len()).or(Some(partial))
     }
 
-    /// The routes by path.
+    /// Iterates in path order.
     pub fn iter(&self) -> slice::Iter<'_, Arc<Route>> {
         self.by_path.iter()
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.by_path.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.by_path.is_empty()
     }
 
-    /// Routes with guards that a service may read this path as, besides the one that was chosen.
-    /// `path` is as it was sent, `normalised` as it chose its route.
+    /// Returns the guarded routes other than `chosen` to which a service might map the path. `path`
+    /// is the path as received; `normalised` is the form that selected `chosen`.
     pub(crate) fn guards(
         &self,
         path: &str,
@@ -91,7 +92,7 @@ impl HostRoutes {
         }
         let mut guards: Vec<Arc<Route>> = Vec::new();
         if is_clear {
-            // Letters alone can be read in another way, as in the names of most scripts.
+            // Fast path: only the case can differ, as in the file names of most scripts.
             let same = spellings.by_folded_path.prefix(&folded(normalised));
             let same = same.map_or(&[][..], |same| &same.routes);
             if !same.iter().any(|route| Arc::ptr_eq(route, chosen)) {
@@ -102,7 +103,7 @@ impl HostRoutes {
         for reading in Reading::all_of(path) {
             let read = reading.read(path).ok_or(Climbs)?;
             for means in [self.as_read(&read, reading), spellings.folded(&read, reading)] {
-                // A route for just this spelling is the one that its owner means.
+                // A route with exactly this spelling is intentional and takes precedence.
                 if means.iter().any(|route| Arc::ptr_eq(route, chosen)) {
                     continue;
                 }
@@ -116,7 +117,7 @@ impl HostRoutes {
         Ok(guards)
     }
 
-    /// The routes of a path that a service has read so, with regard to capitals.
+    /// Returns the case-sensitive best matches for an interpreted path.
     fn as_read(&self, read: &str, reading: Reading) -> Vec<&Arc<Route>> {
         let mut longest = Longest::default();
         if let Some(route) = self.prefix(read) {
@@ -155,7 +156,7 @@ impl Spellings {
         }
     }
 
-    /// The routes of a path that a service has read so, without regard to capitals.
+    /// Returns the case-insensitive best matches for an interpreted path.
     fn folded(&self, read: &str, reading: Reading) -> Vec<&Arc<Route>> {
         let read = folded(read);
         let mut longest = Longest::default();
@@ -193,15 +194,15 @@ impl<'r> Longest<'r> {
     }
 }
 
-/// Whether a route whose path is read as `prefix` takes a path. A reading may drop the last slash of
-/// either.
+/// Returns true if a route whose path is interpreted as `prefix` matches `path`. Interpretation may
+/// drop the trailing slash of either.
 fn takes(route: &Route, prefix: &str, path: &str) -> bool {
     let is_open_ended = route.spec.options.matches_characters && !route.spec.path.ends_with('/');
     path.strip_prefix(prefix.trim_end_matches('/'))
         .is_some_and(|rest| is_open_ended || rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Of routes with one path the last is taken.
+/// Among routes with the same path, the last wins.
 impl FromIterator<Arc<Route>> for HostRoutes {
     fn from_iter<I: IntoIterator<Item = Arc<Route>>>(routes: I) -> HostRoutes {
         let by_path: Names<Arc<Route>> = routes.into_iter().collect();

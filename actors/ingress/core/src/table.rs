@@ -1,4 +1,4 @@
-//! What requests are answered from: a value that is made anew, never changed.
+//! The routing table: an immutable snapshot that is replaced as a whole.
 
 use crate::listeners::ListenKey;
 use crate::names::{Named, Names};
@@ -13,25 +13,25 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Everything one node serves.
+/// All virtual hosts, ports and endpoints that one node serves.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// Domains by name; those with a wildcard begin with `*.`, and `*` is any other.
+    /// Virtual hosts by domain. Wildcards start with `*.`; `*` is the catch-all.
+    //~ virtual_hosts
     pub sites: Names<Arc<Site>>,
-    /// Services that a route or a port leads to, with the replicas that may take requests.
+    /// Endpoints of the services that a route or a port targets.
     pub services: BTreeMap<(DeploymentName, ServiceName), Arc<Service>>,
     /// Targets of TCP and UDP listeners.
     pub ports: BTreeMap<ListenKey, Arc<PortTarget>>,
-    /// Answers to HTTP-01 challenges by (domain, token).
+    /// Responses to HTTP-01 challenges by (domain, token).
     pub tokens: BTreeMap<(String, String), String>,
-    /// What the keys of TLS session tickets follow from.
     pub ticket_secret: Option<TicketSecret>,
-    /// Certificates of users, for the next table.
+    /// Parse cache of custom certificates, used to build the next table.
     pub own_certificates: OwnCertificates,
 }
 
 impl Table {
-    /// The replicas of a service that a route or a port leads to.
+    /// Looks up a service that a route or a port targets.
     pub fn service(
         &self,
         deployment: &DeploymentName,
@@ -41,7 +41,7 @@ impl Table {
     }
 }
 
-/// Both parts of a service's name, owned or borrowed: a look-up copies nothing.
+/// An owned or borrowed key of [`Table::services`], so that lookups need not clone the names.
 trait ServiceKey {
     fn parts(&self) -> (&DeploymentName, &ServiceName);
 }
@@ -84,7 +84,7 @@ impl Ord for dyn ServiceKey + '_ {
     }
 }
 
-/// The same on all nodes, and known to nobody else.
+/// The cluster-wide secret from which TLS session ticket keys are derived.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TicketSecret(pub [u8; 32]);
 
@@ -94,18 +94,16 @@ impl std::fmt::Debug for TicketSecret {
     }
 }
 
-/// One domain.
+/// A domain with its certificate and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ VirtualHost
 pub struct Site {
-    /// As in the route: lower case, perhaps with `*.` in front.
+    /// Lower case, optionally starting with `*.`.
     pub domain: String,
     /// The deployment that owns the domain.
     pub owner: DeploymentName,
-    /// How it is encrypted.
     pub tls: TlsMode,
-    /// The certificate to serve, if there is one: PEM chain and PEM key.
     pub certificate: Option<Arc<ServedCertificate>>,
-    /// Its routes by path.
     pub routes: HostRoutes,
 }
 
@@ -115,7 +113,7 @@ impl Named for Site {
     }
 }
 
-/// A certificate as the driver loads it. Equal values are loaded once.
+/// A certificate chain and its key. The driver parses equal values only once.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ServedCertificate {
     /// Leaf first.
@@ -130,37 +128,32 @@ impl std::fmt::Debug for ServedCertificate {
     }
 }
 
-/// One route, ready for use.
+/// A route and the deployment that defines it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Whose.
     pub deployment: DeploymentName,
-    /// What the user wrote.
     pub spec: Terms,
 }
 
-/// What requests need of a route's spec.
+/// The parts of a [`RouteSpec`] that are needed to serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ RouteConfig
 pub struct Terms {
-    /// As in the spec.
     pub domain: String,
-    /// As in the spec, escaped as the paths of requests are.
+    /// Percent-encoded in the same way as request paths.
     pub path: String,
-    /// As in the spec.
     pub target: Option<RouteTarget>,
-    /// As in the spec.
     pub tls: TlsMode,
-    /// As in the spec. Most routes of a cluster have the same, and they are large: one copy of
-    /// them is in the processor's cache, a thousand are not.
+    /// Shared between routes: options are large and mostly equal, and a single copy stays in the
+    /// CPU cache.
     pub options: Arc<RouteOptions>,
 }
 
 impl Route {
-    /// A route with these options, which are those of the spec.
+    /// Creates a route. `options` must equal `spec.options`.
     pub fn new(deployment: DeploymentName, spec: &RouteSpec, options: Arc<RouteOptions>) -> Route {
         let spec = Terms {
             domain: spec.domain.clone(),
-            // As requests have theirs when they are compared with it.
             path: comparable(&spec.path).into_owned(),
             target: spec.target.clone(),
             tls: spec.tls.clone(),
@@ -169,17 +162,17 @@ impl Route {
         Route { deployment, spec }
     }
 
-    /// Whether something may keep a request from its service.
+    /// Returns true if an option of the route can block requests.
     pub fn has_guards(&self) -> bool {
         self.spec.options.has_guards()
     }
 
-    /// Whether it asks for a password that is not for its service.
+    /// Returns true if the route uses basic auth and must not forward the credentials.
     pub fn keeps_password(&self) -> bool {
         self.spec.options.basic_auth.as_ref().is_some_and(|auth| !auth.forward)
     }
 
-    /// Whether it is what this spec of this deployment makes, which has the same path.
+    /// Returns true if `spec` would produce this route. The caller has already compared the paths.
     pub(crate) fn is_of(&self, deployment: &DeploymentName, spec: &RouteSpec) -> bool {
         let own = &self.spec;
         self.deployment == *deployment
@@ -195,55 +188,48 @@ impl Named for Route {
     }
 }
 
-/// A service with those of its replicas that may take requests.
+/// A service and the replicas that may take requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Whose.
     pub deployment: DeploymentName,
-    /// Which.
     pub name: ServiceName,
     /// Eligible replicas by instance, in order.
     pub endpoints: Vec<Endpoint>,
-    /// There is no endpoint, but the successor of one is starting: clients are held until it serves.
+    /// True if there is no endpoint but a replacement is starting. Clients are held until it is
+    /// ready.
     pub awaits_successor: bool,
-    /// Replicas that are meant to run; for people.
+    /// Desired replica count, for display only.
     pub wanted: u32,
-    /// Longest wait for what runs when a replica goes.
+    /// Time for open connections to finish after their replica is removed.
     pub drain_timeout: Millis,
 }
 
 /// One replica that may take requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Which container.
     pub instance: InstanceId,
-    /// Where it is.
     pub address: Ipv4Addr,
-    /// On which node.
     pub node: NodeId,
-    /// Whether that is this one.
+    /// True if the replica runs on this node.
     pub is_local: bool,
-    /// Since when it is ready, in cluster time.
+    /// In cluster time.
     pub ready_since: WallMs,
 }
 
-/// Where connections to a published port go.
+/// The service behind a published port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortTarget {
-    /// Whose.
     pub deployment: DeploymentName,
-    /// Which.
     pub service: ServiceName,
     /// Port in the containers.
     pub port: u16,
-    /// How it is balanced.
     pub options: PortOptions,
     /// Replicas see the client's address, not the node's.
     pub shows_client: bool,
 }
 
 impl PortTarget {
-    /// The address that replicas see of a client, unless it is the node's.
+    /// Returns the client address to pass to replicas, or `None` if they see the node's address.
     pub fn shown_client(&self, client: IpAddr) -> Option<Ipv4Addr> {
         match client.to_canonical() {
             IpAddr::V4(ip) if self.shows_client && !ip.is_loopback() && !ip.is_unspecified() => {

@@ -1,5 +1,4 @@
-//! Frames of WebSocket by their headers (RFC 6455, 5.2), so that one of ours can be put between
-//! two of them.
+//! Tracks WebSocket frame boundaries (RFC 6455, 5.2), so that the proxy can insert a close frame.
 
 const MASKED: u8 = 0x80;
 /// First byte of a close frame.
@@ -9,7 +8,7 @@ const TO_CLIENT: &[u8] = &[CLOSE, 2, 0x03, 0xe9];
 /// As [`TO_CLIENT`], with the mask that a server expects; a mask of zeros changes nothing.
 const TO_SERVER: &[u8] = &[CLOSE, MASKED | 2, 0, 0, 0, 0, 0x03, 0xe9];
 
-/// Walks along one direction of a connection after its upgrade.
+/// Scans one direction of an upgraded connection.
 #[derive(Debug, Default)]
 pub struct Messages {
     head: Vec<u8>,
@@ -19,7 +18,7 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// Bytes passed.
+    /// Advances over forwarded bytes.
     pub fn follow(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.left > 0 {
@@ -38,18 +37,18 @@ impl Messages {
         }
     }
 
-    /// Whether a close frame may follow: between two frames, and once.
+    /// Returns true at a frame boundary, unless a close frame has already passed.
     pub fn may_close(&self) -> bool {
         self.is_between() && !self.is_closed
     }
 
-    /// Whether the next byte begins a frame.
+    /// Returns true if the next byte starts a frame.
     pub fn is_between(&self) -> bool {
         self.left == 0 && self.head.is_empty()
     }
 }
 
-/// The frame that says that this end goes away; a client's side is masked.
+/// Returns a close frame with status 1001 (going away). Frames to the server are masked.
 pub fn going_away(to_client: bool) -> &'static [u8] {
     if to_client { TO_CLIENT } else { TO_SERVER }
 }

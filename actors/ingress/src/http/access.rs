@@ -1,7 +1,6 @@
-//! The access log: one line for each request, to the daemon's log or to a file of its own.
+//! The access log: one line per request, written to the daemon's log or to a rotated file.
 //!
-//! A line has what the client sent in the request line and in three harmless headers. Passwords and
-//! cookies are never read here.
+//! A line contains the request line and three non-sensitive headers, never passwords or cookies.
 
 use hyper::header::HeaderValue;
 use jaco_kit_core::Mono;
@@ -12,22 +11,22 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// Lines in one second that are all written; of more each hundredth is.
+/// Above this rate only every `SAMPLE`th line is written.
 const LINES_PER_SECOND: u64 = 10_000;
 const SAMPLE: u64 = 100;
-/// Lines that may wait for the disk.
+/// Capacity of the queue to the writer thread.
 const WAITING: usize = 4_096;
-/// Bytes of a file, and how many files there are.
+/// Size at which the file is rotated, and the number of files kept.
 const FILE_BYTES: u64 = 64 * 1024 * 1024;
 const FILES: u32 = 8;
 
-/// What is written about one request.
+/// The fields logged for one request.
 #[derive(Debug)]
 pub(super) struct Line<'a> {
     pub(super) ts: String,
     pub(super) request_id: &'a str,
     pub(super) client: String,
-    /// What trusted proxies said about whom the request came from.
+    /// `X-Forwarded-For` as received from a trusted proxy.
     pub(super) trusted_chain: Option<&'a HeaderValue>,
     pub(super) host: &'a str,
     pub(super) method: &'a str,
@@ -39,7 +38,7 @@ pub(super) struct Line<'a> {
     pub(super) sni: Option<&'a str>,
     pub(super) status: u16,
     pub(super) reason: &'static str,
-    /// Whether the answer reached its end.
+    /// True if the response was sent completely.
     pub(super) is_whole: bool,
     pub(super) bytes_in: u64,
     pub(super) bytes_out: u64,
@@ -49,7 +48,7 @@ pub(super) struct Line<'a> {
     pub(super) deployment: Option<String>,
     pub(super) service: Option<String>,
     pub(super) replica: Option<String>,
-    /// Which node wrote it.
+    /// Hostname of this node.
     pub(super) node: &'a str,
     pub(super) user_agent: Option<&'a HeaderValue>,
     pub(super) referer: Option<&'a HeaderValue>,
@@ -112,7 +111,7 @@ fn text(value: Option<&HeaderValue>) -> Option<String> {
     value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
-/// Where lines go.
+/// The sink of access log entries.
 #[derive(Debug, Default)]
 pub(super) struct Access {
     file: Option<SyncSender<Vec<u8>>>,
@@ -121,7 +120,7 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// A log to this file; without one, or when it cannot be opened, to the daemon's log.
+    /// Logs to `path`. Falls back to the daemon's log if there is no path or it cannot be opened.
     pub(super) fn open(path: Option<&Path>) -> Access {
         let Some(path) = path else { return Access::default() };
         Access::to_file(path).unwrap_or_else(|error| {
@@ -138,7 +137,7 @@ impl Access {
         Ok(Access { file: Some(sender), ..Access::default() })
     }
 
-    /// Whether one more line may be written in this second.
+    /// Returns true if the sampler accepts another line in this second.
     pub(super) fn admits(&self, now: Mono) -> bool {
         let admitted = self.gate.admits(now);
         if !admitted {
@@ -147,7 +146,7 @@ impl Access {
         admitted
     }
 
-    /// Writes a line. One that finds the disk too slow is left out, and counted.
+    /// Writes a line without blocking. If the queue is full, the line is dropped and counted.
     pub(super) fn write(&self, line: &Line<'_>) {
         match &self.file {
             None => line.tell(),
@@ -159,16 +158,16 @@ impl Access {
         }
     }
 
-    /// Lines that were left out.
+    /// Returns the number of lines dropped by sampling or a full queue.
     pub(super) fn skipped(&self) -> u64 {
         self.skipped.load(Ordering::Relaxed)
     }
 }
 
-/// Lets so many through in each second, and of the rest a sample.
+/// Accepts a fixed number of lines per second and samples the rest.
 #[derive(Debug, Default)]
 struct Gate {
-    /// The second, and how many came in it: 32 bits each.
+    /// The current second in the upper 32 bits, its line count in the lower.
     seen: AtomicU64,
 }
 
@@ -177,7 +176,7 @@ impl Gate {
         let second = now.since(Mono::default()).as_secs() & u64::from(u32::MAX);
         let seen = self.seen.load(Ordering::Relaxed);
         if seen >> 32 != second {
-            // Threads that come here at once count a few lines too little.
+            // Racing threads may lose a few counts here, which is harmless.
             self.seen.store(second << 32 | 1, Ordering::Relaxed);
             return true;
         }
@@ -186,7 +185,7 @@ impl Gate {
     }
 }
 
-/// Writes what comes until nobody can send any more; lines that wait are written at once.
+/// Writes queued lines in batches until all senders are dropped.
 fn write_all(mut file: Rotated, lines: &Receiver<Vec<u8>>) {
     let mut is_well = true;
     while let Ok(mut lot) = lines.recv() {
@@ -197,6 +196,7 @@ fn write_all(mut file: Rotated, lines: &Receiver<Vec<u8>>) {
             }
         }
         let written = file.write(&lot);
+        // Warn once per outage, not once per batch.
         if let (Err(error), true) = (&written, is_well) {
             tracing::warn!(%error, "the access log cannot be written");
         }
@@ -204,7 +204,8 @@ fn write_all(mut file: Rotated, lines: &Receiver<Vec<u8>>) {
     }
 }
 
-/// A file that is put aside when it is full: `x` becomes `x.1`, that `x.2`, and the last one goes.
+/// A log file with size-based rotation: `x` becomes `x.1`, `x.1` becomes `x.2`, and the oldest is
+/// deleted.
 #[derive(Debug)]
 struct Rotated {
     path: PathBuf,

@@ -1,4 +1,4 @@
-//! Answers that the proxy gives by itself.
+//! Responses that the proxy generates itself: error pages, redirects and gRPC errors.
 
 use super::body::Body;
 use hyper::header::{
@@ -7,11 +7,11 @@ use hyper::header::{
 };
 use hyper::{Response, StatusCode};
 
-/// A request that goes no further, and why.
+/// A response that ends a request without an upstream response.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
-    /// For the log.
+    /// Reason code for the access log and metrics.
     pub(super) reason: &'static str,
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Option<String>,
@@ -22,7 +22,7 @@ impl Refusal {
         Refusal { status, reason, headers: Vec::new(), body: None }
     }
 
-    /// A request that cannot be understood; the connection ends with it.
+    /// Creates a 400 reply that closes the connection.
     pub(super) fn bad(reason: &'static str) -> Refusal {
         let refusal = Refusal::new(StatusCode::BAD_REQUEST, reason);
         refusal.with(CONNECTION, HeaderValue::from_static("close"))
@@ -53,7 +53,8 @@ impl Refusal {
         self
     }
 
-    /// The answer, in the form that the client accepts. `own` is the route's page for the status.
+    /// Renders the reply in a format that the client accepts. `error_page` is the route's custom
+    /// page for the status.
     pub(super) fn response(self, request: &Asked, own: Option<&str>) -> Response<Body> {
         if request.is_grpc && self.status.as_u16() >= 400 {
             return grpc(self.status);
@@ -75,7 +76,7 @@ impl Refusal {
     }
 }
 
-/// A page has no name that would tell its type.
+/// Guesses the content type of a custom page, which has no file name.
 fn kind_of(page: &str) -> &'static str {
     match page.trim_start().as_bytes().first() {
         Some(b'<') => "text/html; charset=utf-8",
@@ -84,12 +85,12 @@ fn kind_of(page: &str) -> &'static str {
     }
 }
 
-/// What the form of an answer hangs on.
+/// The request properties needed to render a local reply.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     accept: String,
     pub(super) is_grpc: bool,
-    /// The request's id, as a header has it.
+    /// The request id.
     pub(super) id: HeaderValue,
 }
 
@@ -100,7 +101,6 @@ impl Asked {
         Asked { accept: text(ACCEPT).to_owned(), is_grpc, id }
     }
 
-    /// The request's id.
     pub(super) fn id(&self) -> &str {
         self.id.to_str().unwrap_or_default()
     }
@@ -123,16 +123,16 @@ fn page(status: StatusCode, request: &Asked) -> (&'static str, String) {
     }
 }
 
-/// An error as gRPC wants it: status 200, and the trailers at once.
+/// Builds a trailers-only gRPC error, whose HTTP status is 200.
 fn grpc(status: StatusCode) -> Response<Body> {
     let code = match status.as_u16() {
-        400 => "13",
-        401 => "16",
-        403 => "7",
-        404 => "12",
-        429 => "8",
-        504 => "4",
-        _ => "14",
+        400 => "13", // INTERNAL
+        401 => "16", // UNAUTHENTICATED
+        403 => "7", // PERMISSION_DENIED
+        404 => "12", // UNIMPLEMENTED
+        429 => "8", // RESOURCE_EXHAUSTED
+        504 => "4", // DEADLINE_EXCEEDED
+        _ => "14", // UNAVAILABLE
     };
     let mut response = Response::new(Body::own(""));
     let headers = response.headers_mut();

@@ -1,5 +1,7 @@
-//! Names and passwords of a route. Hashes are slow on purpose: they are checked on a thread for
-//! such work, few at a time, and what passed once is remembered under a key of this process.
+//! HTTP basic authentication (RFC 7617) against bcrypt and Argon2 hashes.
+//!
+//! These hashes are slow by design, so they are verified on blocking threads with limited
+//! concurrency. Accepted credentials are cached as hashes under a per-process key.
 
 use argon2::{Argon2, PasswordHash, PasswordVerifier};
 use hyper::HeaderMap;
@@ -9,12 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Passed credentials that are remembered.
+/// Capacity of the cache of accepted credentials.
 const REMEMBERED: usize = 1024;
-/// Hashes computed at once.
 const AT_ONCE: usize = 2;
 
-/// What passed so far.
+/// Verifies passwords and caches the successes.
 #[derive(Debug)]
 pub(super) struct Passwords {
     key: [u8; 32],
@@ -27,10 +28,10 @@ impl Passwords {
         Passwords { key, passed: Mutex::default(), slots: Semaphore::new(AT_ONCE) }
     }
 
-    /// Whether a request has a name and its password (RFC 7617).
+    /// Returns true if the request has valid credentials.
     pub(super) async fn pass(&self, auth: &BasicAuth, headers: &HeaderMap) -> bool {
         let Some((name, password)) = credentials(headers) else { return false };
-        // An unknown name takes as long as a known one.
+        // Verify a hash for unknown users too, so that timing does not reveal user names.
         let known = auth.users.get(&name);
         let Some(hash) = known.or_else(|| auth.users.values().next()).cloned() else {
             return false;
@@ -59,6 +60,7 @@ impl Passwords {
 
     fn print(&self, hash: &str, password: &[u8]) -> [u8; 32] {
         let mut hasher = blake3::Hasher::new_keyed(&self.key);
+        // Including the stored hash invalidates the entry when the password changes.
         hasher.update(&(hash.len() as u64).to_le_bytes()).update(hash.as_bytes()).update(password);
         *hasher.finalize().as_bytes()
     }
@@ -84,7 +86,7 @@ fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     Some((name, bytes[colon + 1..].to_vec()))
 }
 
-/// Base 64 (RFC 4648, 4), with or without padding.
+/// Decodes Base64 (RFC 4648, 4), with or without padding.
 fn decode(text: &str) -> Option<Vec<u8>> {
     let (mut out, mut bits, mut held) = (Vec::new(), 0u32, 0);
     for byte in text.trim_end_matches('=').bytes() {

@@ -1,21 +1,22 @@
-//! Something that a task waits for beside other things, and asks only when it has news: most of the
-//! time the task wakes up for the others.
+//! Polls an event source only after its own waker has fired.
+//!
+//! This saves work in a task that waits for several sources and is mostly woken by the others.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Rings when what is waited for may be ready.
+/// A flag that is set when the wrapped source may be ready.
 pub(super) struct Bell {
     rope: Arc<Rope>,
-    /// Rings it.
+    /// The waker given to the source. It sets the flag and wakes the task.
     waker: Waker,
 }
 
 struct Rope {
     has_rung: AtomicBool,
-    /// Who hears it.
+    /// The task that polled last.
     task: Mutex<Waker>,
 }
 
@@ -25,7 +26,8 @@ impl Wake for Rope {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // A task that is told who hears it looks at this afterwards.
+        // Set the flag before waking: `poll` registers its waker first and then reads the flag, so
+        // no wake-up is lost.
         self.has_rung.store(true, Ordering::SeqCst);
         self.task.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
     }
@@ -38,15 +40,14 @@ impl fmt::Debug for Bell {
 }
 
 impl Bell {
-    /// Has rung: nothing was asked yet.
+    /// Creates the flag in the set state, so that the first poll reaches the source.
     pub(super) fn new() -> Bell {
         let task = Mutex::new(Waker::noop().clone());
         let rope = Arc::new(Rope { has_rung: AtomicBool::new(true), task });
         Bell { waker: Waker::from(rope.clone()), rope }
     }
 
-    /// Asks, unless nothing can have changed since the last time. What was ready may be so again
-    /// at once.
+    /// Polls the source if the flag is set.
     pub(super) fn poll<T>(
         &self,
         cx: &mut Context<'_>,
@@ -58,6 +59,7 @@ impl Bell {
         }
         let answer = ask(&mut Context::from_waker(&self.waker));
         if answer.is_ready() {
+            // A ready source has not registered the waker, so it must be polled again.
             self.rope.has_rung.store(true, Ordering::SeqCst);
         }
         answer
@@ -88,7 +90,7 @@ mod tests {
         }
     }
 
-    /// Asked through a bell: how often, and by which waker last.
+    /// A source that records its poll count and last waker.
     #[derive(Default)]
     struct Asked {
         count: Cell<u32>,

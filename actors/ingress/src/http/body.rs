@@ -1,4 +1,4 @@
-//! Bodies on their way through: bounded in size and in silence, and watched for their end.
+//! The body type of requests and responses, with size limits, timeouts and a completion callback.
 
 use super::body_timeout::BodyTimeout;
 pub(super) use super::body_timeout::Upload;
@@ -14,11 +14,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use tokio::time::{Instant, Sleep};
 
-/// Why a body broke off, as far as the one who sends it is to blame.
+/// The reason that a body was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     TooLarge,
+    /// The sender was idle for too long, or too slow.
     Silent,
+    /// The sender disconnected or sent invalid data.
     Gone,
     /// The whole request took too long.
     Late,
@@ -38,7 +40,7 @@ impl fmt::Display for Fault {
 impl Error for Fault {}
 
 impl Fault {
-    /// The reason as the log and the counters have it.
+    /// Returns the reason code for the access log and metrics.
     pub(super) fn reason(self) -> &'static str {
         match self {
             Fault::TooLarge => "body_limit",
@@ -49,10 +51,10 @@ impl Fault {
     }
 }
 
-/// Is told whether the body ended well, and its bytes.
+/// Completion callback. Receives true if the body was complete, and the bytes transferred.
 type OnEnd = Box<dyn FnOnce(bool, u64)>;
 
-/// A body of either direction.
+/// A request or response body.
 pub(super) struct Body {
     source: Source,
     passed: u64,
@@ -107,25 +109,25 @@ impl Body {
         }
     }
 
-    /// Breaks off after so many bytes.
+    /// Fails the body once it exceeds `limit` bytes.
     pub(super) fn at_most(mut self, limit: Option<u64>) -> Body {
         self.limit = limit;
         self
     }
 
-    /// Breaks off when the next piece takes too long.
+    /// Fails the body if the next frame takes too long.
     pub(super) fn in_time(mut self, timeout: Option<BodyTimeout>) -> Body {
         self.timeout = timeout;
         self
     }
 
-    /// Ends between two pieces as soon as this does.
+    /// Ends the body without an error, between two frames, when the future completes.
     pub(super) fn ends_with(mut self, over: Option<impl Future<Output = ()> + 'static>) -> Body {
         self.over = over.map(|over| Box::pin(over) as Pin<Box<dyn Future<Output = ()>>>);
         self
     }
 
-    /// Breaks off at that time.
+    /// Fails the body at `deadline`.
     pub(super) fn until(mut self, deadline: Option<Instant>) -> Body {
         self.deadline = deadline.map(|deadline| Box::pin(tokio::time::sleep_until(deadline)));
         self
@@ -136,7 +138,7 @@ impl Body {
         self
     }
 
-    /// Runs at the end, also when the body is given up.
+    /// Adds a callback that runs when the body ends, fails or is dropped.
     pub(super) fn at_end(mut self, on_end: impl FnOnce(bool, u64) + 'static) -> Body {
         let before = self.on_end.take();
         self.on_end = Some(Box::new(move |is_whole, bytes| {
@@ -258,7 +260,7 @@ impl HttpBody for Body {
 
 impl Drop for Body {
     fn drop(&mut self) {
-        // The receiver need not ask for more when the length says that this was all.
+        // hyper may drop a body of known length without polling it to the end.
         let is_whole = self.is_end_stream();
         self.end(is_whole);
     }

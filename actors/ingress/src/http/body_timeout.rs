@@ -1,5 +1,7 @@
-//! When a body has been silent for too long, or a client too slow. The two directions of a request
-//! know of each other here: nobody is late as long as another one is waited for.
+//! Idle timeouts of bodies and the minimum upload rate.
+//!
+//! Request and response share the upload's progress, so that one side does not time out while the
+//! proxy is waiting for the other.
 
 use super::body::Fault;
 use super::patience::Patience;
@@ -11,63 +13,63 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longer than any body.
+/// Stands in for a disabled timeout.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// What the one who waits for an answer sees of the request's body.
+/// Progress of a request body, shared with the code that waits for the response.
 #[derive(Debug, Default)]
 pub(super) struct Upload {
     fault: Cell<Option<Fault>>,
     moved: Cell<Option<Instant>>,
     passed: Cell<u64>,
     is_asked: Cell<bool>,
-    /// The client is to send more of it.
+    /// True while the proxy waits for more data from the client.
     is_awaited: Cell<bool>,
     has_ended: Cell<bool>,
-    /// When the answer began, or moved last; only as long as the body is on its way too.
+    /// Last activity of the response. Only tracked if it started during the upload.
     answered: Cell<Option<Instant>>,
 }
 
 impl Upload {
-    /// Whether somebody wants it, which the client may be told.
+    /// Returns true once the body has been polled, which triggers `100 Continue`.
     pub(super) fn is_asked(&self) -> bool {
         self.is_asked.get()
     }
 
-    /// Bytes of it so far.
+    /// Returns the bytes received so far.
     pub(super) fn passed(&self) -> u64 {
         self.passed.get()
     }
 
-    /// Why it broke off.
+    /// Returns the error that aborted the upload.
     pub(super) fn fault(&self) -> Option<Fault> {
         self.fault.get()
     }
 
-    /// Why the proxy gave it up, for the log; nothing when it did not.
+    /// Returns the reason code if the proxy aborted the upload, otherwise an empty string.
     pub(super) fn given_up(&self) -> &'static str {
         let fault = self.fault().filter(|fault| matches!(fault, Fault::TooLarge | Fault::Silent));
         fault.map_or("", Fault::reason)
     }
 
-    /// Somebody reads it.
+    /// Records that the body was polled.
     pub(super) fn begin(&self) {
         self.is_asked.set(true);
     }
 
-    /// There is no more of it yet.
+    /// Records that no data is available yet.
     pub(super) fn pause(&self) {
         self.is_awaited.set(true);
     }
 
-    /// So much of it has come.
+    /// Records the new total of received bytes.
     pub(super) fn advance(&self, passed: u64) {
         self.is_awaited.set(false);
         self.moved.set(Some(Instant::now()));
         self.passed.set(passed);
     }
 
-    /// Nothing more comes of it. The time of those who wait for the answer begins.
+    /// Records the end of the body, which starts the response timeout.
     pub(super) fn end(&self) {
         self.has_ended.set(true);
         if self.is_awaited.replace(false) {
@@ -79,7 +81,7 @@ impl Upload {
         self.fault.set(Some(fault));
     }
 
-    /// The service has begun to answer. Returns whether the body is still on its way.
+    /// Records that the response has started. Returns true if the upload is still running.
     pub(super) fn answer(&self) -> bool {
         let is_running = self.is_asked.get() && !self.has_ended.get();
         if is_running {
@@ -88,7 +90,8 @@ impl Upload {
         is_running
     }
 
-    /// Since when the service alone is waited for, if nothing was heard of it since then.
+    /// Returns the start of the wait for the upstream: `since` or the last upload progress,
+    /// whichever is later. Returns the current time while the client is being waited for.
     pub(super) fn service_awaited(&self, since: Instant) -> Instant {
         if self.is_awaited.get() {
             return Instant::now();
@@ -96,7 +99,7 @@ impl Upload {
         self.moved.get().map_or(since, |moved| moved.max(since))
     }
 
-    /// Ends when the service alone was waited for so long.
+    /// Completes when the upstream has been waited for longer than the timeout.
     pub(super) async fn rest(&self, longest: Duration) {
         let began = Instant::now();
         loop {
@@ -109,13 +112,13 @@ impl Upload {
     }
 }
 
-/// What a body is, as far as it matters how long it may take.
+/// The class of a body, which selects its timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Document,
-    /// A stream of events, which its reader takes up again wherever it broke off.
+    /// Server-sent events. Clients reconnect and resume after an interruption.
     Events,
-    /// Messages of gRPC, or of a stream of Connect.
+    /// A gRPC or Connect stream.
     Messages,
 }
 
@@ -130,28 +133,28 @@ impl Kind {
     }
 }
 
-/// Ends the wait for the next piece of a body.
+/// Limits the wait for the next frame of a body.
 pub(super) struct BodyTimeout {
     longest: Duration,
     timer: Patience,
-    /// Since when nothing has come.
+    /// Start of the current wait.
     since: Option<Instant>,
     other: Other,
 }
 
-/// The other direction.
+/// State of the opposite direction of the exchange.
 enum Other {
-    /// A request that has no body, or all of it was sent.
+    /// The request has no body, or it has been sent.
     Over,
-    /// A request's body that is still on its way.
+    /// The request body is still being sent.
     Upload(Rc<Upload>),
-    /// The answer to this body, which may not have begun.
+    /// The response to this request body, which may not have started.
     Answer { upload: Rc<Upload>, stream_idle: Duration, rate: Option<MinRate> },
 }
 
 impl BodyTimeout {
-    /// For an answer; `upload` is the request's body when that is still on its way. Zero is for
-    /// ever.
+    /// Creates the timeout of a response body; zero disables it. `upload` is the request body if it
+    /// is still being sent.
     pub(super) fn of_answer(longest: Duration, upload: Option<Rc<Upload>>) -> Option<BodyTimeout> {
         if longest.is_zero() && upload.is_none() {
             return None;
@@ -160,9 +163,11 @@ impl BodyTimeout {
         Some(BodyTimeout::new(or_ever(longest), other))
     }
 
-    /// For a request's body. Before the answer `read` bounds the silence, and the client must not
-    /// fall behind the lowest rate by more than `grace`. A stream may be silent for as long as
-    /// after the answer has begun, and has no lowest rate.
+    /// Creates the timeout of a request body.
+    ///
+    /// Until the response starts, `timeouts.read` limits the idle time, and the client may lag the
+    /// minimum rate by at most `grace`. Afterwards, and always for streams, only
+    /// `timeouts.stream_idle` applies.
     pub(super) fn of_request(
         timeouts: &RouteTimeouts,
         is_stream: bool,
@@ -194,20 +199,20 @@ impl BodyTimeout {
         }
     }
 
-    /// Ready when the next piece has been waited for too long.
+    /// Completes when the timeout has expired.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let since = *self.since.get_or_insert_with(Instant::now);
         loop {
             let until = self.until(since);
             ready!(self.timer.poll(cx, until));
-            // The other direction may have moved since the timer was set.
+            // Activity in the other direction may have extended the deadline.
             if self.until(since) <= until {
                 return Poll::Ready(());
             }
         }
     }
 
-    /// So many bytes have come.
+    /// Records a received frame.
     pub(super) fn advance(&mut self, bytes: u64) {
         let since = self.since.take();
         match &mut self.other {
@@ -224,11 +229,11 @@ fn or_ever(longest: Duration) -> Duration {
     if longest.is_zero() { FOR_EVER } else { longest }
 }
 
-/// The lowest rate of an upload. Waiting puts the client behind, and bytes make up for it, but not
-/// for what comes later: else somebody who has sent a lot could drip for days.
+/// Enforces a minimum upload rate. Waiting adds to the client's lag and received bytes reduce it,
+/// but never below zero: otherwise a large burst would allow trickling for days.
 struct MinRate {
     bytes_per_second: u64,
-    /// How far behind it may be.
+    /// Maximum lag.
     grace: Duration,
     behind: Duration,
 }
@@ -238,12 +243,12 @@ impl MinRate {
         MinRate { bytes_per_second, grace, behind: Duration::ZERO }
     }
 
-    /// How long the next bytes may take.
+    /// Returns the time allowed for the next frame.
     fn left(&self) -> Duration {
         self.grace.saturating_sub(self.behind)
     }
 
-    /// So many bytes came after this wait.
+    /// Records `bytes` that arrived after `waited`.
     fn advance(&mut self, bytes: u64, waited: Duration) {
         let behind = self.behind + waited;
         if !behind.is_zero() {
@@ -258,7 +263,8 @@ mod tests {
     use super::*;
     use jaco_kit::Clock;
 
-    /// How long a client may go on that sends so many bytes each so many seconds, within a day.
+    /// Returns the seconds until a client that sends `bytes` every `each` seconds times out, or
+    /// `None` if it lasts a day.
     fn lasts(bytes: u64, each: u64, before: u64) -> Option<u64> {
         let grace = crate::http::Config::new(Clock::new()).slow_body;
         let mut rate = MinRate::new(RouteTimeouts::default().min_rate, grace);

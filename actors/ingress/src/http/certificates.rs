@@ -1,5 +1,7 @@
-//! Certificates by name, changed while connections run. A client that sends no server name (SNI)
-//! gets the default certificate: of those that are in date, the one whose domain sorts first.
+//! Selects the server certificate by SNI; certificates can be replaced while serving.
+//!
+//! A client without SNI gets the default certificate: the currently valid one whose domain sorts
+//! first.
 
 use super::tickets::Tickets;
 use arc_swap::ArcSwap;
@@ -12,11 +14,11 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
-/// The certificate of a site, parsed.
+/// The parsed certificate of a virtual host.
 #[derive(Clone, Debug)]
 struct Loaded {
     site: Arc<Site>,
-    /// May be of before: better that one than none.
+    /// The previous certificate if the new one failed to load.
     served: Arc<ServedCertificate>,
     key: Arc<CertifiedKey>,
 }
@@ -27,7 +29,7 @@ impl Named for Loaded {
     }
 }
 
-/// What is served now.
+/// The rustls certificate resolver.
 #[derive(Debug)]
 pub(super) struct Certificates {
     loaded: ArcSwap<Names<Loaded>>,
@@ -39,13 +41,14 @@ impl Certificates {
         Certificates { loaded: ArcSwap::default(), clock }
     }
 
-    /// Takes those of a table. What was parsed before is not parsed again.
+    /// Loads the certificates of a table, parsing only those that changed.
     pub(super) fn load(&self, table: &Table) {
         let before = self.loaded.load();
         let mut now: Vec<Loaded> = Vec::new();
         for site in &table.sites {
             let Some(served) = &site.certificate else { continue };
             let (site, served, old) = (site.clone(), served.clone(), before.get(&site.domain));
+            // A new host may share a wildcard certificate with the host before it.
             let same = old.or(now.last()).filter(|old| old.served == served);
             let key = match same {
                 Some(same) => same.key.clone(),
@@ -63,7 +66,7 @@ impl Certificates {
         self.loaded.store(Arc::new(now.into_iter().collect()));
     }
 
-    /// The one for a name of a handshake.
+    /// Returns the certificate for a server name.
     pub(super) fn find(&self, name: &str) -> Option<Arc<CertifiedKey>> {
         self.loaded.load().host(&name.to_ascii_lowercase()).map(|loaded| loaded.key.clone())
     }
@@ -78,12 +81,12 @@ impl Certificates {
         self.loaded.load().iter().find(|loaded| is_in_date(&loaded.key, now)).map(part)
     }
 
-    /// Whether there is one for this site.
+    /// Returns true if a certificate is loaded for exactly this domain.
     pub(super) fn has(&self, domain: &str) -> bool {
         self.loaded.load().get(domain).is_some()
     }
 
-    /// The settings of TLS with this as their resolver.
+    /// Builds the TLS server configuration around this resolver.
     pub(super) fn server(
         self: &Arc<Self>,
         tickets: &Arc<Tickets>,
@@ -109,8 +112,8 @@ impl ResolvesServerCert for Certificates {
     }
 }
 
-/// Whether the leaf is valid at a time in seconds since 1970. It is read each time, since few
-/// clients send no server name.
+/// Returns true if the leaf is valid at `now` (Unix seconds). It is parsed on every call, because
+/// few clients omit SNI.
 fn is_in_date(key: &CertifiedKey, now: i64) -> bool {
     let leaf = key.cert.first().map(|leaf| x509_parser::parse_x509_certificate(leaf));
     let Some(Ok((_, leaf))) = leaf else { return false };

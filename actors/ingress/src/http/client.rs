@@ -1,7 +1,8 @@
-//! A client's bytes before the parser sees them. Silence between requests and within a header is
-//! bounded here, as each has a bound of its own. Headers are held back until they are complete and
-//! found to be clear; in place of one that is not, the parser sees a request of ours, so that its
-//! answer keeps its place after those to earlier requests.
+//! Stream wrapper between an HTTP/1 client and hyper: header and idle timeouts, and framing checks.
+//!
+//! A request head is buffered until it is complete and valid. An invalid head is replaced with a
+//! placeholder request, so that the error response stays in order with the responses to earlier
+//! pipelined requests.
 
 use super::patience::Patience;
 use super::pulse::Pulse;
@@ -20,27 +21,28 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 
-/// The host of the request that stands for one that was not clear.
+/// Host of the placeholder request that replaces an invalid HTTP/1 request.
 pub(super) const STAND_IN: &str = "stand-in.invalid";
-/// How long a client is listened to that was answered before it had asked.
+/// Duration of a lingering close.
 const LINGERS: Duration = Duration::from_secs(2);
-/// What no chunk and no trailer can be.
+/// Bytes that are invalid in both chunks and trailers, injected to make hyper fail the body.
 const POISON: &[u8] = b"\0\r\n\r\n";
 
-/// How long a client may be silent.
+/// Read timeouts of a downstream connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Until a header that has begun is complete, and until the first one is.
+    /// Time to complete a request head. For the first request it includes the wait for the first
+    /// byte.
     pub(super) header: Duration,
     /// Between requests.
     pub(super) idle: Duration,
     pub(super) clock: Clock,
 }
 
-/// Silence after which a connection keeps no buffers.
+/// Idle time after which a connection is parked: its parser and buffers are freed.
 const AWHILE: Duration = Duration::from_millis(200);
 
-/// A connection whose bytes can be waited for without room for them.
+/// A stream that can wait for readability without a buffer.
 pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     /// Ready when there may be something to read.
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()>;
@@ -48,12 +50,12 @@ pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
 
 impl Socket for TcpStream {
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()> {
-        // Who reads then hears of an error.
+        // An error is reported by the following read.
         self.poll_read_ready(cx).map(drop)
     }
 }
 
-/// Only while nothing that was read is left in the session.
+/// Only correct while the TLS session has no buffered input.
 impl Socket for Box<TlsStream<TcpStream>> {
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.get_ref().0.poll_readable(cx)
@@ -65,26 +67,25 @@ pub(super) struct Client<S> {
     stream: S,
     pulse: Arc<Pulse>,
     limits: Limits,
-    /// When the header began that is not complete, or the connection.
+    /// Start of the incomplete head, or of the connection.
     since: Mono,
-    /// When to look whether it was silent for too long.
+    /// Time of the next timeout check.
     until: Instant,
     patience: Patience,
-    /// When it is left, once that has begun.
+    /// Deadline of the lingering close, once it has started.
     leaves: Option<Instant>,
     framing: Framing,
-    /// What the parser may not see yet: the beginning of a header, or what is not clear.
+    /// Bytes withheld from the parser because they are incomplete or invalid.
     held: Vec<u8>,
-    /// What the parser gets next.
+    /// Bytes queued for the parser.
     ready: Vec<u8>,
-    /// The parser was told, or will be by what is ready, that the client was stopped.
+    /// True once the placeholder request or `POISON` has been queued.
     is_told: bool,
-    /// All that was written is out.
     is_flushed: bool,
 }
 
 impl<S> Client<S> {
-    /// The first byte must come as soon as a header must be complete.
+    /// Wraps a stream and starts the header timeout.
     pub(super) fn new(stream: S, pulse: Arc<Pulse>, limits: Limits) -> Client<S> {
         Client {
             stream,
@@ -102,14 +103,14 @@ impl<S> Client<S> {
         }
     }
 
-    /// Whether client and parser owe each other nothing.
+    /// Returns true if no input, request or output is pending.
     fn is_quiet(&self) -> bool {
         let is_empty = self.held.is_empty() && self.ready.is_empty();
         let is_between = self.framing.is_between() && self.pulse.begun() == self.framing.heads();
         is_empty && is_between && self.is_flushed && self.pulse.wrong().is_none()
     }
 
-    /// How long the client has been silent, and how long it may be.
+    /// Returns the elapsed time and the timeout that applies to it.
     fn silence(&self) -> (Duration, Duration) {
         let limits = &self.limits;
         let is_begun = !self.held.is_empty() || self.pulse.begun() == 0;
@@ -118,8 +119,7 @@ impl<S> Client<S> {
         (limits.clock.mono().since(since), longest)
     }
 
-    /// Takes back what a parser that goes has not looked at, and waits as long as a client may be
-    /// silent.
+    /// Parks the connection: takes back the parser's unread input and arms the remaining timeout.
     pub(super) fn rest(&mut self, unread: &[u8]) {
         self.held = Vec::new();
         self.ready = unread.to_vec();
@@ -133,11 +133,12 @@ impl<S> Client<S> {
         self.ready.drain(..count);
     }
 
-    /// Looks at the bytes after `from`, and takes out what the parser may not see yet, or ever.
+    /// Validates the bytes after `from` and removes those that the parser must not see yet.
     fn check(&mut self, buf: &mut ReadBuf<'_>, from: usize) {
         let fresh = &buf.filled()[from..];
         let followed = self.framing.follow(fresh);
         let has_repairs = !self.framing.repairs().is_empty();
+        // Fast path: valid bytes stay in the parser's buffer without a copy.
         if let Ok(good) = followed
             && self.held.is_empty()
             && !has_repairs
@@ -160,6 +161,7 @@ impl<S> Client<S> {
         if followed.is_ok() || self.framing.is_in_header() {
             self.held.extend_from_slice(rest);
         } else {
+            // The head has already been passed on, so a placeholder request is not possible.
             self.is_told = true;
             self.ready.extend_from_slice(POISON);
         }
@@ -167,18 +169,18 @@ impl<S> Client<S> {
         self.hand_over(buf);
     }
 
-    /// Whether all requests before the one that is not clear are answered. Until then one of them
-    /// may turn out to end HTTP, and what came after it was never a request.
+    /// Returns true once all requests before the invalid one have finished. Until then one of them
+    /// may upgrade the connection, in which case the following bytes are not HTTP.
     fn is_due(&self) -> bool {
         let heads = self.framing.heads();
         !self.is_told && self.pulse.running() == 0 && self.pulse.begun() >= heads
     }
 
-    /// Puts a request of ours in place of the one that is not clear. It asks for the same, for the
-    /// log, when that much is.
+    /// Queues the placeholder request. If the request line was valid, its method and target are
+    /// kept for the access log.
     fn stand_in(&mut self) {
         self.is_told = true;
-        // The parser may look for more before it asks for the answer.
+        // Restart the timeout, because hyper may read again before it calls the service.
         self.since = self.limits.clock.mono();
         let mut words = self.held.split(|byte| matches!(byte, b' ' | b'\r'));
         let words = (words.next(), words.next());
@@ -188,7 +190,7 @@ impl<S> Client<S> {
             }
             _ => ("GET".into(), "/".to_owned()),
         };
-        // Those of other forms say the host once more, or that no HTTP follows.
+        // Other target forms would override the placeholder host or start a tunnel.
         let target = if target.starts_with('/') { target.as_str() } else { "/" };
         let is_special = matches!(&*method, "CONNECT" | "TRACE");
         let method = if is_special { "GET" } else { &*method };
@@ -213,7 +215,7 @@ impl<S: AsyncRead + Unpin> Client<S> {
             }
             let is_tunnel = self.pulse.is_tunnel();
             if is_tunnel && !self.held.is_empty() {
-                // It spoke before it was told that it may.
+                // The client sent tunnel data before the upgrade was confirmed.
                 self.ready.append(&mut self.held);
                 continue;
             }
@@ -258,7 +260,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Client<S> {
 }
 
 impl<S: AsyncRead + Unpin> Client<S> {
-    /// Ready when the client has been silent for too long. One that has begun to ask is told so.
+    /// Completes when the header or idle timeout expires. A client with a partial head gets a 408.
     fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             ready!(self.patience.poll(cx, self.until));
@@ -285,11 +287,11 @@ impl<S: AsyncRead + Unpin> Client<S> {
 }
 
 impl<S: Socket> Client<S> {
-    /// Waits for the client without room for what it says. Whether it speaks, in time.
+    /// Waits for input without a buffer. Returns false on timeout.
     pub(super) async fn speaks(&mut self) -> bool {
         poll_fn(|cx| {
             if !self.ready.is_empty() || self.stream.poll_readable(cx).is_ready() {
-                // The parser looks again after a while.
+                // Check again soon if the connection can be parked.
                 self.until = self.until.min(Instant::now() + AWHILE);
                 return Poll::Ready(true);
             }
@@ -315,8 +317,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Client<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// What a client still sends when it was answered early would reset the connection, and with it
-    /// the answer: it is listened to for a while.
+    /// Performs a lingering close in mid-request. Unread input would reset the connection, and the
+    /// client could lose the response.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
         if self.framing.is_between() || self.pulse.is_tunnel() {
@@ -329,7 +331,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Client<S> {
             match Pin::new(&mut self.stream).poll_read(cx, &mut buf) {
                 Poll::Pending => return self.patience.poll(cx, until).map(Ok),
                 Poll::Ready(Ok(())) if !buf.filled().is_empty() => {}
-                // It has heard it, or is gone.
+                // The client has closed the connection.
                 Poll::Ready(_) => return Poll::Ready(Ok(())),
             }
         }

@@ -1,4 +1,5 @@
-//! One client's connection, from its first byte to its last.
+//! Sets up an accepted connection: PROXY header, per-client limits, TLS handshake and protocol
+//! selection.
 
 use super::body::Body;
 use super::counters::count;
@@ -29,14 +30,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 
-/// A fatal alert as a record of TLS (RFC 8446, 5.1 and 6).
+/// A TLS record with a fatal `unrecognized_name` alert (RFC 8446, 5.1 and 6).
 const UNRECOGNIZED_NAME: &[u8] = &[21, 3, 3, 0, 2, 2, 112];
-/// Of TLS, and of an end that both sides agree on.
+/// Timeout of the TLS handshake, and of the GOAWAY exchange on an idle connection.
 pub(super) const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How long those are waited for at the end who are about to ask for something, or seem so.
+/// Time during shutdown in which an open connection may still start a request.
 const SILENT: Duration = Duration::from_secs(1);
 
-/// What all requests of a connection have in common.
+/// Properties of a downstream connection, shared by all its requests.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) client: SocketAddr,
@@ -47,10 +48,10 @@ pub(super) struct Peer {
     default_domain: Option<Box<str>>,
     /// `None` without TLS.
     pub(super) tls: Option<Tls>,
-    /// Whether a proxy or a balancer in front opened the connection.
+    /// True if a trusted proxy or a PROXY protocol balancer opened the connection.
     is_proxy: bool,
     pub(super) pulse: Arc<Pulse>,
-    /// What services were told last.
+    /// Forwarding headers of the last request.
     pub(super) told: RefCell<Option<Told>>,
 }
 
@@ -79,7 +80,7 @@ impl Peer {
     }
 }
 
-/// What client and proxy agreed on in the TLS handshake, for the log.
+/// Negotiated TLS parameters, for the access log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tls {
     pub(super) version: &'static str,
@@ -97,8 +98,7 @@ impl Tls {
     }
 }
 
-/// A connection that may ask. What is large is in boxes, so that one on which nothing happens
-/// holds no room for what it did at its beginning.
+/// A connection that is ready for requests.
 enum Ready {
     Http1(TcpStream, Peer),
     Http2(TcpStream, Peer),
@@ -113,6 +113,7 @@ pub(super) async fn serve(
     kind: ListenKind,
     place: Place,
 ) {
+    // Each stage is boxed, so that an idle connection does not keep the memory of the handshake.
     match Box::pin(welcome(&worker, stream, from, kind, place)).await {
         None => {}
         Some(Ready::Http1(stream, peer)) => Box::pin(http1::serve(worker, stream, peer)).await,
@@ -127,7 +128,8 @@ pub(super) async fn serve(
     }
 }
 
-/// From the first byte to the first request. `None` when there is none to be had.
+/// Prepares a connection for its first request. Returns `None` if it was rejected, failed or was
+/// passed through.
 async fn welcome(
     worker: &Worker,
     mut stream: TcpStream,
@@ -146,6 +148,7 @@ async fn welcome(
     let is_trusted = pipeline::contains(&config.trusted_proxies, address);
     let is_proxy = is_balancer || is_trusted;
     let mut seat = None;
+    // A trusted proxy carries many clients, so per-client limits do not apply to it.
     if !is_trusted {
         seat = worker.shared.crowd.seat(address);
         if seat.is_none() {
@@ -162,10 +165,10 @@ async fn welcome(
         return None;
     };
     if kind == ListenKind::Http {
-        // As long as the header of a request may take to begin.
         let is_http2 = in_time(worker, config.header_timeout, preface::is_http2(&stream));
         let is_http2 = is_http2.await?.ok()?;
-        // The preface of HTTP/2 counts as a TLS handshake does: gRPC clients connect early.
+        // The HTTP/2 preface releases the handshake permit, because gRPC clients connect long
+        // before their first request.
         let pulse = Arc::new(Pulse::new(place, seat, young.filter(|_| !is_http2)));
         let peer = Peer::new(ends, is_proxy, pulse);
         let ready = if is_http2 { Ready::Http2 } else { Ready::Http1 };
@@ -191,7 +194,7 @@ async fn welcome(
     Some(Ready::Https(Box::new(stream), peer))
 }
 
-/// What comes within so long, and not much after the end has begun.
+/// Runs a future with a timeout. During shutdown it gets at most `SHUTDOWN_GRACE` more.
 async fn in_time<T>(
     worker: &Worker,
     longest: Duration,
@@ -207,7 +210,7 @@ async fn in_time<T>(
     }
 }
 
-/// Returns at the end unless a request runs.
+/// Completes after the shutdown grace period, or never if a request is active then.
 pub(super) async fn silence(pulse: &Pulse) {
     tokio::time::sleep(SILENT).await;
     if pulse.running() > 0 {
@@ -219,12 +222,13 @@ async fn turn(seat: Option<&Seat>) -> Option<Young> {
     Some(seat?.young().await)
 }
 
-/// The connection ends with a reset when it is dropped, and leaves nothing behind.
+/// Makes the socket close with RST, which leaves no `TIME_WAIT` state.
 fn reset(stream: &TcpStream) {
     let _ = socket2::SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }
 
-/// Who talks to whom: a load balancer in front must say it, nobody else can.
+/// Returns the client and local addresses. Configured load balancers must send a PROXY header; it
+/// is not read from anyone else.
 async fn ends(
     worker: &Worker,
     stream: &mut TcpStream,
@@ -240,8 +244,8 @@ async fn ends(
     Ok(told.ok_or(io::ErrorKind::TimedOut)??.unwrap_or(own))
 }
 
-/// A name we have no certificate for is told so by an alert: no other one would be right. A client
-/// that sends no name gets the default certificate, whose domain is returned.
+/// Completes the TLS handshake, or sends an alert if no certificate matches the server name. Also
+/// returns the domain of the default certificate if the client sent no SNI.
 async fn handshake(
     worker: &Worker,
     start: StartHandshake<TcpStream>,
@@ -263,7 +267,7 @@ async fn handshake(
     Ok((start.into_stream(worker.tls.clone()).await?, default_domain))
 }
 
-/// Answers one request, and says which one is the last.
+/// Serves one request and decides if it is the last on its connection.
 pub(super) async fn answer(
     worker: Rc<Worker>,
     peer: Rc<Peer>,
@@ -275,7 +279,7 @@ pub(super) async fn answer(
     let shared = &worker.shared;
     let is_last = peer.pulse.begun() >= most
         || shared.health() == Health::Draining
-        // Others wait for the place.
+        // Free the permit for clients that wait in the accept queue.
         || shared.crowd.is_full();
     if is_last && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         headers::set(response.headers_mut(), CONNECTION, "close");
@@ -283,8 +287,8 @@ pub(super) async fn answer(
         peer.pulse.end();
     }
     if !is_http1 && let Some(id) = response.headers_mut().get_mut(headers::X_REQUEST_ID) {
-        // In the table of header compression, ids would drive out what comes again, and each new
-        // one would be compared with all of them.
+        // Keep unique ids out of the HPACK table, where they would evict reusable entries and slow
+        // down lookups.
         id.set_sensitive(true);
     }
     Ok(response)

@@ -1,33 +1,35 @@
-//! What the proxy did, for status pages and metrics.
+//! Proxy-wide event counters for status pages and metrics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 
-/// How often things happened since the start.
+/// A snapshot of the counters, cumulative since startup unless they are gauges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Connections accepted.
     pub connections: u64,
-    /// Requests begun.
+    /// Requests started.
     pub requests: u64,
-    /// Requests that the proxy answered itself with status 400 or more.
+    /// Local replies with status 400 or above.
     pub refused: u64,
-    /// Tries after the first.
+    /// Attempts after the first.
     pub retries: u64,
     /// TLS handshakes that failed.
     pub handshakes_failed: u64,
     /// Connections of a load balancer that did not begin with a PROXY header.
+    //~ no_proxy_header
     pub unproxied: u64,
-    /// Connections of a client that had too many.
+    /// Connections rejected by a per-client limit.
+    //~ over_client_limit
     pub crowded: u64,
-    /// HTTP/2 connections cut off for their frames.
+    /// HTTP/2 connections closed for frame floods.
     pub floods: u64,
     /// Connections that are open.
     pub open: u64,
-    /// Requests under way.
+    /// Requests in flight.
     pub active: u64,
-    /// Tables that were put in use.
+    /// Routing table updates.
     pub swaps: u64,
 }
 
@@ -39,7 +41,9 @@ pub(super) struct Counters {
     pub(super) refused: AtomicU64,
     pub(super) retries: AtomicU64,
     pub(super) handshakes_failed: AtomicU64,
+    //~ no_proxy_header
     pub(super) unproxied: AtomicU64,
+    //~ over_client_limit
     pub(super) crowded: AtomicU64,
     pub(super) floods: AtomicU64,
     pub(super) open: AtomicU64,
@@ -47,18 +51,15 @@ pub(super) struct Counters {
     pub(super) swaps: AtomicU64,
 }
 
-/// Counts one.
 pub(super) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Counts one less.
 pub(super) fn uncount(counter: &AtomicU64) {
     counter.fetch_sub(1, Ordering::Relaxed);
 }
 
-/// How often the proxy answered by itself, by reason. A reason is known after its first time, so
-/// that the lock is rarely waited for.
+/// Counts of rejected requests by reason. Only the first use of a reason takes the write lock.
 #[derive(Debug, Default)]
 pub(super) struct Rejections(RwLock<BTreeMap<&'static str, AtomicU64>>);
 

@@ -1,6 +1,7 @@
-//! How many connections are open, and whose. A node that is full leaves newcomers in the kernel's
-//! queue; a client that has too many loses the next one; those of one client that have not asked
-//! for anything yet wait for each other.
+//! Limits on open connections: per node, per client, and per client during the handshake.
+//!
+//! At the node limit, new connections wait in the accept queue. At the client limit they are reset.
+//! At the handshake limit they wait for the client's earlier connections.
 
 use jaco_ingress_core::request::fields::client_network;
 use jaco_kit_core::Mono;
@@ -10,15 +11,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bounds of open connections.
+/// Limits on open connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Of this node.
+    /// Limit for the whole node.
     pub node: usize,
-    /// Of one client: an IPv4 address, or a /64 of IPv6. Trusted proxies have no such bound. Zero
-    /// is a quarter of the node's and at least 512, since hundreds may share one address.
+    /// Limit per IPv4 address or IPv6 /64; trusted proxies are exempt. Zero selects a quarter of
+    /// the node limit but at least 512, because hundreds of users may share an address.
     pub client: usize,
-    /// Of one client before the TLS handshake is complete or the first request has come.
+    /// Limit per client on connections that have neither completed TLS nor sent a request.
+    //~ handshakes
     pub young: usize,
 }
 
@@ -34,18 +36,18 @@ impl Limits {
     }
 }
 
-/// Connections of one client, also on a node that takes few.
+/// Lower bound of the default per-client limit.
 const FEWEST: usize = 512;
-/// Time between two log lines about refused clients: there may be thousands.
+/// Minimum interval between log lines about rejected clients, of which there may be thousands.
 const REFUSALS_LOGGED_EVERY: Duration = Duration::from_secs(60);
 
-/// Everybody who is connected.
+/// Issues the permits for downstream connections.
 #[derive(Debug)]
 pub(super) struct Crowd {
     limits: Limits,
     node: Arc<Semaphore>,
     clients: Mutex<BTreeMap<IpAddr, Group>>,
-    /// Time of the last log line about a refused client.
+    /// Time of the last log line about a rejected client.
     refusal_logged: Mutex<Option<Mono>>,
 }
 
@@ -55,13 +57,13 @@ struct Group {
     young: Arc<Semaphore>,
 }
 
-/// One connection of the node.
+/// Counts a connection against the node limit until dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// One connection of a client.
+/// Counts a connection against its client's limit until dropped.
 #[derive(Debug)]
 pub(super) struct Seat {
     crowd: Arc<Crowd>,
@@ -69,7 +71,7 @@ pub(super) struct Seat {
     young: Arc<Semaphore>,
 }
 
-/// A connection's turn to begin.
+/// Counts a connection against its client's handshake limit until dropped.
 #[derive(Debug)]
 pub(super) struct Young {
     _permit: Option<OwnedSemaphorePermit>,
@@ -81,29 +83,30 @@ impl Crowd {
         Crowd { limits, node, clients: Mutex::default(), refusal_logged: Mutex::default() }
     }
 
-    /// Returns when the node has room for one more.
+    /// Waits until the node is below its limit, without reserving a permit.
     pub(super) async fn room(&self) {
-        // It is never closed.
+        // The semaphore is never closed.
         drop(self.node.acquire().await);
     }
 
-    /// A place for a connection that was accepted. Several threads may have seen the same room, so
-    /// a few get one that is not counted.
+    /// Returns the permit for an accepted connection.
+    ///
+    /// Several workers may see the same free permit and each accept a connection. Those that lose
+    /// the race get an empty permit, so the limit can be exceeded slightly.
     pub(super) fn place(&self) -> Place {
         Place { _permit: self.node.clone().try_acquire_owned().ok() }
     }
 
-    /// Whether there is no room for another one.
     pub(super) fn is_full(&self) -> bool {
         self.node.available_permits() == 0
     }
 
-    /// Whether nobody is connected, once nothing is accepted any more.
+    /// Returns true if no node permit is held.
     pub(super) fn is_gone(&self) -> bool {
         self.node.available_permits() == places(self.limits)
     }
 
-    /// A seat for one more connection of a client; `None` when it has too many.
+    /// Returns a permit, or `None` if the client is at its limit.
     pub(super) fn seat(self: &Arc<Crowd>, client: IpAddr) -> Option<Seat> {
         let client = client_network(client);
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
@@ -118,7 +121,7 @@ impl Crowd {
         Some(Seat { crowd: self.clone(), client, young: group.young.clone() })
     }
 
-    /// Logs that a client got no seat, unless a line of the last minute says so of anybody.
+    /// Logs a rejected client, at most once per minute for all clients together.
     pub(super) fn log_refusal(&self, now: Mono, client: IpAddr) {
         if self.is_refusal_due(now) {
             tracing::warn!(
@@ -141,7 +144,7 @@ impl Crowd {
 }
 
 impl Seat {
-    /// Waits for others of the client that have not got far either.
+    /// Waits until the client is below its handshake limit.
     pub(super) async fn young(&self) -> Young {
         Young { _permit: self.young.clone().acquire_owned().await.ok() }
     }

@@ -1,4 +1,4 @@
-//! The proxy's threads, and how others talk to them.
+//! Starts the proxy's worker threads and applies the effects of the ingress core to them.
 
 use super::access::Access;
 use super::auth::Passwords;
@@ -31,52 +31,49 @@ use tokio::sync::{mpsc, watch};
 /// More than the 600 s of Google's load balancers, which cannot be changed.
 const PROXY_IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 
-/// What the proxy is told once.
+/// Settings of the proxy, fixed at startup.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Threads, at least one.
+    /// Number of worker threads, at least one.
     pub workers: usize,
-    /// The process's clock.
     pub clock: Clock,
-    /// Hosts under which load balancers ask for the health of this node, lower case.
+    /// Lower-case hostnames under which the health endpoint is served.
     pub names: Vec<String>,
-    /// Whose word about the client's address is taken.
+    /// Proxies whose forwarding headers are trusted.
     pub trusted_proxies: Vec<IpNet>,
-    /// Who must say by a PROXY header who asks.
+    /// Load balancers that must send a PROXY protocol header.
     pub proxy_protocol: Vec<IpNet>,
-    /// Which requests are logged when the route does not say.
+    /// Access log mode for routes that do not set one.
     pub access_log: AccessLog,
-    /// A file for them; without one they go to the daemon's log.
+    /// `None` writes the access log to the daemon's log.
     pub access_log_file: Option<PathBuf>,
-    /// Wait for a request's header once it has begun, and for the first one.
+    /// Time to complete a request head, and to start the first request.
     pub header_timeout: Duration,
-    /// Keys the cookies that keep clients at their replicas; the same on all nodes.
+    /// Key for sticky session cookies. It must be equal on all nodes.
     pub cookie_key: [u8; 32],
-    /// Life of a connection without a request.
+    /// Maximum time between two requests on a connection.
     pub idle_timeout: Duration,
-    /// The same for connections from `trusted_proxies` and `proxy_protocol`. Balancers reuse a
-    /// connection until their own timeout, and answer 502 when it was closed before.
+    /// Idle timeout for connections from `trusted_proxies` and `proxy_protocol`. Load balancers
+    /// reuse a connection until their own timeout, and respond with 502 if it was closed earlier.
     pub proxy_idle_timeout: Duration,
-    /// Life of a connection whose client takes nothing of what is sent.
+    /// Time after which a client that accepts no data is disconnected (`TCP_USER_TIMEOUT`).
     pub stalled: Duration,
-    /// Connections at a time.
     pub connections: crowd::Limits,
-    /// Requests of one connection; after the last it is closed.
+    /// Number of requests after which a connection is closed.
     pub requests_per_connection: u64,
-    /// How far a request's body may fall behind the lowest rate of its route: long enough for a
-    /// script that says little, short enough for who means to hold connections by drips.
+    /// Maximum lag of a request body behind its route's minimum rate. It tolerates scripts with
+    /// sparse output but ends slow POST attacks.
     pub slow_body: Duration,
-    /// How long a replica may leave a client unanswered that waits for 100; then its body is read.
+    /// Time to wait for an upstream's `100 Continue` before sending the body anyway.
     pub replica_thinks: Duration,
-    /// Who may vouch for replicas whose certificates are checked; `None` for those that the host
-    /// trusts.
+    /// Root certificates for verifying upstreams; `None` uses the system's trust store.
     pub upstream_roots: Option<rustls::RootCertStore>,
     /// The balancer that takes over TLS connections for a service that publishes port 443.
     pub passthrough: Option<L4>,
 }
 
 impl Config {
-    /// The defaults of a node.
+    /// Returns the default settings.
     pub fn new(clock: Clock) -> Config {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Config {
@@ -102,61 +99,59 @@ impl Config {
     }
 }
 
-/// Why the proxy could not start.
+/// An error from starting the proxy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system gives no thread, event loop or randomness.
+    /// Creating a thread or runtime, or reading random bytes, failed.
     #[error("cannot start the proxy")]
     System(#[from] io::Error),
-    /// The TLS library refuses the settings.
+    /// rustls rejected the configuration.
     #[error("cannot set TLS up")]
     Tls(#[from] rustls::Error),
 }
 
-/// What load balancers in front are told.
+/// The status that the health endpoint reports to load balancers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Health {
-    /// Nothing was served yet.
+    /// No routing table has arrived yet.
     Starting,
-    /// Serves.
     Ready,
-    /// About to end.
+    /// The proxy is shutting down.
     Draining,
 }
 
-/// How near the end is.
+/// The stage of graceful shutdown.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Phase {
-    /// Not in sight.
     Serving,
-    /// Everything is served, and everybody is asked to go.
+    /// New connections are still served, but clients are asked to disconnect.
     Draining,
-    /// Nothing new is accepted; what runs has so long.
+    /// The listeners are closed. Active requests have this long to finish.
     Stopping(Duration),
 }
 
 impl Phase {
-    /// Returns when nothing new is accepted any more.
+    /// Completes when the proxy stops accepting connections.
     pub(super) async fn stopping(mut phase: watch::Receiver<Phase>) {
-        // Without a handle that could say more it is the end as well.
+        // An error means that all handles were dropped, which also stops the proxy.
         let _ = phase.wait_for(|phase| matches!(phase, Phase::Stopping(_))).await;
     }
 
-    /// Returns when clients are to go.
+    /// Completes when the proxy starts draining or stopping.
     pub(super) async fn draining(mut phase: watch::Receiver<Phase>) {
         let _ = phase.wait_for(|phase| !matches!(phase, Phase::Serving)).await;
     }
 }
 
-/// What all workers share.
+/// State shared by all workers.
 pub(super) struct Shared {
     pub(super) config: Config,
     pub(super) table: ArcSwap<Table>,
     pub(super) certificates: Arc<Certificates>,
     pub(super) tickets: Arc<Tickets>,
     pub(super) counters: Counters,
-    /// Requests for what has no route.
+    /// Metrics of requests that matched no route.
     pub(super) strangers: Requests,
     pub(super) rejections: Rejections,
     pub(super) access: Access,
@@ -181,18 +176,18 @@ impl Shared {
     }
 }
 
-/// The proxy, before it runs.
+/// Entry point for starting the proxy.
 #[derive(Debug)]
 pub struct Driver;
 
-/// A running proxy. Cloning shares it; when the last clone goes its sockets close.
+/// A cloneable handle to a running proxy. Dropping the last clone closes the sockets.
 #[derive(Clone)]
 pub struct DriverHandle {
     shared: Arc<Shared>,
     workers: Vec<mpsc::UnboundedSender<Order>>,
     /// Sockets in use; the workers have duplicates.
     open: Arc<Mutex<BTreeMap<ListenKey, TcpListener>>>,
-    /// Sockets from before.
+    /// Inherited sockets that are not in use yet.
     adopted: Arc<Mutex<BTreeMap<ListenKey, TcpListener>>>,
     deliver: Arc<Mutex<dyn Fn(Input) + Send>>,
     phase: Arc<watch::Sender<Phase>>,
@@ -202,7 +197,8 @@ impl Driver {
     /// Starts the threads. Inputs go to `deliver`, which must not block.
     ///
     /// # Errors
-    /// When the system gives no thread, event loop or randomness.
+    /// Fails if a thread, a runtime or the TLS configuration cannot be created, or randomness is
+    /// unavailable.
     pub fn spawn(
         config: Config,
         deliver: impl Fn(Input) + Send + 'static,
@@ -249,8 +245,9 @@ impl Driver {
 }
 
 impl DriverHandle {
-    /// Carries out one order. New tables are in use at once; a `Listen` for HTTP or HTTPS is
-    /// answered by one input before this returns. Published ports are not this driver's.
+    /// Performs an effect. A new table applies immediately, and the result of a `Listen` is
+    /// delivered before this returns. Effects for published ports are ignored; they belong to
+    /// [`crate::L4`].
     pub fn run(&self, effect: Effect) {
         match effect {
             Effect::Serve(table) => self.serve(table),
@@ -268,6 +265,7 @@ impl DriverHandle {
     }
 
     fn serve(&self, table: Arc<Table>) {
+        // Load the certificates first, so that no new route is visible without its certificate.
         self.shared.certificates.load(&table);
         self.shared.tickets.keep(table.ticket_secret.clone());
         self.shared.loads.keep(&table);
@@ -289,6 +287,7 @@ impl DriverHandle {
             Some(listener) => listener,
             None => bind(key.address)?,
         };
+        // Duplicate before sending, so that a failure leaves no worker listening.
         let clones: Vec<_> =
             self.workers.iter().map(|_| listener.try_clone()).collect::<Result<_, _>>()?;
         for (worker, listener) in self.workers.iter().zip(clones) {
@@ -299,8 +298,8 @@ impl DriverHandle {
         Ok(())
     }
 
-    /// A socket that listened before this process did. It is used once it is asked for, instead of
-    /// one of our own; until then what comes to it waits in the kernel.
+    /// Registers an inherited socket, which a later `Listen` uses instead of binding. Until then,
+    /// connections wait in its accept queue.
     pub fn adopt(&self, key: ListenKey, listener: TcpListener) {
         if let Err(error) = listener.set_nonblocking(true) {
             return tracing::warn!(%error, "cannot use a socket that was open before");
@@ -308,7 +307,7 @@ impl DriverHandle {
         self.adopted.lock().unwrap_or_else(PoisonError::into_inner).insert(key, listener);
     }
 
-    /// A duplicate of a socket in use, for whoever keeps it beyond this process.
+    /// Duplicates a listening socket, so that it can outlive this process.
     pub fn socket(&self, key: ListenKey) -> Option<OwnedFd> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         Some(open.get(&key)?.try_clone().ok()?.into())
@@ -325,41 +324,42 @@ impl DriverHandle {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
     }
 
-    /// The site that serves a host now: of that name, else of its wildcard, else that of
-    /// any host.
+    /// Returns the virtual host that serves `host`: the exact name, its wildcard or the catch-all.
+    //~ virtual_host
     pub fn site(&self, host: &str) -> Option<Arc<Site>> {
         self.shared.table.load().site(host).cloned()
     }
 
-    /// What is served from now.
+    /// Returns the current routing table.
     pub fn table(&self) -> Arc<Table> {
         self.shared.table.load_full()
     }
 
-    /// Where a socket really is open: the port of one that was asked for as port 0.
+    /// Returns the bound address of a socket, which differs from the key for port 0.
     pub fn address(&self, key: ListenKey) -> Option<SocketAddr> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.get(&key).and_then(|listener| listener.local_addr().ok())
     }
 
-    /// What reads all that it counts.
+    /// Returns a reader of all statistics.
+    //~ stats_reader
     pub fn meters(&self) -> Meters {
         Meters(self.shared.clone())
     }
 
-    /// What it did so far.
+    /// Returns the proxy-wide counters.
     pub fn counts(&self) -> Counts {
         self.shared.counters.counts()
     }
 
-    /// Whether clients can come here: there is a route, and a socket.
+    /// Returns true if the proxy has a route and an open socket.
     pub fn serves(&self) -> bool {
         let is_open = !self.open.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
         is_open && !self.shared.table.load().sites.is_empty()
     }
 
-    /// From now on load balancers in front and clients are told to go elsewhere: by the health, by
-    /// `Connection: close`, by GOAWAY. Everything is served still, also what is new.
+    /// Directs traffic away through the health endpoint, `Connection: close` and GOAWAY. New
+    /// connections are still served.
     pub fn drain(&self) {
         self.shared.set_health(Health::Draining);
         self.phase.send_if_modified(|phase| {
@@ -371,12 +371,13 @@ impl DriverHandle {
         });
     }
 
-    /// Accepts nothing more, ends tunnels and streams of events, lets running requests end for so
-    /// long, and returns when all threads are done.
+    /// Closes the listeners, ends tunnels and event streams, and gives active requests `within` to
+    /// finish. Returns when all workers have exited.
     pub async fn stop(&self, within: Duration) {
         self.shared.set_health(Health::Draining);
         self.phase.send_replace(Phase::Stopping(within));
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        // Each worker holds a receiver until it exits.
         self.phase.closed().await;
     }
 }
@@ -394,7 +395,8 @@ fn is_ours(key: &ListenKey) -> bool {
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let domain = socket2::Domain::for_address(address);
     let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
-    // So that a restart need not wait for old connections. It lets nobody else in.
+    // Allows binding while old connections are in `TIME_WAIT`. Unlike `SO_REUSEPORT`, it does not
+    // share the port.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;

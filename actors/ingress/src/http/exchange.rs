@@ -1,4 +1,4 @@
-//! One request and its answer between the proxy and the replicas, with what is tried again.
+//! Sends a request upstream: picks a replica, takes a connection and retries failed attempts.
 
 use super::answer::Refusal;
 use super::body::{Body, Fault};
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What a request needs besides itself.
+/// The context shared by all attempts of one request.
 pub(super) struct Errand<'a> {
     pub(super) worker: &'a Rc<Worker>,
     pub(super) known: &'a Known,
@@ -42,11 +42,10 @@ pub(super) struct Errand<'a> {
     pub(super) affinity: u64,
     pub(super) wanted: Option<usize>,
     pub(super) upload: Rc<Upload>,
-    /// What stands beside the headers.
+    /// Pre-encoded forwarding headers that are not in the header map.
     pub(super) said: Option<Said>,
-    /// The client waits to be asked for the body, and a replica may think about that for so long.
+    /// The wait for `100 Continue`, if the client expects it.
     pub(super) thinks: Option<Duration>,
-    /// How often a replica was tried.
     pub(super) attempts: Cell<u32>,
 }
 
@@ -56,28 +55,27 @@ impl Errand<'_> {
     }
 }
 
-/// An answer, and what must be kept until its end.
+/// An upstream response, with the guards to hold until its body ends.
 pub(super) struct Answered {
     pub(super) response: Response<Body>,
-    /// Which endpoint of the service.
+    /// Index of the endpoint that responded.
     pub(super) at: usize,
     pub(super) running: Running,
-    /// The replica's connection, when it speaks something else from here.
+    /// The upstream connection after `101 Switching Protocols`.
     pub(super) switched: Option<Wire>,
-    /// Goes with the answer.
     pub(super) unasked: Option<Unasked>,
 }
 
-/// A request that is sent once, or several times.
+/// A request that can be sent again as long as its body is unread.
 struct Parcel {
     parts: Parts,
-    /// `None` when somebody has begun to read it.
+    /// `None` once an attempt has started reading the body.
     body: Option<Body>,
-    /// Whether a second one does no harm (RFC 9110, 9.2.1), and costs nothing.
+    /// True for a safe method (RFC 9110, 9.2.1) without a body or upgrade.
     is_safe: bool,
 }
 
-/// Finds a replica that answers.
+/// Tries replicas until one responds or the retry policy gives up.
 pub(super) async fn run(
     errand: &Errand<'_>,
     request: Request<Body>,
@@ -118,6 +116,7 @@ pub(super) async fn run(
             Err(Failed::Unsent | Failed::Refused) => (Tried::Unsent, "upstream_reset"),
             Err(Failed::Lost(reason)) => (Tried::Lost, reason),
         };
+        // A failed upload also fails the attempt, but the upstream is not at fault.
         if let Some(fault) = errand.upload.fault() {
             return Err(blame(fault));
         }
@@ -129,7 +128,8 @@ pub(super) async fn run(
     }
 }
 
-/// A body that is said to be empty is seen to be, since its request is whole without it.
+/// Reads a body of declared length zero to its end. Any error must surface before the head is sent,
+/// because the upstream takes the head alone as a complete request.
 async fn emptied(errand: &Errand<'_>, mut body: Body) -> Result<Body, Refusal> {
     if body.is_end_stream() || body.size_hint().exact() != Some(0) {
         return Ok(body);
@@ -150,7 +150,7 @@ fn blame(fault: Fault) -> Refusal {
     Refusal::new(status, fault.reason())
 }
 
-/// A replica with room for one more request; when all are full, the first that has room again.
+/// Acquires a replica, waiting in the queue if all are at their concurrency limit.
 async fn pick(
     errand: &Errand<'_>,
     tried: &[usize],
@@ -163,7 +163,7 @@ async fn pick(
     let overload = || Refusal::unavailable("overload", 1);
     let place = line.enter().ok_or_else(overload)?;
     loop {
-        // Told from before it looks: what ends between the look and the wait is not missed.
+        // Register before checking, so that a permit released in between is not missed.
         let mut room = pin!(line.room());
         room.as_mut().enable();
         if let Some(found) = look(errand, tried, errand.worker.shared.config.clock.mono())? {
@@ -173,7 +173,7 @@ async fn pick(
     }
 }
 
-/// `None` when all replicas are full.
+/// Acquires a replica without waiting. Returns `None` if all are busy.
 fn look(
     errand: &Errand<'_>,
     tried: &[usize],
@@ -184,7 +184,7 @@ fn look(
             Err(NoReplica::Missing) => return Err(Refusal::no_upstream()),
             Err(NoReplica::Busy) => return Ok(None),
             Ok(at) => {
-                // Else another thread was faster.
+                // Another thread may have taken the last permit; then choose again.
                 if let Some(running) =
                     Running::begin(errand.crew, at, errand.options.max_concurrent)
                 {
@@ -244,7 +244,8 @@ async fn once(errand: &Errand<'_>, at: usize, parcel: &mut Parcel) -> Result<Got
             (tried.map(|reply| (reply, None)), lease.is_reused)
         };
         match tried {
-            // An idle connection was closed under our hands: the next one may be good.
+            // The upstream closed a pooled connection. Taking the next one does not count as a
+            // retry.
             (Err(Failed::Unsent), true) if parcel.body.is_some() => {}
             (reply, is_reused) => {
                 if !is_reused {
@@ -313,8 +314,8 @@ async fn by_http2(
     })
 }
 
-/// Whether a replica says that it has not looked at a request and will not (RFC 9113, 8.7): by a
-/// reset, or by the number of the last one that it has.
+/// Returns true if the upstream guarantees that it did not process the request, by `REFUSED_STREAM`
+/// or by the last stream id of a GOAWAY (RFC 9113, 8.7).
 fn is_refused(error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
     cause.is_some_and(|cause| {
@@ -323,7 +324,7 @@ fn is_refused(error: &hyper::Error) -> bool {
     })
 }
 
-/// Puts the host into the request's target, as HTTP/2 wants it.
+/// Moves `Host` into the URI, from which HTTP/2 takes `:authority`.
 fn address(request: &mut Request<Body>, way: &Way) {
     *request.version_mut() = Version::HTTP_2;
     let host = request.headers_mut().remove(HOST);

@@ -1,7 +1,9 @@
-//! `Expect: 100-continue` (RFC 9110, 10.1.1): the replica decides whether the body is wanted. Until
-//! it has, nothing of it is read, and so the client is told nothing either: the parser says 100 as
-//! soon as a body is read. An HTTP/2 client hears of no interim answer; its body stays unread alike.
-//! Other interim answers of replicas end here.
+//! `Expect: 100-continue` (RFC 9110, 10.1.1): lets the upstream decide if it wants the request
+//! body.
+//!
+//! hyper sends `100 Continue` as soon as a body is polled, so the body stays unread until the
+//! upstream has decided. HTTP/2 clients get no interim response, but their body is held in the same
+//! way. Other interim responses are not forwarded.
 
 use super::answer::Refusal;
 use super::body::Fault;
@@ -13,14 +15,15 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::Sleep;
 
-/// The part of its time that a replica has over HTTP/2, where its 100 is not seen. It is enough to
-/// say no by the header alone.
+/// Shortens the wait for HTTP/2 upstreams, whose `100 Continue` hyper does not report. The
+/// remainder is enough for them to reject a request by its head.
 const UNSEEN: u32 = 10;
 
-/// Whether the client waits to be asked for its body. What it says of it goes when it means nothing.
+/// Returns true if the client waits for `100 Continue`. Removes an `Expect` header that has no
+/// effect.
 ///
 /// # Errors
-/// 417 when it expects what nobody here can give.
+/// Returns a 417 reply for any other expectation.
 pub(super) fn of<B>(request: &mut Request<B>, has_body: bool) -> Result<bool, Refusal> {
     let mut values = request.headers().get_all(EXPECT).iter().peekable();
     if values.peek().is_none() {
@@ -38,25 +41,25 @@ pub(super) fn of<B>(request: &mut Request<B>, has_body: bool) -> Result<bool, Re
     Ok(waits)
 }
 
-/// How long a replica may say nothing of a body. Many do not know of expectations, and wait for it.
+/// Returns the time to wait for `100 Continue`. Many servers ignore `Expect` and wait for the body.
 pub(super) fn patience(longest: Duration, is_http2: bool) -> Duration {
     if is_http2 { longest / UNSEEN } else { longest }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
-    /// The replica has not said anything.
+    /// The upstream has not responded yet.
     #[default]
     Shut,
-    /// The body is wanted, or nothing speaks against it.
+    /// The body may be sent.
     Open,
-    /// There is an answer without it.
+    /// A final response arrived before the body was sent.
     Refused,
-    /// That answer is through.
+    /// That response has ended.
     Over,
 }
 
-/// What stands between a body and the replica that may not want it.
+/// Holds back a request body until an HTTP/2 upstream has had time to reject it.
 #[derive(Debug, Default)]
 pub(super) struct Gate(Mutex<(State, Option<Waker>)>);
 
@@ -77,19 +80,19 @@ impl Gate {
         turns
     }
 
-    /// The replica asks for the body.
+    /// Releases the body, unless a response has already arrived.
     pub(super) fn open(&self) {
         self.turn(State::Shut, State::Open);
     }
 
-    /// The replica has answered. When the body was never asked for it never will be; the connection
-    /// that waits for it must go, as soon as the answer is through.
+    /// Records a final response. If the body is still held, it will never be sent, and the returned
+    /// guard must live until the response ends.
     pub(super) fn answered(self: Arc<Self>) -> Option<Unasked> {
         self.turn(State::Shut, State::Refused).then_some(Unasked(self))
     }
 }
 
-/// An answer to a request whose body was not asked for. Ends the connection with it.
+/// Fails an unsent request body when dropped, which resets its upstream stream.
 #[derive(Debug)]
 pub(super) struct Unasked(Arc<Gate>);
 
@@ -99,22 +102,22 @@ impl Drop for Unasked {
     }
 }
 
-/// A body before the gate.
+/// The body's side of a [`ContinueGate`].
 #[derive(Debug)]
 pub(super) struct Hold {
     gate: Arc<Gate>,
     thinks: Duration,
-    /// Runs from when the header has gone out.
+    /// Starts at the first poll, after the head has been sent.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Hold {
-    /// Opens by itself when the replica has thought for so long.
+    /// Creates a waiter that opens the gate after the timeout.
     pub(super) fn new(gate: Arc<Gate>, thinks: Duration) -> Hold {
         Hold { gate, thinks, timer: None }
     }
 
-    /// Ready when the body may go on.
+    /// Completes when the body may be sent.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Fault>> {
         let state = {
             let mut inner = self.gate.lock();

@@ -1,4 +1,4 @@
-//! A request made one for a replica, and the replica's answer made one for the client.
+//! Rewrites a request for its upstream, and the upstream's response for the client.
 
 use super::answer::Refusal;
 use super::body::Body;
@@ -34,17 +34,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// What of a request matters to its answer.
+/// Values from the request that affect its response.
 #[derive(Clone, Copy)]
 struct Ask {
-    /// The replica that the client's cookie names.
+    /// Index of the replica named by the sticky cookie.
     wanted: Option<usize>,
     takes_gzip: bool,
     deadline: Option<Instant>,
 }
 
 impl Visit {
-    /// Lets a replica answer.
+    /// Proxies the request to a replica of the route's service.
     pub(super) async fn forward(
         &mut self,
         known: &Known,
@@ -58,9 +58,11 @@ impl Visit {
         let crew = self.crew(known).await.ok_or_else(Refusal::no_upstream)?;
         let is_http2 = match target.protocol {
             UpstreamProtocol::H2c | UpstreamProtocol::Grpc => true,
+            // gRPC needs HTTP/2 even if the route does not declare it.
             UpstreamProtocol::Http | UpstreamProtocol::Https => self.asked.is_grpc,
         };
         self.asked.is_grpc |= target.protocol == UpstreamProtocol::Grpc;
+        // Read the client's headers before they are rewritten.
         let affinity = self.affinity(&options.lb.policy, request.headers());
         let ask = self.ask(options, &crew, request.headers());
         let (upgrade, said) = self.prepare(route, &mut request, path, is_http2)?;
@@ -106,18 +108,19 @@ impl Visit {
         self.relay(route, answered, upgrade, &crew, ask)
     }
 
-    /// The replicas of a route, after the wait for a successor if there is none.
+    /// Returns the route's upstreams, first waiting if the only replica is being replaced.
     async fn crew(&self, known: &Known) -> Option<Rc<Crew>> {
         let crew = known.crew(&self.table, self.shared())?;
         if !crew.awaits_successor() {
             return Some(crew);
         }
+        // The request's own table never changes, so poll the current one.
         let newest = || known.crew(&self.shared().table.load(), self.shared());
         hold_while(|| newest().is_some_and(|crew| crew.awaits_successor())).await;
         newest()
     }
 
-    /// A request whose body keeps to what the route allows.
+    /// Applies the route's size limit and timeouts to the request body.
     fn held_to(
         &self,
         options: &RouteOptions,
@@ -145,14 +148,15 @@ impl Visit {
         }
     }
 
-    /// When the whole request must be over. What was upgraded is no request any more.
+    /// Returns the deadline of the whole request. It does not apply to upgraded connections.
     fn deadline(&self, options: &RouteOptions) -> Option<Instant> {
         let longest = Some(options.timeouts.request.std()).filter(|longest| !longest.is_zero())?;
         let passed = self.shared().config.clock.mono().since(self.began);
         Some(Instant::now() + longest.saturating_sub(passed))
     }
 
-    /// The name in the handshake is the Host that the service sees.
+    /// Returns the TLS parameters of an HTTPS upstream. The server name is the route's literal
+    /// `Host`, or else the requested host.
     fn tls(&self, route: &Route, target: &RouteTarget) -> Option<Arc<Tls>> {
         if target.protocol != UpstreamProtocol::Https {
             return None;
@@ -164,8 +168,8 @@ impl Visit {
         Some(Arc::new(Tls { name, is_checked: target.verify }))
     }
 
-    /// What keeps a client at its replica, as far as the policy asks for it. A client without the
-    /// header is known by its address.
+    /// Returns the hash key for hashing policies. A missing header falls back to the client
+    /// address.
     fn affinity(&self, policy: &LbPolicy, headers: &HeaderMap) -> u64 {
         let by_address = || match self.client {
             IpAddr::V4(address) => fnv(address.octets(), 0),
@@ -181,7 +185,7 @@ impl Visit {
         }
     }
 
-    /// Makes the request one for the replica.
+    /// Rewrites the headers and the target for the upstream.
     fn prepare(
         &self,
         route: &Route,
@@ -190,10 +194,11 @@ impl Visit {
         is_http2: bool,
     ) -> Result<(Option<Upgrade>, Option<Said>), Refusal> {
         let options = &route.spec.options;
+        // This reads hop-by-hop headers, so it must run before they are stripped.
         let upgrade = Upgrade::take(request, is_http2)?;
         let fields = request.headers_mut();
         headers::strip_hop(fields);
-        // The length of what comes is known from the parser; it is written anew.
+        // The length is regenerated from the parsed body.
         fields.remove(CONTENT_LENGTH);
         if let Some(te) = fields.remove(header::TE)
             && te.to_str().is_ok_and(|te| te.contains("trailers"))
@@ -212,6 +217,7 @@ impl Visit {
             _ => {}
         }
         let origin = self.origin();
+        // Header rules and the HTTP/2 client need all headers in the map.
         let is_apart = !is_http2 && options.request_headers == HeaderRules::default();
         let said = headers::forwarded(fields, &origin, &self.asked.id, &self.peer.told, is_apart);
         let prefix = &route.spec.path;
@@ -231,7 +237,7 @@ impl Visit {
         Ok((upgrade, said))
     }
 
-    /// Makes the replica's answer one for the client.
+    /// Rewrites the upstream response for the client, and starts the tunnel after an upgrade.
     fn relay(
         &self,
         route: &Route,
@@ -245,6 +251,7 @@ impl Visit {
         let is_switch = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let kind = Kind::of(response.headers());
         headers::strip_hop(response.headers_mut());
+        // The upstream's alternative services do not apply to the proxy's address.
         response.headers_mut().remove(header::ALT_SVC);
         headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
         if let Some(seconds) = options.hsts.filter(|_| self.entry.is_https) {
@@ -282,6 +289,7 @@ impl Visit {
             });
             return Ok(response.map(|_| Body::own("")));
         }
+        // Event streams never finish, so they are ended at shutdown and the client reconnects.
         let phase = (kind == Kind::Events).then(|| self.worker.phase.clone());
         let timeouts = &options.timeouts;
         let idle = if kind == Kind::Document { timeouts.read } else { timeouts.stream_idle };
@@ -295,7 +303,7 @@ impl Visit {
     }
 }
 
-/// The replica that the client's cookie names.
+/// Returns the index of the replica named by the sticky cookie.
 fn wanted(options: &RouteOptions, crew: &Crew, headers: &HeaderMap) -> Option<usize> {
     let sticky = options.sticky.as_ref()?;
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());

@@ -1,4 +1,5 @@
-//! What can stop a request of a known route before it reaches a replica.
+//! Checks that can stop a routed request: methods, HTTPS redirect, IP lists, rate limit, basic
+//! auth, maintenance, redirects and body size.
 
 use super::answer::Refusal;
 use super::headers;
@@ -13,10 +14,10 @@ use jaco_model::spec::{RateKey, TlsMode};
 use std::sync::PoisonError;
 
 impl Visit {
-    /// Refuses methods that the route does not take.
+    /// Rejects methods that the route does not allow.
     pub(super) fn check_method(&self, route: &Route) -> Result<(), Refusal> {
         let methods = &route.spec.options.methods;
-        // HTTP/2 asks for a WebSocket by CONNECT, HTTP/1.1 by GET (RFC 8441, 4).
+        // A WebSocket handshake uses CONNECT in HTTP/2 but GET in HTTP/1.1 (RFC 8441, 4).
         let method = if self.method == Method::CONNECT { &Method::GET } else { &self.method };
         if methods.is_empty() || methods.contains(method.as_str()) {
             return Ok(());
@@ -26,7 +27,7 @@ impl Visit {
         Err(refusal.with(ALLOW, headers::value(allowed.join(", "))))
     }
 
-    /// To HTTPS, when there is a certificate.
+    /// Redirects to HTTPS once the domain has a certificate.
     pub(super) fn secure(&self, route: &Route, request: &Request<Incoming>) -> Result<(), Refusal> {
         let (spec, options) = (&route.spec, &route.spec.options);
         if self.is_tls() || self.entry.is_https || spec.tls == TlsMode::Off {
@@ -46,7 +47,8 @@ impl Visit {
         Ok(())
     }
 
-    /// Addresses, rate, password.
+    /// Checks the IP lists, the rate limit and the password. The rate limit comes before the
+    /// password, so that it also limits guessing.
     pub(super) async fn admit(
         &self,
         route: &Route,
@@ -68,6 +70,7 @@ impl Visit {
             let taken = buckets.take(limit, who, now);
             drop(buckets);
             if let Err(wait) = taken {
+                // Round up, so that the client does not retry too early.
                 let secs = wait.as_secs() + 1;
                 let refusal = Refusal::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited");
                 return Err(refusal.with(RETRY_AFTER, secs.into()));
@@ -87,7 +90,7 @@ impl Visit {
         Ok(())
     }
 
-    /// The page of a route that is in maintenance.
+    /// Replies with the maintenance page, unless the client is exempt.
     pub(super) fn maintain(&self, route: &Route) -> Result<(), Refusal> {
         let options = &route.spec.options;
         if let Some(maintenance) = &options.maintenance
@@ -105,7 +108,7 @@ impl Visit {
         Ok(())
     }
 
-    /// Redirect, size.
+    /// Applies the route's redirect and checks `Content-Length` against the body limit.
     pub(super) fn divert(
         &self,
         route: &Route,

@@ -1,4 +1,5 @@
-//! Answers that are compressed on their way. What came is passed on as soon as no more is there.
+//! Streaming gzip compression of responses. Output is flushed whenever the source has no data
+//! ready.
 
 use super::body::{Body, Fault};
 use super::pipeline::text;
@@ -16,24 +17,24 @@ use std::io::Write;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// Fast enough for a thread that serves others too.
+/// A low level, because compression blocks the worker's other connections.
 const LEVEL: u32 = 4;
-/// Compressed bytes that go out at once.
+/// Compressed bytes that trigger a flush.
 const FULL: usize = 16 * 1024;
-/// Bytes that are taken in before something goes out.
+/// Uncompressed bytes that trigger a flush.
 const MOST: usize = 256 * 1024;
 
-/// A body that is compressed.
+/// A body that compresses another body.
 pub(super) struct Gzip {
     from: Body,
-    /// `None` when it is over.
+    /// `None` once the gzip stream is finished.
     encoder: Option<GzEncoder<Vec<u8>>>,
-    /// Taken in since something went out.
+    /// Input bytes since the last flush.
     held: usize,
     trailers: Option<HeaderMap>,
 }
 
-/// Makes the headers those of a compressed answer. Whether it is to be one.
+/// Returns true if the response is to be compressed, and adjusts its headers.
 pub(super) fn agree(response: &mut Response<Body>, takes_gzip: bool) -> bool {
     let headers = response.headers();
     let cache_control: Vec<&str> = values(headers, &CACHE_CONTROL).collect();
@@ -51,6 +52,7 @@ pub(super) fn agree(response: &mut Response<Body>, takes_gzip: bool) -> bool {
     let varies = varies(values(headers, &VARY));
     let tag = headers.get(ETAG).and_then(|tag| weakened(tag.to_str().ok()?));
     let headers = response.headers_mut();
+    // Caches need `Vary` on the uncompressed variant too.
     if !varies {
         headers.append(VARY, HeaderValue::from_static("accept-encoding"));
     }
@@ -58,6 +60,7 @@ pub(super) fn agree(response: &mut Response<Body>, takes_gzip: bool) -> bool {
         return false;
     }
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    // These headers describe the uncompressed bytes.
     headers.remove(CONTENT_LENGTH);
     headers.remove(ACCEPT_RANGES);
     for digest in ["content-md5", "content-digest", "repr-digest", "digest"] {
@@ -116,7 +119,7 @@ impl Gzip {
         }
     }
 
-    /// What is there, so that the client can read all that came.
+    /// Flushes the encoder, so that the client can decode all input so far.
     fn flush(&mut self) -> Result<Frame<Bytes>, Fault> {
         self.held = 0;
         let encoder = self.encoder.as_mut().ok_or(Fault::Gone)?;

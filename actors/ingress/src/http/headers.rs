@@ -1,4 +1,4 @@
-//! Headers on their way through.
+//! Header handling: `Host`, hop-by-hop headers, `X-Forwarded-*` and the header rules of routes.
 
 use super::answer::Refusal;
 use bytes::Bytes;
@@ -26,8 +26,8 @@ const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection")
 const EMPTY: HeaderValue = HeaderValue::from_static("");
 pub(super) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// The host of a request: lower case, without port and trailing dot (RFC 9112, 3.2). One of HTTP/1.0
-/// without a host is for the address that it came to.
+/// Returns the request's host in lower case, without port and trailing dot (RFC 9112, 3.2).
+/// HTTP/1.0 without a host defaults to the local address.
 pub(super) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String, Refusal> {
     let wrong = || Refusal::bad("bad_host");
     let mut hosts = request.headers().get_all(HOST).iter();
@@ -40,7 +40,7 @@ pub(super) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String,
     let host = match (authority, given) {
         (Some(authority), None) => read(authority)?,
         (Some(authority), Some(given)) => {
-            // That of the target counts, but one that means another host is a trap.
+            // Reject a mismatch, because other hops might route by the other value.
             Some(read(authority)?)
                 .filter(|host| read(given).ok().as_ref() == Some(host))
                 .ok_or_else(wrong)?
@@ -57,7 +57,7 @@ pub(super) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String,
     Ok(host.into_owned())
 }
 
-/// Removes what concerns only one connection (RFC 9110, 7.6.1).
+/// Removes hop-by-hop headers (RFC 9110, 7.6.1).
 pub(super) fn strip_hop(headers: &mut HeaderMap) {
     if headers.contains_key(CONNECTION) {
         let named: Vec<HeaderName> = headers
@@ -66,18 +66,19 @@ pub(super) fn strip_hop(headers: &mut HeaderMap) {
             .filter_map(|value| value.to_str().ok())
             .flat_map(|value| value.split(','))
             .map(str::trim)
-            // That one goes anyway.
+            // `Keep-Alive` is removed below; skipping it here avoids an allocation.
             .filter(|name| !name.eq_ignore_ascii_case("keep-alive"))
             .filter_map(|name| name.parse().ok())
             .collect();
         for name in named {
+            // `Connection` must not be able to remove routing or framing headers.
             if name != HOST && name != CONTENT_LENGTH {
                 headers.remove(name);
             }
         }
         headers.remove(CONNECTION);
     }
-    // A look at each name costs less than a search for all these, and mostly there is none.
+    // Usually none is present, and one scan is cheaper than six lookups.
     if headers.keys().any(|name| HOP.contains(name)) {
         for name in &HOP {
             headers.remove(name);
@@ -94,7 +95,7 @@ static HOP: [HeaderName; 6] = [
     PROXY_AUTHORIZATION,
 ];
 
-/// Who asks, by what the connection says, or a proxy in front that is trusted.
+/// Returns the client address, honouring `X-Forwarded-For` from trusted proxies.
 pub(super) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
     let values = headers.get_all(X_FORWARDED_FOR).iter();
     fields::client(values.filter_map(|value| value.to_str().ok()), peer, trusted)
@@ -108,8 +109,8 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The entry that a trusted proxy names, else this one. Each proxy of a chain may append a
-    /// value, so the first is the client's.
+    /// Overrides scheme and port with the headers of a trusted proxy. Each proxy in a chain may
+    /// append a value, so the first is the client's.
     pub(super) fn forwarded(self, headers: &HeaderMap) -> Entry {
         let first = |name| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
         let Some(scheme) = first(X_FORWARDED_PROTO) else { return self };
@@ -119,17 +120,19 @@ impl Entry {
     }
 }
 
-/// What a service is told of who asks, as it is written.
+/// Forwarding headers in HTTP/1 wire format.
 #[derive(Debug)]
 pub(super) struct Said {
-    /// Lines of a header, each with its end.
+    /// Header lines, each ending in CRLF.
     pub(super) lines: Bytes,
     pub(super) id: HeaderValue,
 }
 
-/// Says who asks. What somebody untrusted said of it goes. `is_apart` lets it stand beside the
-/// headers, where nobody may change it: putting all of it in and writing it out again costs as much
-/// as a request does otherwise.
+/// Replaces the forwarding headers of a request.
+///
+/// With `may_pre_encode` they are returned in wire format instead of being inserted, unless the
+/// request came through a trusted proxy. Inserting and encoding them for every request costs about
+/// as much as the rest of the request.
 pub(super) fn forwarded(
     headers: &mut HeaderMap,
     origin: &Origin<'_>,
@@ -154,7 +157,7 @@ pub(super) fn forwarded(
     if is_apart && chain.is_none() {
         return Some(Said { lines: told.lines(origin), id: id.clone() });
     }
-    // For those below, and what a route may set.
+    // Space for the headers below and one that a route may set.
     headers.reserve(8);
     match chain {
         Some(chain) => set(headers, X_FORWARDED_FOR, &chain),
@@ -167,8 +170,7 @@ pub(super) fn forwarded(
     None
 }
 
-/// What is said about the requests of one connection, as long as they are for one host and of one
-/// client: nearly always all of them.
+/// Per-connection cache of forwarding headers. Client and host rarely change within a connection.
 #[derive(Debug)]
 pub(super) struct Told {
     client: IpAddr,
@@ -178,7 +180,7 @@ pub(super) struct Told {
     port: HeaderValue,
     client_value: HeaderValue,
     forwarded: HeaderValue,
-    /// All of it, written.
+    /// The headers in wire format, encoded on first use.
     lines: Option<Bytes>,
 }
 
@@ -197,7 +199,7 @@ impl Told {
         }
     }
 
-    /// What is said besides the chain of addresses.
+    /// Returns the cached headers other than `X-Forwarded-For`.
     fn besides(&self, origin: &Origin<'_>) -> [(HeaderName, HeaderValue); 5] {
         [
             (X_FORWARDED_PROTO, HeaderValue::from_static(origin.scheme)),
@@ -220,7 +222,7 @@ impl Told {
         self.lines.insert(lines.into()).clone()
     }
 
-    /// Makes it what is said about this request.
+    /// Rebuilds the values that differ for `origin`.
     fn be_of(&mut self, origin: &Origin<'_>) {
         if self.client != origin.client || self.entry != (origin.scheme, origin.port) {
             *self = Told::new(origin);
@@ -233,25 +235,26 @@ impl Told {
     }
 }
 
-/// Writes one line of a header of HTTP/1.
+/// Appends an HTTP/1 header line.
 pub(super) fn write_line(out: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
     for part in [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"] {
         out.extend_from_slice(part);
     }
 }
 
-/// Whether a request of this method is told to be empty when it is: some servers want to know
-/// (RFC 9110, 8.6).
+/// Returns true if an empty request needs `Content-Length: 0`, which some servers require (RFC
+/// 9110, 8.6).
 pub(super) fn tells_no_body(method: &Method) -> bool {
     [Method::POST, Method::PUT, Method::PATCH].contains(method)
 }
 
-/// Addresses, numbers and hosts that were checked have nothing that a value may not have.
+/// Converts text that is known to be a valid header value, such as an address or a validated host.
 pub(super) fn value(text: String) -> HeaderValue {
     HeaderValue::try_from(text).unwrap_or(EMPTY)
 }
 
-/// The peer, after those that it speaks for when it is trusted; `None` is the peer alone.
+/// Returns a trusted proxy's `X-Forwarded-For` with its address appended, or `None` for other
+/// clients.
 fn chain(headers: &HeaderMap, origin: &Origin<'_>) -> Option<String> {
     if !origin.is_trusted {
         return None;
@@ -265,7 +268,7 @@ fn chain(headers: &HeaderMap, origin: &Origin<'_>) -> Option<String> {
     Some(chain)
 }
 
-/// Carries out a route's rules.
+/// Applies a route's header rules in the order remove, set, add.
 pub(super) fn apply(headers: &mut HeaderMap, rules: &HeaderRules, origin: &Origin<'_>) {
     for name in &rules.remove {
         headers.remove(name);
@@ -284,7 +287,7 @@ pub(super) fn apply(headers: &mut HeaderMap, rules: &HeaderRules, origin: &Origi
     }
 }
 
-/// Makes the cookies one line, as services without HTTP/2 want them (RFC 9113, 8.2.3).
+/// Joins multiple `Cookie` fields into one, as HTTP/1 requires (RFC 9113, 8.2.3).
 pub(super) fn join_cookies(headers: &mut HeaderMap) {
     let mut lines = headers.get_all(COOKIE).iter();
     let (Some(first), Some(second)) = (lines.next(), lines.next()) else { return };
@@ -298,7 +301,7 @@ pub(super) fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-/// Sets a header, unless the value cannot be one.
+/// Sets a header. An invalid value is ignored.
 pub(super) fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);

@@ -1,5 +1,7 @@
-//! HTTP/1 of one client. While it asks for nothing there is no parser: what a parser has of buffers
-//! and timers is made anew with the next request.
+//! Serves an HTTP/1 connection with hyper.
+//!
+//! An idle connection is parked: hyper's state and buffers are dropped, and recreated for the next
+//! request.
 
 use super::client::{Client, Limits, Socket};
 use super::connection::{Peer, answer, silence};
@@ -24,7 +26,7 @@ pub(super) async fn serve<S: Socket>(worker: Rc<Worker>, stream: S, peer: Peer) 
     let mut client = Client::new(stream, peer.pulse.clone(), limits);
     let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
     loop {
-        // In a box, as are all that requests need: it goes when there are none.
+        // Boxed, so that the future's memory is freed while the connection is parked.
         let busy = Box::pin(requests(worker.clone(), peer.clone(), client, stopping.as_mut()));
         client = match busy.await {
             Some(client) => client,
@@ -36,14 +38,14 @@ pub(super) async fn serve<S: Socket>(worker: Rc<Worker>, stream: S, peer: Peer) 
             () = stopping.as_mut() => false,
         };
         if !speaks {
-            // It may be gone.
+            // The client may have disconnected already.
             let _ = client.shutdown().await;
             return;
         }
     }
 }
 
-/// Answers requests until the client is silent for a while. `None` when the connection is over.
+/// Serves requests until the connection can be parked. Returns `None` if it has ended.
 async fn requests<S: Socket>(
     worker: Rc<Worker>,
     peer: Rc<Peer>,
@@ -62,7 +64,7 @@ async fn requests<S: Socket>(
     let ended = tokio::select! {
         ended = ended => ended,
         () = stopping.as_mut() => {
-            // Of a client that has asked for nothing yet the parser would not read what is there.
+            // Before the first request, hyper would close without reading pending input.
             if pulse.begun() > 0 {
                 Pin::new(&mut connection).graceful_shutdown();
             }
@@ -88,8 +90,8 @@ async fn requests<S: Socket>(
 fn parser() -> Builder {
     let mut builder = Builder::new();
     builder
-        // The client's own bounds are all there is to wait for: it hands over whole headers, which
-        // are longer than they were by the escapes of their address.
+        // The stream wrapper enforces the timeout and passes on only complete heads. The size
+        // limits are doubled because percent-encoding lengthens the target.
         .header_read_timeout(None)
         .max_headers(FIELDS)
         .max_header_size(2 * HEADER)

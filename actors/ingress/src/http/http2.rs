@@ -1,4 +1,4 @@
-//! A client's HTTP/2 connection, and the executor of all connections of HTTP/2.
+//! Serves an HTTP/2 connection with hyper.
 
 use super::bell::Bell;
 use super::connection::{self, HANDSHAKE, Peer};
@@ -22,12 +22,12 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
-/// Why a connection is to end.
+/// The reason for closing a connection gracefully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Over {
-    /// It takes no more requests.
+    /// The proxy is draining, or a limit was reached.
     Told,
-    /// Nothing was asked for so long.
+    /// The idle timeout expired.
     Idle,
 }
 
@@ -45,7 +45,7 @@ where
     let refused = move |refusal| unread::refused(&who, &whom, refusal);
     let watched = Watched::new(stream, shared.config.clock, refused);
     let (who, whom, paths) = (worker.clone(), peer.clone(), watched.clone());
-    // Tasks are copied several times before they run, so they hold no more than a box.
+    // Boxed, because the future is moved several times before it is spawned.
     let service = service_fn(move |mut request| {
         if let Some(wrong) = check(&paths, &mut request) {
             request.extensions_mut().insert(wrong);
@@ -79,8 +79,8 @@ where
     }
 }
 
-/// Gives a request the path that its client wrote. Why it goes no further: what other clients are
-/// refused for before the parser (RFC 9113, 8.3.1).
+/// Restores a path that was replaced before parsing, and applies the same limits as for HTTP/1 (RFC
+/// 9113, 8.3.1). Returns the reason if the request must be rejected.
 fn check<S>(paths: &Watched<S>, request: &mut Request<Incoming>) -> Option<Wrong> {
     if request.headers().len() > FIELDS {
         return Some(Wrong::LongHeader);
@@ -91,7 +91,8 @@ fn check<S>(paths: &Watched<S>, request: &mut Request<Incoming>) -> Option<Wrong
     } else if raw_bytes(target.as_bytes()) == Some(0) {
         return (target.len() > TARGET).then_some(Wrong::LongTarget);
     } else {
-        // The parser lets some raw bytes through, where the path was not found on its way there.
+        // The escaper misses some paths, as in CONTINUATION frames, and the parser accepts some raw
+        // bytes.
         escaped(target.as_bytes())
     };
     if path.len() > TARGET {
@@ -111,19 +112,19 @@ fn builder() -> hyper::server::conn::http2::Builder<Local> {
     builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(128)
-        // Each field counts for 32 bytes more than it has (RFC 9113, 6.5.2).
+        // The list size includes an overhead of 32 bytes per field (RFC 9113, 6.5.2).
         .max_header_list_size((HEADER + 32 * FIELDS) as u32)
         .initial_stream_window_size(256 * 1024)
         .initial_connection_window_size(1024 * 1024)
         .max_send_buf_size(256 * 1024)
-        // What a slow way holds up may come at once: all that a client asked for, and cancelled.
+        // After a network stall, many requests can arrive together with their resets.
         .max_pending_accept_reset_streams(200)
         .max_local_error_reset_streams(200)
         .enable_connect_protocol();
     builder
 }
 
-/// Returns when the connection is to end.
+/// Completes when the connection should be closed.
 async fn over(pulse: &Pulse, phase: watch::Receiver<Phase>, idle: Duration) -> Over {
     let idle = async {
         loop {
@@ -141,7 +142,7 @@ async fn over(pulse: &Pulse, phase: watch::Receiver<Phase>, idle: Duration) -> O
     }
 }
 
-/// Returns when an end has taken too long.
+/// Completes when the graceful close has taken too long.
 async fn enough(over: Over, pulse: &Pulse, phase: watch::Receiver<Phase>) {
     match over {
         Over::Idle => tokio::time::sleep(HANDSHAKE).await,
@@ -152,7 +153,7 @@ async fn enough(over: Over, pulse: &Pulse, phase: watch::Receiver<Phase>) {
     }
 }
 
-/// Runs the futures of a connection on its worker.
+/// Spawns hyper's futures on the current worker thread, so they need not be `Send`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Local;
 

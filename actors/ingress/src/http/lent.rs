@@ -1,5 +1,7 @@
-//! A client's body that is lent to a connection of HTTP/2, and comes back when the replica took
-//! nothing of it: the request may be tried at another one then, whatever its method.
+//! A request body that can be taken back from hyper's HTTP/2 client.
+//!
+//! If the upstream rejects a request before any of its body was read, the request can be retried
+//! whatever its method.
 
 use super::body::{Body, Fault};
 use super::expect::{Gate, Hold};
@@ -12,15 +14,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-/// The owner's side of a body that is lent.
+/// The handle through which the body is reclaimed.
 pub(super) struct Loan {
     body: Rc<RefCell<Option<Body>>>,
     gate: Option<Arc<Gate>>,
 }
 
 impl Loan {
-    /// `thinks` when the client waits to be asked for the body: for how long the replica may think
-    /// about that.
+    /// Wraps a body. `continue_timeout` is set if the client waits for `100 Continue`.
     pub(super) fn new(body: Body, thinks: Option<Duration>) -> (Loan, Lent) {
         let body = Rc::new(RefCell::new(Some(body)));
         let gate = thinks.map(|_| Arc::<Gate>::default());
@@ -28,18 +29,18 @@ impl Loan {
         (Loan { body: body.clone(), gate }, Lent { body, hold })
     }
 
-    /// The body again. The other side has none from here.
+    /// Takes the body away from the sending side.
     pub(super) fn take_back(&self) -> Option<Body> {
         self.body.borrow_mut().take()
     }
 
-    /// What the body stands before, if the client waits to be asked for it.
+    /// Returns the gate if the client waits for `100 Continue`.
     pub(super) fn gate(&self) -> Option<Arc<Gate>> {
         self.gate.clone()
     }
 }
 
-/// The side of the one who sends it.
+/// The side that is passed to hyper.
 pub(super) struct Lent {
     body: Rc<RefCell<Option<Body>>>,
     hold: Option<Hold>,
@@ -58,7 +59,7 @@ impl Lent {
         }
         match self.body.borrow_mut().as_mut() {
             Some(body) => Pin::new(body).poll_frame(cx),
-            // Its connection ends without it.
+            // The body was reclaimed; hyper drops this side with the failed stream.
             None => Poll::Pending,
         }
     }

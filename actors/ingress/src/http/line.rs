@@ -1,4 +1,4 @@
-//! Requests that wait until one of a service's replicas has room.
+//! Queue of requests that wait because all replicas are at their concurrency limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -7,19 +7,17 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 
-/// Requests that wait at once.
 const LENGTH: u32 = 100;
-/// Longest wait of each.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The line before one port of a service, of all threads of this node.
+/// The queue for one port of a service, shared by all workers.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     waiting: AtomicU32,
     moved: Notify,
 }
 
-/// A place in it.
+/// A request's entry in the queue, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     line: Arc<Line>,
@@ -27,7 +25,7 @@ pub(super) struct Place {
 }
 
 impl Line {
-    /// `None` when it is full.
+    /// Returns `None` if the queue is full.
     pub(super) fn enter(self: &Arc<Self>) -> Option<Place> {
         let entered =
             self.waiting.fetch_update(Relaxed, Relaxed, |n| (n < LENGTH).then_some(n + 1));
@@ -35,12 +33,12 @@ impl Line {
         Some(Place { line, until: Instant::now() + PATIENCE })
     }
 
-    /// Ends when it is one's turn to look again.
+    /// Completes when the waiter should try to acquire a replica again.
     pub(super) fn room(&self) -> Notified<'_> {
         self.moved.notified()
     }
 
-    /// A request has ended: the first in the line may look.
+    /// Wakes the first waiter after a request has ended.
     pub(super) fn move_up(&self) {
         if self.waiting.load(Relaxed) > 0 {
             self.moved.notify_one();

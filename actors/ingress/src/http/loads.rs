@@ -1,7 +1,8 @@
-//! What the threads know of routes and replicas while they serve.
+//! Mutable state of routes and replicas, which outlives routing table updates.
 //!
-//! Counters are shared by all threads and found under a lock, once for each change of a route or
-//! its replicas; each thread keeps what it found, so that requests take no lock.
+//! [`UpstreamRegistry`] shares the state between workers behind locks. Each worker caches its
+//! lookups in a [`RouteCache`], so requests take these locks only after a route or its replicas
+//! changed.
 
 use super::driver::Shared;
 use super::line::Line;
@@ -18,7 +19,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// Counts of one route.
+/// The state of a route that all workers share.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     pub(super) budget: Budget,
@@ -26,7 +27,7 @@ pub(super) struct Meter {
     pub(super) requests: Requests,
 }
 
-/// All counters of a node.
+/// The shared state of all routes and replicas.
 #[derive(Debug, Default)]
 pub(super) struct Loads {
     /// By replica and port.
@@ -54,7 +55,7 @@ impl Loads {
         lines.entry(key).or_default().clone()
     }
 
-    /// The counters of all routes that were asked for.
+    /// Returns the state of every route that has received a request.
     pub(super) fn meters(&self) -> BTreeMap<(String, String), Arc<Meter>> {
         self.meters.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -65,7 +66,7 @@ impl Loads {
         meters.entry(key).or_default().clone()
     }
 
-    /// Forgets what is in the table no more, but for replicas with running requests.
+    /// Drops entries that are no longer in the table, except replicas with active requests.
     pub(super) fn keep(&self, table: &Table) {
         let endpoints = table.services.values().flat_map(|service| &service.endpoints);
         let known: BTreeSet<&InstanceId> = endpoints.map(|endpoint| &endpoint.instance).collect();
@@ -78,7 +79,7 @@ impl Loads {
     }
 }
 
-/// A running request; it counts until it is dropped.
+/// Counts a request against a replica until dropped.
 #[derive(Debug)]
 pub(super) struct Running {
     load: Arc<Load>,
@@ -86,7 +87,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// `None` when the replica has as many already.
+    /// Returns `None` if the replica is at its limit.
     pub(super) fn begin(crew: &Crew, at: usize, most: Option<u32>) -> Option<Running> {
         let load = crew.loads.get(at)?;
         load.begin(most).then(|| Running { load: load.clone(), line: crew.line.clone() })
@@ -100,14 +101,14 @@ impl Drop for Running {
     }
 }
 
-/// The replicas of a route, as long as they do not change.
+/// A snapshot of a route's replicas with their shared state.
 #[derive(Debug)]
 pub(super) struct Crew {
     service: Arc<Service>,
-    /// In the order of the service's endpoints, as are the marks.
+    /// Parallel to the service's endpoints.
     pub(super) loads: Vec<Arc<Load>>,
     pub(super) line: Arc<Line>,
-    /// What stands for each in cookies; empty when the route sets none.
+    /// The cookie value of each endpoint; empty without sticky sessions.
     pub(super) marks: Vec<String>,
 }
 
@@ -120,25 +121,21 @@ impl Crew {
         self.service.awaits_successor
     }
 
-    /// Returns a check whether the replica of this index has left the table by then.
-    pub(super) fn retirement(&self, at: usize, shared: Arc<Shared>) -> Box<dyn Fn() -> bool> {
-        let before = self.service.clone();
-        Box::new(move || {
-            let instance = before.endpoints.get(at).map(|endpoint| &endpoint.instance);
-            let table = shared.table.load();
-            let now = table.service(&before.deployment, &before.name);
-            now.is_none_or(|now| now.endpoints.iter().all(|it| Some(&it.instance) != instance))
-        })
+    /// Returns true if the replica at index `at` is no longer in `table`.
+    pub(super) fn is_retired(&self, at: usize, table: &Table) -> bool {
+        let instance = self.service.endpoints.get(at).map(|endpoint| &endpoint.instance);
+        let now = table.service(&self.service.deployment, &self.service.name);
+        now.is_none_or(|now| now.endpoints.iter().all(|it| Some(&it.instance) != instance))
     }
 
-    /// Where the replica of this index is.
+    /// Returns the address of the replica at index `at`.
     pub(super) fn address(&self, at: usize, port: u16) -> SocketAddr {
         let endpoint = self.service.endpoints.get(at);
         (endpoint.map_or(Ipv4Addr::UNSPECIFIED, |endpoint| endpoint.address), port).into()
     }
 }
 
-/// One route as one thread knows it.
+/// A worker's state for one route.
 #[derive(Debug)]
 pub(super) struct Known {
     route: Arc<Route>,
@@ -147,22 +144,22 @@ pub(super) struct Known {
     crew: RefCell<Option<Seen>>,
 }
 
-/// The replicas of a route in one table.
+/// The upstreams of a route and the table they were resolved from.
 #[derive(Debug)]
 struct Seen {
-    /// Whoever holds it keeps its address from being another's.
+    /// Keeps the allocation from being reused, so that comparing pointers is sound.
     table: Weak<Table>,
     crew: Rc<Crew>,
 }
 
 impl Known {
-    /// Counts the route's requests.
+    /// Returns the next value of the round-robin counter.
     pub(super) fn turn(&self) -> u64 {
         self.turn.replace(self.turn.get().wrapping_add(1))
     }
 
-    /// The replicas that a table has for the route's target.
-    pub(super) fn crew(&self, table: &Arc<Table>, shared: &Shared) -> Option<Rc<Crew>> {
+    /// Returns the route's upstreams in `table`, from the cache if the service is unchanged.
+    pub(super) fn crew(&self, table: &Arc<Table>, config: &Config, registry: &Loads) -> Option<Rc<Crew>> {
         let mut seen = self.crew.borrow_mut();
         let before = seen.as_ref();
         if let Some(same) = before.filter(|seen| seen.table.as_ptr() == Arc::as_ptr(table)) {
@@ -172,31 +169,30 @@ impl Known {
         let service = table.service(&self.route.deployment, &target.service)?;
         let crew = match before.filter(|seen| Arc::ptr_eq(&seen.crew.service, service)) {
             Some(same) => same.crew.clone(),
-            None => Rc::new(self.assemble(service, target.port, shared)),
+            None => Rc::new(self.assemble(service, target.port, config, registry)),
         };
         seen.replace(Seen { table: Arc::downgrade(table), crew: crew.clone() });
         Some(crew)
     }
 
-    fn assemble(&self, service: &Arc<Service>, port: u16, shared: &Shared) -> Crew {
-        let (config, loads) = (&shared.config, &shared.loads);
+    fn assemble(&self, service: &Arc<Service>, port: u16, config: &Config, registry: &Loads) -> Crew {
         let instances = service.endpoints.iter().map(|endpoint| &endpoint.instance);
         let is_sticky = self.route.spec.options.sticky.is_some();
         let marks = instances.filter(|_| is_sticky).map(|it| sticky::mark(&config.cookie_key, it));
         Crew {
             service: service.clone(),
-            loads: loads.of(service, port, config.clock.mono()),
-            line: loads.line(service, port),
+            loads: registry.of(service, port, config.clock.mono()),
+            line: registry.line(service, port),
             marks: marks.collect(),
         }
     }
 }
 
-/// What one thread knows.
+/// A worker's route states, keyed by the address of the `Route`.
 #[derive(Debug, Default)]
 pub(super) struct Routes(RefCell<HashMap<usize, Rc<Known>, BuildHasherDefault<Address>>>);
 
-/// Spreads addresses. Nobody chooses them who would want them to collide.
+/// A fast hasher for pointers. Clients cannot choose the keys, so it need not resist collisions.
 #[derive(Debug, Default)]
 struct Address(u64);
 
@@ -215,14 +211,14 @@ impl Hasher for Address {
 }
 
 impl Routes {
-    /// `turn` tells where a route that is new begins to count.
+    /// Returns the state of a route. `turn` gives a new route its initial round-robin position.
     pub(super) fn get(
         &self,
         route: &Arc<Route>,
         loads: &Loads,
         turn: impl FnOnce() -> u64,
     ) -> Rc<Known> {
-        // Whoever holds the route keeps its address from being another's.
+        // The entry holds the `Arc`, so no other route can get this address.
         let key = Arc::as_ptr(route).addr();
         let mut known = self.0.borrow_mut();
         let fresh = || {
@@ -236,7 +232,7 @@ impl Routes {
         known.entry(key).or_insert_with(fresh).clone()
     }
 
-    /// Forgets routes that are in the table no more.
+    /// Drops routes that are no longer in the table.
     pub(super) fn keep(&self, table: &Table) {
         self.0.borrow_mut().retain(|_, known| {
             let spec = &known.route.spec;

@@ -1,21 +1,22 @@
-//! What is counted of each route while it serves: atomics that are there before the request comes,
-//! but for those of a method that the route was never asked with. Nothing is locked for a request.
+//! Per-route request counters and latency histograms.
+//!
+//! Recording uses only atomics, and allocates only for the first request of each method.
 
 use hyper::{Method, StatusCode};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Methods that are counted by their own; the last stands for all others.
+/// Methods with their own counters. The last entry covers all others.
 const METHODS: [&str; 8] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "other"];
 
-/// Codes that are counted by their own, ascending. Others count as `2xx` and so on.
+/// Status codes with their own counters, in ascending order.
 const CODES: [u16; 31] = [
     101, 200, 201, 202, 204, 206, 301, 302, 303, 304, 307, 308, 400, 401, 403, 404, 405, 408, 409,
     413, 414, 421, 422, 429, 431, 499, 500, 501, 502, 503, 504,
 ];
 
-/// For the codes without a place of their own, by their first digit.
+/// Labels for all other status codes, by first digit.
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 const SLOTS: usize = CODES.len() + CLASSES.len();
@@ -26,16 +27,16 @@ const BOUNDS: [u64; 12] = [
     10_000_000,
 ];
 
-/// Requests of one route, and how long they took.
+/// Request metrics of one route.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    /// Few routes are asked with more than two methods.
+    /// Allocated lazily, because few routes see more than two methods.
     by_method: [OnceLock<Box<Answers>>; METHODS.len()],
     took: Histogram,
     upstream: Histogram,
 }
 
-/// Answers to one method, by code.
+/// Response counts of one method, by status.
 #[derive(Debug)]
 struct Answers([AtomicU64; SLOTS]);
 
@@ -46,7 +47,7 @@ impl Default for Answers {
 }
 
 impl Requests {
-    /// Counts one request that is over. `upstream` is how long a replica took to begin its answer.
+    /// Records a finished request. `upstream` is the time until the upstream's response head.
     pub(super) fn count(
         &self,
         method: &Method,
@@ -85,13 +86,13 @@ impl Requests {
     }
 }
 
-/// Where a code is counted.
+/// Returns the counter index of a status code.
 fn slot(status: u16) -> usize {
     let class = || CODES.len() + usize::from(status / 100).clamp(1, CLASSES.len()) - 1;
     CODES.binary_search(&status).unwrap_or_else(|_| class())
 }
 
-/// The code that is counted in a slot.
+/// Returns the label of a counter index.
 fn code(at: usize) -> String {
     match CODES.get(at) {
         Some(code) => code.to_string(),
@@ -121,23 +122,25 @@ impl Histogram {
     }
 }
 
-/// What was counted of one route so far.
+/// A snapshot of one route's request metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
-    /// Method, code or class of codes, and how often; never zero.
+    /// Method, status code or class, and count. Zero counts are omitted.
+    //~ responses
     pub answers: Vec<(&'static str, String, u64)>,
-    /// From the request's header to the answer's last byte.
+    /// Time from the request head to the last byte of the response.
+    //~ total
     pub took: Durations,
-    /// From there to the header of a replica's answer.
+    /// Time from forwarding the request to the upstream's response head.
     pub upstream: Durations,
 }
 
-/// Durations by bucket.
+/// A snapshot of a latency histogram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
-    /// How many fell into each bucket of [`Durations::bounds`], and then those above all.
+    /// Non-cumulative counts for [`Durations::bounds`], followed by the overflow bucket.
     pub buckets: Vec<u64>,
-    /// All of them added up, in microseconds.
+    /// Sum of all durations in microseconds.
     pub micros: u64,
 }
 
@@ -147,7 +150,7 @@ impl Durations {
         &BOUNDS
     }
 
-    /// Adds those of another route.
+    /// Merges another histogram into this one.
     pub fn add(&mut self, other: &Durations) {
         self.buckets.resize(BOUNDS.len() + 1, 0);
         for (own, other) in self.buckets.iter_mut().zip(&other.buckets) {

@@ -1,5 +1,5 @@
-//! Sorts connections to the HTTPS port by their server name (SNI): those that no route claims go
-//! unopened to the service that publishes port 443.
+//! TLS passthrough: connections whose server name (SNI) matches no virtual host go, still
+//! encrypted, to the service that publishes port 443.
 
 use super::crowd::Seat;
 use super::driver::Shared;
@@ -11,13 +11,14 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
-/// Bytes that are read in search of a ClientHello.
+/// Maximum bytes to read while looking for a ClientHello.
 const HELLO_MAX: usize = 64 << 10;
 
-/// Reads the ClientHello. Returns `None` when the connection was handed over, with its seat.
+/// Reads the ClientHello. Returns `None` if the connection and its permit were handed to the port
+/// balancer.
 ///
 /// # Errors
-/// When the connection ends before, or is not TLS and no service takes it.
+/// Fails if the connection ends early, or if it is not TLS and no service publishes the port.
 pub(super) async fn accept(
     shared: &Shared,
     mut stream: TcpStream,
@@ -34,7 +35,7 @@ pub(super) async fn accept(
             let name = name.trim_end_matches('.').to_ascii_lowercase();
             shared.table.load().sites.host(&name).is_some()
         }
-        // A proxy in front may ask for every route without a name.
+        // A trusted proxy may request any route without SNI.
         None => is_trusted && shared.certificates.default_domain().is_some(),
     };
     let mut read = Vec::with_capacity(2_048);
@@ -46,7 +47,8 @@ pub(super) async fn accept(
     Ok(None)
 }
 
-/// Keeps all that it reads in `read`. Returns `None` for another protocol.
+/// Reads the ClientHello and keeps its bytes in `read` for replay. Returns `None` if the protocol
+/// is not TLS.
 async fn read_hello(stream: &mut TcpStream, read: &mut Vec<u8>) -> io::Result<Option<Accepted>> {
     let mut acceptor = Acceptor::default();
     while read.len() < HELLO_MAX {

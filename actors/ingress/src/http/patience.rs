@@ -1,16 +1,16 @@
-//! Timers that are kept from one wait to the next.
+//! A reusable timer for timeouts that rarely expire.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::time::{Instant, Sleep};
 
-/// One timer for many waits, most of which end long before their time: it is set anew only when it
-/// runs out early or would ring late, not for each of them.
+/// A timer that is reset only if it fires too early or would fire too late, not for every new
+/// deadline.
 #[derive(Debug, Default)]
 pub(super) struct Patience(Option<Pin<Box<Sleep>>>);
 
 impl Patience {
-    /// Ready once it is `until`.
+    /// Completes at `until`.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, until: Instant) -> Poll<()> {
         let timer = self.0.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
         if timer.deadline() > until {

@@ -1,5 +1,5 @@
-//! What is done to one request, in order: challenge, redirect to HTTPS, addresses, rate,
-//! password, maintenance, redirect, size, then the replica.
+//! The stages of a request, in order: validation, built-in paths (health, ACME), routing, access
+//! control, forwarding.
 
 use super::access::Line;
 use super::answer::{Asked, Refusal};
@@ -30,11 +30,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
-/// What no client ever sees: it was gone.
+/// nginx's status for a client that disconnected before the response. It is logged, never sent.
 const CLIENT_CLOSED: u16 = 499;
 const HEALTH: &str = "/.well-known/jaco/health";
 
-/// One request on its way.
+/// The state of one request, from its head to the end of the response.
 pub(super) struct Visit {
     pub(super) worker: Rc<Worker>,
     pub(super) peer: Rc<Peer>,
@@ -51,19 +51,19 @@ pub(super) struct Visit {
     route: Option<Arc<Route>>,
     known: Option<Rc<Known>>,
     pub(super) attempts: u32,
-    /// The replica that answers, among those of the route.
+    /// The route's upstreams and the index of the one that responded.
     pub(super) served: Option<(Rc<Crew>, usize)>,
     pub(super) upload: Option<Rc<Upload>>,
-    /// Whether the client was not asked for its body, and waits to be.
+    /// True while the client still waits for `100 Continue`.
     pub(super) waits: bool,
     said: Said,
-    /// How long a replica took to begin its answer.
+    /// Time until the upstream's response head.
     pub(super) upstream: Option<Duration>,
     reason: &'static str,
     has_ended: bool,
 }
 
-/// A client that leaves before there is an answer takes the request with it.
+/// hyper drops the request's future if the client disconnects; the request is then recorded as 499.
 impl Drop for Visit {
     fn drop(&mut self) {
         self.reason = if self.reason.is_empty() { "client_closed" } else { self.reason };
@@ -73,7 +73,7 @@ impl Drop for Visit {
     }
 }
 
-/// Answers one request.
+/// Produces the response to a request. Metrics and the access log are written when its body ends.
 pub(super) async fn answer(
     worker: Rc<Worker>,
     peer: Rc<Peer>,
@@ -94,6 +94,7 @@ pub(super) async fn answer(
             let pages = visit.route.as_ref().map(|route| &route.spec.options.error_pages);
             let own = pages.and_then(|pages| pages.get(&refusal.status.as_u16()));
             let mut response = refusal.response(&visit.asked, own.map(String::as_str));
+            // HTTP/2 forbids connection-specific headers (RFC 9113, 8.2.2).
             if visit.version >= Version::HTTP_2 {
                 response.headers_mut().remove(header::CONNECTION);
             }
@@ -102,7 +103,7 @@ pub(super) async fn answer(
     };
     response.headers_mut().insert(headers::X_REQUEST_ID, visit.asked.id.clone());
     if visit.waits && visit.version < Version::HTTP_2 {
-        // Whether the body comes now is up to the client, and so is where its next request begins.
+        // The client may or may not send the body, so the start of its next request is unknown.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     let status = response.status();
@@ -182,7 +183,7 @@ impl Visit {
         }
         self.host = headers::host(&request, self.peer.local.ip())?;
         if request.uri().authority().is_none() && !request.headers().contains_key(header::HOST) {
-            // Services want one.
+            // The upstream request is HTTP/1.1, which requires `Host`.
             let host = headers::value(self.host.clone());
             request.headers_mut().insert(header::HOST, host);
         }
@@ -203,6 +204,7 @@ impl Visit {
         self.check_method(&route)?;
         self.secure(&route, &request)?;
         self.admit(&route, &known, request.headers()).await?;
+        // The service may map the path to one of these routes, so their guards apply too.
         for other in &guards {
             self.check_method(other)?;
             self.secure(other, &request)?;
@@ -221,7 +223,7 @@ impl Visit {
         self.worker.routes.get(route, &self.shared().loads, || self.worker.random())
     }
 
-    /// The health of the node, and answers to the checks of certificate authorities.
+    /// Serves the health endpoint, the reachability probe and ACME HTTP-01 challenges.
     fn own_paths(&self, request: &Request<Incoming>) -> Option<Refusal> {
         let path = request.uri().path();
         let names = &self.shared().config.names;
@@ -239,7 +241,7 @@ impl Visit {
         let token = path.strip_prefix(CHALLENGES)?;
         let key = (self.host.clone(), token.to_owned());
         match self.table.tokens.get(&key) {
-            // Also by TLS: a proxy in front may have sent the authority there.
+            // Also served over TLS, because a proxy in front may have redirected the ACME CA there.
             Some(answer) => Some(Refusal::new(StatusCode::OK, "challenge").saying(answer)),
             None if self.is_tls() => None,
             None => {
@@ -258,7 +260,7 @@ impl Visit {
         if let Some(name) = self.peer.certificate_name()
             && !self.is_trusted
         {
-            // Names of one owner may share a connection when its certificate was for one of them.
+            // Connection coalescing is allowed between hosts with the same owner and certificate.
             let site = site.ok_or_else(misdirected)?;
             let served = if name == self.host { Some(site) } else { self.table.site(name) };
             let served = served.ok_or_else(misdirected)?;
@@ -287,7 +289,7 @@ impl Visit {
         }
     }
 
-    /// The answer is through, or given up.
+    /// Records the request in the metrics and the access log. Only the first call has an effect.
     fn end(&mut self, status: StatusCode, is_whole: bool, bytes: u64) {
         if std::mem::replace(&mut self.has_ended, true) {
             return;
@@ -351,7 +353,7 @@ impl Visit {
     }
 }
 
-/// What a client says of itself, kept for the log. A copy shares the bytes.
+/// Request headers kept for the access log. The clones share their bytes with the originals.
 #[derive(Debug, Default)]
 struct Said {
     chain: Option<HeaderValue>,
@@ -393,10 +395,12 @@ fn stopped(wrong: Wrong) -> Refusal {
     }
 }
 
+/// Returns true if `address` is in one of the networks.
 pub(super) fn contains(nets: &[IpNet], address: IpAddr) -> bool {
     nets.iter().any(|net| net.contains(&address))
 }
 
+/// Returns the value of a header, or an empty string if it is absent or not ASCII.
 pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
 }

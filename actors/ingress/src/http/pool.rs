@@ -1,4 +1,4 @@
-//! A worker's connections to the replicas.
+//! Per-worker pool of upstream connections.
 
 use super::body::Body;
 use super::http2::Local;
@@ -16,20 +16,22 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::Instant;
 
+/// Maximum idle HTTP/1 connections per upstream.
 const IDLE: usize = 128;
-/// How long a connection may be idle when the service does not say.
+/// Idle timeout of pooled connections. An upstream's `Keep-Alive` header can only shorten it.
 const IDLE_FOR: Duration = Duration::from_secs(60);
-/// How much earlier than the service a connection is given up; of a second or less it is half.
+/// Subtracted from the upstream's `Keep-Alive` timeout, up to half of that timeout.
 const MARGIN: Duration = Duration::from_secs(1);
-/// How long a connection may be idle for a request that cannot be repeated: a service that closes it
-/// just then has lost the request, and nobody knows. Few services wait for less than a second, none
-/// worth keeping connections to for less than a tenth. The rest of that is for delays on the way; and
-/// where requests come less often than this, a new connection for each costs next to nothing.
+/// Maximum idle time of a connection that is reused for a request that cannot be retried.
+///
+/// If the upstream closes the connection at that moment, the outcome of the request is unknown. Few
+/// servers time out within a second and practically none within 100 ms, which leaves room for
+/// network delay. At lower request rates, a new connection per request costs little.
 const JUST_NOW: Duration = Duration::from_millis(20);
 
 type Http2 = http2::SendRequest<Body>;
 
-/// A connection that takes a request now.
+/// A connection checked out for a request.
 pub(super) struct Lease<C> {
     pub(super) connection: C,
     pub(super) is_reused: bool,
@@ -41,20 +43,21 @@ struct Idle {
     longest: Duration,
 }
 
-/// Those of one worker.
+/// Idle HTTP/1 connections and multiplexed HTTP/2 connections, by upstream.
 #[derive(Default)]
 pub(super) struct Pool {
     idle: RefCell<BTreeMap<Way, Vec<Idle>>>,
     shared: RefCell<BTreeMap<Way, Http2>>,
+    /// Addresses of the replicas in the current table.
     known: RefCell<BTreeSet<IpAddr>>,
     scratch: Scratch,
 }
 
-/// Where a connection goes when its request is over.
+/// Returns a connection to the pool after its request.
 pub(super) struct Home {
     pool: Rc<Pool>,
     way: Way,
-    /// How long the connection may be idle there.
+    /// Idle timeout of the returned connection.
     longest: Duration,
 }
 
@@ -63,26 +66,27 @@ impl Home {
         Home { pool, way, longest: IDLE_FOR }
     }
 
-    /// The service says how long it keeps the connection.
+    /// Applies the timeout from the upstream's `Keep-Alive` header.
     pub(super) fn keep_for(&mut self, told: Duration) {
         let longest = told.saturating_sub(MARGIN.min(told / 2));
         self.longest = longest.clamp(JUST_NOW, IDLE_FOR);
     }
 
-    /// Takes a connection back of which both directions are through.
+    /// Returns a connection whose request and response are both complete.
     pub(super) fn take_back(self, wire: Wire) {
         let Home { pool, way, longest } = self;
         pool.put(way, Idle { wire, since: Instant::now(), longest });
     }
 
-    /// Memory for one call.
+    /// Returns the worker's scratch buffers.
     pub(super) fn scratch(&self) -> &Scratch {
         &self.pool.scratch
     }
 }
 
 impl Pool {
-    /// An idle connection, or a new one. `is_safe` when the request may be repeated.
+    /// Returns an idle HTTP/1 connection or opens a new one. `is_safe` is true if the request may
+    /// be retried.
     pub(super) async fn http1(
         &self,
         way: &Way,
@@ -97,15 +101,15 @@ impl Pool {
         Ok(Lease { connection, is_reused: false })
     }
 
-    /// The connection that was used last, if it is still good for the request.
+    /// Takes the most recently used connection that is still usable for the request.
     fn take(&self, way: &Way, now: Instant, is_safe: bool) -> Option<Wire> {
         let mut idle = self.idle.borrow_mut();
         let all = idle.get_mut(way)?;
         while let Some(Idle { wire, since, longest }) = all.pop() {
             let longest = if is_safe { longest } else { JUST_NOW };
             if now.saturating_duration_since(since) > longest {
-                // The others are older. A new one takes the place of this one, so that a service has
-                // no more of them than requests at a time.
+                // The rest are even older. This one is dropped and replaced, so that the pool does
+                // not grow beyond the number of concurrent requests.
                 return None;
             }
             let is_quiet = if is_safe { wire.is_quiet() } else { wire.is_quiet_now() };
@@ -116,7 +120,7 @@ impl Pool {
         None
     }
 
-    /// The one connection that all requests share.
+    /// Returns the shared HTTP/2 connection to an upstream, opening it if needed.
     pub(super) async fn http2(&self, way: &Way, knock: Knock<'_>) -> io::Result<Lease<Http2>> {
         if let Some(sender) = self.shared.borrow().get(way)
             && !sender.is_closed()
@@ -129,6 +133,7 @@ impl Pool {
     }
 
     fn put(&self, way: Way, idle: Idle) {
+        // The replica may have left the table during the request.
         if !self.known.borrow().contains(&way.to.ip()) {
             return;
         }
@@ -139,7 +144,7 @@ impl Pool {
         }
     }
 
-    /// Closes idle connections to replicas that are in the table no more.
+    /// Closes idle connections to replicas that are no longer in the table.
     pub(super) fn keep(&self, table: &Table) {
         let endpoints = table.services.values().flat_map(|service| &service.endpoints);
         let known: BTreeSet<IpAddr> = endpoints.map(|endpoint| endpoint.address.into()).collect();
@@ -148,8 +153,7 @@ impl Pool {
         self.known.replace(known);
     }
 
-    /// Closes what the other end has closed, or what was idle for too long. To be called now and
-    /// then.
+    /// Drops closed and expired connections. Called periodically.
     pub(super) fn sweep(&self) {
         let now = Instant::now();
         self.idle.borrow_mut().retain(|_, all| {

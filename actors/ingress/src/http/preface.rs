@@ -8,11 +8,10 @@ use tokio::net::TcpStream;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Returns whether the client speaks HTTP/2, once its first bytes show it. The bytes stay in the
-/// kernel for the parser.
+/// Waits for the first bytes and returns true if they are the preface. The bytes are only peeked.
 ///
 /// # Errors
-/// When the connection broke.
+/// Fails on a socket error.
 pub(super) async fn is_http2(stream: &TcpStream) -> io::Result<bool> {
     loop {
         let ready = stream.ready(Interest::READABLE).await?;

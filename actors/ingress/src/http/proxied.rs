@@ -1,16 +1,17 @@
-//! Takes the PROXY header off the front of a connection, and no byte more.
+//! Reads the PROXY protocol header of a connection without consuming any data after it.
 
 use jaco_ingress_core::{ProxyEnds, read_proxy_header};
 use std::io;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-/// Reads the header that a connection must begin with; `None` when its sender speaks for itself.
+/// Reads the mandatory header. Returns `None` if it carries no addresses.
 ///
 /// # Errors
-/// When something else comes, or the connection ends.
+/// Fails if the header is invalid or the connection ends.
 pub(super) async fn take(stream: &mut TcpStream) -> io::Result<Option<ProxyEnds>> {
     let mut seen = Vec::new();
+    // The protocol is designed to fit into the minimum TCP segment size of 536 bytes.
     let mut fresh = [0; 536];
     loop {
         let count = stream.peek(&mut fresh).await?;
@@ -20,7 +21,7 @@ pub(super) async fn take(stream: &mut TcpStream) -> io::Result<Option<ProxyEnds>
         let before = seen.len();
         seen.extend_from_slice(&fresh[..count]);
         let header = read_proxy_header(&seen).map_err(|_| io::ErrorKind::InvalidData)?;
-        // What is not complete belongs to the header as a whole.
+        // Consume an incomplete header too, or the next peek would return the same bytes.
         let length = header.map_or(seen.len(), |header| header.length);
         stream.read_exact(&mut fresh[..length.saturating_sub(before)]).await?;
         if let Some(header) = header {

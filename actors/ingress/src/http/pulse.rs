@@ -1,4 +1,4 @@
-//! What a client's connection is doing, as its parts tell each other.
+//! Activity of a downstream connection, shared by its stream, its requests and its serving task.
 
 use super::crowd::{Place, Seat, Young};
 use jaco_ingress_core::request::framing::Wrong;
@@ -8,26 +8,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use tokio::sync::Notify;
 
-/// What a connection is doing.
+/// Request counts, flags and permits of one connection.
 #[derive(Debug)]
 pub(super) struct Pulse {
-    /// Given back with the last that is left of the connection, which may be a tunnel.
+    /// Released with the last reference to the connection, which may be held by a tunnel.
     _held: (Place, Option<Seat>),
-    /// Until the first request.
+    /// Released at the first request.
     young: Mutex<Option<Young>>,
     running: AtomicU32,
     begun: AtomicU64,
     is_tunnel: AtomicBool,
     wrong: AtomicU8,
-    /// Waits for the answers before the one to what was wrong.
+    /// The reader that waits for earlier responses before it reports a framing error.
     waiter: Mutex<Option<Waker>>,
-    /// When the last request ended, in milliseconds on the monotonic clock.
+    /// End of the last request, in milliseconds on the monotonic clock.
     last: AtomicU64,
     rests: AtomicBool,
     ended: Notify,
 }
 
-/// A running request; it counts until it is dropped.
+/// Counts a request as active until dropped.
 #[derive(Debug)]
 pub(super) struct Beat(Arc<Pulse>);
 
@@ -55,12 +55,12 @@ impl Pulse {
         Beat(self.clone())
     }
 
-    /// A request is over.
+    /// Records the end of a request, which restarts the idle timeout.
     pub(super) fn is_over(&self, now: Mono) {
         self.last.store(now.0, Ordering::Relaxed);
     }
 
-    /// When the last request ended.
+    /// Returns the time at which the last request ended.
     pub(super) fn last(&self) -> Mono {
         Mono(self.last.load(Ordering::Relaxed))
     }
@@ -69,12 +69,12 @@ impl Pulse {
         self.running.load(Ordering::Relaxed)
     }
 
-    /// What comes from now on is no HTTP.
+    /// Marks the connection as upgraded, which disables the framing checks.
     pub(super) fn becomes_tunnel(&self) {
         self.is_tunnel.store(true, Ordering::Relaxed);
     }
 
-    /// Why the client was stopped.
+    /// Returns the error that stopped reading from the client.
     pub(super) fn wrong(&self) -> Option<Wrong> {
         match self.wrong.load(Ordering::Relaxed) {
             0 => None,
@@ -95,37 +95,36 @@ impl Pulse {
         self.wrong.store(code, Ordering::Relaxed);
     }
 
-    /// Whether it speaks no HTTP any more.
     pub(super) fn is_tunnel(&self) -> bool {
         self.is_tunnel.load(Ordering::Relaxed)
     }
 
-    /// Wakes this one when a request ends, as long as something is wrong.
+    /// Registers a waker for the end of the next request. It is woken only after a framing error.
     pub(super) fn wait(&self, waiter: &Waker) {
         *self.waiter.lock().unwrap_or_else(PoisonError::into_inner) = Some(waiter.clone());
     }
 
-    /// The parser is to go.
+    /// Asks the serving task to park the connection.
     pub(super) fn may_rest(&self) {
         self.rests.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the client has been silent for so long that the parser is to go; told once.
+    /// Returns true once for each request to park the connection.
     pub(super) fn takes_rest(&self) -> bool {
         self.rests.swap(false, Ordering::Relaxed)
     }
 
-    /// The connection takes no more requests.
+    /// Asks the serving task to close the connection gracefully.
     pub(super) fn end(&self) {
         self.ended.notify_one();
     }
 
-    /// Returns when the connection is to take no more requests.
+    /// Completes when a graceful close has been requested.
     pub(super) async fn ended(&self) {
         self.ended.notified().await;
     }
 
-    /// Requests so far.
+    /// Returns the number of requests started.
     pub(super) fn begun(&self) -> u64 {
         self.begun.load(Ordering::Relaxed)
     }

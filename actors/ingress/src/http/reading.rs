@@ -1,4 +1,4 @@
-//! Everything that the proxy counts, read at once for whoever shows it.
+//! Snapshots of all proxy statistics, for the metrics endpoint.
 
 use super::counters::Counts;
 use super::driver::Shared;
@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Reads what a proxy counts. It does not keep the proxy alive.
+/// Reads the statistics of a proxy. It does not keep the workers running.
 #[derive(Clone)]
+//~ StatsReader
 pub struct Meters(pub(super) Arc<Shared>);
 
 impl fmt::Debug for Meters {
@@ -17,37 +18,37 @@ impl fmt::Debug for Meters {
     }
 }
 
-/// What was counted since the start.
+/// The proxy's statistics since startup.
 #[derive(Clone, Debug, Default)]
+//~ StatsSnapshot
 pub struct Reading {
-    /// Of the whole proxy.
+    /// Proxy-wide counters.
     pub counts: Counts,
-    /// Of each route that was asked for.
+    /// Routes that have received a request.
     pub routes: Vec<RouteReading>,
-    /// Of requests for hosts and paths without a route.
+    /// Requests that matched no route.
+    //~ unrouted
     pub strangers: RequestCounts,
-    /// Answers of the proxy itself with status 400 or more, by reason.
+    /// Local replies with status 400 or above, by reason.
     pub rejected: BTreeMap<&'static str, u64>,
-    /// Lines of requests that were not written: too many in a second, or the disk was too slow.
+    /// Access log lines dropped by sampling or because the disk was too slow.
     pub unlogged: u64,
-    /// Of each service that a route or a port leads to: the replicas that may take requests, and
-    /// those that are meant to, by `<dep>/<service>`.
+    /// Eligible and desired replicas of each routed or published service, by `<dep>/<service>`.
     pub upstreams: BTreeMap<String, (u64, u64)>,
 }
 
-/// What was counted of one route.
+/// The statistics of one route.
 #[derive(Clone, Debug, Default)]
+//~ RouteStats
 pub struct RouteReading {
-    /// Domain of the route.
     pub domain: String,
-    /// `<dep>/<service>`, or the deployment for a route that the proxy answers by itself.
+    /// `<dep>/<service>`, or only the deployment for a route without a service.
     pub service: String,
-    /// Requests.
     pub requests: RequestCounts,
 }
 
 impl Meters {
-    /// Reads them.
+    /// Takes a snapshot.
     pub fn read(&self) -> Reading {
         let shared = &self.0;
         let table = shared.table.load_full();

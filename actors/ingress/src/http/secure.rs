@@ -1,4 +1,4 @@
-//! New connections to replicas, in clear or by TLS.
+//! Opens TCP and TLS connections to upstreams.
 
 use hyper_rustls::ConfigBuilderExt;
 use rustls::pki_types::ServerName;
@@ -15,31 +15,31 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Where a connection leads. Two requests share one only if theirs are equal.
+/// The pool key. Requests share a connection only if their keys are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Way {
     pub(super) to: SocketAddr,
-    /// `None` for a connection in clear.
+    /// `None` for plain TCP.
     pub(super) tls: Option<Arc<Tls>>,
 }
 
-/// What is asked of the other end.
+/// TLS parameters of an upstream.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tls {
-    /// The name in the handshake, and in the certificate if that is checked.
+    /// The server name for SNI and, if enabled, certificate verification.
     pub(super) name: String,
     pub(super) is_checked: bool,
 }
 
-/// A connection, with nothing said yet.
+/// A plain or encrypted stream to an upstream.
 pub(super) enum Line {
     Plain(TcpStream),
     Secure(Box<TlsStream<TcpStream>>),
 }
 
 impl Line {
-    /// Whether there is nothing to read, not even an end, by the system's own word: what the event
-    /// loop knows is as old as its last turn.
+    /// Returns true if the socket has neither data nor EOF pending. It asks the kernel, because the
+    /// event loop's readiness may be stale.
     pub(super) fn is_silent(&self) -> bool {
         let stream = match self {
             Line::Plain(stream) => stream,
@@ -105,7 +105,7 @@ impl AsyncWrite for Line {
     }
 }
 
-/// How TLS is spoken to replicas: for HTTP/1.1 and for HTTP/2.
+/// TLS client configurations, each with ALPN for HTTP/1.1 and for HTTP/2.
 #[derive(Debug)]
 pub(super) struct Secure {
     unchecked: [Arc<ClientConfig>; 2],
@@ -120,7 +120,7 @@ impl Secure {
             ClientConfig::builder_with_provider(provider.clone())
                 .with_safe_default_protocol_versions()
         };
-        // A replica on the cluster's own network may have made its certificate itself.
+        // Replicas on the cluster network often use self-signed certificates.
         let unchecked = jaco_kit::unverified_tls()?;
         let checked = match roots {
             Some(roots) => Some(builder()?.with_root_certificates(roots)),
@@ -154,11 +154,11 @@ fn both(config: ClientConfig) -> [Arc<ClientConfig>; 2] {
     })
 }
 
-/// How to connect.
+/// Opens upstream connections with a timeout.
 #[derive(Clone, Copy)]
 pub(super) struct Knock<'a> {
     pub(super) secure: &'a Secure,
-    /// Longest wait until the connection stands, TLS and all; zero is for ever.
+    /// Includes the TLS handshake. Zero disables the timeout.
     pub(super) within: Duration,
 }
 

@@ -1,9 +1,10 @@
-//! Tickets by which a client takes its TLS session up again, at whichever node it comes to (RFC
-//! 8446, 4.6.1). Their keys follow from a secret that all nodes have, and from the time: every 12 h
-//! there is another one, and that of the 12 h before is still good. Nothing of it is stored.
+//! TLS session tickets that any node can resume (RFC 8446, 4.6.1).
 //!
-//! Sessions of TLS 1.2 get no ticket: it would hold what their own traffic was encrypted with, and
-//! the secret outlives it. They are taken up again at the node that remembers them.
+//! Keys are derived from a cluster-wide secret and the time, and are never stored. They rotate
+//! every 12 h; the previous key stays valid for another 12 h.
+//!
+//! TLS 1.2 sessions get no ticket. It would contain the session's master secret, so the long-lived
+//! cluster secret would defeat forward secrecy. They resume from the session cache of their node.
 
 use arc_swap::ArcSwapOption;
 use jaco_ingress_core::TicketSecret;
@@ -15,15 +16,15 @@ use rustls::server::ProducesTickets;
 use std::fmt;
 use std::sync::Arc;
 
-/// Milliseconds of one key.
+/// Key rotation period in milliseconds.
 const PERIOD: u64 = 12 * 60 * 60 * 1_000;
-/// Random bytes of a ticket, each of which has a key of its own.
+/// Length of the random salt, which gives each ticket its own key.
 const SALT: usize = 32;
 const HEAD: usize = 8 + SALT;
-/// Longer than any of ours; a name has at most 255 bytes.
+/// Above the size of any ticket that we issue; a server name has at most 255 bytes.
 const LONGEST: usize = 1024;
 
-/// Makes and reads them, as long as there is a secret.
+/// Encrypts and decrypts tickets once a secret is set.
 pub(super) struct Tickets {
     secret: ArcSwapOption<TicketSecret>,
     wall: Box<dyn Fn() -> Wall + Send + Sync>,
@@ -36,12 +37,11 @@ impl fmt::Debug for Tickets {
 }
 
 impl Tickets {
-    /// Those of a node that has heard of no secret yet.
+    /// Creates a ticketer that is disabled until it gets a secret.
     pub(super) fn new(clock: Clock) -> Tickets {
         Tickets { secret: ArcSwapOption::empty(), wall: Box::new(move || clock.wall()) }
     }
 
-    /// What new keys follow from.
     pub(super) fn keep(&self, secret: Option<TicketSecret>) {
         self.secret.store(secret.map(Arc::new));
     }
@@ -57,13 +57,13 @@ impl Tickets {
     }
 }
 
-/// Each key is used once.
+/// A constant nonce is safe, because each key encrypts only one ticket.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// Whether a session is one of TLS 1.3, by the bytes that rustls makes of it: whether there is a
-/// name, its length, itself, and the version. What looks different gets no ticket.
+/// Returns true for a TLS 1.3 session. rustls encodes an SNI flag, the name's length, the name and
+/// then the version; any other layout gets no ticket.
 fn is_new(session: &[u8]) -> bool {
     let after = match session {
         [0, rest @ ..] => Some(rest),
@@ -103,7 +103,7 @@ impl ProducesTickets for Tickets {
         }
         let (head, sealed) = ticket.split_at_checked(HEAD)?;
         let made = u64::from_be_bytes(*head.first_chunk()?);
-        // Clocks of nodes differ a little, so one may be ahead.
+        // Accept the next period too, because the issuing node's clock may be ahead.
         if self.period().abs_diff(made) > 1 {
             return None;
         }

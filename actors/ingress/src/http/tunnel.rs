@@ -1,4 +1,4 @@
-//! Bytes both ways after an upgrade.
+//! Copies bytes in both directions after a protocol upgrade, such as WebSocket.
 
 use super::driver::Phase;
 use super::replica::Wire;
@@ -10,18 +10,17 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
-/// How long the two ends are listened to after the farewell, so that they hear it.
+/// Time to keep reading after the close frames, so that a reset does not discard them.
 const LISTEN: Duration = Duration::from_secs(1);
 
-/// What a tunnel is run with.
+/// The settings of a tunnel.
 pub(super) struct Terms {
-    /// Longest silence; zero is for ever.
+    /// Idle timeout. Zero disables it.
     pub(super) idle: Duration,
-    /// Whether it speaks WebSocket, and is told so when it is ended.
+    /// True if the proxy should send WebSocket close frames when it ends the tunnel.
     pub(super) is_websocket: bool,
-    /// When the proxy ends.
     pub(super) phase: tokio::sync::watch::Receiver<Phase>,
-    /// Tells whether the replica has been taken out of service.
+    /// Returns true if the replica has left the routing table.
     pub(super) is_retired: Box<dyn Fn() -> bool>,
 }
 
@@ -29,13 +28,13 @@ pub(super) struct Terms {
 struct Lane<F, T> {
     from: ReadHalf<F>,
     to: WriteHalf<T>,
-    /// Those that have gone on as a whole.
+    /// Frame boundaries of the completely written bytes; `None` for other protocols.
     messages: Option<Messages>,
     is_writing: bool,
     to_client: bool,
 }
 
-/// Moves bytes until both sides are through, neither says anything for a time, or the proxy ends.
+/// Copies until both sides close, the idle timeout expires or the proxy stops.
 pub(super) async fn run(client: OnUpgrade, replica: Wire, terms: Terms) -> io::Result<()> {
     let client = client.await.map_err(io::Error::other)?;
     let (from_client, to_client) = tokio::io::split(TokioIo::new(client));
@@ -49,7 +48,7 @@ pub(super) async fn run(client: OnUpgrade, replica: Wire, terms: Terms) -> io::R
     };
     let downstream = async {
         let copied = back.copy(&moved).await;
-        // Most programs just exit at their stop signal.
+        // Most programs exit on their stop signal without sending a close frame.
         if (terms.is_retired)() {
             back.say_going_away().await?;
         }
@@ -62,7 +61,7 @@ pub(super) async fn run(client: OnUpgrade, replica: Wire, terms: Terms) -> io::R
         () = Phase::stopping(terms.phase) => {}
     }
     let parting = async { tokio::join!(there.part(), back.part()) };
-    // Either end may be gone, or never be silent.
+    // Either side may have disconnected, or may never stop sending.
     let _ = tokio::time::timeout(LISTEN, parting).await;
     Ok(())
 }
@@ -104,7 +103,7 @@ impl<F: AsyncRead, T: AsyncWrite> Lane<F, T> {
         }
     }
 
-    /// Ends the direction, between two messages with a word; then hears what is still to come.
+    /// Sends a close frame if possible, shuts down the writer and drains the reader.
     async fn part(&mut self) -> io::Result<()> {
         self.say_going_away().await?;
         self.to.shutdown().await?;
@@ -112,6 +111,7 @@ impl<F: AsyncRead, T: AsyncWrite> Lane<F, T> {
     }
 
     async fn say_going_away(&mut self) -> io::Result<()> {
+        // After a cancelled write, the position within the frame is unknown.
         if self.messages.take().is_some_and(|messages| messages.may_close()) && !self.is_writing {
             self.to.write_all(going_away(self.to_client)).await?;
         }

@@ -1,5 +1,5 @@
-//! Requests and connections of HTTP/2 that the parser refuses, so that nobody else reads what was
-//! asked for: they are counted, and have a line in the access log that says who and why.
+//! Counts and logs HTTP/2 requests and connections that are rejected before they reach the request
+//! pipeline.
 
 use super::access::Line;
 use super::connection::Peer;
@@ -11,7 +11,7 @@ use jaco_model::WallMs;
 use jaco_model::spec::AccessLog;
 use std::error::Error;
 
-/// The parser refused one request.
+/// Records a request that the parser rejected.
 pub(super) fn refused(worker: &Worker, peer: &Peer, refusal: ParserRefusal) {
     let (status, reason) = match refusal {
         ParserRefusal::Malformed => (StatusCode::BAD_REQUEST, "malformed"),
@@ -21,12 +21,12 @@ pub(super) fn refused(worker: &Worker, peer: &Peer, refusal: ParserRefusal) {
     write(worker, peer, status, reason);
 }
 
-/// The client was cut off.
+/// Records a connection that was closed for a frame flood.
 pub(super) fn flooded(worker: &Worker, peer: &Peer) {
     write(worker, peer, StatusCode::TOO_MANY_REQUESTS, "flood");
 }
 
-/// The connection ended with an error, which may be the client's.
+/// Records a connection error if the client's frames caused it.
 pub(super) fn ended(worker: &Worker, peer: &Peer, error: &hyper::Error) {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
     match cause.filter(|cause| cause.is_library()).and_then(h2::Error::reason) {

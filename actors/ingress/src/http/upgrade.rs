@@ -1,5 +1,5 @@
-//! Requests to speak something else: asked of the replica as `Upgrade` of HTTP/1.1, whichever way
-//! the client asked.
+//! Protocol upgrades. Both `Upgrade` and extended CONNECT (RFC 8441) are sent upstream as an
+//! HTTP/1.1 `Upgrade`.
 
 use super::answer::Refusal;
 use super::body::Body;
@@ -8,7 +8,7 @@ use hyper::ext::Protocol;
 use hyper::header::{self, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Version};
 
-/// A client's wish to speak something else.
+/// A client's request to switch protocols.
 pub(super) struct Upgrade {
     pub(super) client: hyper::upgrade::OnUpgrade,
     protocol: HeaderValue,
@@ -16,7 +16,7 @@ pub(super) struct Upgrade {
 }
 
 impl Upgrade {
-    /// Takes it from a request: `Upgrade` of HTTP/1.1, or `CONNECT` with a protocol (RFC 8441).
+    /// Extracts the upgrade from a request, if it has one.
     pub(super) fn take(
         request: &mut Request<Incoming>,
         is_http2_upstream: bool,
@@ -45,7 +45,7 @@ impl Upgrade {
         let Some(protocol) = headers.get(header::UPGRADE).filter(|_| asks).cloned() else {
             return Ok(None);
         };
-        // An upgrade that carries a body is ambiguous; it goes on as an ordinary request.
+        // An upgrade with a body is ambiguous, so it is forwarded as an ordinary request.
         let has_body = headers.contains_key(header::TRANSFER_ENCODING)
             || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
         if has_body || request.version() != Version::HTTP_11 {
@@ -63,7 +63,8 @@ impl Upgrade {
         headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
         headers.insert(header::UPGRADE, self.protocol.clone());
         if self.is_http2 {
-            // HTTP/2 has no such key; any valid one does, and we look at no answer to it.
+            // HTTP/2 clients send no key. A constant works, because the accept value is not
+            // checked.
             let key = HeaderValue::from_static("amFjby1leHRlbmRlZC1jbw==");
             headers.insert(header::SEC_WEBSOCKET_KEY, key);
         }

@@ -1,5 +1,5 @@
-//! A client's HTTP/2 connection, whose frames are counted before the parser works on them, and
-//! whose paths are such that it takes them.
+//! Stream wrapper between an HTTP/2 client and hyper: detects frame floods and percent-encodes
+//! request paths.
 
 use super::bell::Bell;
 use jaco_ingress_core::{Flood, FloodGuard, ParserRefusal, PathEscaper};
@@ -12,24 +12,24 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// How long, and how much, a client that is told to go is listened to: what it has sent already
-/// would reset the connection, and with it what we say.
+/// Limits of the lingering close. Unread input would reset the connection, and the client could
+/// lose the GOAWAY.
 const LISTEN: Duration = Duration::from_secs(1);
 const LISTEN_BYTES: u64 = 256 * 1024;
 
-/// The connection; clones are the same one.
+/// A cloneable handle to the connection's stream.
 pub(super) struct Watched<S>(Rc<Eyes<S>>);
 
 struct Eyes<S> {
     stream: RefCell<S>,
-    /// Whether there may be something to read: the parser tries more often than something comes.
+    /// Skips needless reads: the parser polls more often than data arrives.
     readable: Bell,
     guard: RefCell<FloodGuard>,
     flood: Cell<Option<Flood>>,
     paths: RefCell<PathEscaper>,
-    /// What the parser gets next.
+    /// Rewritten bytes queued for the parser.
     ready: RefCell<Vec<u8>>,
-    /// Hears of requests that the parser refuses.
+    /// Called for each request that the parser rejects.
     refused: Box<dyn Fn(ParserRefusal)>,
     clock: Clock,
 }
@@ -59,7 +59,7 @@ impl<S> Watched<S> {
         }))
     }
 
-    /// The path that the client gave where the parser has seen this one.
+    /// Returns the path that the escaper replaced with `mark`.
     pub(super) fn path(&self, mark: &str) -> Option<String> {
         self.0.paths.borrow().path(mark).map(str::to_owned)
     }
@@ -69,14 +69,14 @@ impl<S> Watched<S> {
         guard.refused().into_iter().for_each(&self.0.refused);
     }
 
-    /// Why the parser was cut off.
+    /// Returns the flood that ended the connection, if any.
     pub(super) fn flood(&self) -> Option<Flood> {
         self.0.flood.get()
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Watched<S> {
-    /// Tells the client to calm down, and goes. The parser must have ended.
+    /// Sends GOAWAY with `ENHANCE_YOUR_CALM` and closes. The parser must have stopped.
     pub(super) async fn part(mut self) {
         let farewell = self.0.guard.borrow().farewell();
         let parting = async {
@@ -86,7 +86,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Watched<S> {
             self.shutdown().await?;
             tokio::io::copy(&mut self.take(LISTEN_BYTES), &mut tokio::io::sink()).await
         };
-        // It may be gone, or never end.
+        // The client may have disconnected, or may never stop sending.
         let _ = tokio::time::timeout(LISTEN, parting).await;
     }
 }
@@ -109,6 +109,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
             let mut stream = self.0.stream.borrow_mut();
             ready!(self.0.readable.poll(cx, |cx| Pin::new(&mut *stream).poll_read(cx, buf)))?;
             let fresh = &buf.filled()[from..];
+            // After a flood, input is only drained for the lingering close.
             if self.0.flood.get().is_some() || fresh.is_empty() {
                 return Poll::Ready(Ok(()));
             }

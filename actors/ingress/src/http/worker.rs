@@ -1,4 +1,4 @@
-//! One thread of the proxy: accepts, and keeps what its connections share.
+//! A worker thread: its command loop, accept loops and graceful shutdown.
 
 use super::connection;
 use super::counters::{count, uncount};
@@ -17,19 +17,18 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet, LocalSet, spawn_local};
 
-/// What the handle tells a worker.
+/// A message from the driver handle to a worker.
 #[derive(Debug)]
 pub(super) enum Order {
     Listen(ListenKey, TcpListener),
     Unlisten(ListenKey),
-    /// There is a new table.
     Swapped,
 }
 
-/// Connections that are taken from the kernel's queue before a socket closes: how long they may
-/// come one after the other, and in all.
+/// Limits for emptying the accept queue at shutdown: the wait per connection, and the total.
 const QUEUED: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
+/// State of one worker thread, shared by its connections.
 pub(super) struct Worker {
     pub(super) shared: Arc<Shared>,
     pub(super) pool: Rc<Pool>,
@@ -40,7 +39,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// A number nobody need keep secret (xorshift).
+    /// Returns a non-cryptographic random number (xorshift*).
     pub(super) fn random(&self) -> u64 {
         let mut x = self.random.get();
         x ^= x << 13;
@@ -51,7 +50,7 @@ impl Worker {
     }
 }
 
-/// Starts one worker.
+/// Spawns a worker thread with its own single-threaded runtime.
 pub(super) fn start(
     shared: Arc<Shared>,
     inbox: mpsc::UnboundedReceiver<Order>,
@@ -64,6 +63,7 @@ pub(super) fn start(
         let set = LocalSet::new();
         set.block_on(&runtime, async move {
             let pool = Rc::new(Pool::default());
+            // The state of xorshift must not be zero.
             let random = Cell::new(seed | 1);
             run(
                 Rc::new(Worker { shared, pool, tls, phase, routes: Routes::default(), random }),
@@ -82,7 +82,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Order>) {
     let mut sweep = tokio::time::interval(Duration::from_secs(10));
     loop {
         tokio::select! {
-            // Sockets that it was given before the end are among those it empties.
+            // Commands come first, so that listeners sent just before shutdown are drained too.
             biased;
             order = inbox.recv() => match order {
                 None => return,
@@ -106,7 +106,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Order>) {
         Phase::Stopping(within) => within,
         Phase::Serving | Phase::Draining => Duration::ZERO,
     };
-    // Connections see the same signal and end by themselves.
+    // Connections watch the same signal and close themselves.
     let _ = tokio::time::timeout(within, async {
         while accepting.join_next().await.is_some() {}
         while !worker.shared.crowd.is_gone() {
@@ -130,7 +130,7 @@ async fn accept(worker: Rc<Worker>, kind: ListenKind, listener: TcpListener) {
         () = forever => {}
         () = Phase::stopping(worker.phase.clone()) => {}
     }
-    // Those in its queue the kernel has accepted in our name.
+    // Closing the listener would reset the connections that the kernel has already established.
     let queued = async {
         while tokio::time::timeout(QUEUED.0, accept_one(&worker, kind, &listener)).await.is_ok() {}
     };
@@ -142,7 +142,7 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
     crowd.room().await;
     match listener.accept().await {
         Ok((stream, peer)) => {
-            // Nothing is waited for from here: who is accepted must not be lost.
+            // No await may follow: cancellation would drop the accepted connection.
             let place = crowd.place();
             let _ = prepare(&stream, worker.shared.config.stalled);
             let worker = worker.clone();
@@ -154,12 +154,14 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
         }
         Err(error) => {
             tracing::warn!(%error, "cannot accept a connection");
+            // Errors such as EMFILE persist, so avoid a busy loop.
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 }
 
-/// Who takes nothing of what we sent for so long is gone, or means to keep a replica busy.
+/// Sets the socket options. The send timeout keeps a client that stops reading from occupying a
+/// replica.
 fn prepare(stream: &tokio::net::TcpStream, stalled: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     socket2::SockRef::from(stream).set_tcp_user_timeout(Some(stalled))?;

@@ -1,4 +1,4 @@
-//! Bytes both ways between two connections, each direction ending by itself.
+//! Bidirectional copy between two TCP streams, with half-close.
 
 use super::counters::{Counters, add};
 use socket2::SockRef;
@@ -10,19 +10,18 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 const BUFFER: usize = 64 << 10;
-/// Reads of one connection before others get their turn.
+/// Reads after which a connection yields to the others.
 const TURN: u32 = 8;
 
 thread_local! {
-    // One for all: idle connections need none.
+    // One buffer per thread, so that idle connections hold none.
     static BYTES: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER]);
 }
 
-/// Copies until both sides have ended.
+/// Copies until both directions reach EOF.
 ///
 /// # Errors
-/// When a side breaks, or both are silent for `idle` (at most a quarter longer), if there is such a
-/// limit.
+/// Fails on a socket error, or if both directions are idle for `idle` (detected up to 25 % late).
 pub(super) async fn both(
     client: &TcpStream,
     upstream: &TcpStream,
@@ -38,7 +37,7 @@ pub(super) async fn both(
     }
 }
 
-/// Returns when the number has not changed for that long; never without a limit.
+/// Completes when the counter has not changed for `idle`, or never without a timeout.
 pub(super) async fn silence(moves: &Cell<u64>, idle: Option<Duration>) {
     let Some(idle) = idle else { return std::future::pending().await };
     let (mut seen, mut quiet) = (moves.get(), 0);
@@ -76,6 +75,7 @@ async fn one_way(
             }
             moves.set(moves.get() + 1);
         }
+        // Free the memory, which `clear` would keep.
         rest = Vec::new();
         turn += 1;
         if turn % TURN == 0 {
@@ -88,7 +88,7 @@ async fn one_way(
     }
 }
 
-/// Reads once and writes what fits at once; what does not goes to `rest`.
+/// Reads once and writes without blocking. Unwritten bytes are copied to `rest`.
 fn step(from: &TcpStream, to: &TcpStream, rest: &mut Vec<u8>) -> io::Result<usize> {
     BYTES.with_borrow_mut(|bytes| {
         let read = from.try_read(bytes)?;

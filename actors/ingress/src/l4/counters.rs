@@ -1,21 +1,21 @@
-//! What a listener did, for metrics.
+//! Counters of a published port, for metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How often things happened at one listener since it was opened.
+/// The counters of one listener since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PortCounts {
     /// Connections or sessions that reached a replica.
     pub connections: u64,
-    /// Of those, under way.
+    /// Connections or sessions that are open.
     pub active: u64,
     /// Bytes from clients.
     pub received: u64,
     /// Bytes to clients.
     pub sent: u64,
-    /// Connections or datagrams for which no replica was there.
+    /// Connections or datagrams dropped because no replica was reachable.
     pub no_upstream: u64,
-    /// Connections or sessions beyond a limit.
+    /// Connections or sessions rejected by a limit.
     pub refused: u64,
 }
 

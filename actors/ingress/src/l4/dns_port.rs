@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// Time between two looks at the addresses of the host.
+/// Interval between scans of the host's addresses.
 const RESCAN: Duration = Duration::from_secs(30);
 
 /// A task that serves one socket until this is dropped.
@@ -27,7 +27,7 @@ impl Drop for Bound {
 /// Serves the port on every address that is free, now or later, until the task is aborted.
 ///
 /// # Errors
-/// When some address is taken and none but loopback is free.
+/// Fails if a bind fails and no address other than loopback could be bound.
 pub(super) fn serve(listener: Rc<Listener>, protocol: Protocol) -> io::Result<JoinHandle<()>> {
     let mut bound = BTreeMap::new();
     let outcome = bind_all(&listener, protocol, &mut bound);
@@ -51,6 +51,7 @@ fn bind_all(
     bound: &mut BTreeMap<IpAddr, Bound>,
 ) -> io::Result<()> {
     let mut missing = own_addresses()?;
+    // Closes the sockets of removed addresses and leaves only unbound addresses in `missing`.
     bound.retain(|address, _| missing.remove(address));
     let mut outcome = Ok(());
     for address in missing {

@@ -1,11 +1,13 @@
-//! The PROXY header that tells a replica who its client is (haproxy's `proxy-protocol.txt`).
+//! Encodes the PROXY protocol header that passes the client's address to a replica (HAProxy's
+//! `proxy-protocol.txt`).
 
 use jaco_model::spec::{Protocol, ProxyVersion};
 use std::net::{IpAddr, SocketAddr};
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 
-/// The header of a connection from `client` to `asked`, which are of one family.
+/// Encodes the header for a connection from `client` to `local`. Both must have the same address
+/// family.
 pub(super) fn header(
     version: ProxyVersion,
     protocol: Protocol,

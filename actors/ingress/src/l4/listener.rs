@@ -1,4 +1,4 @@
-//! One published port: its replicas, who is connected to which, and who has to go.
+//! State of one published port: connection counts per replica, limits and draining.
 
 use super::counters::{Counters, add};
 use jaco_ingress_core::{Endpoint, ListenKey, PortTarget, Service, Table, choose_for_port};
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What all tasks of a listener share.
+/// State shared by all tasks of a published port.
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) key: ListenKey,
@@ -24,8 +24,8 @@ pub(super) struct Listener {
     drain: Cell<Duration>,
 }
 
-/// What all listeners of the node may have open together, so that silent clients cannot take the
-/// files that the rest of the daemon needs.
+/// The connection limit of all published ports together. It keeps idle clients from using up the
+/// daemon's file descriptors.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
     most: u64,
@@ -42,11 +42,11 @@ impl Budget {
 #[derive(Debug)]
 pub(super) struct Lane {
     active: Cell<u32>,
-    /// How long they may go on; `None` while the replica may take more.
+    /// The drain timeout once the replica has been removed.
     leaving: watch::Sender<Option<Duration>>,
 }
 
-/// A connection while it lasts.
+/// Counts a connection or session until dropped.
 #[derive(Debug)]
 pub(super) struct Seat {
     listener: Rc<Listener>,
@@ -71,16 +71,17 @@ impl Listener {
         }
     }
 
-    /// Where connections go now.
+    /// Returns the port's target and service from the current table.
     pub(super) fn target(&self) -> Option<(Arc<PortTarget>, Arc<Service>)> {
         let table = self.table.borrow();
         let target = table.ports.get(&self.key)?;
         let service = table.services.get(&(target.deployment.clone(), target.service.clone()))?;
+        // Saved here, because the service may be gone from the table when draining starts.
         self.drain.set(service.drain_timeout.std());
         Some((target.clone(), service.clone()))
     }
 
-    /// The replica for one more connection.
+    /// Chooses the replica for a new connection.
     pub(super) fn choose(
         &self,
         target: &PortTarget,
@@ -96,7 +97,7 @@ impl Listener {
         choose_for_port(&service.endpoints, policy, client, tried, load, roll).cloned()
     }
 
-    /// Counts a connection to a replica until the seat is dropped.
+    /// Counts a connection to a replica until the permit is dropped.
     pub(super) fn sit(self: &Rc<Self>, instance: &InstanceId) -> Seat {
         let mut lanes = self.lanes.borrow_mut();
         let new = || Rc::new(Lane { active: Cell::new(0), leaving: watch::channel(None).0 });
@@ -107,7 +108,7 @@ impl Listener {
         Seat { listener: self.clone(), lane }
     }
 
-    /// Takes a new table; connections to replicas that are not in it get their time.
+    /// Replaces the table and starts draining the connections to removed replicas.
     pub(super) fn serve(&self, table: Arc<Table>) {
         let drain = self.drain.get();
         *self.table.borrow_mut() = table;
@@ -122,14 +123,14 @@ impl Listener {
         });
     }
 
-    /// Nothing is accepted any more; what runs gets its time.
+    /// Starts draining all connections.
     pub(super) fn close(&self) {
         for lane in self.lanes.borrow().values() {
             lane.leave(Some(self.drain.get()));
         }
     }
 
-    /// Whether one more connection would be beyond the port's own limit or the node's.
+    /// Returns true if the limit of the port or of the node is reached.
     pub(super) fn is_full(&self, most: Option<u32>) -> bool {
         let is_spent = self.budget.open.get() >= self.budget.most;
         is_spent || most.is_some_and(|most| self.active() >= u64::from(most))
@@ -143,6 +144,7 @@ impl Listener {
 impl Lane {
     fn leave(&self, after: Option<Duration>) {
         self.leaving.send_if_modified(|now| {
+            // Notify only on a transition, or every table update would restart the drain timers.
             let changes = now.is_some() != after.is_some();
             if changes {
                 *now = after;
@@ -153,12 +155,12 @@ impl Lane {
 }
 
 impl Seat {
-    /// Whether the replica takes nothing new.
+    /// Returns true if the replica takes no new connections.
     pub(super) fn is_leaving(&self) -> bool {
         self.lane.leaving.borrow().is_some()
     }
 
-    /// Returns when the time of the connection is over.
+    /// Completes when the drain timeout expires. The timer is cancelled if the replica returns.
     pub(super) async fn over(&self) {
         let mut leaving = self.lane.leaving.subscribe();
         loop {
@@ -171,7 +173,7 @@ impl Seat {
             };
             tokio::select! {
                 () = time => return,
-                // The lane lives as long as this seat does.
+                // This cannot fail, because the permit keeps the sender alive.
                 _ = leaving.changed() => {}
             }
         }

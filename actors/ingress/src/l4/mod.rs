@@ -1,4 +1,5 @@
-//! Published ports: TCP connections and UDP sessions to ready replicas anywhere.
+//! The layer 4 load balancer: forwards TCP connections and UDP sessions on published ports to ready
+//! replicas on any node.
 
 mod copy;
 mod counters;
@@ -29,25 +30,26 @@ pub(crate) use tcp::Handover;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, LocalSet};
 
-/// Why the balancer of ports could not start.
+/// An error from starting the port balancer.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot start the balancer of ports")]
 pub struct L4Error(#[from] io::Error);
 
-/// The balancer of ports, on a thread of its own. Cloning shares it; when the last clone goes its
-/// sockets close and its connections end.
+/// A cloneable handle to the port balancer's thread. Dropping the last clone closes all sockets and
+/// connections.
 #[derive(Clone)]
 pub struct L4 {
     orders: mpsc::UnboundedSender<Order>,
     counters: Shown,
 }
 
-/// Reads what the open listeners of a balancer count.
+/// Reads the counters of the open listeners.
 #[derive(Clone, Debug)]
+//~ PortStatsReader
 pub struct PortMeters(Shown);
 
 impl PortMeters {
-    /// Reads them.
+    /// Takes a snapshot.
     pub fn read(&self) -> BTreeMap<ListenKey, PortCounts> {
         let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         shown.iter().map(|(key, counters)| (*key, counters.counts())).collect()
@@ -57,7 +59,7 @@ impl PortMeters {
 type Shown = Arc<Mutex<BTreeMap<ListenKey, Arc<Counters>>>>;
 type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Before a port is tried again on IPv6, where somebody else has it.
+/// Delay before a failed IPv6 bind is retried.
 const IPV6_AGAIN: Duration = Duration::from_secs(30);
 
 enum Order {
@@ -69,19 +71,19 @@ enum Order {
 }
 
 impl L4 {
-    /// Starts the thread. Connections, which need two files each, may take half of those that this
-    /// process may have open.
+    /// Starts the thread. Connections need two file descriptors each and may use half of the
+    /// process's limit.
     ///
     /// # Errors
-    /// When the system gives no thread, event loop or randomness.
+    /// Fails if the thread or runtime cannot be created, or randomness is unavailable.
     pub fn start() -> Result<L4, L4Error> {
         L4::start_with(getrlimit(Resource::Nofile).current.map_or(u64::MAX, |files| files / 4))
     }
 
-    /// As [`L4::start`], with at most so many connections and sessions at all ports together.
+    /// Like [`L4::start`], with a limit on the connections and sessions of all ports together.
     ///
     /// # Errors
-    /// As there.
+    /// See [`L4::start`].
     pub fn start_with(most: u64) -> Result<L4, L4Error> {
         let (orders, inbox) = mpsc::unbounded_channel();
         let counters = Shown::default();
@@ -96,43 +98,43 @@ impl L4 {
         Ok(L4 { orders, counters })
     }
 
-    /// Opens a socket; one that is open stays. `done` hears the outcome on the balancer's thread
-    /// and must not block.
+    /// Opens a port unless it is already open. `done` runs on the balancer's thread and must not
+    /// block.
     pub fn open(&self, key: ListenKey, done: impl FnOnce(io::Result<()>) + Send + 'static) {
         self.order(Order::Open(key, Box::new(done)));
     }
 
-    /// Leads a connection of the proxy to a replica of this port.
+    /// Forwards a connection accepted by the HTTP proxy to a replica of this port.
     pub(crate) fn take_over(&self, key: ListenKey, handover: Handover) {
         self.order(Order::TakeOver(key, handover));
     }
 
-    /// Accepts nothing there any more. TCP connections go on for the service's `drain_timeout`.
+    /// Closes a port. TCP connections continue for the service's `drain_timeout`.
     pub fn close(&self, key: ListenKey) {
         self.order(Order::Close(key));
     }
 
-    /// Chooses replicas from this table from now on. Connections to a replica that is not in it
-    /// go on for the service's `drain_timeout`; UDP sessions move with their next datagram.
+    /// Replaces the table. Connections to removed replicas continue for the service's
+    /// `drain_timeout`; UDP sessions move with their next datagram.
     pub fn serve(&self, table: Arc<Table>) {
         self.order(Order::Serve(table));
     }
 
-    /// Accepts nothing more, lets open connections end for so long, and returns when its thread is
-    /// done.
+    /// Closes all ports and waits up to `within` for open connections to finish.
     pub async fn stop(&self, within: Duration) {
         let (done, over) = oneshot::channel();
         self.order(Order::Stop(within, done));
-        // A thread that is gone has stopped.
+        // An error means that the thread has already exited.
         let _ = over.await;
     }
 
-    /// What the open listeners did so far.
+    /// Returns the counters of the open listeners.
     pub fn counts(&self) -> BTreeMap<ListenKey, PortCounts> {
         self.meters().read()
     }
 
-    /// What reads the counters. It does not keep the balancer alive.
+    /// Returns a reader of the counters. It does not keep the balancer running.
+    //~ stats_reader
     pub fn meters(&self) -> PortMeters {
         PortMeters(self.counters.clone())
     }
@@ -149,15 +151,16 @@ impl fmt::Debug for L4 {
     }
 }
 
+/// The state of the balancer's thread.
 #[derive(Default)]
 struct Hands {
     seed: u64,
     shown: Shown,
     table: Arc<Table>,
     budget: Rc<Budget>,
-    /// Each with the tasks that have its sockets.
+    /// Open listeners and the tasks that own their sockets.
     open: BTreeMap<ListenKey, (Rc<Listener>, Vec<JoinHandle<()>>)>,
-    /// Closed, but with connections.
+    /// Closed listeners that are still draining.
     closed: Vec<Rc<Listener>>,
 }
 
@@ -184,6 +187,7 @@ impl Hands {
                     for (listener, _) in self.open.values() {
                         listener.serve(table.clone());
                     }
+                    // Fallback ports are opened on demand, so the core never closes them.
                     let is_gone =
                         |key: &ListenKey| key.is_fallback() && !table.ports.contains_key(key);
                     while let Some(key) = self.open.keys().copied().find(is_gone) {
@@ -224,7 +228,7 @@ impl Hands {
         let Some((listener, tasks)) = self.open.remove(&key) else { return };
         for task in tasks {
             task.abort();
-            // It ends as aborted, which is what was asked for.
+            // The socket is only released once the aborted task has been dropped.
             let _ = task.await;
         }
         self.show(key, None);
@@ -266,7 +270,7 @@ fn serve(
     })
 }
 
-/// Serves a port that is published on all addresses on IPv6 too, as soon as nobody else does there.
+/// Serves the IPv6 side of a port published on all addresses, retrying until the bind succeeds.
 async fn serve_ipv6(listener: Rc<Listener>, protocol: Protocol) {
     let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, listener.key.address.port()));
     let mut is_told = false;

@@ -1,7 +1,7 @@
-//! The UDP sessions of one socket, and which of them make room for others.
+//! The UDP session table of one socket, with eviction.
 //!
-//! A client that asked once, as for a name, may be done; one that went on is not. So when a limit is
-//! reached, the oldest session of a single datagram ends, and the others stay.
+//! A client that sent a single datagram, such as a DNS query, is probably finished. At a limit, the
+//! oldest such session is evicted; longer sessions never are.
 
 use super::listener::Seat;
 use jaco_ingress_core::request::fields::client_network;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
 
-/// Who asks, and which of this node's addresses.
+/// The client's address and the local address that it sent to.
 pub(super) type Ends = (SocketAddr, IpAddr);
 
 pub(super) struct Session {
@@ -31,18 +31,18 @@ impl Drop for Session {
 
 #[derive(Default)]
 pub(super) struct Sessions {
-    /// Each with its number while its client has sent one datagram.
+    /// Sessions, each with its sequence number until the client's second datagram.
     open: BTreeMap<Ends, (Session, Option<u64>)>,
     by_source: BTreeMap<IpAddr, u32>,
-    /// Sessions of one datagram, by age; once for all and once for each source.
+    /// Single-datagram sessions by age, overall and per source.
     single: BTreeMap<u64, Ends>,
     single_of: BTreeMap<(IpAddr, u64), Ends>,
     begun: u64,
 }
 
 impl Sessions {
-    /// The session of a client that sends one more datagram. One whose replica takes nothing new
-    /// ends, and there is none.
+    /// Returns the session for a further datagram. If its replica is draining, the session is
+    /// removed and `None` is returned.
     pub(super) fn resume(&mut self, ends: Ends) -> Option<&Session> {
         let (session, number) = self.open.get_mut(&ends)?;
         let (is_leaving, number) = (session.seat.is_leaving(), number.take());
@@ -53,7 +53,7 @@ impl Sessions {
         self.open.get(&ends).map(|(session, _)| session)
     }
 
-    /// How many the client's address has.
+    /// Returns the number of sessions of a client address.
     pub(super) fn count_of(&self, client: IpAddr) -> u32 {
         self.by_source.get(&client_network(client)).copied().unwrap_or_default()
     }
@@ -80,7 +80,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Ends the oldest session of a single datagram, of a client's address or of all. `false` when
+    /// Evicts the oldest single-datagram session of `client`, or of any client. Returns false if
     /// there is none.
     pub(super) fn make_room(&mut self, client: Option<IpAddr>) -> bool {
         let oldest = match client.map(client_network) {

@@ -1,4 +1,5 @@
-//! The IPv4 option that carries a client's address to the packet filter of the replica's node (ADR 0031).
+//! The IPv4 option that carries a client's address to the firewall of the replica's node (ADR
+//! 0031).
 
 #![expect(unsafe_code, reason = "no library has a call for IP_OPTIONS")]
 
@@ -9,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::sync::Once;
 
-/// Names a client in the packets that a socket sends from now on, or nobody.
+/// Sets or clears the client address option for the socket's outgoing packets.
 pub(super) fn name_client(socket: &impl AsRawFd, client: Option<Ipv4Addr>) {
     static WARNED: Once = Once::new();
     let option =

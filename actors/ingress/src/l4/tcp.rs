@@ -18,20 +18,20 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 const BACKLOG: i32 = 1_024;
-/// Silence before a peer is asked whether it is there, and between two questions.
+/// TCP keepalive idle time and probe interval.
 const KEEPALIVE: Duration = Duration::from_secs(30);
-/// Questions without an answer that end a connection, here after five minutes.
+/// Unanswered probes that end a connection, after five minutes in total.
 const KEEPALIVE_TRIES: u32 = 9;
 const CONNECT: Duration = Duration::from_secs(2);
 /// The first replica and two others.
 const TRIES: usize = 3;
-/// After an error of the listener, such as too many open files.
+/// Delay after an accept error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Opens a listening socket.
 ///
 /// # Errors
-/// When the address is not there or somebody else has the port.
+/// Fails if the address is not local or is in use.
 pub(super) fn open(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -46,7 +46,7 @@ pub(super) fn open(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// Accepts until it is aborted; connections go on.
+/// Accepts connections until aborted. Accepted connections keep running.
 pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
     loop {
         match socket.accept().await {
@@ -63,7 +63,7 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
     }
 }
 
-/// A connection that the proxy has accepted and does not serve.
+/// A connection that the HTTP proxy accepted and passes through.
 pub(crate) struct Handover {
     pub(crate) stream: std::net::TcpStream,
     pub(crate) ends: ProxyEnds,
@@ -121,7 +121,7 @@ async fn talk(listener: Rc<Listener>, client: TcpStream, ends: ProxyEnds, read: 
     }
 }
 
-/// Connects to one replica after the other.
+/// Tries replicas until one accepts the connection.
 async fn connect(
     listener: &Rc<Listener>,
     target: &PortTarget,
@@ -131,7 +131,7 @@ async fn connect(
     let mut tried = Vec::new();
     for _ in 0..TRIES {
         let endpoint = listener.choose(target, service, client, &tried)?;
-        // It counts from here, so that a burst does not all go to one.
+        // Count the connection before connecting, so that a burst spreads over the replicas.
         let seat = listener.sit(&endpoint.instance);
         match timeout(
             CONNECT,
@@ -150,7 +150,8 @@ async fn dial(replica: SocketAddr, client: Option<Ipv4Addr>) -> io::Result<TcpSt
     let socket = TcpSocket::new_v4()?;
     name_client(&socket, client);
     let stream = socket.connect(replica).await?;
-    // Connection tracking knows the client now, and packets with options miss the kernel's fast paths.
+    // Connection tracking has recorded the client, and packets with options miss the kernel's fast
+    // paths.
     name_client(&stream, None);
     Ok(stream)
 }
@@ -162,7 +163,7 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
-/// The connection ends with a reset when it is dropped.
+/// Makes the socket close with RST.
 fn reset(stream: &TcpStream) {
     let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }

@@ -25,14 +25,14 @@ use tokio::net::UdpSocket;
 const PACKET_MAX: usize = 65_536;
 const SESSIONS_MAX: u32 = 65_536;
 const PER_SOURCE_MAX: u32 = 1_024;
-/// Datagrams taken before others get their turn.
+/// Datagrams after which the task yields.
 const TURN: usize = 32;
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Opens a socket that tells which address was asked.
+/// Opens a socket that reports the destination address of each datagram (`IP_PKTINFO`).
 ///
 /// # Errors
-/// When the address is not there or somebody else has the port.
+/// Fails if the address is not local or is in use.
 pub(super) fn open(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
     socket.set_nonblocking(true)?;
@@ -75,7 +75,7 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
 impl Port {
     fn take(&self, packet: &mut [u8]) -> io::Result<(usize, Option<Ends>)> {
         self.socket.try_io(Interest::READABLE, || {
-            // Room for the larger of the two.
+            // `in6_pktinfo` is larger than `in_pktinfo`, so either fits.
             let mut control = nix::cmsg_space!(in6_pktinfo);
             let mut slices = [IoSliceMut::new(packet)];
             let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
@@ -102,7 +102,8 @@ impl Port {
             SockRef::from(&*session.socket).send(packet)
         } else {
             match self.begin(&mut sessions, ends) {
-                // The event loop does not know yet that it is writable.
+                // Send directly, because the event loop has not yet seen the new socket as
+                // writable.
                 Some((session, header)) => {
                     SockRef::from(&*session).send(&[&header, packet].concat())
                 }
@@ -114,7 +115,8 @@ impl Port {
         }
     }
 
-    /// A session of a client that had none, and what goes before its first datagram.
+    /// Opens a session. Returns its upstream socket and the PROXY header, if any, for the first
+    /// datagram.
     fn begin(
         self: &Rc<Self>,
         sessions: &mut Sessions,
@@ -144,7 +146,7 @@ impl Port {
             add(&counters.no_upstream, 1);
             return None;
         };
-        // In every datagram, because connection tracking forgets a session sooner than we do.
+        // The option stays set, because connection tracking expires a session sooner than we do.
         super::sys::name_client(&socket, target.shown_client(source));
         let (socket, moves) = (Rc::new(socket), Rc::new(Cell::new(0)));
         let seat = self.listener.sit(&endpoint.instance);
@@ -160,7 +162,8 @@ impl Port {
         Some((socket, header.unwrap_or_default()))
     }
 
-    /// Sends to the client from the address it asked. A full buffer drops, as the network would.
+    /// Sends a reply from the address that the client sent to. It is dropped if the socket buffer
+    /// is full.
     fn reply(&self, (client, asked): Ends, packet: &[u8]) {
         let (v4, v6);
         let control = match asked {
@@ -172,7 +175,7 @@ impl Port {
             }
             IpAddr::V6(asked) => {
                 let address = in6_addr { s6_addr: asked.octets() };
-                // The interface of a link-local client is in its own address.
+                // The scope id of a link-local client already selects the interface.
                 v6 = in6_pktinfo { ipi6_addr: address, ipi6_ifindex: 0 };
                 ControlMessage::Ipv6PacketInfo(&v6)
             }
@@ -192,7 +195,7 @@ fn address_of(from: &SockaddrStorage) -> Option<SocketAddr> {
 
 fn connected(to: SocketAddrV4) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-    // Only this replica is heard.
+    // A connected socket drops datagrams from other senders.
     socket.connect(to)?;
     socket.set_nonblocking(true)?;
     UdpSocket::from_std(socket)
@@ -210,7 +213,7 @@ async fn replies(
         loop {
             packet.clear();
             packet.reserve(PACKET_MAX);
-            // An error tells that an earlier datagram did not arrive.
+            // Errors are ICMP reports about earlier datagrams.
             let Ok(_) = socket.recv_buf(&mut packet).await else { continue };
             packet.shrink_to(2_048);
             moves.set(moves.get() + 1);

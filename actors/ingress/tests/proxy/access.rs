@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-/// The lines of a file, once there are so many.
+/// Waits until the file has `wanted` lines and returns them.
 async fn lines(path: &Path, wanted: usize) -> Vec<String> {
     let reading = async {
         loop {
@@ -66,7 +66,7 @@ async fn a_line_says_who_asked_what_and_who_answered_and_no_secret() {
     assert_eq!((&line["status"], &line["reason"]), (&404.into(), &"no_route".into()));
 }
 
-/// Each request names its turn in its path.
+/// The path identifies each request in the log.
 #[tokio::test]
 async fn a_route_says_which_requests_are_written_down() {
     let upstream = echo("127.0.0.1:0").await;

@@ -1,4 +1,4 @@
-//! What of a route says whether a request is let in at all, and as whose.
+//! Route options that admit requests: TLS redirects, challenges, methods and hosts.
 
 use crate::support::{Proxy, certify, echo, table};
 use crate::tls::{client, connect, get};
@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const TOKEN: &str = "/.well-known/acme-challenge/theirs";
 
-/// A proxy before an echo, which has a certificate or not.
+/// Starts a proxy, with or without a certificate, in front of an echo service.
 async fn before(has_certificate: bool, adjust: impl FnOnce(&mut RouteSpec)) -> (Proxy, u16) {
     let proxy = Proxy::start(|_| {});
     let port = echo("127.0.0.1:0").await.port();
@@ -80,7 +80,7 @@ async fn the_service_sees_the_host_that_the_route_says() {
     }
 }
 
-/// Hosts of nobody go where a route for any host leads, in clear only.
+/// Unknown hosts use the catch-all route, but only over plain HTTP.
 #[tokio::test]
 async fn a_route_for_any_host_takes_those_of_nobody() {
     let (proxy, port) = before(false, |_| {}).await;

@@ -1,4 +1,4 @@
-//! Requests over several replicas: policies, rest after refused connections, the own node first.
+//! Load balancing: policies, ejection, slow start and preference for local replicas.
 
 use crate::support::{PATIENCE, Proxy, echo, read_head, scripted, table};
 use jaco_ingress_core::{Service, Table};
@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 const ALL: [Ipv4Addr; 3] =
     [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
 
-/// Echoes at the first so many addresses, on one port.
+/// Starts echo services on the same port of the first `count` addresses.
 async fn echoes(count: usize) -> u16 {
     let port = echo("127.0.0.1:0").await.port();
     for address in &ALL[1..count] {
@@ -29,7 +29,7 @@ fn at(answer: &str) -> String {
     line.unwrap_or_else(|| panic!("{answer}")).to_owned()
 }
 
-/// How often each replica answers when asked with these headers.
+/// Sends one request per item of `headers` and counts the responses by replica.
 async fn shares(proxy: &Proxy, headers: impl Iterator<Item = String>) -> BTreeMap<String, u32> {
     let mut shares = BTreeMap::new();
     for more in headers {
@@ -139,7 +139,7 @@ fn set_local(table: &mut Table, locals: &[bool]) {
 async fn a_replica_that_refuses_thrice_is_left_alone() {
     let proxy = trusting();
     let port = echoes(2).await;
-    // Nobody listens at the third.
+    // Nothing listens on the third address.
     proxy.serve(table(&ALL, port, policy(LbPolicy::RoundRobin)));
     let served = shares(&proxy, (0..60).map(|_| String::new())).await;
     assert_eq!(served.values().sum::<u32>(), 60, "none fails");
@@ -164,7 +164,7 @@ async fn the_last_one_is_asked_however_often_it_refused() {
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
 
-/// The first three connections that fail are in a row; then it is left alone for 10 s.
+/// Three consecutive connect failures eject a replica for 10 s.
 #[tokio::test]
 async fn a_replica_that_rested_is_asked_again() {
     let proxy = trusting();
@@ -175,7 +175,7 @@ async fn a_replica_that_rested_is_asked_again() {
     echo(&format!("{}:{port}", ALL[2])).await;
     let third = ALL[2].to_string();
     let soon = shares(&proxy, (0..30).map(|_| String::new())).await;
-    // On a machine that is that slow nothing is said about it.
+    // Skip the check if the machine was so slow that the ejection may have expired.
     if began.mono() < Mono(8_000) {
         assert!(!soon.contains_key(&third), "{soon:?}");
     }
@@ -190,7 +190,7 @@ async fn a_replica_that_rested_is_asked_again() {
     assert_eq!(after.get(&third), Some(&10), "its failures are forgotten: {after:?}");
 }
 
-/// Requests that take long are counted where they run.
+/// A long request counts as load on its replica.
 #[tokio::test]
 async fn the_less_busy_replica_is_asked() {
     let proxy = trusting();
@@ -209,7 +209,7 @@ async fn the_less_busy_replica_is_asked() {
         let answer = tokio::time::timeout(Duration::from_secs(1), read_head(&mut stream)).await;
         answered += usize::from(answer.is_ok());
         if answer.is_err() {
-            // It goes on there while the others ask.
+            // The long request stays active during the following requests.
             let shares = shares(&proxy, (0..40).map(|_| String::new())).await;
             assert_eq!(shares, BTreeMap::from([(ALL[1].to_string(), 40)]), "{answered}");
             return;
@@ -218,7 +218,7 @@ async fn the_less_busy_replica_is_asked() {
     }
 }
 
-/// A replica that comes to others is spared at first.
+/// A replica that joins warm replicas starts slowly.
 #[tokio::test]
 async fn a_new_replica_is_not_run_over() {
     let proxy = trusting();

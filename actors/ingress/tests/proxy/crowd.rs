@@ -1,4 +1,4 @@
-//! Bounds: connections, requests of a connection, and the pace of a body.
+//! Limits on connections, on requests per connection and on the upload rate.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, read_all, read_head, scripted, table};
 use crate::tls;
@@ -15,16 +15,16 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: b.test\r\n\r\n";
-/// Too short for a timeout of the proxy, long enough for an answer that should not come.
+/// Shorter than the proxy's timeouts, but long enough to notice an unexpected response.
 const MOMENT: Duration = Duration::from_millis(300);
-/// Between a distant client and the proxy.
+/// Simulated latency of a distant client.
 const FAR: Duration = Duration::from_millis(100);
 
 async fn connect(proxy: &Proxy) -> TcpStream {
     TcpStream::connect(proxy.http).await.unwrap()
 }
 
-/// Asks for what nobody serves; `None` when the connection ends instead.
+/// Requests an unknown host. Returns `None` if the connection ends instead.
 async fn ask<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> Option<String> {
     stream.write_all(GET).await.ok()?;
     let mut answer = Vec::new();
@@ -39,7 +39,7 @@ async fn ask<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> Option<String
     Some(head)
 }
 
-/// As [`ask`] on a connection of its own, which may be reset before it is ours.
+/// Like [`ask`] on a new connection, which may be reset while connecting.
 async fn attempt(proxy: &Proxy) -> Option<String> {
     ask(&mut TcpStream::connect(proxy.http).await.ok()?).await
 }
@@ -57,7 +57,7 @@ async fn a_client_has_so_many_connections() {
     tokio::time::timeout(PATIENCE, again).await.expect("its seat is free again");
 }
 
-/// Lines of the log about refused clients, with their fields.
+/// Captures the log lines about rejected clients, with their fields.
 #[derive(Clone, Default)]
 struct Refusals(Arc<Mutex<Vec<String>>>);
 
@@ -105,7 +105,7 @@ async fn the_first_refusal_of_a_minute_is_logged() {
     }
 }
 
-/// Clients of an office or a mobile provider, a tenth of a second away.
+/// Models clients behind the NAT of an office or mobile provider, with 100 ms of latency.
 #[tokio::test]
 async fn hundreds_behind_one_address_get_through_at_once() {
     let proxy = Proxy::start(|_| {});
@@ -194,7 +194,7 @@ async fn the_silent_ones_of_a_client_keep_only_its_own_others_waiting() {
     let from = |last: u8| format!("PROXY TCP4 192.0.2.{last} 192.0.2.1 1 2\r\n");
     let mut silent = connect(&proxy).await;
     silent.write_all(from(7).as_bytes()).await.unwrap();
-    // Its header is read once another client, who came later, is answered.
+    // A response to a later client shows that the first PROXY header has been read.
     let mut other = connect(&proxy).await;
     other.write_all(from(8).as_bytes()).await.unwrap();
     assert!(ask(&mut other).await.is_some());

@@ -1,4 +1,4 @@
-//! Clients that wait to be asked for their bodies: the replica asks, or answers without.
+//! `Expect: 100-continue`: the replica either requests the body or responds without it.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, read_all, read_head, scripted, table};
 use crate::tls::{client, connect};
@@ -23,7 +23,7 @@ const CONTINUE: &str = "HTTP/1.1 100 Continue\r\n\r\n";
 const HEAD: &str =
     "POST / HTTP/1.1\r\nHost: a.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n";
 
-/// A proxy whose replicas may think as long as they like.
+/// Starts a proxy that practically never stops waiting for `100 Continue`.
 fn patient() -> Proxy {
     Proxy::start(|config| config.replica_thinks = Duration::from_secs(600))
 }
@@ -34,7 +34,7 @@ async fn begin(proxy: &Proxy, head: &str) -> TcpStream {
     stream
 }
 
-/// Nothing comes for a while.
+/// Asserts that nothing arrives for 300 ms.
 async fn hears_nothing(stream: &mut TcpStream) {
     let heard = tokio::time::timeout(Duration::from_millis(300), stream.read_u8()).await;
     assert!(heard.is_err(), "{heard:?}");
@@ -45,7 +45,7 @@ async fn read_body(stream: &mut TcpStream, body: &mut [u8]) {
     tokio::time::timeout(PATIENCE, reading).await.expect("a body comes").unwrap();
 }
 
-/// An answer of two bytes.
+/// Reads a 200 response with a two-byte body.
 async fn read_ok(stream: &mut TcpStream) -> String {
     let head = read_head(stream).await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
@@ -53,7 +53,7 @@ async fn read_ok(stream: &mut TcpStream) -> String {
     head.to_lowercase()
 }
 
-/// Answers each request of a connection with 200, once it has its five bytes.
+/// Responds with 200 to each request after reading its five-byte body.
 async fn takes_bodies(mut stream: TcpStream, interim: Option<&str>, go: Arc<Semaphore>) {
     while read_head(&mut stream).await.ends_with("\r\n\r\n") {
         go.acquire().await.unwrap().forget();
@@ -65,7 +65,7 @@ async fn takes_bodies(mut stream: TcpStream, interim: Option<&str>, go: Arc<Sema
     }
 }
 
-/// The client hears 100 when the replica says it, not before, and its connection goes on.
+/// The client gets 100 only after the replica sends it, and the connection stays usable.
 #[tokio::test]
 async fn the_replica_asks_for_the_body() {
     let proxy = patient();
@@ -92,8 +92,8 @@ async fn the_replica_asks_for_the_body() {
     }
 }
 
-/// A replica that says no gets no body, and neither side's connection is used again, as nobody
-/// knows where the next request on it would begin.
+/// A replica that rejects the request gets no body. Neither connection is reused, because the start
+/// of the next request is unknown.
 #[tokio::test]
 async fn a_replica_that_says_no_gets_nothing() {
     let proxy = patient();
@@ -128,7 +128,7 @@ async fn a_replica_that_says_no_gets_nothing() {
     assert_eq!(after.load(Ordering::SeqCst), 0);
 }
 
-/// What the proxy refuses by itself asks for no body either, and no replica.
+/// A local reply neither requests the body nor contacts a replica.
 #[tokio::test]
 async fn a_refusal_of_ours_comes_before_the_body() {
     let proxy = patient();
@@ -157,7 +157,7 @@ async fn a_refusal_of_ours_comes_before_the_body() {
     assert_eq!(asked.load(Ordering::SeqCst), 0);
 }
 
-/// Replicas that know nothing of expectations get the body after a while.
+/// Replicas that ignore `Expect` get the body after the timeout.
 #[tokio::test]
 async fn a_silent_replica_gets_the_body_anyway() {
     let proxy = Proxy::start(|config| config.replica_thinks = Duration::from_millis(200));
@@ -190,8 +190,8 @@ async fn an_expectation_that_means_nothing_is_not_passed_on() {
     assert!(answer.contains("body 0") && !answer.contains("expect"), "{answer}");
 }
 
-/// A replica that is lost before it asks for the body has taken nothing: any method goes to the
-/// next. After that, or after an answer that nobody understands, it is as with every other request.
+/// Any method is retried if the replica disconnects before requesting the body. After 100 or an
+/// invalid response, the normal retry rules apply.
 #[tokio::test]
 async fn what_was_not_asked_for_may_go_elsewhere() {
     for interim in ["", CONTINUE, "no answer at all\r\n\r\n"] {
@@ -223,7 +223,7 @@ async fn what_was_not_asked_for_may_go_elsewhere() {
     }
 }
 
-/// A client of HTTP/2 hears of no 100, but its answer is as early.
+/// An HTTP/2 client gets no 100, but does get the early response.
 #[tokio::test]
 async fn http2_clients_wait_too() {
     let proxy = patient();
@@ -258,7 +258,7 @@ async fn http2_clients_wait_too() {
     }
 }
 
-/// Over HTTP/2 the replica's 100 is not seen; a no is.
+/// The 100 of an HTTP/2 replica is not visible, but its rejection is.
 #[tokio::test]
 async fn http2_replicas_may_say_no_too() {
     for (thinks, status) in [(6_000, 403), (1, 200)] {

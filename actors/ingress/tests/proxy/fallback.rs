@@ -1,4 +1,4 @@
-//! Services that publish port 80 or 443 get what no route claims.
+//! Services that publish port 80 or 443 receive the traffic that matches no route.
 
 use crate::support::{Proxy, certify, echo, read_all, scripted, table};
 use crate::tls::{client, connect, get};

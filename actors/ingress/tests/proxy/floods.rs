@@ -1,5 +1,5 @@
-//! HTTP/2 clients that send what costs them nothing: they are told to calm down and go, memory
-//! stays, and whoever is beside them is served.
+//! HTTP/2 frame floods: the client gets a GOAWAY, memory stays bounded, and other clients are
+//! served.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, read_all, scripted, table};
 use crate::tls;
@@ -15,7 +15,7 @@ const GET: &[u8] = b"\x82\x87\x84\x01\x06a.test";
 const GOAWAY: u8 = 7;
 /// `ENHANCE_YOUR_CALM`.
 const CALM: u32 = 0xb;
-/// More than any bound.
+/// Exceeds every frame limit.
 const MANY: u32 = 20_000;
 
 pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -23,12 +23,12 @@ pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8>
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// A request without its end.
+/// A request without `END_STREAM`.
 fn request(stream: u32) -> Vec<u8> {
     frame(1, 4, stream, GET)
 }
 
-/// The next frame's kind and payload, until the connection ends.
+/// Reads the type and payload of the next frame, or `None` at EOF.
 pub(crate) async fn next(answers: &mut (impl AsyncReadExt + Unpin)) -> Option<(u8, Vec<u8>)> {
     let mut head = [0; 9];
     answers.read_exact(&mut head).await.ok()?;
@@ -42,7 +42,7 @@ fn code(goaway: &[u8]) -> u32 {
     u32::from_be_bytes(goaway[4..8].try_into().unwrap())
 }
 
-/// Reads frames to the end of the connection; the code of its GOAWAY.
+/// Reads until EOF and returns the error code of the GOAWAY.
 async fn told(mut answers: impl AsyncReadExt + Unpin) -> Option<u32> {
     let mut last = None;
     while let Some((kind, payload)) = next(&mut answers).await {
@@ -53,7 +53,7 @@ async fn told(mut answers: impl AsyncReadExt + Unpin) -> Option<u32> {
     last
 }
 
-/// Sends the beginning, then the flood until nobody listens; what the client is told.
+/// Sends `begin`, then floods until the connection closes. Returns the GOAWAY code.
 async fn flood(
     stream: TlsStream<TcpStream>,
     begin: &[u8],
@@ -72,14 +72,14 @@ async fn flood(
     tokio::time::timeout(PATIENCE, both).await.expect("the flood ends")
 }
 
-/// Kilobytes of this process, the proxy in it.
+/// Returns the resident memory of this process, which includes the proxy, in KiB.
 fn resident() -> u64 {
     let text = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = text.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// Who finds the flood: our counters, or the parser by a bound of its own that is tighter.
+/// The component that detects the flood: our guard, or the parser if its own limit is lower.
 #[derive(PartialEq)]
 enum By {
     Counters,
@@ -140,7 +140,7 @@ async fn window_updates() {
     floods(By::Counters, request(1), |_| frame(8, 0, 0, &1_u32.to_be_bytes())).await;
 }
 
-/// Resets of requests that the parser has handed over already, which it does not count.
+/// The parser does not count resets of requests that it has already delivered.
 #[tokio::test]
 async fn requests_that_are_reset_while_they_run() {
     let proxy = Proxy::start(|_| {});
@@ -160,7 +160,7 @@ async fn requests_that_are_reset_while_they_run() {
         let mut bytes: Vec<u8> = streams().flat_map(|id| frame(1, 5, id, GET)).collect();
         bytes.extend(frame(6, 0, 0, &[0; 8]));
         to.write_all(&bytes).await.unwrap();
-        // Once it answers the ping it has read the requests.
+        // The PING acknowledgement shows that the proxy has read the requests.
         loop {
             match tokio::time::timeout(PATIENCE, next(&mut answers)).await.unwrap() {
                 Some((6, _)) => break,

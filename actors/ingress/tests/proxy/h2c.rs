@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// SETTINGS without any, as frames begin a connection.
+/// The empty SETTINGS frame that starts a connection.
 const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 async fn connect(proxy: &Proxy) -> TcpStream {
@@ -64,7 +64,7 @@ async fn the_first_bytes_may_come_one_by_one() {
             stream.write_all(byte).await.unwrap();
             sleep(Duration::from_millis(1)).await;
         }
-        // Of HTTP/2 these are frames: the settings of the proxy, and the acknowledgement of ours.
+        // For HTTP/2 the response is the proxy's SETTINGS and the acknowledgement of ours.
         stream.write_all(SETTINGS).await.unwrap();
         stream.shutdown().await.unwrap();
         let answer = read_all(&mut stream).await;
@@ -106,7 +106,7 @@ async fn a_flood_is_cut_off() {
     assert_eq!(proxy.handle.counts().floods, 1);
 }
 
-/// The young of a client wait for each other; who has begun HTTP/2 is none of them any more.
+/// The HTTP/2 preface releases the handshake permit.
 #[tokio::test]
 async fn clients_that_connect_early_keep_nobody_waiting() {
     let proxy = Proxy::start(|config| config.connections.young = 1);

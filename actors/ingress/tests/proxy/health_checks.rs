@@ -68,7 +68,7 @@ async fn the_host_of_the_target_counts() {
     }
 }
 
-/// A proxy in front that sends everything to HTTPS sends the authority there as well.
+/// A proxy in front that redirects everything to HTTPS also redirects the ACME CA.
 #[tokio::test]
 async fn tokens_are_answered_by_tls_too() {
     let port = echo("127.0.0.1:0").await.port();

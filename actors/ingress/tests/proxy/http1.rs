@@ -1,4 +1,4 @@
-//! HTTP/1.1 through the proxy: what arrives, what comes back, what is tried again.
+//! Basic HTTP/1.1 proxying: requests, responses and retries.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, read_all, read_head, scripted, table};
 use jaco_model::Millis;
@@ -234,7 +234,7 @@ async fn bodies_pass_piece_by_piece() {
         read_head(&mut stream).await;
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
         stream.write_all(head).await.unwrap();
-        // A chunk of the request ends with its letter and CR LF; each is answered at once.
+        // Each request chunk ends with a letter and CRLF, and is echoed immediately.
         loop {
             let byte = stream.read_u8().await.unwrap();
             if byte.is_ascii_lowercase() {

@@ -1,4 +1,4 @@
-//! Connections on which nothing happens for a while, and what they are good for afterwards.
+//! Idle downstream connections: parking, reuse and timeouts.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, table};
 use crate::tls::{self, handshake_for};
@@ -9,10 +9,11 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// Longer than a connection keeps what it needs only for requests.
+/// Long enough for a connection to be parked.
 const AWHILE: Duration = Duration::from_millis(500);
 
-/// A proxy that trusts us, with the hosts `a.test` and `b.test`; the second one is the root.
+/// Starts a proxy for `a.test` and `b.test` that trusts loopback. Also returns the root
+/// certificate.
 async fn proxy(idle: Duration) -> (Proxy, Vec<u8>) {
     let proxy = Proxy::start(|config| {
         config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
@@ -27,7 +28,7 @@ async fn proxy(idle: Duration) -> (Proxy, Vec<u8>) {
     (proxy, root)
 }
 
-/// Reads one answer of the echo.
+/// Reads one response of the echo service.
 async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> String {
     let mut answer = Vec::new();
     let reading = async {
@@ -120,7 +121,7 @@ async fn a_silent_connection_ends_in_time_and_with_the_proxy() {
         ask(&mut secure, "a.test", "1.1.1.1").await;
         sleep(AWHILE).await;
     }
-    // Without an error: TLS ends with an alert.
+    // TLS ends with `close_notify`, so reading does not fail.
     let mut rest = Vec::new();
     timeout(PATIENCE, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
     timeout(PATIENCE, secure.read_to_end(&mut rest)).await.unwrap().unwrap();
@@ -174,7 +175,7 @@ async fn a_balancer_in_front_may_be_silent_for_longer() {
         let secure = tls::handshake(secure, "a.test", &root).await.unwrap();
         let mut client = tls::client(secure).await;
         client.send_request(tls::get("https://a.test/")).await.unwrap();
-        // HTTP/2 is looked at once in that time.
+        // HTTP/2 connections are checked only once per idle period.
         sleep(3 * idle).await;
         let silent = timeout(AWHILE, plain.read_u8()).await;
         assert_eq!(silent.is_err(), is_kept, "{header}: {silent:?}");

@@ -1,4 +1,4 @@
-//! What is counted of requests.
+//! Request statistics.
 
 use crate::support::{PATIENCE, Proxy, echo, read_head, scripted, table};
 use jaco_ingress::{Meters, Reading};
@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// Reads until something is so: a request is counted when its answer is through, which a client
-/// may see before.
+/// Polls the statistics until the condition holds. A client may receive its response before the
+/// request is counted.
 async fn until(meters: &Meters, is_so: impl Fn(&Reading) -> bool) -> Reading {
     let reading = async {
         loop {

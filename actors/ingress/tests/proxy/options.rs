@@ -1,4 +1,4 @@
-//! What routes do to requests and answers: lists, rates, pages, headers, paths, compression.
+//! Route options: IP lists, rate limits, error pages, headers, paths and compression.
 
 use crate::support::{Proxy, echo, read_head, scripted, table};
 use argon2::password_hash::{PasswordHasher, SaltString};
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// A proxy on one route before an echo.
+/// Starts a proxy with one route to an echo service.
 async fn proxy(adjust: impl FnOnce(&mut RouteSpec)) -> Proxy {
     let proxy =
         Proxy::start(|config| config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()]);
@@ -260,7 +260,7 @@ async fn a_page_of_ones_own_stands_for_errors_of_the_proxy_alone() {
     }
 }
 
-/// Reads one answer and undoes its chunks.
+/// Sends a request and decodes the chunked response.
 async fn unchunked(proxy: &Proxy, path: &str, more: &str) -> (String, Vec<u8>) {
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let text = format!("GET {path} HTTP/1.1\r\nHost: a.test\r\n{more}Connection: close\r\n\r\n");
@@ -284,7 +284,8 @@ async fn unchunked(proxy: &Proxy, path: &str, more: &str) -> (String, Vec<u8>) {
     }
 }
 
-/// Answers with what the path asks for: `/KIND/ENCODING/BYTES`, and more header lines.
+/// Starts a service whose response is described by the path, `/KIND/ENCODING/BYTES`, with the extra
+/// header lines `more`.
 async fn pages(more: &'static str) -> u16 {
     let here = scripted("127.0.0.1:0", move |mut stream| async move {
         loop {
@@ -359,7 +360,7 @@ async fn compression_holds_nothing_back() {
         let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n\
                     Transfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n";
         stream.write_all(head.as_bytes()).await.unwrap();
-        // The rest comes when the client has what was said so far.
+        // Withhold the rest until the client has received the first part.
         let mut told = [0; 1];
         let _ = tokio::time::timeout(Duration::from_secs(20), stream.read(&mut told)).await;
     })

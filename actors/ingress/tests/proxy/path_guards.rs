@@ -1,4 +1,4 @@
-//! Guards of a route against other spellings of its path, beside nginx and before real files.
+//! Route guards against alternative spellings of a path, compared with nginx serving real files.
 
 use crate::support::{Proxy, table};
 use jaco_ingress_core::{Route, Site, Table};
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// All of them are the same file to nginx.
+/// nginx maps all of these to the same file.
 const SPELLINGS: [&str; 12] = [
     "/admin/x",
     "/./admin/x",
@@ -31,7 +31,7 @@ const SPELLINGS: [&str; 12] = [
     "/admin/%2e/x",
 ];
 
-/// nginx with files, at one port open and at the other with a password on `/admin`.
+/// An nginx file server with one open port and one that protects `/admin` with a password.
 struct Nginx {
     open: u16,
     closed: u16,

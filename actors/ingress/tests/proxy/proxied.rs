@@ -1,4 +1,4 @@
-//! A load balancer in front that says who asks (PROXY protocol).
+//! The PROXY protocol from a load balancer in front of the proxy.
 
 use crate::support::{Proxy, certify, echo, read_all, table};
 use crate::tls;

@@ -1,5 +1,5 @@
-//! Addresses with bytes that none may have, as scripts and command lines send them: the service gets
-//! their escapes, whatever the protocol.
+//! Request targets with raw bytes, as scripts send them, reach the service percent-encoded in every
+//! protocol.
 
 use crate::floods::{PREFACE, frame, next};
 use crate::support::{PATIENCE, Proxy, certify, echo, read_all, table};
@@ -39,7 +39,7 @@ async fn by_http1() {
     for is_slow in [false, true] {
         let mut stream = TcpStream::connect(proxy.http).await.unwrap();
         stream.set_nodelay(true).unwrap();
-        // All on one connection, each with a body before the next.
+        // Pipeline all requests, each with a body.
         let mut bytes = Vec::new();
         for (target, _) in TARGETS {
             let rest = b" HTTP/1.1\r\nHost: a.test\r\nContent-Length: 3\r\n\r\n<\"\xff";
@@ -63,12 +63,12 @@ async fn by_http1() {
     }
 }
 
-/// What a client of HTTP/2 does with a field (RFC 7541, 6.2).
+/// HPACK representations of a literal field (RFC 7541, 6.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
-    /// As curl writes paths.
+    /// Used by curl for paths.
     Once = 0,
-    /// As Go's client does.
+    /// Used by Go's client.
     Indexed = 0x40,
     Secret = 0x10,
 }
@@ -84,7 +84,7 @@ fn get(stream: u32, path: &[u8]) -> Vec<u8> {
     frame(1, 5, stream, &block)
 }
 
-/// A connection that has begun, with room for many answers.
+/// Opens an HTTP/2 connection with a large flow control window.
 async fn connected(proxy: &Proxy, root: &[u8]) -> TlsStream<TcpStream> {
     let mut stream = tls::connect(proxy.https, "a.test", root).await.unwrap();
     let room = frame(8, 0, 0, &(1_u32 << 24).to_be_bytes());
@@ -92,7 +92,7 @@ async fn connected(proxy: &Proxy, root: &[u8]) -> TlsStream<TcpStream> {
     stream
 }
 
-/// What the service says to the next request, which must be the only one; or how it ends.
+/// Returns the response body of the only open request, or a description of its failure.
 async fn body(stream: &mut (impl AsyncReadExt + Unpin)) -> String {
     let mut text = String::new();
     loop {
@@ -123,7 +123,7 @@ async fn by_http2() {
     }
 }
 
-/// The parser lets these through by itself.
+/// The parser accepts these raw bytes without the escaper.
 #[tokio::test]
 async fn by_http2_in_a_later_frame() {
     let (proxy, root) = start().await;
@@ -142,7 +142,7 @@ async fn by_http2_in_a_later_frame() {
 struct ClientTable(VecDeque<(u8, Vec<u8>)>);
 
 impl ClientTable {
-    /// Writes a field whose name is at this place of the static table, as short as it can be.
+    /// Encodes a field as compactly as possible. `name` is an index into the static table.
     fn write(&mut self, name: u8, value: &[u8]) -> Vec<u8> {
         let known = self.0.iter().position(|(at, known)| *at == name && known == value);
         if let Some(at) = known {
@@ -160,7 +160,7 @@ impl ClientTable {
     }
 }
 
-/// Both sides lose the same entries, or a later request would get the path of another.
+/// Both sides must evict the same entries, or a later request would get another's path.
 #[tokio::test]
 async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
     let (proxy, root) = start().await;
@@ -182,7 +182,7 @@ async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
     assert!((100..350).contains(&referred), "{referred} of 400 were in the table");
 }
 
-/// What guards a path guards it however it is written.
+/// A route matches both the raw and the encoded form of its path.
 #[tokio::test]
 async fn a_route_beyond_ascii_is_found_by_both_writings() {
     let proxy = Proxy::start(|_| {});

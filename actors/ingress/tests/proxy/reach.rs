@@ -1,4 +1,4 @@
-//! The proof that a name leads to this cluster.
+//! The probe that checks that a domain resolves to this cluster.
 
 use crate::support::{Proxy, table};
 use jaco_ingress::acme::leads_here;
@@ -17,7 +17,7 @@ async fn a_name_leads_here_when_every_address_answers_for_this_cluster() {
         path: path.clone(),
     };
     let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    // Nobody listens on that port there.
+    // Nothing listens on this address.
     let elsewhere = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 9));
     let port = proxy.http.port();
     assert!(leads_here("a.test", &[here].into(), port, &probe(&ours)).await);

@@ -1,5 +1,5 @@
-//! Requests and connections that the proxy refuses before it knows what is asked for: each is
-//! answered as one, and has a line in the access log with its reason.
+//! Requests and connections that are rejected before routing get an error response and an access
+//! log line with the reason.
 
 use crate::floods::{PREFACE, frame};
 use crate::support::{Proxy, certify, echo, read_all, read_head, scripted, table};
@@ -36,7 +36,7 @@ impl Logged {
         Logged { proxy, root, path, _directory: directory }
     }
 
-    /// Status and reason of each line, once there are so many.
+    /// Waits for `wanted` log lines and returns the status and reason of each.
     async fn lines(&self, wanted: usize) -> Vec<(u64, String)> {
         let reading = async {
             loop {
@@ -120,7 +120,7 @@ async fn by_http1() {
     }
 }
 
-/// As far as that was clear.
+/// Method and path are logged if the request line was valid.
 #[tokio::test]
 async fn the_log_says_what_was_asked_for() {
     let logged = Logged::start().await;
@@ -145,7 +145,8 @@ async fn the_log_says_what_was_asked_for() {
     assert_eq!(text.lines().map(read).collect::<Vec<_>>(), wanted);
 }
 
-/// RFC 9112, 2.2: some clients send one after a body. What comes next may take its time.
+/// Some clients send an empty line after a body (RFC 9112, 2.2). It does not start the header
+/// timeout.
 #[tokio::test]
 async fn an_empty_line_after_a_body_is_nothing() {
     let logged = Logged::start().await;
@@ -162,7 +163,7 @@ async fn an_empty_line_after_a_body_is_nothing() {
     }
 }
 
-/// More than a hundred, as behind proxies that add theirs, and as many by both protocols.
+/// Both protocols accept more than a hundred fields, as chains of proxies produce them.
 #[tokio::test]
 async fn a_header_may_have_many_fields() {
     let proxy = Proxy::start(|_| {});

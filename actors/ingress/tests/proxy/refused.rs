@@ -1,5 +1,5 @@
-//! Replicas of HTTP/2 that say that they have not looked at a request (RFC 9113, 8.7): it goes to
-//! another one, whatever its method.
+//! A request that an HTTP/2 replica reports as unprocessed (RFC 9113, 8.7) is retried whatever its
+//! method.
 
 use crate::support::{PATIENCE, Proxy, read_all, table};
 use jaco_model::spec::UpstreamProtocol;
@@ -14,7 +14,7 @@ const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
 const HEADERS: u8 = 1;
-/// No stream was looked at, no error.
+/// A GOAWAY with last stream id 0 and `NO_ERROR`.
 const GO_AWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +22,13 @@ enum Manner {
     Answers,
     Resets(h2::Reason),
     GoesAway,
-    /// The connection ends without a word.
+    /// Closes the connection without a GOAWAY.
     Dies,
-    /// The same after a while.
+    /// Like `Dies`, after a delay.
     DiesLate,
 }
 
-/// A service of this manner, and how many requests it saw.
+/// Starts a replica with this behaviour. Returns its port and request counter.
 async fn replica(address: &str, manner: Manner) -> (u16, Arc<AtomicUsize>) {
     let listener = TcpListener::bind(address).await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -98,8 +98,8 @@ async fn part(mut stream: TcpStream, manner: Manner, seen: Arc<AtomicUsize>) {
     }
 }
 
-/// One bad replica, one good; what they saw, and the answers to so many requests, each asked for
-/// with the number that the good one has seen before.
+/// Sends `count` requests to one bad and one good replica, passing the good replica's counter to
+/// each. Returns the request counts and the responses.
 async fn answers(
     bad: Manner,
     count: usize,
@@ -132,7 +132,7 @@ async fn what_was_refused_is_tried_elsewhere() {
     }
 }
 
-/// The body has not come yet: it is whole at the next replica.
+/// A body that has not arrived yet reaches the next replica intact.
 #[tokio::test]
 async fn a_body_that_nobody_has_touched_goes_along() {
     let ask = async |proxy: &Proxy, served: &AtomicUsize| {
@@ -157,7 +157,7 @@ async fn a_body_that_nobody_has_touched_goes_along() {
     }
 }
 
-/// Anything else may have been looked at.
+/// After any other failure the request may have been processed.
 #[tokio::test]
 async fn what_may_have_been_looked_at_is_not_sent_again() {
     for manner in [Manner::Resets(h2::Reason::INTERNAL_ERROR), Manner::Dies] {
@@ -171,7 +171,7 @@ async fn what_may_have_been_looked_at_is_not_sent_again() {
     }
 }
 
-/// Who was silent long enough is asked for nothing any more, and may have looked at the request.
+/// After the continue timeout the body is released, so the replica may have processed the request.
 #[tokio::test]
 async fn a_replica_that_may_have_the_body_is_not_passed_over() {
     let proxy = Proxy::start(|config| config.replica_thinks = Duration::from_millis(100));
@@ -185,7 +185,7 @@ async fn a_replica_that_may_have_the_body_is_not_passed_over() {
     assert_eq!(seen.load(Ordering::SeqCst), 1);
 }
 
-/// When all refuse there is an end, and it comes soon.
+/// Retries are limited even if all replicas refuse.
 #[tokio::test]
 async fn two_more_tries_are_enough() {
     let proxy = Proxy::start(|_| {});

@@ -1,4 +1,4 @@
-//! TLS sessions that are taken up again, also at another node.
+//! TLS session resumption, including on another node.
 
 use crate::support::{Proxy, certify, echo, table};
 use crate::tls::{client, get, text};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// A browser: it remembers the sessions that it had.
+/// Returns a client configuration with a session cache.
 fn browser(root: &[u8], version: &'static SupportedProtocolVersion) -> Arc<ClientConfig> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from(root.to_vec())).unwrap();
@@ -24,7 +24,7 @@ fn browser(root: &[u8], version: &'static SupportedProtocolVersion) -> Arc<Clien
     Arc::new(config)
 }
 
-/// Asks for something on a new connection; how its session began.
+/// Sends a request on a new connection and returns the kind of handshake.
 async fn visit(browser: &Arc<ClientConfig>, proxy: &Proxy) -> HandshakeKind {
     let stream = TcpStream::connect(proxy.https).await.unwrap();
     let name = ServerName::try_from("a.test").unwrap();
@@ -36,7 +36,7 @@ async fn visit(browser: &Arc<ClientConfig>, proxy: &Proxy) -> HandshakeKind {
     kind
 }
 
-/// Two nodes with one table each, alike but for the secret; and the root of their certificate.
+/// Starts two proxies that differ only in the ticket secret. Also returns their root certificate.
 async fn nodes(secrets: [Option<u8>; 2]) -> ([Proxy; 2], Vec<u8>) {
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {});

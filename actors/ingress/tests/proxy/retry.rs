@@ -1,4 +1,4 @@
-//! Answers and silences that are not the last word: tries, time limits, and waiting for room.
+//! Retries, request timeouts and the wait queue.
 
 use crate::support::{PATIENCE, Proxy, read_all, read_head, scripted, table};
 use jaco_model::Millis;
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// Answers each request with this status, and counts them.
+/// Starts a service that counts requests and always responds with `status`.
 async fn always(address: &str, status: &'static str) -> (u16, Arc<AtomicUsize>) {
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = seen.clone();
@@ -84,7 +84,7 @@ async fn a_service_that_fails_always_is_not_asked_thrice_as_often() {
         assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     }
     let seen = seen.load(Ordering::SeqCst);
-    // A slow machine may take several seconds, each with three tries of its own.
+    // A slow machine may take several seconds, and each second allows three retries.
     assert!((203..300).contains(&seen), "{seen}");
     assert_eq!(proxy.handle.counts().retries, seen as u64 - 200);
 }
@@ -149,7 +149,7 @@ async fn a_slow_upload_is_not_taken_for_a_late_answer() {
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("body 10"), "{answer}");
 }
 
-/// Holds each request until it is told to go on.
+/// Starts a service that holds each request until the semaphore releases it.
 async fn held() -> (u16, Arc<AtomicUsize>, Arc<tokio::sync::Semaphore>) {
     let running = Arc::new(AtomicUsize::new(0));
     let gate = Arc::new(tokio::sync::Semaphore::new(0));

@@ -1,4 +1,4 @@
-//! Connections to services that are used again, while the service may be closing them.
+//! Reuse of upstream connections that the service may be closing at the same time.
 
 use crate::support::{PATIENCE, Proxy, read_head, scripted, table};
 use std::net::Ipv4Addr;
@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// Answers the requests of each connection, says `more` in the header, and closes it after so long a
-/// silence. Counts the connections.
+/// Starts a service that adds the header lines `more` and closes connections that are idle for
+/// `after`. Returns its port and connection counter.
 async fn closing(after: Duration, more: &'static str) -> (u16, Arc<AtomicUsize>) {
     let opened = Arc::new(AtomicUsize::new(0));
     let counter = opened.clone();
@@ -46,7 +46,7 @@ impl Client {
         Client(TcpStream::connect(proxy.http).await.unwrap())
     }
 
-    /// Whether it is answered as it should be.
+    /// Returns true if the expected response arrives.
     async fn ask(&mut self, method: &str) -> bool {
         let body = if method == "POST" { "Content-Length: 2\r\n\r\nhi" } else { "\r\n" };
         let request = format!("{method} / HTTP/1.1\r\nHost: a.test\r\n{body}");
@@ -59,7 +59,7 @@ impl Client {
     }
 }
 
-/// The service closes while a request is on its way: always, when the connection was silent.
+/// The service always closes an idle connection just as the next request arrives.
 #[tokio::test]
 async fn a_post_takes_no_connection_that_may_be_closing() {
     let proxy = Proxy::start(|_| {});
@@ -83,7 +83,7 @@ async fn a_post_takes_no_connection_that_may_be_closing() {
     }
 }
 
-/// What may be repeated takes any connection, and what follows at once takes the one before.
+/// Safe requests reuse any connection; others reuse only one that was just released.
 #[tokio::test]
 async fn connections_are_kept_for_those_who_may_use_them() {
     let proxy = Proxy::start(|_| {});
@@ -101,7 +101,7 @@ async fn connections_are_kept_for_those_who_may_use_them() {
     assert!(opened.load(Ordering::SeqCst) < 20, "{opened:?}");
 }
 
-/// A service that says how long it keeps a connection is taken at its word.
+/// The pool honours the `Keep-Alive` timeout.
 #[tokio::test]
 async fn a_connection_is_used_no_longer_than_the_service_says() {
     for (says, wanted) in [("1", 3), ("2", 1)] {
@@ -118,8 +118,8 @@ async fn a_connection_is_used_no_longer_than_the_service_says() {
     }
 }
 
-/// Counts the failures of clients that each POST after about so long a pause, with one service for
-/// every six of them that closes after it.
+/// Counts the failed POSTs of clients that pause for about `after`, the idle timeout of their
+/// services. Six clients share each service.
 async fn regular(after: Duration, services: usize, rounds: u32) -> usize {
     let mut clients = JoinSet::new();
     for _ in 0..services {
@@ -132,7 +132,7 @@ async fn regular(after: Duration, services: usize, rounds: u32) -> usize {
                 let (mut client, mut failed) = (Client::new(&proxy).await, 0);
                 for round in 0..rounds {
                     failed += usize::from(!client.ask("POST").await);
-                    // From two milliseconds less to two more.
+                    // Jitter of ±2 ms.
                     let shift =
                         Duration::from_micros(u64::from((number * 7 + round * 13) % 40) * 100);
                     sleep(after + shift - Duration::from_millis(2)).await;

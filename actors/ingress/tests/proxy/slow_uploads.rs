@@ -1,5 +1,4 @@
-//! Bodies that come slowly, and streams in both directions: what a client may take its time for, and
-//! what ends when it has taken too long.
+//! Timeouts of slow uploads and bidirectional streams.
 
 use crate::support::{PATIENCE, Proxy, certify, read_all, table};
 use crate::tls;
@@ -25,7 +24,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// Between two lines of one who is not in a hurry.
+/// The pause between two writes of a slow client.
 const PAUSE: Duration = pauses(1).std();
 const PROTOCOLS: [UpstreamProtocol; 2] = [UpstreamProtocol::Http, UpstreamProtocol::H2c];
 
@@ -33,7 +32,7 @@ const fn pauses(count: u64) -> Millis {
     Millis(count * 150)
 }
 
-/// A body that is sent as it is made.
+/// A body streamed from a channel.
 struct Channel(mpsc::Receiver<Bytes>);
 
 impl Body for Channel {
@@ -48,10 +47,11 @@ impl Body for Channel {
     }
 }
 
-/// A service of both protocols that begins to answer at once. `/echo` gives each piece back,
-/// `/watch` says something now and then after the first one, `/count` says at the end how much it
-/// was; only `/late` reads all of it first, and then takes a moment. There is a permit for each
-/// request that is over.
+/// Starts a streaming service. The semaphore gains a permit for each finished request.
+///
+/// `/echo` echoes each chunk, `/watch` sends periodically after the first chunk, and `/count` sends
+/// the total length at the end. These respond immediately; `/late` first reads the whole body and
+/// pauses.
 async fn service(protocol: UpstreamProtocol) -> (u16, Arc<Semaphore>) {
     let over = Arc::new(Semaphore::new(0));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -139,7 +139,7 @@ impl Talk {
         self.sender.send(Bytes::from_static(text.as_bytes())).await.unwrap();
     }
 
-    /// The next piece; `None` is the end, which may be a bad one.
+    /// Returns the next chunk or error, or `None` at the end.
     async fn hear(&mut self) -> Option<Result<Bytes, hyper::Error>> {
         let frame = timeout(PATIENCE, self.answer.frame()).await.expect("something comes")?;
         Some(frame.map(|frame| frame.into_data().unwrap()))
@@ -150,8 +150,8 @@ impl Talk {
     }
 }
 
-/// Runs it with clients and services of both protocols, all at once. The client's HTTP/2 needs the
-/// certificate.
+/// Runs a test concurrently for each pair of client and upstream protocols. HTTP/2 clients get the
+/// root certificate.
 async fn with_all<Fut: Future<Output = ()>>(
     log: Option<&Path>,
     adjust: impl Fn(&mut RouteSpec),
@@ -199,7 +199,8 @@ async fn once_the_service_answers_a_client_may_be_as_slow_as_it_likes() {
     with_all(None, |_| {}, run).await;
 }
 
-/// One that only listens after its first word, and one that hears nothing until it is through.
+/// Covers a client that only receives after its first message, and one that receives nothing until
+/// it has finished.
 #[tokio::test]
 async fn a_stream_is_silent_only_when_neither_side_says_anything() {
     let idle = |spec: &mut RouteSpec| {
@@ -223,8 +224,7 @@ async fn a_stream_is_silent_only_when_neither_side_says_anything() {
     tokio::join!(with_all(None, idle, watches), with_all(None, idle, ships));
 }
 
-/// The client sees that the answer is not whole, the service that nobody is there any more, and the
-/// log says why.
+/// The client sees a truncated response, the service sees a disconnect, and the log has the reason.
 #[tokio::test]
 async fn an_upload_that_is_given_up_takes_the_answer_with_it() {
     for (word, reason) in [("much more than ten", "body_limit"), ("", "client_timeout")] {
@@ -268,7 +268,7 @@ async fn drips(min_rate: Option<u64>) -> String {
     stream.write_all(head.as_bytes()).await.unwrap();
     for _ in 0..20 {
         sleep(PAUSE / 2).await;
-        // It may have been refused.
+        // The proxy may have rejected the request already.
         let _ = stream.write_all(b"x").await;
     }
     read_all(&mut stream).await
@@ -282,8 +282,8 @@ async fn the_lowest_rate_is_that_of_the_route() {
     assert!(none.contains("body 20\n"), "{none}");
 }
 
-/// While the client is waited for the service is not late, and its time begins with the body's end.
-/// Streams of messages may pause for longer than other bodies.
+/// The response timeout starts at the end of the request body. Message streams may pause for longer
+/// than other bodies.
 #[tokio::test]
 async fn a_pause_of_the_client_is_no_late_answer() {
     let kinds = [("text/plain", 8), ("application/connect+json", 4)];

@@ -1,4 +1,4 @@
-//! Requests on which two parsers could disagree are answered 400, and nothing of them arrives.
+//! Request smuggling: ambiguous requests get a 400 and never reach the service.
 
 use crate::support::{Proxy, certify, echo, read_all, read_head, scripted, table};
 use std::net::Ipv4Addr;
@@ -75,7 +75,7 @@ async fn byte_by_byte_is_the_same() {
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     stream.set_nodelay(true).unwrap();
     for byte in text.bytes() {
-        // It may have been closed already at the byte that decided.
+        // The proxy may close at the first invalid byte.
         if stream.write_all(&[byte]).await.is_err() {
             break;
         }

@@ -1,5 +1,4 @@
-//! The end of a proxy: first everybody is asked to go, then nothing more is accepted and what runs
-//! ends in its own way.
+//! Graceful shutdown: draining, closing the listeners, and ending requests, streams and tunnels.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, read_all, read_head, scripted, table};
 use crate::tls;
@@ -15,7 +14,7 @@ use tokio::sync::mpsc;
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
-/// Longer than any test, so that only an end that is not waited for in vain is in time.
+/// Exceeds the test timeout, so a shutdown that waits needlessly fails the test.
 const HOUR: Duration = Duration::from_secs(3_600);
 
 async fn stop(proxy: &Proxy) {
@@ -146,7 +145,8 @@ async fn streams_of_events_end_between_two_pieces() {
     assert_eq!(read_all(&mut stream).await, "0\r\n\r\n", "a whole answer");
 }
 
-/// What both ends of a WebSocket hear at the end, after the service has said this.
+/// Stops the proxy after the service has sent these bytes. Returns the bytes that both ends of the
+/// WebSocket receive.
 async fn last_words(said: &'static [u8]) -> (Vec<u8>, Vec<u8>) {
     let proxy = Proxy::start(|_| {});
     let (heard, mut of_service) = mpsc::unbounded_channel();

@@ -1,4 +1,4 @@
-//! A proxy on loopback, tables for it, and services behind it.
+//! Fixtures: a proxy on loopback, routing tables and upstream services.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Longest wait for anything.
+/// Timeout of every wait in the tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A running proxy.
@@ -65,7 +65,7 @@ impl Proxy {
         read_all(&mut stream).await
     }
 
-    /// One GET or other request without a body, with further header lines.
+    /// Sends a request without a body, with the extra header lines `more`.
     pub(crate) async fn ask(&self, method: &str, path: &str, more: &str) -> String {
         let text =
             format!("{method} {path} HTTP/1.1\r\nHost: a.test\r\n{more}Connection: close\r\n\r\n");
@@ -75,7 +75,7 @@ impl Proxy {
 
 pub(crate) async fn read_all(stream: &mut TcpStream) -> String {
     let mut answer = Vec::new();
-    // A reset after the answer is an end too.
+    // Treat a reset after the response as EOF.
     let reading = stream.read_to_end(&mut answer);
     let _ = tokio::time::timeout(PATIENCE, reading).await.expect("the proxy closes");
     String::from_utf8_lossy(&answer).into_owned()
@@ -135,12 +135,12 @@ pub(crate) fn table(
     table
 }
 
-/// Gives the site a fresh certificate of its own; returns the leaf's DER.
+/// Gives the virtual host a new self-signed certificate and returns it as DER.
 pub(crate) fn certify(table: &mut Table, domain: &str) -> Vec<u8> {
     certify_until(table, domain, 4000)
 }
 
-/// The same, with a certificate that ends as this year begins.
+/// Like [`certify`], with a certificate that expires at the start of `year`.
 pub(crate) fn certify_until(table: &mut Table, domain: &str, year: i32) -> Vec<u8> {
     let mut params = rcgen::CertificateParams::new(vec![domain.to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(year, 1, 1);
@@ -153,7 +153,7 @@ pub(crate) fn certify_until(table: &mut Table, domain: &str, year: i32) -> Vec<u
     cert.der().to_vec()
 }
 
-/// A service that says who it is and what it was asked, and gives bodies back.
+/// Starts a service that responds with its address and the request, including the body.
 pub(crate) async fn echo(address: &str) -> SocketAddr {
     let listener = TcpListener::bind(address).await.unwrap();
     let here = listener.local_addr().unwrap();
@@ -184,7 +184,7 @@ async fn reply(
     Ok(Response::new(Full::new(text.into())))
 }
 
-/// A service that does with each connection what it is told.
+/// Starts a service that runs `script` for each connection.
 pub(crate) async fn scripted<F, Fut>(address: &str, script: F) -> SocketAddr
 where
     F: Fn(TcpStream) -> Fut + Send + 'static,

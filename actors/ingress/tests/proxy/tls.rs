@@ -1,4 +1,4 @@
-//! TLS in front: names, certificates that change, HTTP/2 and its trailers.
+//! Downstream TLS: SNI, certificate updates, HTTP/2 and trailers.
 
 use crate::support::{Proxy, certify, certify_until, echo, table};
 use bytes::Bytes;
@@ -37,7 +37,7 @@ pub(crate) async fn handshake(
     handshake_for(b"h2", stream, name, root).await
 }
 
-/// To speak a protocol.
+/// Performs a handshake that offers `protocol` in ALPN.
 pub(crate) async fn handshake_for(
     protocol: &[u8],
     stream: TcpStream,
@@ -145,7 +145,7 @@ async fn a_client_without_sni_gets_the_first_valid_certificate() {
         all.sites.extend(other.sites);
     }
     certify(&mut all, "b.test");
-    // It sorts first, and is passed over.
+    // This certificate sorts first, but has expired.
     certify_until(&mut all, "0.test", 2020);
     let root = certify(&mut all, "a.test");
     for (proxy, other_host) in [(stranger, 421), (trusted, 200)] {
@@ -192,7 +192,7 @@ async fn trailers_of_grpc_pass() {
     assert_eq!(answer.headers()["grpc-status"], "14", "our own error is one of gRPC");
 }
 
-/// A service that answers with the body it got and a status in its trailers; its port.
+/// Starts a service that echoes the body with a status trailer. Returns its port.
 pub(crate) async fn grpc_service() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -1,4 +1,4 @@
-//! What is spoken to replicas: TLS, HTTP/2, gRPC, and what is upgraded.
+//! Upstream protocols: TLS, HTTP/2, gRPC and upgrades.
 
 use crate::support::{PATIENCE, Proxy, certify, echo, read_head, scripted, table};
 use crate::tls::{client, connect, get};
@@ -21,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// Says over what it was asked: the protocol, the name of the handshake, and the host.
+/// Starts a TLS service that responds with the protocol, server name and host of the request.
 async fn secure(names: &[&str]) -> (u16, Vec<u8>) {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let made = rcgen::generate_simple_self_signed(names).unwrap();
@@ -120,7 +120,7 @@ async fn a_certificate_for_another_name_is_none() {
     assert!(answer.contains("name b.test host b.test."), "{answer}");
 }
 
-/// An HTTP/2 service without TLS that gives bodies back, with a trailer.
+/// Starts an h2c service that echoes bodies with a trailer.
 async fn h2c() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -198,7 +198,7 @@ async fn errors_of_a_grpc_route_are_those_of_grpc() {
     assert_eq!(answer.headers()["grpc-status"], "14");
 }
 
-/// Agrees to any upgrade and gives back what it hears; says which key it was asked with.
+/// Starts a service that accepts any upgrade, reports the key it received, and echoes data.
 async fn upgrading() -> u16 {
     let here = scripted("127.0.0.1:0", |mut stream| async move {
         let head = read_head(&mut stream).await.to_lowercase();
@@ -225,7 +225,7 @@ async fn upgrading() -> u16 {
 async fn an_extended_connect_becomes_an_upgrade() {
     let proxy = Proxy::start(|_| {});
     let port = upgrading().await;
-    // A WebSocket is asked for by GET where there is no HTTP/2.
+    // The method check treats extended CONNECT as GET.
     let mut table = table(&[HERE], port, |spec| {
         spec.options.methods.insert("GET".to_owned());
     });
@@ -237,7 +237,7 @@ async fn an_extended_connect_becomes_an_upgrade() {
             .await
             .unwrap();
     tokio::spawn(connection);
-    // Whether the server speaks it stands in its settings, which an answer comes after.
+    // A first response guarantees that the SETTINGS that enable extended CONNECT have arrived.
     let plain = Request::get("https://a.test/other").body(Empty::new()).unwrap();
     assert_eq!(sender.send_request(plain).await.unwrap().status(), 403);
     let ask = |protocol: &'static str| {

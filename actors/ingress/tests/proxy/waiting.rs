@@ -1,4 +1,4 @@
-//! The time limits of routes, each with a peer that keeps us waiting.
+//! Route timeouts against stalled clients and services.
 
 use crate::support::{PATIENCE, Proxy, echo, read_all, read_head, scripted, table};
 use jaco_model::Millis;
@@ -19,7 +19,7 @@ async fn behind(service: SocketAddr, adjust: impl FnOnce(&mut RouteTimeouts)) ->
     proxy
 }
 
-/// Begins an answer, and says no more.
+/// Starts a service that sends `head` and then stalls.
 async fn begins(head: &'static str) -> SocketAddr {
     scripted("127.0.0.1:0", move |mut stream| async move {
         read_head(&mut stream).await;
@@ -35,7 +35,7 @@ async fn who_takes_no_connection_is_given_up() {
     full.bind(&"127.0.0.1:0".parse::<SocketAddr>().unwrap().into()).unwrap();
     full.listen(0).unwrap();
     let here = full.local_addr().unwrap().as_socket().unwrap();
-    // Those that nobody accepts fill the kernel's queue; the next is not answered at all.
+    // Fill the accept queue, so that the kernel ignores the next SYN.
     let mut fill = Vec::new();
     while let Ok(Ok(stream)) =
         tokio::time::timeout(Duration::from_millis(500), TcpStream::connect(here)).await
@@ -73,7 +73,7 @@ async fn a_silent_stream_has_a_limit_of_its_own() {
     let proxy = behind(begins(head).await, |timeouts| timeouts.stream_idle = Millis(200)).await;
     let answer = proxy.raw(ask).await;
     assert!(answer.contains("data: x"), "{answer}");
-    // That of other bodies is none for it.
+    // The read timeout does not apply to streams.
     let proxy = behind(begins(head).await, |timeouts| timeouts.read = Millis(200)).await;
     let waiting = tokio::time::timeout(Duration::from_secs(1), proxy.raw(ask)).await;
     assert!(waiting.is_err(), "{waiting:?}");

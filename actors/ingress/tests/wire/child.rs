@@ -1,5 +1,5 @@
-//! A proxy in a process of its own, whose memory is its own too: this test binary run once more,
-//! with only [`proxy_of_a_test`], which else does nothing.
+//! Runs a proxy in a child process to measure its memory. The child is this test binary with only
+//! [`proxy_of_a_test`] selected, which otherwise does nothing.
 
 use crate::h2::wire::serve;
 use crate::support::Proxy;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-/// Has the port of the service behind the proxy.
+/// Environment variable with the upstream's port.
 const PORT: &str = "JACO_TEST_WIRE_PORT";
 
 pub(crate) struct Process {
@@ -21,7 +21,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// A proxy in front of a service on this machine; it ends with its guard.
+    /// Starts a proxy in front of a local service. It exits when the value is dropped.
     pub(crate) async fn start(service: SocketAddr) -> Process {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "child::proxy_of_a_test", "--nocapture"]);
@@ -49,18 +49,18 @@ impl Process {
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 
-    /// Memory in use now, in KiB.
+    /// Returns the resident memory in KiB.
     pub(crate) fn resident(&self) -> u64 {
         self.kilobytes("VmRSS:")
     }
 
-    /// From now on [`Process::peak`] is new.
+    /// Resets [`Process::peak`].
     pub(crate) fn forget_peak(&self) {
         let path = format!("/proc/{}/clear_refs", self.child.id().expect("it runs"));
         std::fs::write(path, "5").unwrap();
     }
 
-    /// The most memory that was in use, in KiB.
+    /// Returns the peak resident memory in KiB.
     pub(crate) fn peak(&self) -> u64 {
         self.kilobytes("VmHWM:")
     }
@@ -79,7 +79,7 @@ async fn proxy_of_a_test() {
     let mut output = std::io::stdout();
     writeln!(output, "listens {} {} {root}", proxy.http, proxy.https).unwrap();
     output.flush().unwrap();
-    // It goes on until whoever started it is gone.
+    // Run until the parent closes stdin.
     let waiting = tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new()));
     let _ = waiting.await;
 }

@@ -1,5 +1,5 @@
-//! The same bytes to the proxy in front of different servers: each request is refused, or the
-//! server has read what we have read. A request's mark comes back to who sent it and nobody else.
+//! Differential test against several servers: the proxy either rejects a request, or the server
+//! parses it in the same way. Each request's marker must come back only to its sender.
 
 use crate::messages::{Kind, Message, Messages};
 use crate::servers::{Server, Which};
@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A proxy, a server, and what listens between them.
+/// A proxy, a server and a tap between them.
 pub(crate) struct Row {
     pub(crate) which: Which,
     pub(crate) proxy: Proxy,
@@ -34,8 +34,8 @@ impl Row {
         Row { which, proxy, tap, _server: server }
     }
 
-    /// Checks what was said between the proxy and the server; returns the requests. Whether the
-    /// server `may_refuse` one for what has nothing to do with where it ends.
+    /// Checks the recorded upstream traffic and returns its requests. `may_refuse` allows the
+    /// server to reject requests for reasons other than framing.
     pub(crate) async fn finish(self, may_refuse: bool) -> Vec<Message> {
         // A table without the service closes the idle connections to it.
         self.proxy.serve(Table::default());
@@ -67,7 +67,7 @@ impl Row {
     }
 }
 
-/// Whether the server has read this request as it stands there.
+/// Checks that the server parsed the request as it was recorded.
 fn agree(which: Which, asked: &Message, answered: &Message) -> Result<(), String> {
     if answered.status() == 400 {
         return Err(format!("the server does not understand {:?}", asked.line));
@@ -78,8 +78,8 @@ fn agree(which: Which, asked: &Message, answered: &Message) -> Result<(), String
     reflects(which, answered, asked.target(), asked.body.len())
 }
 
-/// Whether an answer is that to a request for `target` with a body of that length. Servers write
-/// some targets in another way, which says nothing about where requests end.
+/// Checks that a response reflects `target` and the body length. Servers normalise some targets,
+/// which does not affect framing.
 pub(crate) fn reflects(
     which: Which,
     answer: &Message,
@@ -98,7 +98,7 @@ pub(crate) fn request(mark: &str, more: &str) -> String {
     format!("GET /headers?m={mark} HTTP/1.1\r\nHost: a.test\r\n{more}\r\n")
 }
 
-/// Sends bytes and reads up to the end, or up to so many answers.
+/// Sends bytes and reads until EOF or the given number of responses.
 pub(crate) async fn talk(to: SocketAddr, bytes: &[u8], answers: usize) -> Messages {
     let mut stream = TcpStream::connect(to).await.unwrap();
     let _ = stream.write_all(bytes).await;
@@ -114,7 +114,7 @@ async fn read(stream: &mut TcpStream, answers: usize) -> Messages {
             let fault = Some("neither an answer nor an end");
             return Messages { fault, ..Messages::read(&got, Kind::Response) };
         };
-        // A reset after the answer is an end too.
+        // Treat a reset after the response as EOF.
         let Ok(count @ 1..) = count else { break };
         got.extend_from_slice(&buffer[..count]);
         let so_far = Messages::read(&got, Kind::Response);
@@ -125,7 +125,7 @@ async fn read(stream: &mut TcpStream, answers: usize) -> Messages {
     Messages::read(&got, Kind::Response)
 }
 
-/// A client that behaves, on one connection for long.
+/// A well-behaved client on a long-lived connection.
 struct Honest {
     stream: TcpStream,
     count: u32,
@@ -146,7 +146,7 @@ impl Honest {
     }
 }
 
-/// Requests around the one in question.
+/// Valid requests to pipeline before and after the test vector.
 #[derive(Clone, Copy, Debug)]
 struct Around {
     before: bool,
@@ -176,7 +176,7 @@ async fn try_one(row: &Row, vector: &Vector, around: Around, at: usize) -> Resul
         }
     }
     let count = wanted.len() + usize::from(vector.wanted == Wanted::Refused);
-    // A served one alone leaves its connection open.
+    // A served request leaves the connection open, so do not wait for EOF.
     let most = if is_last || around.after { usize::MAX } else { count };
     let answers = talk(row.proxy.http, &bytes.into_bytes(), most).await;
     let fault = answers.fault;
@@ -221,7 +221,7 @@ async fn run(which: Which) {
     for asked in row.finish(false).await {
         let target = asked.target();
         assert!(!target.contains("smuggled"), "{target}");
-        // What stands behind a request that was refused or the last is not read.
+        // Nothing after a rejected or final request may be forwarded.
         if let Some(mark) = target.strip_prefix("/headers?m=after-") {
             assert!(refused.iter().any(|served| mark.starts_with(served)), "{target}");
         }

@@ -1,5 +1,5 @@
-//! `Expect: 100-continue` (RFC 9110, 10.1.1): the service is asked, bodies arrive once and whole,
-//! and a final answer in place of 100 leaves nobody in doubt what comes next.
+//! `Expect: 100-continue` (RFC 9110, 10.1.1) on the wire: bodies arrive exactly once, and an early
+//! final response does not desynchronise the connection.
 
 use crate::messages::{Kind, Message, Messages};
 use crate::support::{PATIENCE, Proxy, read_head, scripted, table};
@@ -23,7 +23,7 @@ fn head(length: usize) -> String {
     )
 }
 
-/// Reads up to an answer that is not interim, or the end.
+/// Reads until a final response or EOF.
 async fn read(stream: &mut TcpStream) -> Messages {
     let mut got = Vec::new();
     loop {
@@ -52,7 +52,7 @@ async fn the_body_comes_once() {
         assert_eq!(body, INNER.as_bytes());
         let answer = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 4\r\n\r\ngood";
         stream.write_all(answer).await.unwrap();
-        // Nothing more comes: what was in the body is no request.
+        // The body must not arrive again as a request.
         let rest = stream.read(&mut [0; 64]).await;
         assert!(matches!(rest, Ok(0) | Err(_)), "{rest:?}");
     })
@@ -72,8 +72,8 @@ async fn the_body_comes_once() {
     }
 }
 
-/// A final answer at once: what the client sends then, as a body or as its next request, is read
-/// as one of the two and never as both.
+/// After an early final response, further client bytes count as the body or as the next request,
+/// never as both.
 #[tokio::test]
 async fn after_a_final_answer_nothing_is_read_twice() {
     let service = scripted("127.0.0.1:0", |mut stream| async move {

@@ -1,6 +1,6 @@
-//! Damaged requests: those of the list with bytes changed, lines doubled and parts exchanged, so
-//! many at once that the proxy's connections to the server are shared. What the proxy and the
-//! server read must be what the letter of the RFC reads. `JACO_TEST_SEED` gives other damage.
+//! Fuzzes the proxy with mutated test vectors, concurrently so that upstream connections are
+//! shared. Proxy and server must agree with the strict reference parser. `JACO_TEST_SEED` selects
+//! other mutations.
 
 use crate::differential::{Row, reflects, request, talk};
 use crate::messages::{Kind, Message, Messages};
@@ -12,19 +12,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Damaged requests for each server, unless time runs out before.
+/// Mutated requests per server, unless time runs out first.
 const CASES: u64 = 1500;
-/// For each server.
+/// Time limit per server.
 const LONGEST: Duration = Duration::from_secs(8);
 const AT_ONCE: usize = 24;
-/// What is put in place of bytes.
+/// Replacement bytes for mutations.
 const BYTES: &[u8] = b"\r\n\0\t :;,+-0139afxAH/%\x0b\x0c\x1b\x7f\x80\xff";
 
 fn pick(state: &mut u64, below: usize) -> usize {
     usize::try_from(draw(state) % below.max(1) as u64).unwrap_or(0)
 }
 
-/// One of the list's requests with some damage done to it.
+/// Returns a randomly mutated test vector.
 fn damaged(state: &mut u64, mark: &str) -> Vec<u8> {
     let all = vectors::all();
     let one = |state: &mut u64| all[pick(state, all.len())].bytes.replace("{m}", mark).into_bytes();
@@ -63,14 +63,14 @@ fn damaged(state: &mut u64, mark: &str) -> Vec<u8> {
     bytes
 }
 
-/// The line around a place, with its end.
+/// Returns the range of the line that contains `at`, including its terminator.
 fn line_at(bytes: &[u8], at: usize) -> (usize, usize) {
     let from = bytes[..at].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     let to = bytes[at..].iter().position(|byte| *byte == b'\n');
     (from, to.map_or(bytes.len(), |end| at + end + 1))
 }
 
-/// Checks the answers to one client against what its bytes say.
+/// Checks a client's responses against the reference parse of its bytes.
 fn check(which: Which, bytes: &[u8], answers: &Messages) -> Result<(), String> {
     let asked = Messages::read(bytes, Kind::Request);
     let whole = asked.all.iter().filter(|request| request.is_whole).count();
@@ -98,7 +98,7 @@ fn check(which: Which, bytes: &[u8], answers: &Messages) -> Result<(), String> {
                 .map_err(|why| shown(&why))?;
         }
     }
-    // Each request has one answer, up to the one that ends the connection.
+    // Each request has one response, up to the request that ends the connection.
     if finals.len() > asked.all.len() + 1 {
         return Err(shown("more answers than requests"));
     }
@@ -121,7 +121,7 @@ async fn run(which: Which) {
     let row = Row::start(
         which,
         |config| {
-            // Much of what is damaged lacks its end.
+            // Many mutated requests are incomplete, so keep the timeouts short.
             config.header_timeout = Duration::from_millis(400);
             config.idle_timeout = Duration::from_millis(400);
         },

@@ -1,5 +1,5 @@
-//! Services that break the rules, or only bend them: the client gets 502, a clean end or a body cut
-//! short that it can tell from a whole one, and the connection to the service is not used again.
+//! Upstreams that violate HTTP. The client gets a 502, a complete response or a detectably
+//! truncated body, and the upstream connection is not reused.
 
 use crate::differential::{request, talk};
 use crate::messages::{Message, Messages};
@@ -13,16 +13,16 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// What the client must be told.
+/// The expected result at the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Bad,
-    /// The answer begins and does not end.
+    /// The response is truncated.
     Cut,
     Whole(&'static str),
 }
 
-/// What the service does after its first answer.
+/// The service's action after its first response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Then {
     Close,
@@ -32,8 +32,8 @@ enum Then {
 const HONEST: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nhonest";
 const REUSED: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nreused";
 
-/// Answers the very first request with `first`; later ones honestly, or by telling that the first
-/// one's connection was used again.
+/// Starts a service that responds to the first request with `first`. Later responses are valid and
+/// report if that connection was reused.
 async fn hostile(first: Vec<u8>, then: Then) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
@@ -63,7 +63,7 @@ async fn converse(mut stream: TcpStream, first: Arc<Vec<u8>>, then: Then, asked:
     }
 }
 
-/// Whether a whole header came.
+/// Reads a request head. Returns false if it is incomplete.
 async fn read_quietly(stream: &mut TcpStream) -> bool {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -257,7 +257,7 @@ async fn interim_answers_without_end_are_cut_off() {
 
 const ODD: &[u8] = b"\r\n\0 :;,0123afxA\t\x80";
 
-/// An answer with some of its bytes changed, lost, doubled or exchanged.
+/// Mutates a response by changing, dropping, duplicating or swapping bytes.
 fn damaged(good: &[u8], seed: u64) -> Vec<u8> {
     let (mut random, mut bytes) = (seed, good.to_vec());
     let mut below = |most: usize| (draw(&mut random) % most as u64) as usize;
@@ -287,7 +287,7 @@ async fn damaged_answers_are_told_from_what_comes_after_them() {
         let first = &good[seed as usize % good.len()];
         let mut bytes = damaged(first.as_bytes(), seed);
         bytes.extend_from_slice(EVIL.as_bytes());
-        // Those that stay may let the client wait for the rest of an answer.
+        // Rarely keep the connection open, because the client may then wait for a timeout.
         let then = if seed % 30 == 0 { Then::Stay } else { Then::Close };
         let proxy = behind(hostile(bytes.clone(), then).await).await;
         for turn in 0..3 {
@@ -302,7 +302,7 @@ async fn damaged_answers_are_told_from_what_comes_after_them() {
     }
 }
 
-/// The service answers before it has read the body, and never reads it.
+/// The service responds early and never reads the body.
 #[tokio::test]
 async fn an_early_answer_arrives_and_its_connection_is_done() {
     let early = b"HTTP/1.1 413 Too Large\r\nContent-Length: 5\r\n\r\nearly";
@@ -311,7 +311,7 @@ async fn an_early_answer_arrives_and_its_connection_is_done() {
     let head = "POST /x HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000000\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     let (mut from, mut to) = stream.split();
-    // What looks like a request to a service that takes the answer for the request's end.
+    // A service that stops reading at its response would parse this body as requests.
     let inner = request("smuggled", "").repeat(1000);
     let sending = async { while to.write_all(inner.as_bytes()).await.is_ok() {} };
     let mut got = Vec::new();

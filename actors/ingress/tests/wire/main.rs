@@ -1,4 +1,4 @@
-//! The proxy on the wire: what it makes of bytes, on both sides, and what it bears.
+//! Byte-level tests of the proxy on both sides: conformance, robustness and memory use.
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 #![expect(clippy::print_stderr, reason = "seeds and what was measured")]

@@ -1,5 +1,5 @@
-//! Clients and services that would fill the proxy's memory: many that say nothing, some that do
-//! not read, some that send without end. Each time a client that behaves is served in between.
+//! Memory use under idle, non-reading and endlessly sending clients and services. A well-behaved
+//! client must be served meanwhile.
 
 use crate::child::Process;
 use crate::differential::{request, talk};
@@ -16,20 +16,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// Most that any of this may cost the proxy, in KiB.
+/// Maximum memory growth of the proxy in KiB.
 const MOST: u64 = 64 * 1024;
 /// Connections that send or receive without end.
 const GREEDY: usize = 64;
 
-/// What the service got and gave away, in bytes.
+/// Bytes that the service received and sent.
 #[derive(Debug, Default)]
 struct Moved {
     taken: AtomicU64,
     given: AtomicU64,
 }
 
-/// A service that answers `/endless` without end, reads nothing of an upload to `/deaf`, and gives
-/// all others a short answer.
+/// Starts a service that streams forever at `/endless`, never reads uploads to `/deaf`, and
+/// otherwise responds briefly.
 async fn service() -> (SocketAddr, Arc<Moved>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
@@ -84,7 +84,7 @@ impl Site {
         let (address, moved) = service().await;
         let process = Process::start(address).await;
         let mut site = Site { process, moved, before: 0 };
-        // What is made once is there.
+        // Warm up, so that one-time allocations are not measured.
         site.behaves().await;
         let mut wire = Wire::begun(site.process.https, &site.process.root, &[]).await;
         wire.send(&get(1)).await;
@@ -94,7 +94,7 @@ impl Site {
         site
     }
 
-    /// A client that behaves is served.
+    /// Asserts that a well-behaved client is served.
     async fn behaves(&self) {
         let asked = request("x", "Connection: close\r\n");
         let answers = talk(self.process.http, asked.as_bytes(), usize::MAX).await;
@@ -102,7 +102,7 @@ impl Site {
         assert_eq!(answers.all[0].text(), "ok");
     }
 
-    /// Waits until bytes given and taken stand still.
+    /// Waits until the byte count stops changing.
     async fn stands_still(&self, count: impl Fn() -> u64) -> u64 {
         let mut last = u64::MAX;
         for _ in 0..PATIENCE.as_millis() / 500 {
@@ -125,7 +125,7 @@ impl Site {
     }
 }
 
-/// A connection from one of many addresses, since each has only so many.
+/// Connects from one of many addresses, to stay below the per-client limits.
 async fn from_somewhere(to: SocketAddr, at: usize) -> TcpStream {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     let last = u8::try_from(1 + at / 32 % 250).unwrap();
@@ -133,7 +133,7 @@ async fn from_somewhere(to: SocketAddr, at: usize) -> TcpStream {
     socket.connect(to).await.unwrap()
 }
 
-/// How many descriptors a test may well use.
+/// Returns the number of file descriptors that a test can safely use.
 fn many() -> usize {
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap();
     let line = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
@@ -147,7 +147,7 @@ async fn thousands_that_are_silent() {
     let mut open = Vec::new();
     for at in 0..many() {
         let mut stream = from_somewhere(site.process.http, at).await;
-        // A third has asked once, a third has begun to, a third says nothing.
+        // A third each sends a complete request, a partial request and nothing.
         let text = match at % 3 {
             0 => request("x", ""),
             1 => "GET /half HTTP/1.1\r\nHost: a.te".to_owned(),
@@ -183,7 +183,7 @@ async fn those_that_pause() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     let each = (site.process.resident() - before) * 1024 / open.len() as u64;
     eprintln!("{each} bytes for each of {} connections that asked once", open.len());
-    // Without the rest it would be 15 KiB, in a release as well.
+    // Without parking it would be 15 KiB, even in a release build.
     assert!(each < 12 * 1024, "{each} bytes each");
 }
 
@@ -217,7 +217,7 @@ async fn downloads_that_nobody_reads() {
     let each = given / GREEDY as u64;
     let cost =
         site.costs(&format!("{GREEDY} downloads that nobody reads, {each} bytes taken each"));
-    // Besides ours, the kernel buffers on both sides of us.
+    // The total includes the kernel's socket buffers on both sides.
     assert!(each < 32 << 20, "{each} bytes of 100 MiB were taken from the service");
     assert!(cost < GREEDY as u64 * 512, "{cost} KiB for {GREEDY} streams");
 }
@@ -225,7 +225,7 @@ async fn downloads_that_nobody_reads() {
 #[tokio::test]
 async fn streams_that_nobody_reads() {
     let site = Site::start().await;
-    // The largest windows, so that nothing but the connection's buffers holds it up.
+    // Maximum windows, so that only the connection's buffers apply backpressure.
     let window = [&[0, 4][..], &0x7fff_ffff_u32.to_be_bytes()].concat();
     let mut wire = Wire::begun(site.process.https, &site.process.root, &window).await;
     wire.send(&frame(WINDOW_UPDATE, 0, 0, &0x7ffe_0000_u32.to_be_bytes())).await;
@@ -264,7 +264,7 @@ async fn uploads_that_nobody_reads() {
     sending.abort_all();
 }
 
-/// Sends frames until the proxy has enough, or all are sent; then nothing is read.
+/// Sends frames without reading, until all are sent or the proxy stops accepting them.
 async fn flood(site: &Site, what: &str, begin: Vec<u8>, each: impl Fn(u32) -> Vec<u8>) {
     let mut wires = Vec::new();
     for _ in 0..4 {
@@ -272,7 +272,7 @@ async fn flood(site: &Site, what: &str, begin: Vec<u8>, each: impl Fn(u32) -> Ve
         wire.send(&begin).await;
         for round in 0..100_u32 {
             let part: Vec<u8> = (0..200).flat_map(|at| each(round * 200 + at)).collect();
-            // Nothing is read, so it may be that nothing more is taken.
+            // The write may block, because the client never reads.
             let sending = tokio::time::timeout(Duration::from_secs(1), wire.send(&part));
             if sending.await != Ok(true) {
                 break;
@@ -305,7 +305,7 @@ async fn floods_of_frames() {
 async fn handshakes_that_never_end() {
     let site = Site::start().await;
     let mut open = Vec::new();
-    // A client hello that promises 16 KiB and does not bring them.
+    // A truncated ClientHello that announces 16 KiB.
     let hello = [&[22, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc, 3, 3][..], &[0; 8000]].concat();
     for at in 0..500 {
         let mut stream = from_somewhere(site.process.https, at).await;

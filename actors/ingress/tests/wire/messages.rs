@@ -1,15 +1,15 @@
-//! HTTP/1 messages as the letter of RFC 9112 has them, read from recorded bytes. It shares nothing
-//! with the proxy's own reader, so that the two check each other.
+//! Strict reference parser for recorded HTTP/1 messages (RFC 9112). It shares no code with the
+//! proxy, so that the two check each other.
 
 /// One request or response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Message {
-    /// Its first line.
+    /// The request or status line.
     pub(crate) line: String,
     /// Names in lower case.
     pub(crate) fields: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
-    /// Whether all of it is there.
+    /// False if the message is truncated.
     pub(crate) is_whole: bool,
 }
 
@@ -19,12 +19,12 @@ pub(crate) enum Kind {
     Response,
 }
 
-/// What a stream of bytes holds.
+/// The messages parsed from a byte stream.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Messages {
     /// Only the last can be incomplete.
     pub(crate) all: Vec<Message>,
-    /// What is wrong with the bytes after those.
+    /// The parse error after the last message.
     pub(crate) fault: Option<&'static str>,
 }
 
@@ -77,7 +77,7 @@ impl Messages {
 }
 
 enum Stop {
-    /// More would have to come.
+    /// The input is incomplete.
     Short,
     Wrong(&'static str),
 }
@@ -90,7 +90,7 @@ impl<'a> Reader<'a> {
     fn message(&mut self, message: &mut Message, kind: Kind) -> Result<(), Stop> {
         message.line = text(self.line()?);
         if kind == Kind::Request && message.line.is_empty() {
-            // One may stand before a request (2.2).
+            // An empty line may precede a request (2.2).
             message.line = text(self.line()?);
         }
         check_first(&message.line, kind)?;
@@ -209,7 +209,7 @@ fn is_token(c: char) -> bool {
     c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c)
 }
 
-/// One character a byte.
+/// Decodes Latin-1.
 fn text(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| char::from(*byte)).collect()
 }

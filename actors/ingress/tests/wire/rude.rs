@@ -1,4 +1,4 @@
-//! Clients that are slow, or ask for too much, while one that behaves is served in between.
+//! Slow clients and oversized requests. A well-behaved client must be served meanwhile.
 
 use crate::differential::{request, talk};
 use crate::messages::Message;
@@ -31,7 +31,8 @@ async fn behaves(proxy: &Proxy) {
     assert_eq!(answers.all.first().map(Message::status), Some(200), "{answers:?}");
 }
 
-/// Sends `text` and then a byte now and then; what came back by the time the proxy closed.
+/// Starts clients that send `text` and then trickle `byte`. Each returns what it received before
+/// the proxy closed.
 async fn drip(proxy: &Proxy, text: &str, byte: u8) -> JoinSet<String> {
     let mut all = JoinSet::new();
     for _ in 0..30 {
@@ -43,7 +44,7 @@ async fn drip(proxy: &Proxy, text: &str, byte: u8) -> JoinSet<String> {
                 while to.write_all(&[byte]).await.is_ok() {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
-                // The end is for the reader to see.
+                // Let the reading side detect the close.
                 std::future::pending::<()>().await;
             };
             let mut got = Vec::new();
@@ -86,7 +87,7 @@ async fn bodies_that_drip_are_not_waited_for() {
     all_end(&proxy, clients, " 408 ").await;
 }
 
-/// Clients that are gone without a word, or say that they will say no more.
+/// Covers clients that disappear and clients that half-close.
 #[tokio::test]
 async fn connections_that_are_half_open_end() {
     let proxy = start().await;

@@ -1,6 +1,7 @@
-//! Real servers behind the proxy, each with its own reading of HTTP: hyper, nginx, lighttpd,
-//! Python's, and our probe. All answer with the first line of the request; those but the probe also
-//! with the length of its body, the two that are proxies themselves by asking hyper.
+//! Real upstream servers with different HTTP parsers: hyper, nginx, lighttpd, Python and our probe.
+//!
+//! All respond with the request line, and all but the probe with the body length. nginx and
+//! lighttpd do so by proxying to hyper.
 
 use crate::tap::Place;
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, UnixStream};
 
-/// A program that ends with its guard.
+/// A running server, stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) place: Place,
@@ -57,13 +58,13 @@ impl Which {
         }
     }
 
-    /// Whether it says how long the body was.
+    /// Returns true if the server reports the body length.
     pub(crate) fn tells_length(self) -> bool {
         self != Which::Probe
     }
 }
 
-/// hyper, with the first line and the length of the body.
+/// Starts a hyper server that responds with the request line and body length.
 pub(crate) async fn echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
@@ -145,7 +146,7 @@ async fn python() -> Server {
     start(command, directory).await
 }
 
-/// Starts what will listen at `socket` in its directory.
+/// Starts a program that listens on `socket` in its directory.
 async fn start(mut command: Command, directory: tempfile::TempDir) -> Server {
     let socket = directory.path().join("socket");
     let log = std::fs::File::create(directory.path().join("output")).unwrap();
@@ -173,7 +174,7 @@ async fn probe() -> Server {
     let line = lines.next_line().await.unwrap().expect("the probe says where it listens");
     let word = line.split("http=").nth(1).and_then(|rest| rest.split(' ').next());
     let port: u16 = word.and_then(|word| word.parse().ok()).expect("a port");
-    // It goes on to print, so somebody has to read.
+    // Keep draining stdout, so that the probe can go on printing.
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
     let place = Place::Tcp(SocketAddr::from(([127, 0, 0, 1], port)));
     Server { place, child: Some(child), _directory: None }

@@ -1,4 +1,4 @@
-//! A relay between the proxy and a server that keeps what both said.
+//! A relay that records the traffic between the proxy and a server.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 
-/// Where a server listens.
+/// The listen address of a server.
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
     Tcp(SocketAddr),
@@ -47,7 +47,8 @@ impl Tap {
         Tap { address, kept }
     }
 
-    /// What was said on each connection, once all of them are closed. `false` when some never were.
+    /// Waits for all connections to close and returns their traffic. The flag is false if some
+    /// stayed open.
     pub(crate) async fn finish(&self, patience: Duration) -> (Vec<Conversation>, bool) {
         let mut is_over = false;
         for _ in 0..patience.as_millis() / 20 {
@@ -88,7 +89,8 @@ async fn both(client: TcpStream, server: impl AsyncRead + AsyncWrite + Unpin, ke
     let back = copy(from_server, to_client, |bytes| {
         kept.lock().unwrap().answered.extend_from_slice(bytes);
     });
-    // What the server still has to say after the proxy is gone counts: it shows what it has read.
+    // Record the server's output after the proxy has closed too, because it shows what the server
+    // parsed.
     let late = Duration::from_millis(500);
     let mut back = std::pin::pin!(back);
     tokio::select! {
@@ -107,7 +109,7 @@ async fn copy(
     let mut buffer = vec![0; 16 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
         keep(&buffer[..count]);
-        // The other direction may be closed already; this one is still heard to its end.
+        // Keep recording even if the receiver has closed.
         let _ = to.write_all(&buffer[..count]).await;
     }
     let _ = to.shutdown().await;

@@ -1,4 +1,4 @@
-//! What the TLS listener agrees to, asked by OpenSSL: versions, suites, and what must not be had.
+//! TLS versions, cipher suites and extensions of the listener, checked with OpenSSL.
 
 use crate::h2::wire::serve;
 use crate::servers::echo;
@@ -21,7 +21,7 @@ async fn start() -> Proxy {
     proxy
 }
 
-/// `openssl s_client`, with what it says.
+/// Runs `openssl s_client` and returns its output.
 async fn ask(proxy: &Proxy, name: Option<&str>, words: &str, input: &[u8]) -> (Output, String) {
     let mut command = Command::new("openssl");
     command.args(["s_client", "-connect", &proxy.https.to_string()]);
@@ -36,7 +36,7 @@ async fn ask(proxy: &Proxy, name: Option<&str>, words: &str, input: &[u8]) -> (O
     let _ = stdin.write_all(input).await;
     let _ = stdin.flush().await;
     if !input.is_empty() {
-        // Letters in a line of their own are orders once the handshake is over.
+        // After the handshake, `s_client` treats a single letter on a line as a command.
         tokio::time::sleep(Duration::from_millis(700)).await;
     }
     drop(stdin);
@@ -46,7 +46,7 @@ async fn ask(proxy: &Proxy, name: Option<&str>, words: &str, input: &[u8]) -> (O
     (output, String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Whether a handshake came to its end.
+/// Returns true if the handshake completed.
 fn agreed(text: &str) -> bool {
     !text.contains("Cipher is (NONE)") && text.contains("Cipher is ")
 }
@@ -87,7 +87,7 @@ async fn only_suites_with_forward_secrecy_and_authenticated_encryption() {
         let words = format!("-tls1_2 -cipher {name}");
         assert!(agreed(&ask(&proxy, Some("a.test"), &words, b"").await.1), "{name}");
     }
-    // All others at once: one that is known would be agreed on.
+    // Offer all other suites at once; any supported one would be negotiated.
     let words = format!("-tls1_2 -cipher {}@SECLEVEL=0", bad.join(":"));
     let (_, text) = ask(&proxy, Some("a.test"), &words, b"").await;
     assert!(!agreed(&text) && text.contains("SSL alert number 40"), "{text}");

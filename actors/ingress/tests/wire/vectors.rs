@@ -1,12 +1,12 @@
-//! Requests that software has read differently, and what must become of them. `{m}` stands for a
-//! mark that nobody else uses.
+//! Test vectors: requests on which HTTP parsers have disagreed, with their expected outcomes. `{m}`
+//! is replaced with a unique marker.
 
-/// What must become of a request.
+/// The expected outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// 400, the connection ends, and nothing of what follows is read.
     Refused,
-    /// The service answers, and has seen a body of so many bytes.
+    /// The service responds after receiving a body of this length.
     Served(usize),
     /// As `Served`, and the connection ends.
     Last(usize),
@@ -20,10 +20,9 @@ pub(crate) struct Vector {
 }
 
 const FIRST: &str = "POST /headers?m={m} HTTP/1.1\r\nHost: a.test\r\n";
-/// What an attacker would like to be taken for a request.
+/// The request that an attacker tries to smuggle.
 const INNER: &str = "GET /headers?m=smuggled-{m} HTTP/1.1\r\nHost: a.test\r\n\r\n";
 
-/// All of them.
 pub(crate) fn all() -> Vec<Vector> {
     let mut all = Vec::new();
     let mut add = |wanted, of: &[(&'static str, &str)]| {

@@ -1,5 +1,5 @@
-//! WebSockets (RFC 6455) as bytes: nothing passes before the service agreed, everything after, and
-//! what is no agreement is an ordinary answer.
+//! WebSocket (RFC 6455) on the wire: data passes only after the service accepts the upgrade, and
+//! any other response is ordinary HTTP.
 
 use crate::differential::talk;
 use crate::messages::Message;
@@ -16,11 +16,11 @@ const ASK: &str = "GET /ws?x=1 HTTP/1.1\r\nHost: a.test\r\nUpgrade: websocket\r\
 const AGREED: &str = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\
     Connection: Upgrade\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\
     Sec-WebSocket-Protocol: chat\r\n\r\n";
-/// A text in two frames with a ping between, an empty frame, a reserved code, bits that no
-/// extension gives a meaning, and a close with a reason: all of it is the service's business.
+/// Frames that must pass unchanged: a fragmented text with a ping in between, an empty frame, a
+/// reserved opcode, reserved bits, and a close with a reason.
 const FRAMES: &[u8] = b"\x01\x83\0\0\0\0abc\x89\x81\0\0\0\0p\x80\x82\0\0\0\0de\x82\x80\0\0\0\0\
     \x83\x80\0\0\0\0\xf1\x81\0\0\0\0z\r\n\r\nGET / HTTP/1.1\r\n\r\n\x88\x85\0\0\0\0\x03\xe9bye";
-/// Long enough for bytes that should not come.
+/// Long enough to notice unexpected bytes.
 const MOMENT: Duration = Duration::from_millis(200);
 
 async fn serve(proxy: &Proxy, port: u16) -> TcpStream {
@@ -70,7 +70,7 @@ async fn bytes_pass_only_after_the_service_agreed() {
     })
     .await;
     let mut client = serve(&proxy, service.port()).await;
-    // The client does not wait for the answer, as it should.
+    // The client violates the RFC by sending frames before the response.
     client.write_all(&[ASK.as_bytes(), FRAMES].concat()).await.unwrap();
     let head = read_head(&mut client).await.to_lowercase();
     for field in [
@@ -96,7 +96,7 @@ async fn the_client_hears_nothing_before_the_service_agreed() {
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
         tokio::time::sleep(2 * MOMENT).await;
-        // The first message in one piece with the agreement.
+        // Send the first message in the same write as the 101.
         let _ = stream.write_all(format!("{AGREED}\u{1}\u{2}hi").as_bytes()).await;
         let _ = stream.read(&mut [0]).await;
     })
@@ -108,8 +108,7 @@ async fn the_client_hears_nothing_before_the_service_agreed() {
     exactly(&mut client, b"\x01\x02hi").await;
 }
 
-/// What follows the wish is a request like any other when the service does not agree; frames are
-/// none.
+/// If the service declines the upgrade, further bytes are parsed as HTTP, so frames are rejected.
 #[tokio::test]
 async fn without_agreement_all_is_http() {
     let proxy = Proxy::start(|_| {});
@@ -138,7 +137,7 @@ async fn without_agreement_all_is_http() {
     assert_eq!(told, [426, 400], "{answers:?}");
 }
 
-/// A wish that is none: nothing is switched, whatever the service says.
+/// An invalid upgrade request never switches protocols, whatever the service responds.
 #[tokio::test]
 async fn nobody_is_switched_who_did_not_ask() {
     let proxy = Proxy::start(|_| {});

@@ -1,6 +1,7 @@
-//! What a client has sent in the last 10 s, without a list of it: sums by the second. The window is
-//! the second that runs and the ten before it, so that no 10 s have more than is allowed wherever
-//! they begin; a client is held to a bound for 11 s at most.
+//! Sliding window of frame counts, in buckets of one second.
+//!
+//! The window covers the current second and the ten before it. A limit therefore holds for every 10
+//! s interval, and a frame counts against the client for at most 11 s.
 
 use jaco_kit_core::Mono;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 const SLOT: Duration = Duration::from_secs(1);
 const SLOTS: usize = 10;
 
-/// Frames by what they are to us.
+/// Frame counts by type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Seen {
     pub(super) resets: u32,
@@ -36,18 +37,18 @@ impl Seen {
     }
 }
 
-/// The sums.
+/// A ring of buckets with running totals.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// Within the window; what comes is added here.
+    /// Totals of the window. New frames are added here.
     pub(super) seen: Seen,
-    /// DATA frames of ours in the ten seconds before it; updates for them may come now.
+    /// DATA frames sent in the ten seconds before the window. Their updates may still arrive.
     pub(super) data_before: u32,
-    /// What of `seen` came before the second that runs.
+    /// The totals without the current second.
     carried: Seen,
-    /// The ten before it, the oldest at `at`.
+    /// The ten previous seconds; the oldest is at index `at`.
     slots: [Seen; SLOTS],
-    /// Those that have left, for `data_before`.
+    /// DATA counts of expired buckets, which sum to `data_before`.
     left: [u32; SLOTS],
     at: usize,
     until: Mono,
@@ -66,9 +67,9 @@ impl Window {
         }
     }
 
-    /// Lets go of what is too old.
+    /// Expires the buckets that are too old at `now`.
     pub(super) fn slide(&mut self, now: Mono) {
-        // After so many seconds nothing is left.
+        // Both rings are empty after this many steps, however long the client was idle.
         for _ in 0..=2 * SLOTS {
             if now < self.until {
                 return;

@@ -1,7 +1,9 @@
-//! The Huffman code of HPACK (RFC 7541, 5.2 and B). Codes of one length are in the order of their
-//! bytes, and shorter ones before longer ones, so the lengths say everything.
+//! Huffman decoder of HPACK (RFC 7541, 5.2 and appendix B).
+//!
+//! The code is canonical (ordered by length, then by symbol), so all tables are derived from the
+//! code lengths.
 
-/// Bits of each byte's code.
+/// Code length in bits for each byte value.
 #[rustfmt::skip]
 const LENGTHS: [u8; 256] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28,
@@ -16,19 +18,19 @@ const LENGTHS: [u8; 256] = [
     25, 24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26,
 ];
 
-/// The codes of one length, as the first bits of 32.
+/// The codes of one length, left-aligned in 32 bits.
 #[derive(Clone, Copy, Debug)]
 struct Row {
     first: u32,
     /// The first code that is longer.
     end: u32,
     length: u8,
-    /// Where its bytes begin in `BYTES`.
+    /// Index of the row's first symbol in `TABLE.1`.
     offset: u8,
 }
 
 const EMPTY: Row = Row { first: 0, end: 0, length: 0, offset: 0 };
-/// How many lengths there are.
+/// Number of distinct code lengths.
 const ROWS: usize = 21;
 
 /// All rows, and all bytes in the order of their codes.
@@ -54,7 +56,7 @@ const TABLE: ([Row; ROWS], [u8; 256]) = {
     (rows, bytes)
 };
 
-/// The byte that each eight bits begin with, and the length of its code; 0 where that is longer.
+/// Symbol and code length for each 8-bit prefix. The length is 0 for codes longer than 8 bits.
 static SHORT: [(u8, u8); 256] = {
     let (mut short, mut row) = ([(0, 0); 256], 0);
     while row < ROWS && TABLE.0[row].length <= 8 {
@@ -70,11 +72,11 @@ static SHORT: [(u8, u8); 256] = {
     short
 };
 
-/// Shows each byte of a text. `None` when it is no such code.
+/// Calls `each` for every decoded byte. Returns `None` if the input is invalid.
 pub(super) fn decode(coded: &[u8], mut each: impl FnMut(u8)) -> Option<()> {
     static CODES: ([Row; ROWS], [u8; 256]) = TABLE;
     let (rows, bytes) = &CODES;
-    // What comes next is in the highest bits.
+    // The bit buffer is left-aligned.
     let (mut bits, mut have) = (0_u64, 0_u32);
     let mut rest = coded;
     loop {
@@ -100,7 +102,7 @@ pub(super) fn decode(coded: &[u8], mut each: impl FnMut(u8)) -> Option<()> {
         let next = (bits >> 32) as u32;
         let row = rows.iter().find(|row| next < row.end);
         let Some(row) = row.filter(|row| u32::from(row.length) <= have) else {
-            // The last byte is filled up with ones.
+            // Valid padding is fewer than eight bits, all ones.
             let is_filled = have < 8 && bits.leading_ones() == have;
             return is_filled.then_some(());
         };
@@ -111,8 +113,10 @@ pub(super) fn decode(coded: &[u8], mut each: impl FnMut(u8)) -> Option<()> {
     }
 }
 
-/// Whether there can be a byte that no address may have: their codes begin with seven ones. Some
-/// others do too, as that of `?`, and two codes may make such a row together.
+/// Returns true if the input may encode a byte that needs percent-encoding.
+///
+/// All such codes start with seven ones. False positives come from other long codes, such as that
+/// of `?`, and from runs of ones that span two codes.
 pub(super) fn may_be_raw(coded: &[u8]) -> bool {
     let mut bits = 0_u32;
     coded.iter().any(|byte| {

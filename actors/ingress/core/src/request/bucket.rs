@@ -1,5 +1,5 @@
-//! How many requests per time are let in: the generic cell rate algorithm, which is a token bucket
-//! that remembers one number per key (ITU-T I.371).
+//! Rate limiting with the generic cell rate algorithm (GCRA, ITU-T I.371), which is equivalent to a
+//! token bucket but stores only one number per key.
 
 use jaco_kit_core::Mono;
 use jaco_model::spec::RateLimit;
@@ -7,36 +7,36 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Keys that are remembered.
+/// Maximum number of tracked keys per route.
 const KEYS: usize = 10_000;
-/// Keys without a debt are forgotten no more often than that.
+/// Minimum interval between scans for expired keys.
 const PURGE: Duration = Duration::from_millis(100);
 
-/// Whose requests share a bucket.
+/// Identifies the requests that share a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
-    /// All of the route.
+    /// All requests of the route.
     All,
     /// One client.
     Address(IpAddr),
-    /// All with this value of a header.
+    /// All requests with this header value.
     Value(Box<str>),
 }
 
 /// The buckets of one route.
 #[derive(Debug, Default)]
 pub struct Buckets {
-    /// When the debt of each is paid, in nanoseconds of the monotonic clock: many requests a second
-    /// are less than a millisecond apart.
+    /// Theoretical arrival time per key on the monotonic clock. In nanoseconds, because the
+    /// interval of a high rate is below a millisecond.
     due: BTreeMap<Who, u64>,
     purged: Mono,
 }
 
 impl Buckets {
-    /// Lets one request in.
+    /// Takes a token for one request.
     ///
     /// # Errors
-    /// When the bucket is empty: the wait until the next request would be let in.
+    /// Returns the time until the next token if the bucket is empty.
     pub fn take(&mut self, limit: &RateLimit, who: Who, now: Mono) -> Result<(), Duration> {
         let step = nanos(limit.per.std()) / u64::from(limit.requests.max(1));
         let most = step.saturating_mul(u64::from(limit.burst.max(1)));
@@ -53,7 +53,7 @@ impl Buckets {
         Ok(())
     }
 
-    /// Makes room: those without a debt go, and if there are none, any.
+    /// Evicts expired keys, or the smallest key if that frees no space.
     fn forget(&mut self, now: Mono, at: u64) {
         if now.since(self.purged) >= PURGE {
             self.purged = now;
@@ -64,12 +64,11 @@ impl Buckets {
         }
     }
 
-    /// Keys that are remembered.
+    /// Returns the number of tracked keys.
     pub fn len(&self) -> usize {
         self.due.len()
     }
 
-    /// Whether no key is remembered.
     pub fn is_empty(&self) -> bool {
         self.due.is_empty()
     }

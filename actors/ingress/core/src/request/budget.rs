@@ -1,21 +1,19 @@
-//! How many requests of a route may be tried again: when everything fails, tries after the first
-//! would only add to the load.
+//! Retry budget of a route, which keeps retries from multiplying the load on a failing service.
 
 use jaco_kit_core::Mono;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Seconds that are looked back on.
+/// Length of the sliding window.
 const SECONDS: usize = 10;
-/// One retry in so many requests.
 const SHARE: u64 = 5;
-/// Retries that are allowed in each second however few requests there are.
+/// Retries per second that are allowed regardless of the request count.
 const FEW: u64 = 3;
 
 const COUNT_BITS: u32 = 20;
 const COUNT: u64 = (1 << COUNT_BITS) - 1;
 
-/// Counts the requests and retries of a route. Every second has one number of 64 bits: which
-/// second it is, its requests and its retries, 20 bits for each.
+/// Lock-free counts of requests and retries. Each second is packed into one `u64`: 24 bits of
+/// timestamp, 20 of requests and 20 of retries.
 #[derive(Debug, Default)]
 pub struct Budget([AtomicU64; SECONDS]);
 
@@ -25,8 +23,8 @@ impl Budget {
         self.count(now, |requests, retries| Some((requests + 1, retries)));
     }
 
-    /// Takes one retry, if there is one left: at most a fifth of the requests of ten seconds, or
-    /// three a second.
+    /// Takes one retry from the budget and returns true if one was left. The budget is a fifth of
+    /// the requests of the last ten seconds, but at least three per second.
     pub fn retry(&self, now: Mono) -> bool {
         let here = second(now);
         let (requests, retries) = self.0.iter().map(|slot| slot.load(Relaxed)).fold(
@@ -46,6 +44,7 @@ impl Budget {
         let here = second(now);
         let slot = &self.0[usize::try_from(here).unwrap_or_default() % SECONDS];
         let changed = slot.fetch_update(Relaxed, Relaxed, |before| {
+            // Slots are reused, so counts with another timestamp are stale.
             let is_now = before >> (2 * COUNT_BITS) == here;
             let counts = if is_now { before & ((1 << (2 * COUNT_BITS)) - 1) } else { 0 };
             let (requests, retries) = change(counts >> COUNT_BITS, counts & COUNT)?;
@@ -56,7 +55,7 @@ impl Budget {
     }
 }
 
-/// Which second it is, of 194 days.
+/// Returns the 24-bit timestamp in seconds, which wraps after 194 days.
 fn second(now: Mono) -> u64 {
     (now.0 / 1000) & ((1 << (64 - 2 * COUNT_BITS)) - 1)
 }

@@ -1,4 +1,5 @@
-//! Which replica takes a request.
+//! Load balancing of HTTP requests: least requests (power of two choices), random, round robin and
+//! rendezvous hashing.
 
 use super::load::Load;
 use crate::table::Endpoint;
@@ -7,48 +8,46 @@ use jaco_kit_core::mix::draw;
 use jaco_model::spec::{LbPolicy, LoadBalancing};
 use std::borrow::Borrow;
 
-/// What the choice hangs on besides the replicas.
+/// The inputs of one load balancing decision, apart from the endpoints.
 #[derive(Clone, Copy, Debug)]
 pub struct Choice<'a> {
-    /// The route's.
     pub lb: &'a LoadBalancing,
-    /// Most requests at once per replica.
+    /// Maximum concurrent requests per replica.
     pub most: Option<u32>,
-    /// A hash of what keeps a client at its replica; only for policies that hash.
+    /// Hash of the client address or header. Only hashing policies use it.
     pub affinity: u64,
-    /// The replica that the client's cookie names.
+    /// Index of the replica named by the sticky cookie.
     pub wanted: Option<usize>,
-    /// Replicas that were tried with this request. They are taken again when there is no other.
+    /// Replicas already tried for this request. They are chosen only if no other is available.
     pub tried: &'a [usize],
-    /// Now.
     pub now: Mono,
-    /// Any number, another one each time.
+    /// A fresh random number.
     pub random: u64,
-    /// Counts the requests of the route.
+    /// The route's round-robin counter.
     pub turn: u64,
 }
 
-/// Why no replica takes a request.
+/// The reason that no replica can take a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoReplica {
-    /// There is none.
+    /// The service has no endpoints.
     Missing,
-    /// All have as many requests as they may.
+    /// All endpoints are at their concurrency limit.
     Busy,
 }
 
-/// Chooses one of the endpoints by its index. `loads` has the load of each at the same index.
+/// Returns the index of the chosen endpoint. `loads` is parallel to `endpoints`.
 ///
-/// At most half of them are left out because they rest, and never the last one.
+/// At most half of the endpoints are skipped as ejected, so the last one never is.
 ///
 /// # Errors
-/// When none may take a request.
+/// Fails if there is no endpoint or all are busy.
 pub fn choose<L: Borrow<Load>>(
     endpoints: &[Endpoint],
     loads: &[L],
     choice: &Choice<'_>,
 ) -> Result<usize, NoReplica> {
-    // Who is new is spared only when there are others.
+    // Slow start needs a warm replica to take the load, and would break the affinity of hashing.
     let hashes = matches!(choice.lb.policy, LbPolicy::IpHash | LbPolicy::HeaderHash(_));
     let has_warm = !hashes && loads.iter().any(|load| load.borrow().is_warm(choice.now));
     let among = Among { endpoints, loads, choice, has_warm };
@@ -74,6 +73,7 @@ pub fn choose<L: Borrow<Load>>(
         (LbPolicy::RoundRobin, _) => nth(choice.turn % count),
         (LbPolicy::LeastRequests, 1) => nth(0),
         (LbPolicy::LeastRequests, _) => {
+            // Power of two choices: draw two distinct replicas and take the less loaded.
             let one = draw(&mut random) % count;
             let other = (one + 1 + draw(&mut random) % (count - 1)) % count;
             let pair = nth(one).into_iter().chain(nth(other));
@@ -83,7 +83,7 @@ pub fn choose<L: Borrow<Load>>(
             of_tier().max_by_key(|at| among.load(*at).score(choice.affinity))
         }
     };
-    // Others count requests at the same time; between two looks one may have become busy.
+    // Other threads update the counts, so a candidate may have become busy since it was counted.
     let missing = if loads.is_empty() { NoReplica::Missing } else { NoReplica::Busy };
     chosen.or_else(|| among.all().next()).ok_or(missing)
 }
@@ -100,7 +100,7 @@ impl<L: Borrow<Load>> Among<'_, L> {
         self.loads[at].borrow()
     }
 
-    /// Those that may take a request at all.
+    /// Returns the endpoints that are neither ejected nor at their limit.
     fn all(&self) -> impl Iterator<Item = usize> {
         let count = self.endpoints.len().min(self.loads.len());
         let (now, most) = (self.choice.now, self.choice.most.unwrap_or(u32::MAX));
@@ -115,7 +115,7 @@ impl<L: Borrow<Load>> Among<'_, L> {
         })
     }
 
-    /// Those of the lowest tier are chosen from.
+    /// Returns the priority of an endpoint. Only the lowest tier is balanced over.
     fn tier(&self, at: usize) -> u8 {
         let choice = self.choice;
         let is_tried = choice.tried.contains(&at);

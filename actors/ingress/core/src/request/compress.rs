@@ -1,12 +1,11 @@
-//! Which answers are compressed (RFC 9110, 8.4, 8.8 and 12.5.3).
+//! Rules for compressing responses (RFC 9110, 8.4, 8.8 and 12.5.3).
 
-/// Fewer bytes are not worth it.
+/// Smaller bodies are not worth compressing.
 const LEAST: u64 = 1024;
 
-/// What is known of an answer before its body. Headers that are missing are empty.
+/// The parts of a response head that decide on compression. Absent headers are empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answer<'a> {
-    /// Its status.
     pub status: u16,
     /// `Content-Type`.
     pub kind: &'a str,
@@ -14,13 +13,13 @@ pub struct Answer<'a> {
     pub encoding: &'a str,
     /// `Cache-Control`.
     pub cache_control: &'a str,
-    /// Whether it is a part of the whole.
+    /// True if the response has a `Content-Range`.
     pub is_range: bool,
-    /// Bytes of its body, if that is known.
+    /// Body length in bytes, if known.
     pub length: Option<u64>,
 }
 
-/// Whether an answer may be compressed, for clients that take it so.
+/// Returns true if the response should be compressed for clients that accept gzip.
 pub fn is_worth_it(answer: &Answer<'_>) -> bool {
     let has_body = answer.status >= 200 && ![204, 205, 206, 304].contains(&answer.status);
     let is_plain = answer.encoding.is_empty() || answer.encoding.eq_ignore_ascii_case("identity");
@@ -33,7 +32,7 @@ pub fn is_worth_it(answer: &Answer<'_>) -> bool {
         && is_text(answer.kind)
 }
 
-/// Whether a media type is text of a piece: no stream, where each part is wanted at once.
+/// Returns true for textual media types, except streams whose messages must not be delayed.
 fn is_text(kind: &str) -> bool {
     let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     match kind.as_str() {
@@ -50,14 +49,14 @@ fn is_text(kind: &str) -> bool {
     }
 }
 
-/// Whether a client takes gzip, by the values of its `Accept-Encoding`.
+/// Returns true if the `Accept-Encoding` values allow gzip.
 pub fn takes_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     let (mut named, mut any) = (None, None);
     for coding in values.into_iter().flat_map(|value| value.split(',')) {
         let mut parts = coding.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default();
         let weight = parts.find_map(|part| part.strip_prefix("q=").or(part.strip_prefix("Q=")));
-        // A weight is 0 when none of its digits is another one.
+        // A weight is positive if it has a non-zero digit.
         let is_wanted =
             weight.is_none_or(|weight| weight.bytes().any(|c| (b'1'..=b'9').contains(&c)));
         if name.eq_ignore_ascii_case("gzip") || name.eq_ignore_ascii_case("x-gzip") {
@@ -69,14 +68,14 @@ pub fn takes_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     named.or(any).unwrap_or(false)
 }
 
-/// Whether `Vary` names `Accept-Encoding` already.
+/// Returns true if the `Vary` values already cover `Accept-Encoding`.
 pub fn varies<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     let mut names = values.into_iter().flat_map(|value| value.split(',')).map(str::trim);
     names.any(|name| name == "*" || name.eq_ignore_ascii_case("accept-encoding"))
 }
 
-/// The tag of a compressed answer: the same content, not the same bytes. `None` when it says so
-/// already.
+/// Returns the weak form of an ETag, because compression changes the bytes but not the content.
+/// Returns `None` if the ETag is already weak.
 pub fn weakened(tag: &str) -> Option<String> {
     (!tag.starts_with("W/")).then(|| format!("W/{tag}"))
 }

@@ -1,30 +1,30 @@
-//! Rules for header fields, on their text alone.
+//! Parsing and formatting of header values: host, client address, `Forwarded`, placeholders and
+//! request ids.
 
 use ipnet::IpNet;
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// What a route may say about a client, and a service is told.
+/// The origin of a request, for forwarding headers and for placeholders in header rules.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin<'a> {
     /// The other end of the connection.
     pub peer: IpAddr,
-    /// Who asks; the same unless a trusted proxy is in front.
+    /// The client address. Differs from `peer` only behind a trusted proxy.
     pub client: IpAddr,
-    /// Whether the peer's word is taken.
+    /// True if `peer` is a trusted proxy.
     pub is_trusted: bool,
-    /// The host that is asked for.
     pub host: &'a str,
     /// `http` or `https`.
     pub scheme: &'static str,
-    /// Our port.
+    /// The port that the client connected to.
     pub port: u16,
     /// The request's id.
     pub id: &'a str,
 }
 
-/// The host of an authority: lower case, without port and trailing dot (RFC 9110, 7.2). `None` when
-/// it cannot be one.
+/// Returns the host of a URI authority in lower case, without port and trailing dot (RFC 9110,
+/// 7.2), or `None` if it is invalid.
 pub fn host_of(authority: &str) -> Option<Cow<'_, str>> {
     let name = match authority.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
@@ -41,13 +41,14 @@ pub fn host_of(authority: &str) -> Option<Cow<'_, str>> {
     })
 }
 
-/// Whether a host is an address, which no route has: who asks so means this node.
+/// Returns true if `host` is an IP address. No route has such a domain, so it refers to this node.
 pub fn is_address(host: &str) -> bool {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     bare.unwrap_or(host).parse::<IpAddr>().is_ok()
 }
 
-/// All addresses of one client: whoever has one address of a /64 has all of them.
+/// Returns the key for per-client limits: the IPv4 address, or the IPv6 /64, because a client
+/// controls its whole /64.
 pub fn client_network(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V4(address) => address.into(),
@@ -55,8 +56,8 @@ pub fn client_network(client: IpAddr) -> IpAddr {
     }
 }
 
-/// Who asks: the peer, or the right-most address that a chain of trusted proxies does not vouch
-/// for. `forwarded` are the values of `X-Forwarded-For` in their order.
+/// Returns the client address: the right-most untrusted address among the `X-Forwarded-For` values
+/// in `forwarded`, followed by `peer`.
 pub fn client<'a>(
     forwarded: impl DoubleEndedIterator<Item = &'a str>,
     peer: IpAddr,
@@ -77,7 +78,7 @@ pub fn client<'a>(
     client
 }
 
-/// An address as proxies write it: alone, in brackets, or with a port.
+/// Parses an address that may have brackets or a port.
 fn address_in(text: &str) -> Option<IpAddr> {
     if let Ok(address) = text.parse::<IpAddr>() {
         return Some(address.to_canonical());
@@ -89,8 +90,8 @@ fn address_in(text: &str) -> Option<IpAddr> {
     bare.parse::<IpAddr>().ok().map(|address| address.to_canonical())
 }
 
-/// Whether a header tells who asks, which is ours to say; or is read as `HTTP_PROXY` by programs that
-/// get their headers as variables.
+/// Returns true for headers that only the ingress may set, and for `Proxy`, which CGI programs read
+/// as `HTTP_PROXY` (httpoxy).
 pub fn is_claim(name: &str) -> bool {
     match name {
         "x-forwarded-for" | "x-forwarded-proto" | "x-forwarded-host" | "x-forwarded-port"
@@ -99,7 +100,7 @@ pub fn is_claim(name: &str) -> bool {
     }
 }
 
-/// Whether a name with `_` would be read by some services as one of those we set.
+/// Returns true if `name` spells a forwarding header with `_`, which some services treat as `-`.
 pub fn is_forged(name: &str) -> bool {
     if !name.contains('_') {
         return false;
@@ -117,8 +118,7 @@ pub fn forwarded(origin: &Origin<'_>, client: &str) -> String {
     [before, client, after, origin.host, "\";proto=", origin.scheme].concat()
 }
 
-/// A value of a route's rule with its placeholders filled, each once: what a client sends is not
-/// read again.
+/// Expands the placeholders of a header rule in one pass, so that client input is never expanded.
 pub fn filled<'a>(value: &'a str, origin: &Origin<'_>) -> Cow<'a, str> {
     if !value.contains('{') {
         return Cow::Borrowed(value);
@@ -150,7 +150,7 @@ pub fn filled<'a>(value: &'a str, origin: &Origin<'_>) -> Cow<'a, str> {
     Cow::Owned(out)
 }
 
-/// A request's id that sorts by time (RFC 9562, 5.7).
+/// Formats a request id as a time-ordered UUIDv7 (RFC 9562, 5.7).
 pub fn uuid(wall_millis: u64, one: u64, other: u64) -> String {
     let high = (wall_millis << 16) | 0x7000 | (one & 0xfff);
     let low = (1 << 63) | (((one >> 12) & 0x3fff) << 48) | (other & 0xffff_ffff_ffff);
@@ -176,13 +176,13 @@ const HEX: [[u8; 2]; 256] = {
     all
 };
 
-/// Whether a trusted proxy's id of a request is taken over.
+/// Returns true if a request id from a trusted proxy is acceptable.
 pub fn is_id(text: &str) -> bool {
     (1..=128).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-/// Whether an address may pass by a route's lists; a denial wins.
+/// Returns true if `client` passes the allow and deny lists. The deny list takes precedence.
 pub fn admits(allowed: &[IpNet], denied: &[IpNet], client: IpAddr) -> bool {
     let is_in = |nets: &[IpNet]| nets.iter().any(|net| net.contains(&client));
     !is_in(denied) && (allowed.is_empty() || is_in(allowed))

@@ -1,7 +1,9 @@
-//! Reads along with an HTTP/1 client and stops it where two parsers could disagree on where a
-//! request ends (RFC 9112, 2.2, 5, 6, 7 and 11.2), and where the parser behind would refuse it
-//! without a word. Only two things are repaired, as neither says where a request ends: an empty line
-//! before one goes, and raw bytes of its address become escapes.
+//! Strict validation of HTTP/1 request framing, against request smuggling.
+//!
+//! It rejects input on whose message boundaries two parsers could disagree (RFC 9112, 2.2, 5, 6, 7
+//! and 11.2), and input that hyper would reject without telling the proxy. Two defects that do not
+//! affect framing are repaired: an empty line before a request is dropped, and raw bytes in the
+//! target are percent-encoded.
 
 mod repairs;
 
@@ -9,35 +11,34 @@ use super::request_target::{is_target, raw_bytes};
 use repairs::Repair;
 pub use repairs::Repairs;
 
-/// Why a client is stopped.
+/// The reason for rejecting a request before it is routed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrong {
-    /// It breaks the rules.
+    /// The request violates the protocol.
     Malformed,
-    /// The target is longer than we read.
+    /// The target exceeds [`MAX_TARGET_LEN`].
     LongTarget,
-    /// The header is longer than we read, or has too many lines.
+    /// The head exceeds [`MAX_HEAD_LEN`] or [`MAX_FIELDS`].
     LongHeader,
     /// The header was not complete in time.
     Late,
 }
 
-/// Bytes of an address, with its escapes.
+/// Maximum length of a request target after percent-encoding.
 pub const TARGET: usize = 16 * 1024;
-/// Bytes of a header as it was sent.
+/// Maximum length of a request head as received.
 pub const HEADER: usize = 32 * 1024;
-/// Fields of a header. Browsers send up to 180 cookies, by HTTP/2 each in a field of its own.
+/// Maximum number of header fields. Browsers send up to 180 cookies, in HTTP/2 one per field.
 pub const FIELDS: usize = 256;
 const CHUNK_LINE: usize = 16;
-/// Chunks have no reason to be larger.
+/// Far above any legitimate chunk size.
 const CHUNK: u64 = 1 << 40;
-/// Nor have bodies, and the parser refuses some that are.
+/// Far above any legitimate body size, and below the lengths that hyper rejects.
 const LENGTH: u64 = 1 << 62;
 
-/// Where in the stream of requests the client is.
+/// The position within the current request.
 #[derive(Debug, Default)]
 enum At {
-    /// In a header; the bytes of it so far.
     #[default]
     Header,
     Body(u64),
@@ -48,21 +49,21 @@ enum At {
     Trailers,
 }
 
-/// Reads along with one connection, from its beginning.
+/// Incremental validator of all requests on one connection.
 #[derive(Debug, Default)]
 pub struct Framing {
     at: At,
     line: Vec<u8>,
     head: Head,
     heads: u64,
-    /// Of the line that came last.
+    /// The repair that the last line needs.
     repair: Option<Repair>,
     repairs: Repairs,
 }
 
 #[derive(Debug, Default)]
 struct Head {
-    /// So far, without the last byte of each line.
+    /// Length so far, excluding the LF of each line.
     bytes: usize,
     lines: usize,
     is_after_empty: bool,
@@ -74,27 +75,27 @@ struct Head {
 }
 
 impl Framing {
-    /// Complete headers so far.
+    /// Returns the number of complete request heads.
     pub fn heads(&self) -> u64 {
         self.heads
     }
 
-    /// Whether the next byte begins a request.
+    /// Returns true if the next byte starts a request.
     pub fn is_between(&self) -> bool {
         matches!(self.at, At::Header) && self.head.bytes == 0
     }
 
-    /// Whether the next byte is one of a header.
+    /// Returns true if the next byte belongs to a request head.
     pub fn is_in_header(&self) -> bool {
         matches!(self.at, At::Header)
     }
 
-    /// Whether the first line of the header that has begun is there, and clear.
+    /// Returns true if the current head has a complete, valid request line.
     pub fn has_request_line(&self) -> bool {
         self.is_in_header() && self.head.lines > 0
     }
 
-    /// Whether what came last is the beginning of something that is known only as a whole.
+    /// Returns true inside a head or chunk size line, which can only be validated when complete.
     fn is_within(&self) -> bool {
         match self.at {
             At::Header => !self.is_between(),
@@ -103,8 +104,8 @@ impl Framing {
         }
     }
 
-    /// Follows these bytes. Returns how many of them may be passed on: those up to a header or a
-    /// chunk's size that is not complete yet, or up to the fault.
+    /// Validates received bytes. Returns how many may be passed to the parser: those before an
+    /// incomplete head or chunk size line, or before the error.
     pub fn follow(&mut self, bytes: &[u8]) -> Result<usize, (usize, Wrong)> {
         let (mut good, mut at) = (0, 0);
         self.repairs.clear();
@@ -144,13 +145,12 @@ impl Framing {
         Ok(good)
     }
 
-    /// What of the bytes that were followed last, and may be passed on, is to be repaired.
+    /// Returns the repairs for the bytes accepted by the last call of [`Framing::feed`].
     pub fn repairs(&self) -> &Repairs {
         &self.repairs
     }
 
-    /// The line that begins here, when all of it is here and within bounds: the usual case, for
-    /// which single bytes need not be looked at one after the other.
+    /// Fast path: returns the next line if it is complete and within the limits.
     fn whole_line<'a>(&mut self, bytes: &'a [u8]) -> Option<&'a [u8]> {
         if !self.line.is_empty() {
             return None;
@@ -236,7 +236,7 @@ impl Framing {
                 field(line).ok_or(Wrong::Malformed)?;
             }
             At::Header if self.head.lines == 0 && line.is_empty() && !self.head.is_after_empty => {
-                // Some clients send one after a body (RFC 9112, 2.2).
+                // Some clients send an empty line after a body (RFC 9112, 2.2).
                 self.head = Head { is_after_empty: true, ..Head::default() };
                 self.repair = Some(Repair::EmptyLine);
             }
@@ -268,6 +268,7 @@ impl Framing {
 
     fn begin_body(&mut self) -> Result<At, Wrong> {
         let head = &self.head;
+        // Chunked coding is ambiguous together with `Content-Length` or HTTP/1.0 (RFC 9112, 6.1).
         let is_twice = head.is_chunked && (head.length.is_some() || head.is_old);
         if is_twice || head.hosts > 1 || (head.hosts == 0 && !head.is_old) {
             return Err(Wrong::Malformed);
@@ -309,22 +310,22 @@ impl Head {
     }
 }
 
-/// Where the next byte is that ends a line, or must not be in one.
+/// Returns the position of the first CR, LF or NUL.
 fn line_end(bytes: &[u8]) -> Option<usize> {
     let clear = 8 * bytes.as_chunks().0.iter().take_while(|eight| !has_below(eight, 14)).count();
     let is_end = |byte: &u8| matches!(byte, b'\r' | b'\n' | 0);
     bytes[clear..].iter().position(is_end).map(|at| clear + at)
 }
 
-/// Whether one of eight bytes is less than that, which is at most 128: all are looked at in one go,
-/// as most of a header's bytes are not.
+/// Returns true if any of eight bytes is below `least` (at most 128), using one word operation
+/// (SWAR).
 fn has_below(bytes: &[u8; 8], least: u8) -> bool {
     const EACH: u64 = u64::MAX / 0xff;
     let bytes = u64::from_ne_bytes(*bytes);
     bytes.wrapping_sub(EACH * u64::from(least)) & !bytes & (EACH * 0x80) != 0
 }
 
-/// Whether it is HTTP/1.0, and how many bytes of the address need an escape.
+/// Validates a request line. Returns true for HTTP/1.0, and the number of raw bytes in the target.
 fn request_line(line: &[u8]) -> Option<(bool, usize)> {
     let mut words = line.split(|byte| *byte == b' ');
     let (method, target, version) = (words.next()?, words.next()?, words.next()?);
@@ -348,7 +349,7 @@ fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
         let has_delete = has_below(&eight.map(|byte| byte ^ 0x7f), 1);
         !(has_below(eight, 0x20) || has_delete) || eight.iter().all(is_legal)
     };
-    // Only then are there no other blanks that would go with those around it.
+    // Validate the untrimmed value, because trimming also removes illegal whitespace.
     let is_clear = eights.iter().all(are_legal) && rest.iter().all(is_legal);
     (is_clear && is_token(name)).then_some((name, value.trim_ascii()))
 }
@@ -358,7 +359,7 @@ fn is_token(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|byte| TOKEN[usize::from(*byte)])
 }
 
-/// Which bytes a token may have.
+/// Lookup table of token characters.
 const TOKEN: [bool; 256] = {
     let mut legal = [false; 256];
     let mut byte = 0;
@@ -374,7 +375,7 @@ const TOKEN: [bool; 256] = {
     legal
 };
 
-/// Hexadecimal digits and nothing else: extensions are of no use, and of much harm.
+/// Parses a chunk size. Chunk extensions are rejected: they are unused and enable smuggling.
 fn chunk_size(line: &[u8]) -> Option<u64> {
     if line.is_empty() || !line.iter().all(u8::is_ascii_hexdigit) {
         return None;
@@ -420,7 +421,7 @@ mod tests {
         let mut refused = 0;
         for at in 0..good.len() {
             for wrong in ["\r", "\n", "\0", " ", ":", "\r\n"] {
-                // It compares the two.
+                // `feed` asserts that both results agree.
                 refused +=
                     usize::from(follow(&format!("{}{wrong}{}", &good[..at], &good[at..])).is_err());
                 refused += usize::from(
@@ -451,7 +452,7 @@ mod tests {
         }
     }
 
-    /// Those that look at eight bytes at once find what one byte after the other would.
+    /// The SWAR checks agree with a bytewise check.
     #[test]
     fn every_byte_counts_wherever_it_stands() {
         for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..20).map(move |at| (byte, at))) {

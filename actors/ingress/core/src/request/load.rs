@@ -1,4 +1,5 @@
-//! How busy a replica is, and whether it answers, as all threads of this node see it.
+//! Per-endpoint state shared by all worker threads: active requests, passive health checking
+//! (outlier ejection) and slow start.
 
 use jaco_kit_core::Mono;
 use jaco_kit_core::mix::{fnv, mix};
@@ -6,18 +7,18 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Failed connections in a row after which a replica rests.
+/// Consecutive connect failures after which an endpoint is ejected.
 const FAILURES: u32 = 3;
-/// The first rest, in seconds; each further one is twice as long.
+/// Duration of the first ejection. It doubles with each further failure.
 const REST: u64 = 10;
 const LONGEST_REST: u64 = 60;
-/// A replica gets its full share of requests after so long.
+/// Time until a new replica gets its full share of requests.
 const RAMP: Duration = Duration::from_secs(5);
 
-/// One port of one replica.
+/// Load and health of one port of one replica.
 #[derive(Debug)]
 pub struct Load {
-    /// Spreads clients over replicas, the same on all nodes.
+    /// Hash of the address. It is equal on all nodes, so they map clients to the same replicas.
     print: u64,
     since: Mono,
     running: AtomicU32,
@@ -27,7 +28,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// A replica that this node sees from now on.
+    /// Creates the state of an endpoint whose slow start begins at `since`.
     pub fn new(address: Ipv4Addr, since: Mono) -> Load {
         Load {
             print: mix(fnv(address.octets(), 0)),
@@ -38,7 +39,7 @@ impl Load {
         }
     }
 
-    /// Counts a request until [`Load::end`], unless so many run already.
+    /// Counts a request until [`Load::end`]. Returns false if the limit is already reached.
     pub fn begin(&self, most: Option<u32>) -> bool {
         let Some(most) = most else {
             self.running.fetch_add(1, Relaxed);
@@ -47,27 +48,27 @@ impl Load {
         self.running.fetch_update(Relaxed, Relaxed, |n| (n < most).then(|| n + 1)).is_ok()
     }
 
-    /// A request that was begun is over.
+    /// Ends a request counted by [`Load::begin`].
     pub fn end(&self) {
         self.running.fetch_sub(1, Relaxed);
     }
 
-    /// Running requests.
+    /// Returns the number of active requests.
     pub fn running(&self) -> u32 {
         self.running.load(Relaxed)
     }
 
-    /// A connection stands.
+    /// Records a successful connect, which ends an ejection.
     pub fn connected(&self) {
-        // Mostly there is nothing to forget; reading costs other threads nothing.
+        // Read first: a write would invalidate the cache line for the other threads.
         if self.failures.load(Relaxed) > 0 {
             self.failures.store(0, Relaxed);
             self.rests_until.store(0, Relaxed);
         }
     }
 
-    /// No connection could be made. The third time in a row it rests for 10 s, each further time
-    /// twice as long, up to a minute.
+    /// Records a failed connect. The third in a row ejects the endpoint for 10 s, and each further
+    /// failure doubles that, up to a minute.
     pub fn failed(&self, now: Mono) {
         let failures = self.failures.fetch_add(1, Relaxed).saturating_add(1);
         if let Some(over) = failures.checked_sub(FAILURES) {
@@ -76,25 +77,24 @@ impl Load {
         }
     }
 
-    /// Whether it is better not asked now.
     pub fn rests(&self, now: Mono) -> bool {
         self.rests_until.load(Relaxed) > now.0
     }
 
-    /// Whether it is seen for long enough to get its full share.
+    /// Returns true once slow start has ended.
     pub(super) fn is_warm(&self, now: Mono) -> bool {
         now.since(self.since) >= RAMP
     }
 
-    /// Whether a request is spared one that is not warm yet, decided by a number that is random:
-    /// its share grows evenly from a tenth to all.
+    /// Randomly skips the endpoint during slow start, so that its weight grows linearly from 10 %
+    /// to 100 %.
     pub(super) fn is_spared(&self, now: Mono, random: u64) -> bool {
         let share = now.since(self.since).as_millis() * 1_000 / RAMP.as_millis();
         u128::from(mix(random ^ self.print) % 1_000) >= share.max(100)
     }
 
-    /// How much of a client's it is. The highest score wins, so that one that goes moves only its
-    /// own clients (Thaler and Ravishankar 1998).
+    /// Returns the rendezvous hashing weight for a client. The highest weight wins, so removing a
+    /// replica moves only its own clients.
     pub(super) fn score(&self, affinity: u64) -> u64 {
         mix(self.print ^ affinity)
     }

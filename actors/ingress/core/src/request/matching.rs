@@ -1,4 +1,4 @@
-//! Which route a request means (RFC 3986, 5.2.4 and 6.2.2), and whose guards hold for it.
+//! Route matching and path normalisation (RFC 3986, 5.2.4 and 6.2.2).
 
 use super::readings::{climbs, has_nul, is_maze};
 use super::request_target;
@@ -9,41 +9,42 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Table {
-    /// The site of a host that is lower case and has neither port nor trailing dot: its own, else
-    /// the wildcard of exactly one label, else that for any host.
+    /// Looks up a host: the exact name, then its single-label wildcard, then `*`. `host` must be
+    /// lower case, without port or trailing dot.
+    //~ virtual_host
     pub fn site(&self, host: &str) -> Option<&Arc<Site>> {
         self.sites.host(host).or_else(|| self.sites.get(ANY_HOST))
     }
 
-    /// The route of a domain, as it is written in its spec, and a path.
+    /// Looks up a route by its exact domain and path.
     pub fn route(&self, domain: &str, path: &str) -> Option<&Arc<Route>> {
         self.sites.get(domain)?.routes.get(path)
     }
 }
 
-/// The route of a path.
+/// The result of matching a request path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found<'p> {
-    /// Its path decides: the longest one that fits.
+    /// The route with the longest matching prefix.
     pub route: Arc<Route>,
-    /// Routes whose guards hold as well, since some services would read the path as theirs.
+    /// Routes whose guards also apply, because some services would map the path to them.
     pub guards: Vec<Arc<Route>>,
-    /// The path as it is read here.
+    /// The normalised path.
     pub path: Cow<'p, str>,
 }
 
-/// Why a path has no route.
+/// The reason that a path has no route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotFound {
-    /// No path of the host fits.
+    /// No route of the host matches.
     NoRoute,
-    /// It does not begin at the root, leads above it as some services read it, holds NUL, or may
-    /// mean too much.
+    /// The path is not absolute, escapes the root in some interpretation, contains NUL, or has too
+    /// many interpretations.
     BadPath,
 }
 
 impl Site {
-    /// The route of a path as it was sent.
+    /// Matches a path as received from the client.
     pub fn find<'p>(&self, sent: &'p str) -> Result<Found<'p>, NotFound> {
         let is_bad = has_nul(sent) || is_maze(sent);
         let path = normalise(sent).filter(|_| !is_bad).ok_or(NotFound::BadPath)?;
@@ -56,8 +57,8 @@ impl Site {
         Ok(Found { route: route.clone(), guards, path })
     }
 
-    /// The service sees the rest of the path alone, where less lies above. And to it `/apiadmin`
-    /// without `/api` is the same as `/api/admin`, whose guards are added.
+    /// Checks the path that remains after `strip_path`, which escapes the root sooner. Stripping
+    /// `/api` also makes `/apiadmin` equal to `/api/admin`, so the guards of the latter are added.
     fn check_stripped(
         &self,
         route: &Arc<Route>,
@@ -81,8 +82,8 @@ impl Site {
     }
 }
 
-/// Decodes what needs no encoding and resolves `.` and `..`. `None` when that climbs above the
-/// root, or the path does not begin there.
+/// Decodes unreserved characters and resolves `.` and `..`. Returns `None` if the path is not
+/// absolute or escapes the root.
 pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
     let is_plain = !path.contains('%') && !path.contains("/.");
     if is_plain {
@@ -97,6 +98,7 @@ pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
                 if segment == ".." {
                     kept.pop()?;
                 }
+                // A final dot segment leaves a trailing slash.
                 if segments.peek().is_none() {
                     kept.push("");
                 }
@@ -107,7 +109,7 @@ pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(format!("/{}", kept.join("/"))))
 }
 
-/// The path of a route as it is compared with those of requests.
+/// Encodes a route's path in the same way as normalised request paths.
 pub(crate) fn comparable(path: &str) -> Cow<'_, str> {
     if request_target::raw_bytes(path.as_bytes()) == Some(0) && !path.contains('%') {
         return path.into();
@@ -115,10 +117,10 @@ pub(crate) fn comparable(path: &str) -> Cow<'_, str> {
     decode(&request_target::escaped(path.as_bytes())).into()
 }
 
-/// Decodes the escapes of characters that need none, and writes the others in capitals.
+/// Decodes unreserved characters and converts the other escapes to upper case.
 pub(super) fn decode(path: &str) -> String {
     let mut out = String::with_capacity(path.len());
-    // Letters after a `%` that escapes nothing stay as they are, or they would become an escape.
+    // Decoding directly after a stray `%` could form a new escape, as in `%%361`.
     let mut literal_until = 0;
     let mut rest = path;
     while let Some(at) = rest.find('%') {
@@ -144,7 +146,7 @@ pub(super) fn decode(path: &str) -> String {
     out
 }
 
-/// What the escape at the beginning stands for.
+/// Decodes the percent escape at the start of `text`.
 pub(super) fn escaped(text: &str) -> Option<u8> {
     let code = text.get(1..3)?;
     let is_hex = code.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -1,7 +1,7 @@
-//! What is decided about one request, without its bytes.
+//! Per-request decisions: routing, load balancing, retries, limits and HTTP/1 framing.
 //!
-//! Nothing here blocks, and the way of an ordinary request takes no memory and no lock: it reads
-//! a table that is not changed, and counts with atomics.
+//! Nothing here blocks. Routing and balancing an ordinary request neither allocate nor lock: they
+//! read an immutable table and count with atomics. Covered by `tests/request/`.
 
 pub mod compress;
 pub mod fields;

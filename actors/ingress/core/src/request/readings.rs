@@ -1,5 +1,8 @@
-//! Ways in which services read a path, besides the strict one that chooses its route: encoded
-//! slashes and backslashes as slashes, empty segments dropped, `;…` cut off, `..` as a name.
+//! Lenient interpretations of a path, which services may apply after the proxy has routed it
+//! strictly.
+//!
+//! A service may treat `%2F` and `\` as slashes, merge slashes, strip `;…`, or leave `..`
+//! unresolved. None of these may bypass the guards of a route.
 
 use super::matching::{decode, escaped};
 use std::borrow::Cow;
@@ -7,11 +10,11 @@ use std::borrow::Cow;
 const MAZE_LENGTH: usize = 2_048;
 const MAZE_READINGS: usize = 12;
 
-/// One way of reading a path.
+/// One combination of path handling rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reading {
     parameters: Parameters,
-    /// Every escape is decoded, that of a slash too.
+    /// All escapes are decoded, including `%2F`.
     decodes: bool,
     /// A backslash is a slash.
     takes_backslashes: bool,
@@ -27,12 +30,12 @@ enum Parameters {
     Kept,
     /// Cut off before escapes are decoded.
     CutAsSent,
-    /// Cut off after that.
+    /// Cut off after escapes are decoded.
     CutDecoded,
 }
 
 impl Reading {
-    /// The readings that can differ from the strict one for this path.
+    /// Returns the interpretations that can give different results for `path`.
     pub(crate) fn all_of(path: &str) -> impl Iterator<Item = Reading> {
         let has = |wanted: u8| path.bytes().any(|byte| byte == wanted);
         let has_escape = has(b'%');
@@ -67,7 +70,7 @@ impl Reading {
         })
     }
 
-    /// The path as such a service reads it. `None` when it climbs above the root.
+    /// Applies the interpretation. Returns `None` if the path escapes the root.
     pub(crate) fn read(self, path: &str) -> Option<String> {
         let mut text = Cow::Borrowed(path);
         if self.parameters == Parameters::CutAsSent {
@@ -93,7 +96,7 @@ impl Reading {
     }
 }
 
-/// Whether services can read a path in several ways, letters in either case apart.
+/// Returns true if services can interpret the path in different ways, apart from letter case.
 pub(crate) fn is_ambiguous(path: &str) -> bool {
     let mut before = 0;
     path.bytes().any(|byte| {
@@ -103,34 +106,34 @@ pub(crate) fn is_ambiguous(path: &str) -> bool {
     })
 }
 
-/// Whether a path leads above the root in one of its readings.
+/// Returns true if an ambiguous path escapes the root in any interpretation.
 pub(crate) fn climbs(path: &str) -> bool {
     let climbs = |reading: Reading| reading.read(path).is_none();
     is_ambiguous(path) && may_climb(path) && Reading::all_of(path).any(climbs)
 }
 
-/// Whether some reading could find `..` in it.
+/// Returns true if some interpretation could find `..` in the path.
 pub(crate) fn may_climb(path: &str) -> bool {
     path.contains("..") || path.contains("%2e") || path.contains("%2E")
 }
 
-/// Whether it takes too long to tell all that a path may mean. Nobody writes a long one that can be
-/// read in so many ways.
+/// Returns true if checking every interpretation would be too expensive. No legitimate path is both
+/// this long and this ambiguous.
 pub(crate) fn is_maze(path: &str) -> bool {
     path.len() > MAZE_LENGTH && Reading::all_of(path).nth(MAZE_READINGS).is_some()
 }
 
-/// Whether a path holds the escape of NUL, which ends names in some services.
+/// Returns true if the path contains an encoded NUL, at which some services truncate it.
 pub(crate) fn has_nul(path: &str) -> bool {
     path.contains("%00")
 }
 
-/// Letters as services see them that ignore their case.
+/// Folds letter case as a case-insensitive service would.
 pub(crate) fn folded(path: &str) -> String {
     if path.is_ascii() {
         return path.to_ascii_lowercase();
     }
-    // By way of capitals, which more letters share.
+    // Upper-casing first merges more letters, such as `ſ` and `s`.
     path.to_uppercase().to_lowercase()
 }
 

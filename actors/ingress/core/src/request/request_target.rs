@@ -1,17 +1,19 @@
-//! The address in a request: its form, and bytes that none may have (RFC 3986, 2) but scripts send,
-//! as quotes, angle brackets, backticks and all beyond ASCII. Each becomes its escape before anybody
-//! reads the address, so that a route is chosen from the same text that its service gets.
+//! Validation and percent-encoding of request targets.
+//!
+//! "Raw" bytes are those that RFC 3986, 2 forbids but scripts send: quotes, angle brackets,
+//! backticks and non-ASCII. They are encoded before parsing, so that routing uses the same text
+//! that the service receives.
 
 use std::fmt::Write;
 use std::net::Ipv6Addr;
 
-/// What a byte of an address is to us.
+/// Classification of a byte in a request target. The values are bit flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Class {
     Plain = 0,
     Raw = 1,
-    /// Blanks and control characters, which end an address or break a line.
+    /// Space and control characters, which would end the target or the line.
     Illegal = 2,
 }
 
@@ -29,7 +31,7 @@ static CLASSES: [Class; 256] = {
     classes
 };
 
-/// How many bytes of an address need an escape; `None` when it has some that it can never have.
+/// Counts the bytes that need percent-encoding. Returns `None` if the target has illegal bytes.
 pub fn raw_bytes(target: &[u8]) -> Option<usize> {
     let seen = target.iter().fold(0, |seen, byte| seen | CLASSES[usize::from(*byte)] as u8);
     match seen {
@@ -39,12 +41,12 @@ pub fn raw_bytes(target: &[u8]) -> Option<usize> {
     }
 }
 
-/// Writes an address with escapes in place of its raw bytes.
+/// Percent-encodes the raw bytes of a target.
 pub fn escaped(target: &[u8]) -> String {
     let mut text = String::with_capacity(target.len() + 16);
     for byte in target {
         if is_raw(*byte) {
-            // A string takes everything.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "%{byte:02X}");
         } else {
             text.push(char::from(*byte));
@@ -53,12 +55,12 @@ pub fn escaped(target: &[u8]) -> String {
     text
 }
 
-/// Whether an address may have this byte only as its escape.
+/// Returns true if the byte needs percent-encoding.
 pub(crate) fn is_raw(byte: u8) -> bool {
     CLASSES[usize::from(byte)] == Class::Raw
 }
 
-/// Whether it has one of the forms of RFC 9112, 3.2; its path may have any bytes.
+/// Returns true if the target has one of the forms of RFC 9112, 3.2. The path is not checked.
 pub fn is_target(target: &[u8]) -> bool {
     if target.starts_with(b"/") || target == b"*" {
         return true;
@@ -72,7 +74,7 @@ pub fn is_target(target: &[u8]) -> bool {
     is_scheme && is_authority(&rest[..path])
 }
 
-/// A name or an address, and perhaps a port; no user (RFC 9110, 4.2.4).
+/// Returns true for a host with an optional port and no userinfo (RFC 9110, 4.2.4).
 fn is_authority(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
     let (is_host, port) = match text.strip_prefix('[').map(|text| text.split_once(']')) {

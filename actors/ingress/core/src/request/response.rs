@@ -1,14 +1,14 @@
-//! Where an answer of HTTP/1 ends (RFC 9112, 6 and 7), so that nobody can be of another opinion.
+//! Strict framing of HTTP/1 responses from upstreams (RFC 9112, 6 and 7).
 
-/// Longest line with a chunk's size. Extensions are read over.
+/// Maximum length of a chunk size line. Extensions are ignored.
 const SIZE_LINE: usize = 4 * 1024;
 /// Longest trailer section.
 const TRAILERS: usize = 16 * 1024;
 
-/// How the end of an answer's body is found.
+/// The framing of a response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
-    /// So many bytes; none for answers that have no body.
+    /// A fixed number of bytes; zero for responses without a body.
     Known(u64),
     /// Chunks, then trailers.
     Chunked,
@@ -16,7 +16,7 @@ pub enum Length {
     UntilClose,
 }
 
-/// The length of an answer (RFC 9112, 6.3). `None` when two readers could find another end.
+/// Determines the framing of a response (RFC 9112, 6.3). Returns `None` if it is ambiguous.
 pub fn length<'a>(
     status: u16,
     is_old: bool,
@@ -33,18 +33,18 @@ pub fn length<'a>(
         }
         _ => return None,
     };
+    // Checked last, so that ambiguous headers are rejected even without a body.
     let has_none = to_head || status < 200 || status == 204 || status == 304;
     Some(if has_none { Length::Known(0) } else { told })
 }
 
-/// Digits and nothing else.
+/// Parses decimal digits. `str::parse` alone would accept a leading `+`.
 fn number(text: &[u8]) -> Option<u64> {
     let is_number = !text.is_empty() && text.iter().all(u8::is_ascii_digit);
     is_number.then(|| std::str::from_utf8(text).ok()?.parse().ok())?
 }
 
-/// For how many seconds of silence a service keeps its connection, by what it says in `Keep-Alive`:
-/// `timeout=5, max=100`.
+/// Returns the seconds of `timeout` in a `Keep-Alive` value such as `timeout=5, max=100`.
 pub fn idle_timeout(keep_alive: &[u8]) -> Option<u64> {
     let parameters = keep_alive.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
     let mut told = parameters.filter_map(|parameter| {
@@ -54,25 +54,23 @@ pub fn idle_timeout(keep_alive: &[u8]) -> Option<u64> {
     told.next()
 }
 
-/// What the next bytes of a chunked body are.
+/// The next element of a chunked body, with its length in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Chunk {
-    /// So many bytes are read over.
+    /// A size line or CRLF to skip.
     Framing(usize),
-    /// So many bytes are the body's.
     Data(usize),
-    /// So many bytes are lines of trailers, each with its end. After them comes the end of the
-    /// body, two bytes long.
+    /// Trailer lines, each with its CRLF. The final CRLF of the body follows and is not counted.
     Trailers(usize),
-    /// More must be there before it can be told.
+    /// More input is needed.
     Unknown,
 }
 
-/// A chunked body that breaks the rules.
+/// The chunked encoding is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadChunk;
 
-/// Reads a chunked body (RFC 9112, 7.1).
+/// Incremental decoder of chunked encoding (RFC 9112, 7.1).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Chunks(Part);
 
@@ -86,11 +84,11 @@ enum Part {
 }
 
 impl Chunks {
-    /// What comes next, when these bytes do. Those it tells of are not shown to it again; what it
-    /// does not know yet it is shown with more after it.
+    /// Classifies the start of `bytes`. The caller must consume the reported length before the next
+    /// call, or append input after [`Chunk::Incomplete`].
     ///
     /// # Errors
-    /// When it is no chunked body.
+    /// Fails if the encoding is malformed.
     pub fn next(&mut self, bytes: &[u8]) -> Result<Chunk, BadChunk> {
         match self.0 {
             Part::Size => {
@@ -128,7 +126,7 @@ impl Chunks {
     }
 }
 
-/// The line that begins here, without its end; `None` when it is not all here.
+/// Returns the next line without its CRLF, or `None` if it is incomplete.
 fn line(bytes: &[u8], longest: usize) -> Result<Option<&[u8]>, BadChunk> {
     match bytes.iter().take(longest).position(|byte| matches!(byte, b'\r' | b'\n' | 0)) {
         None if bytes.len() >= longest => Err(BadChunk),
@@ -146,8 +144,8 @@ fn chunk_size(text: &[u8]) -> Option<u64> {
     is_number.then(|| u64::from_str_radix(std::str::from_utf8(text).ok()?, 16).ok())?
 }
 
-/// Whether a field may come after a body: none that says where it ends, who asks or how it is read
-/// (RFC 9110, 6.5.1).
+/// Returns true if a field is allowed in trailers. Fields that affect framing, routing,
+/// authentication or content handling are not (RFC 9110, 6.5.1).
 pub fn may_trail(name: &str) -> bool {
     const NEVER: [&str; 18] = [
         "authorization",
@@ -223,7 +221,7 @@ mod tests {
     /// A body and its trailers.
     type Whole = (Vec<u8>, Vec<u8>);
 
-    /// What there is in the end, when so many bytes come at a time.
+    /// Decodes `text` in reads of `step` bytes.
     fn read(text: &[u8], step: usize) -> Result<Option<Whole>, BadChunk> {
         let (mut chunks, mut body, mut held) = (Chunks::default(), Vec::new(), Vec::new());
         for piece in text.chunks(step) {

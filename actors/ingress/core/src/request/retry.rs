@@ -1,21 +1,21 @@
-//! Whether a request is sent once more (RFC 9110, 9.2.1 and 9.2.2).
+//! Retry policy for HTTP requests (RFC 9110, 9.2.1 and 9.2.2).
 
 use super::budget::Budget;
 use jaco_kit_core::Mono;
 use jaco_model::spec::LoadBalancing;
 
-/// How a try ended without an answer for the client.
+/// The outcome of an attempt that may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tried {
     /// No byte reached an application.
     Unsent,
-    /// Nobody knows what became of it.
+    /// The upstream may have processed the request, but no response arrived.
     Lost,
-    /// It was answered with this status.
+    /// The upstream responded with this status.
     Answered(u16),
 }
 
-/// The tries of one request.
+/// Retry state of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Retries {
     began: Mono,
@@ -24,19 +24,18 @@ pub struct Retries {
 }
 
 impl Retries {
-    /// A request that begins now. `is_safe` when a second one does no harm and costs nothing: a
-    /// safe method without a body.
+    /// Starts tracking a request. `is_safe` means a safe method without a body.
     pub fn new(is_safe: bool, now: Mono) -> Retries {
         Retries { began: now, is_safe, tries: 0 }
     }
 
-    /// Whether an answer with this status may be given up for another try.
+    /// Returns true if a response with this status qualifies for a retry.
     pub fn wants(&self, lb: &LoadBalancing, status: u16) -> bool {
         self.is_safe && lb.retry_on.contains(&status)
     }
 
-    /// Whether there is another try after one that ended so. A try is counted, and taken from the
-    /// route's budget when the one before may have reached an application.
+    /// Returns true and counts the retry if another attempt is allowed. The route's budget is
+    /// charged only if the last attempt may have reached the application.
     pub fn again(&mut self, lb: &LoadBalancing, tried: Tried, budget: &Budget, now: Mono) -> bool {
         let may = match tried {
             Tried::Unsent => true,
@@ -48,7 +47,7 @@ impl Retries {
             return false;
         }
         self.tries += 1;
-        // What reached nobody is no load for anybody, and a dead replica would use a budget up.
+        // An unsent request adds no load, and one dead replica would otherwise exhaust the budget.
         tried == Tried::Unsent || budget.retry(now)
     }
 }

@@ -1,10 +1,10 @@
-//! Cookies that keep a client at its replica.
+//! Cookies for sticky sessions.
 
 use jaco_model::InstanceId;
 use jaco_model::spec::{SameSite, Sticky};
 
-/// What stands for a replica in cookies. It says nothing to those who have not the key, and cannot
-/// be made without it.
+/// Returns the cookie value for an instance: a keyed hash, which is opaque and cannot be computed
+/// without the key.
 pub fn mark(key: &[u8; 32], instance: &InstanceId) -> String {
     let hash = blake3::keyed_hash(key, instance.to_string().as_bytes());
     hash.to_hex().as_str()[..32].to_owned()
@@ -22,7 +22,7 @@ pub fn value_of<'a>(
     })
 }
 
-/// The `Set-Cookie` that makes a client come back to the replica of this mark.
+/// Formats the `Set-Cookie` value that pins a client to the replica identified by `mark`.
 pub fn cookie(sticky: &Sticky, mark: &str, is_tls: bool) -> String {
     let same_site = match sticky.same_site {
         SameSite::Lax => "Lax",

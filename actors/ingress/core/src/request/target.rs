@@ -1,8 +1,8 @@
-//! Where a request leads: what is left of its path, or where else its client is sent.
+//! URL rewriting: prefix stripping and redirect locations.
 
 use jaco_model::spec::Redirect;
 
-/// The path and query without the prefix of the route; at least `/`. `path` is normalised.
+/// Returns the path and query without the route's prefix, at least `/`. `path` must be normalised.
 pub fn stripped(prefix: &str, path: &str, query: Option<&str>) -> String {
     let rest = path.strip_prefix(prefix).unwrap_or(path);
     let mut target = String::with_capacity(path.len() + query.map_or(0, str::len) + 2);
@@ -17,7 +17,7 @@ pub fn stripped(prefix: &str, path: &str, query: Option<&str>) -> String {
     target
 }
 
-/// Where a redirect leads a request. `path` is normalised, `prefix` the path of the route.
+/// Builds the `Location` of a redirect. `path` must be normalised; `prefix` is the route's path.
 pub fn redirected(
     redirect: &Redirect,
     (scheme, host): (&str, &str),

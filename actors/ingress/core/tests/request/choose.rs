@@ -1,4 +1,4 @@
-//! Which replica takes a request.
+//! Load balancing policies, ejection and slow start.
 
 use crate::support::{NOW, address, balancing, choice, endpoints, later, loads, tire};
 use jaco_ingress_core::request::{Choice, Load, NoReplica, choose};
@@ -11,7 +11,7 @@ use std::time::Duration;
 const EVERY: [LbPolicy; 4] =
     [LbPolicy::LeastRequests, LbPolicy::Random, LbPolicy::RoundRobin, LbPolicy::IpHash];
 
-/// How often each of so many idle replicas is chosen in so many requests.
+/// Returns the number of requests that each of `count` idle replicas receives.
 fn shares(policy: LbPolicy, count: usize, requests: u64) -> Vec<u64> {
     let (all, loads, lb) = (endpoints(&vec![false; count]), loads(count), balancing(policy));
     let mut shares = vec![0; count];

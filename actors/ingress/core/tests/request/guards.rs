@@ -1,4 +1,4 @@
-//! Guards hold however a path is spelled and however the service reads it.
+//! Route guards apply to every spelling of a path, however the service interprets it.
 
 use crate::support::{guarded, route};
 use jaco_ingress_core::request::NotFound;
@@ -19,7 +19,7 @@ fn site(routes: impl IntoIterator<Item = Route>) -> Site {
     }
 }
 
-/// A service with files, and its habits with paths.
+/// Model of a file server with configurable path handling.
 #[derive(Clone, Copy, Debug)]
 struct Service {
     decodes: bool,
@@ -30,14 +30,14 @@ struct Service {
 }
 
 impl Service {
-    /// The file that it answers a path with.
+    /// Returns the file served for `path`.
     fn open<'f>(self, files: &'f BTreeSet<String>, path: &str) -> Option<&'f String> {
         let mut text = String::new();
         let mut letters = path.chars();
         while let Some(letter) = letters.next() {
             let code = letters.as_str().get(..2).and_then(|code| u8::from_str_radix(code, 16).ok());
             match code.map(char::from).filter(|_| letter == '%') {
-                // Those that need no escape are the same to everybody.
+                // Every server decodes unreserved characters.
                 Some(real) if self.decodes || real.is_ascii_alphanumeric() || real == '.' => {
                     text.push(real);
                     letters.nth(1);
@@ -64,7 +64,7 @@ impl Service {
         files.iter().find(is_it)
     }
 
-    /// The route that the owner of a file means to lead there, by a service with these habits.
+    /// Returns the route that is meant to protect `file` on this server.
     fn owner<'s>(self, site: &'s Site, file: &str) -> Option<&'s Arc<Route>> {
         let cased = |path: &str| if self.ignores_case { path.to_lowercase() } else { path.into() };
         let file = cased(file);
@@ -93,7 +93,7 @@ fn plain() -> impl Strategy<Value = String> {
         .prop_map(|names| names.iter().map(|name| format!("/{name}")).collect())
 }
 
-/// Pieces that other readings take for something else than the strict one.
+/// Generates paths that lenient servers interpret differently from the proxy.
 fn spelled() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         4 => "/[abAB]{1,2}",
@@ -121,7 +121,7 @@ proptest! {
         sent in prop::collection::vec(prop_oneof![4 => spelled(), 1 => plain()], 8),
         services in prop::collection::vec(service(), 8),
     ) {
-        // Where two routes differ in capitals alone, their owner says that the service does so too.
+        // Routes that differ only in case imply a case-sensitive service, so keep one of each.
         let routes: BTreeMap<String, (String, bool)> = routes
             .into_iter()
             .map(|(path, is_guarded)| (path.to_lowercase(), (path, is_guarded)))

@@ -84,7 +84,8 @@ fn table(spec: &DeploymentSpec) -> Table {
     Table { sites: sites.map(Arc::new).collect(), ..Table::default() }
 }
 
-/// A status, or service, port and path as they are asked for, with the guards on the way.
+/// Describes the routing result: an error status, or the upstream service, port and path with the
+/// guards applied.
 fn fate(table: &Table, url: &str) -> String {
     let (host, path) = url.split_at(url.find('/').expect("a path"));
     let found = match table.site(host).map(|site| site.find(path)) {

@@ -1,4 +1,4 @@
-//! How many requests are let in, and how many are tried again.
+//! Rate limits, retry policy and retry budget.
 
 use crate::support::{NOW, later};
 use jaco_ingress_core::request::{Buckets, Budget, Retries, Tried, Who};

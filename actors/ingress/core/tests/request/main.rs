@@ -1,4 +1,4 @@
-//! What is decided about single requests, against models that are slower and simpler.
+//! Tests of per-request decisions, mostly against simple reference models.
 
 mod choose;
 mod guards;

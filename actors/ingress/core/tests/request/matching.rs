@@ -1,4 +1,4 @@
-//! Which route a request means, and what is left of its target.
+//! Route matching, URL rewriting and header values.
 
 use crate::support::route;
 use jaco_ingress_core::request::fields::{self, Origin};
@@ -25,7 +25,7 @@ fn table(domains: &BTreeSet<String>, paths: &BTreeSet<String>) -> Table {
     Table { sites: domains.iter().map(site).collect(), ..Table::default() }
 }
 
-/// Tries every route.
+/// Reference model: linear search for the longest prefix.
 fn longest<'a>(paths: &'a BTreeSet<String>, path: &str) -> Option<&'a String> {
     let fits = |prefix: &&String| {
         let rest = path.strip_prefix(prefix.as_str());

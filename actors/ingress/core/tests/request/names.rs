@@ -1,4 +1,4 @@
-//! The index of names beside an ordinary map.
+//! Compares the name index with a `BTreeMap`.
 
 use jaco_ingress_core::{Named, Names};
 use proptest::prelude::*;
@@ -51,7 +51,7 @@ fn among_many_each_is_found_and_no_other() {
     }
 }
 
-/// A path as long as a request may have costs no more than the routes' own paths are long.
+/// The cost of a lookup is bounded by the longest route, not by the request path.
 #[test]
 fn a_long_path_is_not_looked_at_beyond_the_longest_name() {
     let names: Names<Thing> =

@@ -1,4 +1,4 @@
-//! Replicas and routes to decide about.
+//! Endpoint and route fixtures.
 
 use jaco_ingress_core::request::{Choice, Load};
 use jaco_ingress_core::{Endpoint, Route};
@@ -10,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Long after every replica was new.
+/// A time long after slow start has ended.
 pub(crate) const NOW: Mono = Mono(1_000_000);
 
 pub(crate) fn address(n: usize) -> Ipv4Addr {
@@ -33,7 +33,7 @@ pub(crate) fn loads(count: usize) -> Vec<Load> {
     (0..count).map(|n| Load::new(address(n), Mono(0))).collect()
 }
 
-/// Lets one rest from now on.
+/// Ejects an endpoint at `NOW`.
 pub(crate) fn tire(load: &Load) {
     for _ in 0..3 {
         load.failed(NOW);
@@ -61,7 +61,7 @@ pub(crate) fn later(secs: u64) -> Mono {
     NOW.plus(Duration::from_secs(secs))
 }
 
-/// The same with a list of methods, which any guard stands for.
+/// Builds a route with a method list, as an example of a guard.
 pub(crate) fn guarded(domain: &str, path: &str) -> Route {
     let mut route = route(domain, path);
     Arc::make_mut(&mut route.spec.options).methods.insert("GET".to_owned());

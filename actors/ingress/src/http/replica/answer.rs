@@ -1,4 +1,4 @@
-//! The body of an answer that has not come whole with its header.
+//! Streams a response body that did not arrive completely with its head.
 
 use super::head;
 use super::upload::Uploading;
@@ -11,18 +11,17 @@ use hyper::body::{Frame, SizeHint};
 use jaco_ingress_core::request::response::{Chunk, Chunks, Length};
 use std::task::{Context, Poll, ready};
 
-/// Bytes that are read at once: the first time, and at most.
+/// Initial and maximum read size. The size doubles whenever a read fills it.
 const FIRST: usize = 8 * 1024;
 const MOST: usize = 64 * 1024;
 
-/// A body on its way, and the connection that it comes by. Dropped before its end it takes the
-/// connection with it.
+/// A response body and its connection. Dropping it before the end closes the connection.
 pub(in crate::http) struct Answer {
-    /// `None` when it is over.
+    /// `None` once the body has ended or failed.
     wire: Option<Wire>,
     rest: Rest,
     uploading: Option<Uploading>,
-    /// Where the connection goes afterwards, if it may.
+    /// `None` if the connection cannot be reused.
     home: Option<Home>,
     reads: usize,
 }
@@ -72,7 +71,7 @@ impl Answer {
                 return Poll::Ready(item);
             }
             let Some(wire) = &mut self.wire else { return Poll::Ready(None) };
-            // A client that is given up, or gone, has no use for the rest.
+            // If the client's upload failed, the rest of the response is useless.
             if self.uploading.as_mut().is_some_and(|uploading| uploading.is_broken(cx)) {
                 return Poll::Ready(self.break_off());
             }
@@ -94,7 +93,8 @@ impl Answer {
         }
     }
 
-    /// What can be told without reading more; `Some(None)` is the end.
+    /// Decodes the next frame from the buffer. Returns `None` if more input is needed, and
+    /// `Some(None)` at the end.
     fn next(&mut self) -> Option<Item> {
         loop {
             let left = self.wire.as_mut()?.left();
@@ -147,17 +147,18 @@ impl Answer {
         Some(Ok(Frame::trailers(trailers)))
     }
 
-    /// The connection is of no use any more.
+    /// Closes the connection and fails the body.
     fn break_off(&mut self) -> Item {
         self.wire = None;
         Some(Err(Fault::Gone))
     }
 
-    /// All of the body is read.
+    /// Finishes the body and returns the connection to the pool if it is reusable.
     fn end(&mut self) {
         let Some(mut wire) = self.wire.take() else { return };
         self.rest = Rest::Known(0);
         let is_sent = self.uploading.as_ref().is_none_or(Uploading::is_whole);
+        // Unsent or surplus bytes would desynchronise the next request.
         if let Some(home) = self.home.take()
             && is_sent
             && wire.left().is_empty()

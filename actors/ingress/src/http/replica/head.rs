@@ -1,4 +1,4 @@
-//! Headers as they are written to a replica and read from it.
+//! Encodes request heads and parses response heads and trailers.
 
 use super::Invalid;
 use crate::http::headers::{KEEP_ALIVE, Said, X_REQUEST_ID, tells_no_body, write_line};
@@ -13,20 +13,22 @@ use jaco_ingress_core::request::response::{Length, idle_timeout, length, may_tra
 use std::mem::MaybeUninit;
 use std::time::Duration;
 
-/// Lines of an answer's header that there is always room for. For more there is some made.
+/// Response header fields parsed on the stack. More fields need a heap allocation.
 const LINES: usize = 100;
 
-/// How a request's body is sent.
+/// The framing of a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coding {
+    /// No body and no framing header.
     Nothing,
+    /// `Content-Length: 0`.
     Empty,
     Known(u64),
     Chunked,
 }
 
 impl Coding {
-    /// `length` is that of the body, as far as it is known; zero when there is none.
+    /// Chooses the framing for a body of `length` bytes; `None` is an unknown length.
     pub(super) fn of(method: &Method, length: Option<u64>) -> Coding {
         match length {
             Some(0) if tells_no_body(method) => Coding::Empty,
@@ -37,7 +39,7 @@ impl Coding {
     }
 }
 
-/// Writes a request's header.
+/// Encodes a request head.
 pub(super) fn write(
     out: &mut Vec<u8>,
     parts: &request::Parts,
@@ -70,7 +72,7 @@ fn put(out: &mut Vec<u8>, parts: &[&[u8]]) {
     }
 }
 
-/// Writes what comes after the last chunk.
+/// Encodes the trailer section and the final CRLF.
 pub(super) fn write_trailers(out: &mut Vec<u8>, trailers: &HeaderMap) {
     for (name, value) in trailers.iter().filter(|(name, _)| may_trail(name.as_str())) {
         write_line(out, name, value);
@@ -78,18 +80,18 @@ pub(super) fn write_trailers(out: &mut Vec<u8>, trailers: &HeaderMap) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// An answer's header.
+/// A parsed response head.
 #[derive(Debug)]
 pub(super) struct Head {
     pub(super) parts: response::Parts,
     pub(super) length: Length,
-    /// Whether the connection may serve another request after it.
+    /// True if the connection may be reused after this response.
     pub(super) stays: bool,
-    /// How long it may be idle until then, if the service says so.
+    /// The timeout from the `Keep-Alive` header.
     pub(super) idle: Option<Duration>,
 }
 
-/// Reads a header when it is all there; also how long it is.
+/// Parses a response head and returns it with its length, or `None` if it is incomplete.
 pub(super) fn read(bytes: &Bytes, to_head: bool) -> Result<Option<(Head, usize)>, Invalid> {
     let (mut lines, mut more) = ([const { MaybeUninit::uninit() }; LINES], Vec::new());
     let mut read = httparse::Response::new(&mut []);
@@ -104,7 +106,7 @@ pub(super) fn read(bytes: &Bytes, to_head: bool) -> Result<Option<(Head, usize)>
     let mut parts = Response::new(()).into_parts().0;
     parts.status = read.code.and_then(|it| StatusCode::from_u16(it).ok()).ok_or(Invalid)?;
     parts.version = if read.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
-    // Most say what everybody says, which need not be kept.
+    // Store only non-standard reason phrases, which saves an allocation.
     let own = read.reason.filter(|own| parts.status.canonical_reason() != Some(own));
     if let Some(own) = own.and_then(|own| ReasonPhrase::try_from(own.as_bytes()).ok()) {
         parts.extensions.insert(own);
@@ -121,18 +123,18 @@ pub(super) fn read(bytes: &Bytes, to_head: bool) -> Result<Option<(Head, usize)>
         values.any(|it| it.split(',').any(|it| it.trim().eq_ignore_ascii_case(word)))
     };
     let stays = if is_old { says("keep-alive") } else { !says("close") };
-    // It stands in `Connection` as well, as all that concerns only one connection.
+    // `Keep-Alive` is hop-by-hop, so it only counts together with a `Connection` header.
     let idle = connection.iter().next().and_then(|_| headers.get(KEEP_ALIVE));
     let idle = idle.and_then(|told| idle_timeout(told.as_bytes())).map(Duration::from_secs);
     Ok(Some((Head { parts, length, stays, idle }, size)))
 }
 
-/// At least as many as there are lines of a header in these bytes, which are bounded.
+/// Returns an upper bound on the number of header fields. The caller limits the input size.
 fn count_lines(bytes: &[u8]) -> usize {
     bytes.iter().filter(|byte| **byte == b'\n').count()
 }
 
-/// Reads lines of trailers, without the empty one after them.
+/// Parses trailer lines, given without the final empty line.
 pub(super) fn read_trailers(bytes: &Bytes) -> Result<HeaderMap, Invalid> {
     let mut lines = vec![httparse::EMPTY_HEADER; count_lines(bytes)];
     let mut whole = bytes.to_vec();
@@ -145,6 +147,7 @@ pub(super) fn read_trailers(bytes: &Bytes) -> Result<HeaderMap, Invalid> {
 }
 
 fn fields(bytes: &Bytes, lines: &[httparse::Header<'_>]) -> Result<HeaderMap, Invalid> {
+    // One extra slot for `X-Request-Id`.
     let mut headers = HeaderMap::try_with_capacity(lines.len() + 1).map_err(|_| Invalid)?;
     for line in lines {
         let name = HeaderName::from_bytes(line.name.as_bytes()).map_err(|_| Invalid)?;

@@ -1,6 +1,8 @@
-//! HTTP/1.1 as it is spoken to replicas (RFC 9112): one request at a time on a connection, by the
-//! task that wants the answer. Only a request's body has a task of its own, since a replica may
-//! answer while it still reads. Why: docs/adr/0023.
+//! The HTTP/1.1 client for upstreams (RFC 9112).
+//!
+//! A connection carries one request at a time and is driven by that request's task. Only the
+//! request body has its own task, because an upstream may respond while it is still reading. See
+//! ADR 0023.
 
 mod answer;
 mod head;
@@ -26,47 +28,46 @@ use std::time::Duration;
 use tokio::time::Instant;
 use upload::Uploading;
 
-/// Most bytes of an answer's header.
+/// Maximum length of a response head.
 const LONGEST: usize = 64 * 1024;
 
-/// A replica breaks the rules.
+/// The response violates the protocol.
 #[derive(Clone, Copy, Debug)]
 struct Invalid;
 
-/// One request for one replica.
+/// The parameters of one attempt.
 pub(super) struct Ask<'a> {
     pub(super) parts: &'a request::Parts,
-    /// What stands beside the headers.
+    /// Pre-encoded forwarding headers that are not in the header map.
     pub(super) said: Option<&'a Said>,
-    /// Taken when it begins to be sent.
+    /// Taken when the upload starts.
     pub(super) body: &'a mut Option<Body>,
     pub(super) upload: &'a Upload,
     pub(super) began: Instant,
-    /// Longest wait for the answer since then, without the time that the client took; zero is for
-    /// ever.
+    /// Timeout for the response head, excluding time spent waiting for the client. Zero disables
+    /// it.
     pub(super) within: Duration,
-    /// The client waits to be asked for the body, and the replica may think about that for so long:
-    /// many do not know the question (RFC 9110, 10.1.1).
+    /// The wait for `100 Continue`, if the client expects it. Many servers never send one (RFC
+    /// 9110, 10.1.1).
     pub(super) thinks: Option<Duration>,
-    /// Where the connection goes afterwards.
     pub(super) home: Home,
 }
 
-/// A replica's answer.
+/// The response to one attempt.
 pub(super) struct Reply {
     pub(super) parts: response::Parts,
     pub(super) body: Body,
-    /// The connection, when it speaks something else from here.
+    /// The connection after `101 Switching Protocols`.
     pub(super) switched: Option<Wire>,
 }
 
-/// There is no answer.
+/// The reason that an attempt produced no response.
 pub(super) enum Failed {
     /// No byte reached an application.
     Unsent,
-    /// The replica took nothing of it: it says so, or did not ask for the body.
+    /// The upstream did not process the request: it refused the stream or never asked for the body.
     Refused,
-    /// Nobody knows what became of the request.
+    /// The upstream may have processed the request. Holds the reason code.
     Lost(&'static str),
     Late,
 }
@@ -75,7 +76,7 @@ const RESET_REASON: &str = "upstream_reset";
 const RESET: Failed = Failed::Lost(RESET_REASON);
 const INVALID: Failed = Failed::Lost("upstream_invalid");
 
-/// Sends a request and waits for the header of its answer.
+/// Sends a request and waits for the final response head.
 pub(super) async fn exchange(mut wire: Wire, ask: Ask<'_>) -> Result<Reply, Failed> {
     let length = match &*ask.body {
         Some(body) if !body.is_end_stream() => body.size_hint().exact(),
@@ -109,7 +110,7 @@ pub(super) async fn exchange(mut wire: Wire, ask: Ask<'_>) -> Result<Reply, Fail
                     patient.thinks.filter(|_| head.parts.status != StatusCode::CONTINUE);
             }
             Ok(Event::Thought) => patient.thinks = None,
-            // It did not ask for the body, and has done nothing without it.
+            // The upstream never received the body, so it cannot have processed the request.
             Err(Failed::Lost(RESET_REASON)) if patient.thinks.is_some() => {
                 return Err(Failed::Refused);
             }
@@ -123,9 +124,10 @@ fn is_final(head: &Head) -> bool {
     !status.is_informational() || status == StatusCode::SWITCHING_PROTOCOLS
 }
 
-/// Sends the header, which is the beginning of it all.
+/// Encodes and sends the request head.
 async fn send_head(wire: &Wire, ask: &Ask<'_>, coding: Coding) -> Result<(), Failed> {
     let scratch = ask.home.scratch();
+    // Taken instead of borrowed, because other tasks may run while the write is pending.
     let mut out = scratch.out.take();
     head::write(&mut out, ask.parts, ask.said, coding);
     let mut sent = 0;
@@ -141,19 +143,19 @@ async fn send_head(wire: &Wire, ask: &Ask<'_>, coding: Coding) -> Result<(), Fai
     outcome.map_err(|_| if sent == 0 { Failed::Unsent } else { RESET })
 }
 
-/// What is waited for comes, or does not.
+/// The result of waiting for a response head.
 enum Event {
     Head(Box<Head>, Bytes),
-    /// The replica has thought about it for long enough.
+    /// No `100 Continue` arrived in time.
     Thought,
 }
 
-/// How long an answer is waited for.
+/// Waits for a response head under the applicable timeout.
 struct Patient<'a> {
     began: Instant,
     upload: &'a Upload,
     within: Duration,
-    /// While the replica is still asked if it wants the body.
+    /// Set while waiting for `100 Continue`.
     thinks: Option<Duration>,
 }
 
@@ -178,6 +180,7 @@ impl Patient<'_> {
         loop {
             let until = self.upload.service_awaited(self.began) + self.within;
             ready!(wire.patience.poll(cx, until));
+            // Upload progress may have extended the deadline.
             if self.upload.service_awaited(self.began) + self.within <= until {
                 return Poll::Ready(Err(Failed::Late));
             }
@@ -185,7 +188,8 @@ impl Patient<'_> {
     }
 }
 
-/// Makes an answer of its header. `is_unsent` when its replica did not want the request's body.
+/// Builds the response from its head. `is_unsent` is true if the upstream responded without asking
+/// for the request body.
 fn reply(
     mut wire: Wire,
     head: Head,
@@ -205,11 +209,12 @@ fn reply(
     let stays = stays && !is_unsent;
     let is_whole = matches!(length, Length::Known(length) if rest.len() as u64 >= length);
     let is_sent = uploading.as_ref().is_none_or(Uploading::is_whole);
+    // Fast path: the whole body arrived with the head.
     if let Length::Known(length) = length
         && is_whole
         && is_sent
     {
-        // What nobody asked for has come after it.
+        // Surplus bytes after the body make the connection unusable.
         if stays && rest.len() as u64 == length {
             home.take_back(wire);
         }

@@ -1,4 +1,4 @@
-//! A request's body on its way to a replica.
+//! Sends a request body upstream on its own task.
 
 use super::head::{Coding, write_trailers};
 use super::wire::Wire;
@@ -15,22 +15,22 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::task::{JoinHandle, spawn_local};
 
-/// The task that sends a body. Dropped it stops, and with it the connection is over.
+/// The task that sends a body. Dropping it aborts the upload, which leaves the connection unusable.
 pub(super) struct Uploading {
     task: JoinHandle<Result<(), Broken>>,
     is_whole: Rc<Cell<bool>>,
     is_told: bool,
 }
 
-/// Why a body was not sent.
+/// The side that caused an upload to fail.
 enum Broken {
-    /// The one who sends it is to blame, and has said so.
+    /// The client's body failed or was too short.
     Client,
-    /// The replica takes no more. It may have answered.
+    /// The upstream stopped reading. It may still have responded.
     Replica,
 }
 
-/// Begins to send a body.
+/// Spawns the upload task.
 pub(super) fn begin(wire: &Wire, body: Body, coding: Coding) -> Uploading {
     let is_whole = Rc::new(Cell::new(false));
     let (line, told) = (wire.line(), is_whole.clone());
@@ -43,12 +43,12 @@ pub(super) fn begin(wire: &Wire, body: Body, coding: Coding) -> Uploading {
 }
 
 impl Uploading {
-    /// Whether the replica has been sent all of it.
+    /// Returns true once the whole body has been sent.
     pub(super) fn is_whole(&self) -> bool {
         self.is_whole.get()
     }
 
-    /// Whether the client broke it off.
+    /// Returns true, once, if the client's side of the upload failed.
     pub(super) fn is_broken(&mut self, cx: &mut Context<'_>) -> bool {
         if self.is_told || self.is_whole.get() {
             return false;
@@ -83,6 +83,7 @@ async fn send(line: &RefCell<Line>, mut body: Body, coding: Coding) -> Result<()
     let is_chunked = coding == Coding::Chunked;
     while let Some(frame) = body.frame().await {
         match frame.map_err(|_| Broken::Client)?.into_data() {
+            // An empty chunk would terminate the body.
             Ok(data) if data.is_empty() => {}
             Ok(data) if is_chunked => {
                 let size = Bytes::from(format!("{:x}\r\n", data.len()));
@@ -90,7 +91,7 @@ async fn send(line: &RefCell<Line>, mut body: Body, coding: Coding) -> Result<()
             }
             Ok(data) => {
                 let length = data.len() as u64;
-                // More than was said would be the next request.
+                // The upstream would parse bytes beyond `Content-Length` as another request.
                 left = Some(left.and_then(|left| left.checked_sub(length)).ok_or(Broken::Replica)?);
                 write(line, data).await?;
             }
@@ -108,7 +109,8 @@ async fn send(line: &RefCell<Line>, mut body: Body, coding: Coding) -> Result<()
     if left == Some(0) { Ok(()) } else { Err(Broken::Client) }
 }
 
-/// Writes all of it. The line is held only while it is asked, as the answer is read from it too.
+/// Writes and flushes all bytes. The stream is borrowed only during each poll, because the response
+/// is read from it concurrently.
 async fn write(line: &RefCell<Line>, mut bytes: impl Buf) -> Result<(), Broken> {
     poll_fn(|cx| {
         let mut line = line.borrow_mut();

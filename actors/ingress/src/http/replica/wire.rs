@@ -1,4 +1,4 @@
-//! A connection to a replica.
+//! A buffered HTTP/1 connection to an upstream.
 
 use super::head::{self, Head};
 use super::{Failed, INVALID, LONGEST, RESET};
@@ -12,12 +12,12 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-/// Room for one read of a header, and mostly of the whole answer.
+/// Size of the shared read buffer, which fits most responses completely.
 const ROOM: usize = 16 * 1024;
 
-/// Memory that a thread's connections use in turn, none of them for longer than one call.
+/// Buffers shared by all connections of a worker. Each is used for one call at a time.
 pub(in crate::http) struct Scratch {
-    /// A request's header.
+    /// The encoded request head.
     pub(super) out: Cell<Vec<u8>>,
     read: RefCell<Box<[u8]>>,
 }
@@ -28,11 +28,11 @@ impl Default for Scratch {
     }
 }
 
-/// A connection on which no request is running, or one.
+/// An upstream connection with at most one active request.
 pub(in crate::http) struct Wire {
     /// Shared with the task that sends the body.
     line: Rc<RefCell<Line>>,
-    /// Read, and not used yet.
+    /// Bytes read but not yet consumed.
     left: BytesMut,
     pub(super) patience: Patience,
 }
@@ -43,7 +43,7 @@ impl Wire {
         Wire { line, left: BytesMut::new(), patience: Patience::default() }
     }
 
-    /// Whether the other end still waits for a request: it has neither left nor said anything.
+    /// Returns true if the event loop has seen neither data nor EOF on the connection.
     pub(in crate::http) fn is_quiet(&self) -> bool {
         let mut byte = [0];
         let mut cx = Context::from_waker(Waker::noop());
@@ -52,17 +52,17 @@ impl Wire {
         self.left.is_empty() && read.is_pending()
     }
 
-    /// The same without delay, at the cost of a call to the system.
+    /// Like [`Self::is_idle`], but also asks the kernel, at the cost of a system call.
     pub(in crate::http) fn is_quiet_now(&self) -> bool {
         self.is_quiet() && self.line.borrow().is_silent()
     }
 
-    /// The same connection for the task that writes to it.
+    /// Returns the stream for the upload task.
     pub(super) fn line(&self) -> Rc<RefCell<Line>> {
         self.line.clone()
     }
 
-    /// Puts bytes that were read in front of those that are left.
+    /// Pushes bytes back to the front of the read buffer.
     pub(super) fn unread(&mut self, bytes: &[u8]) {
         let later = self.left.split();
         self.left.extend_from_slice(bytes);
@@ -84,7 +84,7 @@ impl Wire {
         Pin::new(&mut *self.line.borrow_mut()).poll_flush(cx)
     }
 
-    /// Reads until a header is there; what came with it comes with it.
+    /// Reads a response head. Also returns the bytes that were read after it.
     pub(super) fn poll_head(
         &mut self,
         cx: &mut Context<'_>,
@@ -113,7 +113,7 @@ impl Wire {
         }
     }
 
-    /// Reads at most so many bytes to those that are left; none is the end.
+    /// Reserves `max` bytes in the buffer and reads into it. Returns 0 at EOF.
     pub(super) fn poll_more(
         &mut self,
         cx: &mut Context<'_>,
@@ -125,7 +125,7 @@ impl Wire {
     }
 }
 
-/// For what is no HTTP any more.
+/// Raw access for tunnels, starting with any buffered bytes.
 impl AsyncRead for Wire {
     fn poll_read(
         mut self: Pin<&mut Self>,

@@ -1,5 +1,4 @@
-//! What is sent to a server of HTTP/2, and what it must make of it: a case is a row,
-//! however long.
+//! HTTP/2 conformance cases: the frames to send and the required reaction, one case per line.
 
 use super::wire::{
     ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PADDED, PING, PREFACE,
@@ -7,7 +6,7 @@ use super::wire::{
     frame, get, post,
 };
 
-/// What was said before.
+/// The bytes sent before a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Begin {
     Nothing,
@@ -16,8 +15,8 @@ pub(super) enum Begin {
     Whole,
 }
 
-/// What the server must do. Where the connection must end, its end without a word will do; where
-/// a stream must, the connection's end too, or an answer that refuses.
+/// The required reaction. A close without GOAWAY also counts as a connection error. A connection
+/// error or an error response also counts as a stream error.
 #[derive(Clone, Debug)]
 pub(super) enum Wanted {
     /// End the connection, with one of these codes.
@@ -25,7 +24,7 @@ pub(super) enum Wanted {
     /// End the stream, with one of these codes.
     Stream(u32, &'static [u32]),
     Answer(u32, u16),
-    /// Answer a ping that comes after.
+    /// Acknowledge a subsequent PING.
     Alive,
     /// Acknowledge settings.
     Settled,
@@ -47,7 +46,7 @@ const COMPRESSION: u32 = 9;
 const CALM: u32 = 11;
 
 const BAD: Wanted = Wanted::Connection(&[PROTOCOL]);
-/// The library behind the proxy ends the connection, but says `PROTOCOL_ERROR` for most of these.
+/// `h2` closes the connection, but reports most frame size errors as `PROTOCOL_ERROR`.
 const BAD_SIZE: Wanted = Wanted::Connection(&[SIZE, PROTOCOL]);
 const BAD_STREAM: Wanted = Wanted::Stream(1, &[PROTOCOL]);
 const IS_CLOSED: Wanted = Wanted::Connection(&[CLOSED, PROTOCOL]);
@@ -324,7 +323,7 @@ fn messages() -> Rows {
     vec![
         ("8.1", "trailers without the end", trailers(END_HEADERS, &[("x", "y")]), BAD_STREAM),
         ("8.1", "trailers", trailers(END_HEADERS | END_STREAM, &[("x", "y")]), OK),
-        // It should be refused. The library leaves the field out, and nobody ever sees it.
+        // The RFC requires a rejection. `h2` drops the field instead, which is harmless.
         ("8.1", "pseudo field in trailers", trailers(END_HEADERS | END_STREAM, &[(":method", "GET")]), OK),
         ("8.1.1", "length too large", sized("4", &[b"abc"]), BAD_STREAM),
         ("8.1.1", "length too small", sized("1", &[b"abc"]), BAD_STREAM),

@@ -19,7 +19,7 @@ async fn check(proxy: &Proxy, root: &[u8], case: &Case) -> Result<(), String> {
         }
         Begin::Nothing => Wire::silent(proxy.https, root).await,
     };
-    // It may be closed before all is said.
+    // The proxy may close before everything is sent.
     let _ = wire.send(&case.bytes).await;
     if !matches!(case.wanted, Wanted::Stream(..) | Wanted::Answer(..)) {
         let _ = wire.send(&frame(PING, 0, 0, MARK)).await;
@@ -37,7 +37,7 @@ async fn check(proxy: &Proxy, root: &[u8], case: &Case) -> Result<(), String> {
     }
 }
 
-/// What a frame says about a case; `None` when it says nothing.
+/// Returns the result of the case if this frame decides it.
 fn judge(case: &Case, got: &Frame) -> Option<Result<(), String>> {
     let is_pong = got.kind == PING && got.flags & ACK != 0 && got.payload == MARK;
     match (&case.wanted, got.kind) {
@@ -50,7 +50,7 @@ fn judge(case: &Case, got: &Frame) -> Option<Result<(), String>> {
             Some(if codes.contains(&code) { Ok(()) } else { Err(format!("RST_STREAM {code}")) })
         }
         (Wanted::Stream(stream, _), HEADERS) if got.stream == *stream => match status(got) {
-            // RFC 9113, 8.1.1: a server may answer what is malformed.
+            // A server may respond to a malformed request (RFC 9113, 8.1.1).
             Some(400..=499) => Some(Ok(())),
             status => Some(Err(format!("answered {status:?}"))),
         },

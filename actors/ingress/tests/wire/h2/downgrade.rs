@@ -1,5 +1,5 @@
-//! Requests of HTTP/2 on their way to a service of HTTP/1.1: framed anew, never copied, and what
-//! would be two requests there is refused here.
+//! HTTP/2 to HTTP/1.1 downgrade: framing is regenerated, and requests that would split in two are
+//! rejected.
 
 use super::wire::{
     DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, RST_STREAM, Wire, field, fields, frame, serve,
@@ -13,12 +13,12 @@ use jaco_ingress_core::Table;
 
 const INNER: &str = "GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n";
 
-/// What is sent: fields, and a body where there is one.
+/// A test request: a header block and an optional body.
 struct Sent {
     name: &'static str,
     block: Vec<u8>,
     body: Option<Vec<u8>>,
-    /// The service's view; `None` when it must not see it.
+    /// The body length that the service must see; `None` if the request must not reach it.
     seen: Option<usize>,
 }
 
@@ -103,7 +103,7 @@ fn all() -> Vec<Sent> {
     ]
 }
 
-/// The answer's status; `None` when the stream or the connection was ended.
+/// Returns the response status, or `None` if the stream or connection was ended.
 async fn ask(proxy: &Proxy, root: &[u8], sent: &Sent) -> Option<u16> {
     let mut wire = Wire::begun(proxy.https, root, &[]).await;
     match &sent.body {

@@ -1,4 +1,4 @@
-//! Connections from their first answer to their end.
+//! Lifecycle of HTTP/2 connections: idle timeout, GOAWAY and HPACK state.
 
 use super::wire::{ACK, GOAWAY, HEADERS, PING, Wire, frame, get, serve, status};
 use crate::servers::echo;
@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 
 const IDLE: Duration = Duration::from_millis(300);
 
-/// A service that thinks for several times [`IDLE`] about a request.
+/// Starts a service that delays its response for several times [`IDLE`].
 async fn thoughtful() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
@@ -22,7 +22,7 @@ async fn thoughtful() -> SocketAddr {
         }
         tokio::time::sleep(4 * IDLE).await;
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await.unwrap();
-        // The proxy closes.
+        // Wait for the proxy to close.
         let _ = stream.read_u8().await;
     });
     here
@@ -37,7 +37,7 @@ async fn who_asks_nothing_more_is_told_to_go() {
     wire.until(|frame| frame.kind == HEADERS).await.expect("an answer");
     let leave = wire.until(|frame| frame.kind == GOAWAY).await.expect("a word before the end");
     assert_eq!(leave.code(), 0, "{leave:?}");
-    // When this has come back, the client knows.
+    // The PING acknowledgement confirms that the client has seen the GOAWAY.
     let ping = wire.until(|frame| frame.kind == PING).await.expect("a question");
     wire.send(&frame(PING, ACK, 0, &ping.payload)).await;
     while wire.next().await.is_some() {}
@@ -53,8 +53,7 @@ async fn who_waits_for_an_answer_is_not_idle() {
     assert_eq!(status(&first), Some(200), "{first:?}");
 }
 
-/// An id is of no use in the table of header compression (RFC 7541, 6.2.3): its name comes as text
-/// with each answer.
+/// Request ids are never indexed (RFC 7541, 6.2.3), so each response has the name as a literal.
 #[tokio::test]
 async fn ids_of_requests_enter_no_table() {
     let proxy = Proxy::start(|_| {});

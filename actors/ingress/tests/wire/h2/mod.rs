@@ -1,4 +1,4 @@
-//! HTTP/2 by its frames, over TLS.
+//! Frame-level HTTP/2 tests over TLS.
 
 pub(crate) mod wire;
 

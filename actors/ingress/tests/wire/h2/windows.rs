@@ -1,4 +1,4 @@
-//! Flow control of what the proxy sends (RFC 9113, 6.9), and uploads that break off.
+//! Flow control of responses (RFC 9113, 6.9), and aborted uploads.
 
 use super::wire::{
     DATA, END_HEADERS, GOAWAY, HEADERS, PING, SETTINGS, WINDOW_UPDATE, Wire, fields, frame, get,
@@ -27,7 +27,7 @@ async fn no_more_is_sent_than_the_window_lets() {
         total += 1;
         wire.send(&frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 1])).await;
     }
-    // Smaller settings make it negative: nothing comes until it is positive again.
+    // A smaller initial size makes the window negative, which blocks data until it is positive.
     let data = wire.until(|frame| frame.kind == DATA).await.expect("a byte");
     assert_eq!(data.payload.len() + total, 5);
     wire.send(&frame(SETTINGS, 0, 0, &window(0))).await;
@@ -40,8 +40,8 @@ async fn no_more_is_sent_than_the_window_lets() {
     assert!(data.payload.len() <= 2, "{data:?}");
 }
 
-/// Uploads that end by RST_STREAM, by GOAWAY and by the connection's end: the service sees a body
-/// that is not whole, and never a request in it.
+/// Aborts uploads by RST_STREAM, GOAWAY and disconnect. The service must see a truncated body, and
+/// must not parse a request from it.
 #[tokio::test]
 async fn an_upload_that_breaks_off_is_no_whole_body() {
     let server = Which::Hyper.start().await;
@@ -64,7 +64,7 @@ async fn an_upload_that_breaks_off_is_no_whole_body() {
     ] {
         let mut wire = Wire::begun(proxy.https, &root, &[]).await;
         wire.send(&[head, frame(DATA, 0, 1, part)].concat()).await;
-        // A window for it means that the service has read it, or at least the proxy.
+        // The PING acknowledgement shows that the proxy has read the data.
         wire.send(&frame(PING, 0, 0, &[1; 8])).await;
         wire.until(|frame| frame.kind == PING).await;
         wire.send(&end).await;

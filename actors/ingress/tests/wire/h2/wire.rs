@@ -1,4 +1,4 @@
-//! A client of HTTP/2 that sends what it is told, right or wrong, and understands only frames.
+//! A raw HTTP/2 client that sends arbitrary bytes and parses only frames.
 
 use crate::support::{PATIENCE, Proxy, certify, table};
 use jaco_model::spec::RouteSpec;
@@ -103,7 +103,7 @@ pub(crate) async fn connect(
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
-/// Serves a.test from there; returns the certificate.
+/// Routes a.test to `port` and returns the certificate.
 pub(crate) fn serve(proxy: &Proxy, port: u16, adjust: impl FnOnce(&mut RouteSpec)) -> Vec<u8> {
     let mut table = table(&[Ipv4Addr::LOCALHOST], port, adjust);
     let root = certify(&mut table, "a.test");
@@ -111,18 +111,18 @@ pub(crate) fn serve(proxy: &Proxy, port: u16, adjust: impl FnOnce(&mut RouteSpec
     root
 }
 
-/// A connection.
+/// A frame-level client connection.
 pub(crate) struct Wire {
     stream: TlsStream<TcpStream>,
 }
 
 impl Wire {
-    /// A connection on which nothing was said.
+    /// Connects without sending the preface.
     pub(crate) async fn silent(to: SocketAddr, root: &[u8]) -> Wire {
         Wire { stream: connect(to, root, "h2").await.unwrap() }
     }
 
-    /// One that has begun, with these settings of ours.
+    /// Connects and sends the preface and `settings`.
     pub(crate) async fn begun(to: SocketAddr, root: &[u8], settings: &[u8]) -> Wire {
         let mut wire = Wire::silent(to, root).await;
         wire.send(PREFACE).await;
@@ -130,7 +130,7 @@ impl Wire {
         wire
     }
 
-    /// Sends what the other side may refuse by closing.
+    /// Sends bytes. Returns false if the proxy has closed the connection.
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> bool {
         let sending = async {
             self.stream.write_all(bytes).await?;
@@ -164,7 +164,7 @@ impl Wire {
     }
 }
 
-/// The status of an answer, from the tables that hyper's encoder uses for it.
+/// Decodes the response status from the representations that hyper's encoder uses.
 pub(crate) fn status(headers: &Frame) -> Option<u16> {
     assert_eq!(headers.kind, HEADERS);
     let mut block = headers.payload.as_slice();

@@ -1,22 +1,21 @@
-//! What of a client's bytes the parser is to see in another way than they were sent.
+//! Rewrites the tolerated defects of HTTP/1 requests before they reach the parser.
 
 use crate::request::request_target::escaped;
 
-/// One place to repair.
+/// One edit of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repair {
-    /// An empty line before a request goes.
+    /// Drop an empty line before a request.
     EmptyLine,
-    /// Raw bytes in the address of a request, whose header is so long, become escapes.
+    /// Percent-encode the target in a request head of this length.
     Target(usize),
 }
 
-/// All places in some bytes, each with where it ends.
+/// The edits for one read, each with the offset at which its line or head ends.
 #[derive(Debug, Default)]
 pub struct Repairs(Vec<(usize, Repair)>);
 
 impl Repairs {
-    /// Whether there is nothing to do, as mostly.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -29,8 +28,8 @@ impl Repairs {
         self.0.push((end, repair));
     }
 
-    /// Writes the bytes that were held back before, and the good ones of those that these places are
-    /// in, as the parser is to see them.
+    /// Returns the buffered bytes `held` followed by the newly accepted bytes `good`, with the
+    /// repairs applied.
     pub fn write(&self, held: &[u8], good: &[u8]) -> Vec<u8> {
         let bytes = [held, good].concat();
         let (mut out, mut from) = (Vec::with_capacity(bytes.len() + 64), 0);
@@ -62,7 +61,7 @@ impl Repairs {
 mod tests {
     use crate::request::framing::Framing;
 
-    /// What the parser sees of pieces of this length, as the proxy passes them on.
+    /// Returns the parser's input when `bytes` arrive in reads of `piece` bytes.
     fn seen(bytes: &[u8], piece: usize) -> Vec<u8> {
         let (mut framing, mut held, mut out) = (Framing::default(), Vec::new(), Vec::new());
         for fresh in bytes.chunks(piece) {
