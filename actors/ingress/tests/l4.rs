@@ -11,11 +11,11 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay before a datagram is resent.
-const AGAIN: Duration = Duration::from_millis(100);
+const RESEND_DELAY: Duration = Duration::from_millis(100);
 
-struct World {
+struct Fixture {
     l4: L4,
     key: ListenKey,
     port: u16,
@@ -23,27 +23,27 @@ struct World {
     is_replacing: bool,
 }
 
-impl World {
+impl Fixture {
     /// A balancer that listens at 127.0.0.1; back-ends use `port` at other addresses.
-    fn new(protocol: Protocol, options: PortOptions) -> World {
-        World::with(L4::start().expect("a balancer"), protocol, options)
+    fn new(protocol: Protocol, options: PortOptions) -> Fixture {
+        Fixture::with(L4::start().expect("a balancer"), protocol, options)
     }
 
-    fn with(l4: L4, protocol: Protocol, options: PortOptions) -> World {
+    fn with(l4: L4, protocol: Protocol, options: PortOptions) -> Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
         drop(listener);
         let key = ListenKey { kind: ListenKind::Port(protocol), address };
-        let world = World { l4, key, port: key.address.port(), options, is_replacing: false };
-        world.serve(&[]);
-        world.open();
-        world
+        let fixture = Fixture { l4, key, port: key.address.port(), options, is_replacing: false };
+        fixture.serve(&[]);
+        fixture.open();
+        fixture
     }
 
     fn open(&self) {
         let (tell, told) = mpsc::channel();
         self.l4.open(self.key, move |result| tell.send(result).expect("somebody waits"));
-        told.recv_timeout(PATIENCE).expect("an answer").expect("a socket");
+        told.recv_timeout(TIMEOUT).expect("an answer").expect("a socket");
     }
 
     fn serve(&self, backends: &[u8]) {
@@ -83,7 +83,7 @@ impl World {
 
     fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.key.address).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream
     }
 
@@ -114,12 +114,12 @@ impl World {
 
     fn udp(&self, last: u8) -> UdpSocket {
         let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 0, last), self.port)).expect("udp");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         socket
     }
 }
 
-fn said(stream: &mut TcpStream, count: usize) -> Vec<u8> {
+fn read_bytes(stream: &mut TcpStream, count: usize) -> Vec<u8> {
     let mut bytes = vec![0; count];
     stream.read_exact(&mut bytes).expect("an answer");
     bytes
@@ -127,10 +127,10 @@ fn said(stream: &mut TcpStream, count: usize) -> Vec<u8> {
 
 #[test]
 fn bytes_go_both_ways_and_each_direction_ends_by_itself() {
-    let world = World::new(Protocol::Tcp, PortOptions::default());
-    world.echo(2);
-    world.serve(&[2]);
-    let mut stream = world.connect();
+    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
+    fixture.echo(2);
+    fixture.serve(&[2]);
+    let mut stream = fixture.connect();
     let mut writer = stream.try_clone().expect("a clone");
     let sent: Vec<u8> = (0..3_000_000_u32).map(|n| n.to_le_bytes()[1]).collect();
     let expected = [&[2], sent.as_slice(), b"!"].concat();
@@ -142,79 +142,80 @@ fn bytes_go_both_ways_and_each_direction_ends_by_itself() {
     stream.read_to_end(&mut got).expect("all of it");
     writing.join().expect("a writer");
     assert!(got == expected, "{} of {} bytes", got.len(), expected.len());
-    assert_eq!(world.counts().received, 3_000_000);
+    assert_eq!(fixture.counts().received, 3_000_000);
 }
 
 #[test]
 fn a_dead_replica_is_passed_over_and_none_is_a_reset() {
-    let world = World::new(Protocol::Tcp, PortOptions::default());
-    world.echo(3);
+    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
+    fixture.echo(3);
     // The local replica is tried first and refuses the connection.
-    world.serve(&[2, 3]);
-    assert_eq!(said(&mut world.connect(), 1), [3]);
-    world.serve(&[]);
-    let error = world.connect().read(&mut [0]).expect_err("no end of stream");
+    fixture.serve(&[2, 3]);
+    assert_eq!(read_bytes(&mut fixture.connect(), 1), [3]);
+    fixture.serve(&[]);
+    let error = fixture.connect().read(&mut [0]).expect_err("no end of stream");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
-    assert_eq!(world.counts().no_upstream, 1);
+    assert_eq!(fixture.counts().no_upstream, 1);
 }
 
 #[test]
 fn a_connection_is_held_until_the_successor_serves() {
-    let world = World { is_replacing: true, ..World::new(Protocol::Tcp, PortOptions::default()) };
-    world.serve(&[]);
+    let fixture =
+        Fixture { is_replacing: true, ..Fixture::new(Protocol::Tcp, PortOptions::default()) };
+    fixture.serve(&[]);
     // Commands run in order, so the table is in use once this returns.
-    world.open();
-    let mut held = world.connect();
+    fixture.open();
+    let mut held = fixture.connect();
     held.write_all(b"early").expect("room");
-    held.set_read_timeout(Some(AGAIN * 3)).expect("a timeout");
+    held.set_read_timeout(Some(RESEND_DELAY * 3)).expect("a timeout");
     assert_eq!(held.read(&mut [0]).expect_err("silence").kind(), ErrorKind::WouldBlock);
-    held.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    world.echo(3);
-    world.serve(&[3]);
-    assert_eq!(said(&mut held, 6), b"\x03early");
-    assert_eq!(world.counts().no_upstream, 0);
+    held.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    fixture.echo(3);
+    fixture.serve(&[3]);
+    assert_eq!(read_bytes(&mut held, 6), b"\x03early");
+    assert_eq!(fixture.counts().no_upstream, 0);
 }
 
 #[test]
 fn a_connection_beyond_the_limit_is_reset() {
     let options = PortOptions { max_connections: Some(1), ..PortOptions::default() };
-    let world = World::new(Protocol::Tcp, options);
-    world.echo(2);
-    world.serve(&[2]);
-    let mut first = world.connect();
-    said(&mut first, 1);
-    let error = world.connect().read(&mut [0]).expect_err("no end of stream");
+    let fixture = Fixture::new(Protocol::Tcp, options);
+    fixture.echo(2);
+    fixture.serve(&[2]);
+    let mut first = fixture.connect();
+    read_bytes(&mut first, 1);
+    let error = fixture.connect().read(&mut [0]).expect_err("no end of stream");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
-    assert_eq!(world.counts().refused, 1);
+    assert_eq!(fixture.counts().refused, 1);
 }
 
 #[test]
 fn all_ports_together_have_a_limit() {
     let l4 = L4::start_with(1).expect("a balancer");
-    let world = World::with(l4, Protocol::Tcp, PortOptions::default());
-    world.echo(2);
-    world.serve(&[2]);
-    let mut first = world.connect();
-    said(&mut first, 1);
-    let error = world.connect().read(&mut [0]).expect_err("no end of stream");
+    let fixture = Fixture::with(l4, Protocol::Tcp, PortOptions::default());
+    fixture.echo(2);
+    fixture.serve(&[2]);
+    let mut first = fixture.connect();
+    read_bytes(&mut first, 1);
+    let error = fixture.connect().read(&mut [0]).expect_err("no end of stream");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     drop(first);
     let clock = Clock::new();
-    while world.counts().active > 0 {
+    while fixture.counts().active > 0 {
         assert!(clock.mono().0 < 20_000, "it ends");
         thread::yield_now();
     }
-    assert_eq!(said(&mut world.connect(), 1), [2]);
+    assert_eq!(read_bytes(&mut fixture.connect(), 1), [2]);
 }
 
 #[test]
 fn silence_ends_a_connection() {
     let options = PortOptions { idle_timeout: Some(Millis(200)), ..PortOptions::default() };
-    let world = World::new(Protocol::Tcp, options);
-    world.echo(2);
-    world.serve(&[2]);
-    let mut stream = world.connect();
-    said(&mut stream, 1);
+    let fixture = Fixture::new(Protocol::Tcp, options);
+    fixture.echo(2);
+    fixture.serve(&[2]);
+    let mut stream = fixture.connect();
+    read_bytes(&mut stream, 1);
     let error = stream.read(&mut [0]).expect_err("no end of stream");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
 }
@@ -223,47 +224,47 @@ fn silence_ends_a_connection() {
 fn the_replica_is_told_who_its_client_is() {
     for version in [ProxyVersion::V1, ProxyVersion::V2] {
         let options = PortOptions { proxy_protocol: Some(version), ..PortOptions::default() };
-        let world = World::new(Protocol::Tcp, options);
-        world.echo(2);
-        world.serve(&[2]);
-        let mut stream = world.connect();
+        let fixture = Fixture::new(Protocol::Tcp, options);
+        fixture.echo(2);
+        fixture.serve(&[2]);
+        let mut stream = fixture.connect();
         let SocketAddr::V4(me) = stream.local_addr().expect("an address") else { panic!("v4") };
         let expected = match version {
             ProxyVersion::V1 => {
-                let (from, to) = (me.port(), world.port);
+                let (from, to) = (me.port(), fixture.port);
                 format!("PROXY TCP4 127.0.0.1 127.0.0.1 {from} {to}\r\n").into_bytes()
             }
             ProxyVersion::V2 => [
                 b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x7f\0\0\x01\x7f\0\0\x01".as_slice(),
                 &me.port().to_be_bytes(),
-                &world.port.to_be_bytes(),
+                &fixture.port.to_be_bytes(),
             ]
             .concat(),
         };
-        let got = said(&mut stream, 1 + expected.len());
+        let got = read_bytes(&mut stream, 1 + expected.len());
         assert_eq!(got[1..], expected);
     }
 }
 
 /// Publishes the port on all addresses. Also returns its IPv6 address.
-fn on_all_addresses(protocol: Protocol, options: PortOptions) -> (World, SocketAddr) {
-    let mut world = World::new(protocol, options);
-    world.l4.close(world.key);
-    let port = world.port;
-    world.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+fn on_all_addresses(protocol: Protocol, options: PortOptions) -> (Fixture, SocketAddr) {
+    let mut fixture = Fixture::new(protocol, options);
+    fixture.l4.close(fixture.key);
+    let port = fixture.port;
+    fixture.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
     // The wildcard listener occupies its port on every address, so backends use another.
-    world.port = port.checked_sub(1).expect("a port");
-    (world, SocketAddr::from((Ipv6Addr::LOCALHOST, port)))
+    fixture.port = port.checked_sub(1).expect("a port");
+    (fixture, SocketAddr::from((Ipv6Addr::LOCALHOST, port)))
 }
 
 #[test]
 fn a_port_on_all_addresses_takes_ipv6_and_says_so_in_the_header() {
     for version in [ProxyVersion::V1, ProxyVersion::V2] {
         let options = PortOptions { proxy_protocol: Some(version), ..PortOptions::default() };
-        let (world, at) = on_all_addresses(Protocol::Tcp, options);
-        world.echo(2);
-        world.serve(&[2]);
-        world.open();
+        let (fixture, at) = on_all_addresses(Protocol::Tcp, options);
+        fixture.echo(2);
+        fixture.serve(&[2]);
+        fixture.open();
         let mut stream = connect_soon(at);
         let me = stream.local_addr().expect("an address").port();
         let expected = match version {
@@ -277,8 +278,8 @@ fn a_port_on_all_addresses_takes_ipv6_and_says_so_in_the_header() {
             ]
             .concat(),
         };
-        assert_eq!(said(&mut stream, 1 + expected.len())[1..], expected);
-        world.l4.close(world.key);
+        assert_eq!(read_bytes(&mut stream, 1 + expected.len())[1..], expected);
+        fixture.l4.close(fixture.key);
         assert_eq!(stream.read(&mut [0]).expect_err("closed").kind(), ErrorKind::ConnectionReset);
         TcpStream::connect(at).expect_err("closed on IPv6 too");
     }
@@ -289,7 +290,7 @@ fn connect_soon(at: SocketAddr) -> TcpStream {
     let clock = Clock::new();
     loop {
         if let Ok(stream) = TcpStream::connect(at) {
-            stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+            stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
             return stream;
         }
         assert!(clock.mono().0 < 20_000, "nobody answers at {at}");
@@ -298,37 +299,37 @@ fn connect_soon(at: SocketAddr) -> TcpStream {
 }
 
 #[test]
-fn whoever_has_the_port_on_ipv6_does_not_keep_it_from_ipv4() {
-    let (world, at) = on_all_addresses(Protocol::Tcp, PortOptions::default());
+fn a_port_in_use_on_ipv6_still_opens_on_ipv4() {
+    let (fixture, at) = on_all_addresses(Protocol::Tcp, PortOptions::default());
     let other = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None);
     let other = other.expect("a socket");
     other.set_only_v6(true).expect("IPv6 alone");
     other.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port())).into()).expect("bound");
     other.listen(1).expect("listens");
-    world.echo(2);
-    world.serve(&[2]);
-    world.open();
+    fixture.echo(2);
+    fixture.serve(&[2]);
+    fixture.open();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, at.port())).expect("IPv4 is open");
-    assert_eq!(said(&mut stream, 1), [2]);
+    assert_eq!(read_bytes(&mut stream, 1), [2]);
 }
 
 #[test]
 fn datagrams_of_ipv6_clients_come_back_from_the_address_that_was_asked() {
     let options = PortOptions { proxy_protocol: Some(ProxyVersion::V2), ..PortOptions::default() };
-    let (world, at) = on_all_addresses(Protocol::Udp, options);
-    let two = world.udp(2);
-    world.serve(&[2]);
-    world.open();
+    let (fixture, at) = on_all_addresses(Protocol::Udp, options);
+    let two = fixture.udp(2);
+    fixture.serve(&[2]);
+    fixture.open();
     let client = UdpSocket::bind("[::1]:0").expect("udp");
-    client.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    two.set_read_timeout(Some(AGAIN)).expect("a timeout");
+    client.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    two.set_read_timeout(Some(RESEND_DELAY)).expect("a timeout");
     let mut buffer = [0; 100];
-    let heard = (0..PATIENCE.as_millis() / AGAIN.as_millis()).find_map(|_| {
+    let received = (0..TIMEOUT.as_millis() / RESEND_DELAY.as_millis()).find_map(|_| {
         // Refused while the socket is not open yet.
         let _ = client.send_to(b"one", at);
         two.recv_from(&mut buffer).ok()
     });
-    let (length, session) = heard.expect("a datagram");
+    let (length, session) = received.expect("a datagram");
     assert_eq!(buffer[12..16], [0x21, 0x22, 0, 36]);
     assert_eq!(buffer[16..32], Ipv6Addr::LOCALHOST.octets());
     assert_eq!(&buffer[52..length], b"one");
@@ -343,61 +344,61 @@ fn datagrams_of_ipv6_clients_come_back_from_the_address_that_was_asked() {
 
 #[test]
 fn connections_go_on_for_a_while_when_their_replica_or_listener_goes() {
-    let world = World::new(Protocol::Tcp, PortOptions::default());
-    world.echo(2);
-    world.echo(3);
-    world.serve(&[2]);
-    let mut old = world.connect();
-    assert_eq!(said(&mut old, 1), [2]);
-    world.serve(&[3]);
-    let mut new = world.connect();
-    assert_eq!(said(&mut new, 1), [3]);
+    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
+    fixture.echo(2);
+    fixture.echo(3);
+    fixture.serve(&[2]);
+    let mut old = fixture.connect();
+    assert_eq!(read_bytes(&mut old, 1), [2]);
+    fixture.serve(&[3]);
+    let mut new = fixture.connect();
+    assert_eq!(read_bytes(&mut new, 1), [3]);
     let error = old.read(&mut [0]).expect_err("the time is over");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     new.write_all(b"x").expect("room");
-    assert_eq!(said(&mut new, 1), b"x");
-    world.l4.close(world.key);
+    assert_eq!(read_bytes(&mut new, 1), b"x");
+    fixture.l4.close(fixture.key);
     assert_eq!(new.read(&mut [0]).expect_err("closed").kind(), ErrorKind::ConnectionReset);
-    world.open();
-    assert_eq!(said(&mut world.connect(), 1), [3]);
+    fixture.open();
+    assert_eq!(read_bytes(&mut fixture.connect(), 1), [3]);
 }
 
 #[test]
 fn two_hundred_connections_live_through_changes_of_the_table() {
-    let world = World::new(Protocol::Tcp, PortOptions::default());
-    world.echo(2);
-    world.echo(3);
-    world.serve(&[2, 3]);
-    let mut streams: Vec<TcpStream> = (0..200).map(|_| world.connect()).collect();
+    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
+    fixture.echo(2);
+    fixture.echo(3);
+    fixture.serve(&[2, 3]);
+    let mut streams: Vec<TcpStream> = (0..200).map(|_| fixture.connect()).collect();
     for (round, stream) in streams.iter_mut().enumerate() {
         // Remove a replica for less than the drain timeout.
         if round % 50 == 0 {
-            world.serve(&[3]);
-            world.serve(&[3, 2]);
+            fixture.serve(&[3]);
+            fixture.serve(&[3, 2]);
         }
-        said(stream, 1);
+        read_bytes(stream, 1);
         stream.write_all(&[7; 1_000]).expect("room");
-        assert_eq!(said(stream, 1_000), [7; 1_000]);
+        assert_eq!(read_bytes(stream, 1_000), [7; 1_000]);
     }
-    assert_eq!(world.counts().connections, 200);
+    assert_eq!(fixture.counts().connections, 200);
 }
 
 #[test]
 fn datagrams_come_back_from_the_address_that_was_asked_and_move_with_their_replica() {
     let options = PortOptions { proxy_protocol: Some(ProxyVersion::V2), ..PortOptions::default() };
-    let mut world = World::new(Protocol::Udp, options);
+    let mut fixture = Fixture::new(Protocol::Udp, options);
     // Listen on all addresses and move the backends to another port.
-    world.l4.close(world.key);
-    world.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, world.port));
-    world.port = world.port.checked_sub(1).expect("a port");
-    let (two, three) = (world.udp(2), world.udp(3));
-    world.serve(&[2]);
-    world.open();
+    fixture.l4.close(fixture.key);
+    fixture.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, fixture.port));
+    fixture.port = fixture.port.checked_sub(1).expect("a port");
+    let (two, three) = (fixture.udp(2), fixture.udp(3));
+    fixture.serve(&[2]);
+    fixture.open();
     let client = UdpSocket::bind("127.0.0.1:0").expect("udp");
-    client.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let asked = SocketAddr::from(([127, 0, 0, 9], world.key.address.port()));
+    client.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let destination = SocketAddr::from(([127, 0, 0, 9], fixture.key.address.port()));
     let mut buffer = [0; 100];
-    client.send_to(b"one", asked).expect("sent");
+    client.send_to(b"one", destination).expect("sent");
     let (length, session) = two.recv_from(&mut buffer).expect("a datagram");
     assert_eq!(buffer[12..16], [0x21, 0x12, 0, 12]);
     assert_eq!(buffer[20..24], [127, 0, 0, 9]);
@@ -405,30 +406,30 @@ fn datagrams_come_back_from_the_address_that_was_asked_and_move_with_their_repli
     two.send_to(b"back", session).expect("sent");
     // Datagrams from other senders than the replica are dropped.
     three.send_to(b"stranger", session).expect("sent");
-    assert_eq!(client.recv_from(&mut buffer).expect("a reply"), (4, asked));
-    client.send_to(b"two", asked).expect("sent");
+    assert_eq!(client.recv_from(&mut buffer).expect("a reply"), (4, destination));
+    client.send_to(b"two", destination).expect("sent");
     assert_eq!(two.recv_from(&mut buffer).expect("a datagram"), (3, session));
-    world.serve(&[3]);
+    fixture.serve(&[3]);
     // The table is replaced asynchronously, so resend until it applies.
-    three.set_read_timeout(Some(AGAIN)).expect("a timeout");
-    let heard = (0..PATIENCE.as_millis() / AGAIN.as_millis()).find_map(|_| {
-        client.send_to(b"three", asked).expect("sent");
+    three.set_read_timeout(Some(RESEND_DELAY)).expect("a timeout");
+    let received = (0..TIMEOUT.as_millis() / RESEND_DELAY.as_millis()).find_map(|_| {
+        client.send_to(b"three", destination).expect("sent");
         let got = three.recv_from(&mut buffer).ok()?;
         buffer[..got.0].ends_with(b"three").then_some(got)
     });
-    let (_, session) = heard.expect("a datagram");
+    let (_, session) = received.expect("a datagram");
     three.send_to(b"here", session).expect("sent");
     let (length, from) = client.recv_from(&mut buffer).expect("a reply");
-    assert_eq!((&buffer[..length], from), (b"here".as_slice(), asked));
-    assert_eq!(world.counts().connections, 2);
+    assert_eq!((&buffer[..length], from), (b"here".as_slice(), destination));
+    assert_eq!(fixture.counts().connections, 2);
 }
 
 /// Creates `count` clients that each send `datagrams` datagrams through the balancer to `two`.
-fn senders(world: &World, two: &UdpSocket, count: usize, datagrams: usize) -> Vec<UdpSocket> {
+fn senders(fixture: &Fixture, two: &UdpSocket, count: usize, datagrams: usize) -> Vec<UdpSocket> {
     let client = |_| {
         let client = UdpSocket::bind("127.0.0.1:0").expect("udp");
         for _ in 0..datagrams {
-            client.send_to(b"x", world.key.address).expect("sent");
+            client.send_to(b"x", fixture.key.address).expect("sent");
             two.recv_from(&mut [0; 10]).expect("a datagram");
         }
         client
@@ -438,50 +439,50 @@ fn senders(world: &World, two: &UdpSocket, count: usize, datagrams: usize) -> Ve
 
 #[test]
 fn one_source_has_at_most_1024_sessions_that_go_on() {
-    let mut world = World::new(Protocol::Udp, PortOptions::default());
-    world.port = world.port.checked_sub(1).expect("a port");
-    let two = world.udp(2);
-    world.serve(&[2]);
-    let _clients = senders(&world, &two, 1_024, 2);
+    let mut fixture = Fixture::new(Protocol::Udp, PortOptions::default());
+    fixture.port = fixture.port.checked_sub(1).expect("a port");
+    let two = fixture.udp(2);
+    fixture.serve(&[2]);
+    let _clients = senders(&fixture, &two, 1_024, 2);
     let late = UdpSocket::bind("127.0.0.1:0").expect("udp");
-    late.send_to(b"x", world.key.address).expect("sent");
+    late.send_to(b"x", fixture.key.address).expect("sent");
     two.set_read_timeout(Some(Duration::from_millis(500))).expect("a timeout");
     two.recv_from(&mut [0; 10]).expect_err("nothing for the last one");
-    assert_eq!(world.counts().refused, 1);
+    assert_eq!(fixture.counts().refused, 1);
 }
 
 #[test]
-fn a_source_that_asks_one_question_after_the_other_is_never_refused() {
-    let mut world = World::new(Protocol::Udp, PortOptions::default());
-    world.port = world.port.checked_sub(1).expect("a port");
-    let two = world.udp(2);
-    world.serve(&[2]);
-    let _one_that_goes_on = senders(&world, &two, 1, 2);
-    let _clients = senders(&world, &two, 1_500, 1);
-    let counts = world.counts();
+fn single_datagram_sessions_are_never_rejected() {
+    let mut fixture = Fixture::new(Protocol::Udp, PortOptions::default());
+    fixture.port = fixture.port.checked_sub(1).expect("a port");
+    let two = fixture.udp(2);
+    fixture.serve(&[2]);
+    let _one_that_goes_on = senders(&fixture, &two, 1, 2);
+    let _clients = senders(&fixture, &two, 1_500, 1);
+    let counts = fixture.counts();
     assert_eq!((counts.refused, counts.active), (0, 1_024));
 }
 
 #[test]
 fn a_stop_waits_for_connections_and_takes_no_new_ones() {
-    let world = World::new(Protocol::Tcp, PortOptions::default());
-    world.echo(2);
-    world.serve_and_drain(&[2], Millis::secs(600));
-    let mut stream = world.connect();
-    assert_eq!(said(&mut stream, 1), [2]);
-    let l4 = world.l4.clone();
+    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
+    fixture.echo(2);
+    fixture.serve_and_drain(&[2], Millis::secs(600));
+    let mut stream = fixture.connect();
+    assert_eq!(read_bytes(&mut stream, 1), [2]);
+    let l4 = fixture.l4.clone();
     let stopping = thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(l4.stop(Duration::from_secs(3_600)));
     });
     let clock = Clock::new();
     let began = clock.mono();
-    let is_late = || clock.mono().since(began) > PATIENCE;
-    while TcpStream::connect(world.key.address).is_ok() {
+    let is_late = || clock.mono().since(began) > TIMEOUT;
+    while TcpStream::connect(fixture.key.address).is_ok() {
         assert!(!is_late(), "it is closed");
     }
     stream.write_all(b"on").expect("it goes on");
-    assert_eq!(said(&mut stream, 2), b"on");
+    assert_eq!(read_bytes(&mut stream, 2), b"on");
     assert!(!stopping.is_finished());
     drop(stream);
     while !stopping.is_finished() {

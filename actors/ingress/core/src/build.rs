@@ -3,10 +3,10 @@
 //! Equal values keep their `Arc`, so tables can be compared by pointer. The cost of a replica
 //! change grows with the services of its deployment, not with the routes of the cluster.
 
-use crate::endpoints::{Extra, service_of};
+use crate::custom_certificates::{CustomCertificates, custom_certificate};
+use crate::endpoints::{LocalView, service_of};
 use crate::listeners::{ListenKey, ListenKind};
-use crate::pem::{OwnCertificates, own_certificate};
-use crate::request::comparable;
+use crate::request::canonical_route_path;
 use crate::table::{PortTarget, Route, ServedCertificate, Service, Site, Table, TicketSecret};
 use jaco_model::spec::{DeploymentSpec, PortMode, RouteOptions, TlsMode};
 use jaco_model::{DeploymentName, ServiceName};
@@ -16,21 +16,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-const TICKETS: &str = "jaco 2026 secret of TLS session tickets";
+const TICKET_KEY_CONTEXT: &str = "jaco 2026 secret of TLS session tickets";
 
 impl Table {
     /// Builds the table for `state`, sharing unchanged values with `before`.
-    pub(crate) fn build(state: &State, extra: &Extra, before: &Table) -> Table {
-        let mut certificates = Certificates {
+    pub(crate) fn build(state: &State, local: &LocalView, before: &Table) -> Table {
+        let mut certificates = CertificateSelector {
             wildcards: Wildcards::of(state),
-            before: &before.own_certificates,
-            own: OwnCertificates::new(),
+            before: &before.custom_certificates,
+            own: CustomCertificates::new(),
         };
-        let ports = ports(state, before);
+        let ports = build_ports(state, before);
         let fallbacks = ports.iter().filter_map(|(key, port)| Site::of_fallback(*key, port));
-        let fallbacks = fallbacks.map(|site| reuse(before.sites.get(&site.domain), site));
+        let fallbacks = fallbacks.map(|vhost| reuse(before.sites.get(&vhost.domain), vhost));
         let mut table = Table {
-            sites: fallbacks.chain(sites(state, before, &mut certificates)).collect(),
+            sites: fallbacks.chain(build_virtual_hosts(state, before, &mut certificates)).collect(),
             ports,
             tokens: state
                 .challenge_tokens
@@ -41,18 +41,18 @@ impl Table {
                 .collect(),
             services: BTreeMap::new(),
             ticket_secret: ticket_secret(state),
-            own_certificates: certificates.own,
+            custom_certificates: certificates.own,
         };
-        let routed = table.sites.iter().flat_map(|site| &site.routes);
-        let mut led_to: BTreeSet<(DeploymentName, ServiceName)> = routed
+        let routed = table.sites.iter().flat_map(|vhost| &vhost.routes);
+        let mut targeted: BTreeSet<(DeploymentName, ServiceName)> = routed
             .filter_map(|route| {
                 let target = route.spec.target.as_ref()?;
                 Some((route.deployment.clone(), target.service.clone()))
             })
             .collect();
-        led_to.extend(table.ports.values().map(|p| (p.deployment.clone(), p.service.clone())));
-        for key in led_to {
-            if let Some(service) = fresh(state, extra, before, &key) {
+        targeted.extend(table.ports.values().map(|p| (p.deployment.clone(), p.service.clone())));
+        for key in targeted {
+            if let Some(service) = build_service(state, local, before, &key) {
                 table.services.insert(key, service);
             }
         }
@@ -63,13 +63,13 @@ impl Table {
     pub(crate) fn refreshed(
         &self,
         state: &State,
-        extra: &Extra,
+        local: &LocalView,
         touched: &BTreeSet<DeploymentName>,
     ) -> Table {
         let mut table = self.clone();
         for (key, service) in &mut table.services {
             if touched.contains(&key.0)
-                && let Some(now) = fresh(state, extra, self, key)
+                && let Some(now) = build_service(state, local, self, key)
             {
                 *service = now;
             }
@@ -82,8 +82,8 @@ impl Table {
         let mut sites = self.sites.iter().zip(&other.sites);
         self.sites.len() == other.sites.len()
             && sites.all(|(one, other)| Arc::ptr_eq(one, other))
-            && same(&self.services, &other.services)
-            && same(&self.ports, &other.ports)
+            && maps_ptr_eq(&self.services, &other.services)
+            && maps_ptr_eq(&self.ports, &other.ports)
             && self.tokens == other.tokens
             && self.ticket_secret == other.ticket_secret
     }
@@ -92,10 +92,10 @@ impl Table {
 /// Derives the session ticket secret from the key of the cluster CA, which only nodes have.
 pub(crate) fn ticket_secret(state: &State) -> Option<TicketSecret> {
     let trust = state.cluster.as_ref()?.trust.as_ref()?;
-    Some(TicketSecret(blake3::derive_key(TICKETS, trust.key.as_bytes())))
+    Some(TicketSecret(blake3::derive_key(TICKET_KEY_CONTEXT, trust.key.as_bytes())))
 }
 
-fn same<K: Eq, V>(one: &BTreeMap<K, Arc<V>>, other: &BTreeMap<K, Arc<V>>) -> bool {
+fn maps_ptr_eq<K: Eq, V>(one: &BTreeMap<K, Arc<V>>, other: &BTreeMap<K, Arc<V>>) -> bool {
     let mut pairs = one.iter().zip(other);
     one.len() == other.len() && pairs.all(|(a, b)| Arc::ptr_eq(a.1, b.1) && a.0 == b.0)
 }
@@ -105,43 +105,47 @@ fn reuse<V: PartialEq>(before: Option<&Arc<V>>, now: V) -> Arc<V> {
     before.filter(|before| ***before == now).map_or_else(|| Arc::new(now), Arc::clone)
 }
 
-fn fresh(
+fn build_service(
     state: &State,
-    extra: &Extra,
+    local: &LocalView,
     before: &Table,
     key: &(DeploymentName, ServiceName),
 ) -> Option<Arc<Service>> {
     let spec = &state.current(&key.0)?.spec;
-    let now = service_of(state, extra, spec, spec.services.get(&key.1)?);
+    let now = service_of(state, local, spec, spec.services.get(&key.1)?);
     Some(reuse(before.services.get(key), now))
 }
 
-fn sites(state: &State, before: &Table, certificates: &mut Certificates<'_>) -> Vec<Arc<Site>> {
+fn build_virtual_hosts(
+    state: &State,
+    before: &Table,
+    certificates: &mut CertificateSelector<'_>,
+) -> Vec<Arc<Site>> {
     let mut by_domain: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
         for route in &spec.routes {
             by_domain.entry(&route.domain).or_default().push((spec, route));
         }
     }
-    let mut options = Options::default();
-    let site = |(domain, routes): (&str, Vec<_>)| {
+    let mut options = OptionsInterner::default();
+    let vhost = |(domain, routes): (&str, Vec<_>)| {
         let before = before.sites.get(domain);
-        let mut now = site_of(domain, &routes, before.map(AsRef::as_ref), &mut options)?;
+        let mut now = build_virtual_host(domain, &routes, before.map(AsRef::as_ref), &mut options)?;
         let (owner, first) = owner_of(&routes)?;
-        let kept = before.and_then(|site| site.certificate.as_ref());
-        now.certificate = certificates.of(state, domain, owner, &first.tls, kept);
+        let previous = before.and_then(|vhost| vhost.certificate.as_ref());
+        now.certificate = certificates.select(state, domain, owner, &first.tls, previous);
         Some(reuse(before, now))
     };
-    by_domain.into_iter().filter_map(site).collect()
+    by_domain.into_iter().filter_map(vhost).collect()
 }
 
 /// Builds a virtual host, without its certificate, from the routes of the domain's owner and of the
 /// deployments in `shared_with`.
-fn site_of(
+fn build_virtual_host(
     domain: &str,
     routes: &[RouteOf<'_>],
     before: Option<&Site>,
-    options: &mut Options,
+    options: &mut OptionsInterner,
 ) -> Option<Site> {
     let (owner, first) = owner_of(routes)?;
     let may_add = |name: &DeploymentName| {
@@ -154,18 +158,18 @@ fn site_of(
     let (own, others): (Vec<_>, Vec<_>) = routes.iter().partition(|(s, _)| s.name == owner.name);
     // The first route of a path wins, so the owner's routes go first.
     for (spec, route) in own.into_iter().chain(others) {
-        let path = comparable(&route.path);
+        let path = canonical_route_path(&route.path);
         if served.contains_key(&path) || !may_add(&spec.name) {
             continue;
         }
-        let kept = before.and_then(|site| site.routes.get(&path));
-        let route_now = match kept.filter(|kept| kept.is_of(&spec.name, route)) {
-            Some(kept) => {
-                options.note(&kept.spec.options);
-                kept.clone()
+        let previous = before.and_then(|vhost| vhost.routes.get(&path));
+        let route_now = match previous.filter(|previous| previous.matches_spec(&spec.name, route)) {
+            Some(previous) => {
+                options.insert(&previous.spec.options);
+                previous.clone()
             }
             None => {
-                let options = options.shared(&route.options);
+                let options = options.intern(&route.options);
                 Arc::new(Route::new(spec.name.clone(), route, options))
             }
         };
@@ -182,70 +186,70 @@ fn site_of(
 
 /// Interns route options, so that routes with equal options share one allocation.
 #[derive(Debug, Default)]
-struct Options(VecDeque<Arc<RouteOptions>>);
+struct OptionsInterner(VecDeque<Arc<RouteOptions>>);
 
 /// Capacity of the interner. The oldest entry is evicted first.
-const OPTIONS: usize = 8;
+const INTERNED_OPTIONS: usize = 8;
 
-impl Options {
-    /// Makes `met` available for sharing.
-    fn note(&mut self, met: &Arc<RouteOptions>) {
-        if self.0.iter().any(|known| Arc::ptr_eq(known, met)) {
+impl OptionsInterner {
+    /// Makes `options` available for sharing.
+    fn insert(&mut self, options: &Arc<RouteOptions>) {
+        if self.0.iter().any(|known| Arc::ptr_eq(known, options)) {
             return;
         }
-        self.0.truncate(OPTIONS - 1);
-        self.0.push_front(met.clone());
+        self.0.truncate(INTERNED_OPTIONS - 1);
+        self.0.push_front(options.clone());
     }
 
     /// Returns an interned value equal to `wanted`, adding one if needed.
-    fn shared(&mut self, wanted: &RouteOptions) -> Arc<RouteOptions> {
+    fn intern(&mut self, wanted: &RouteOptions) -> Arc<RouteOptions> {
         let known = self.0.iter().find(|known| ***known == *wanted);
         let shared = known.map_or_else(|| Arc::new(wanted.clone()), Arc::clone);
-        self.note(&shared);
+        self.insert(&shared);
         shared
     }
 }
 
 /// Selects the certificate of each virtual host: custom, wildcard or issued by ACME.
-struct Certificates<'s> {
+struct CertificateSelector<'s> {
     wildcards: Wildcards<'s>,
-    before: &'s OwnCertificates,
-    own: OwnCertificates,
+    before: &'s CustomCertificates,
+    own: CustomCertificates,
 }
 
-impl Certificates<'_> {
-    /// Returns the certificate to serve, reusing `kept` if it is unchanged.
-    fn of(
+impl CertificateSelector<'_> {
+    /// Returns the certificate to serve, reusing `previous` if it is unchanged.
+    fn select(
         &mut self,
         state: &State,
         domain: &str,
         owner: &DeploymentSpec,
         tls: &TlsMode,
-        kept: Option<&Arc<ServedCertificate>>,
+        previous: Option<&Arc<ServedCertificate>>,
     ) -> Option<Arc<ServedCertificate>> {
         match tls {
             TlsMode::Own(secret) => {
-                own_certificate(self.before, &mut self.own, owner.secrets.get(secret)?)
+                custom_certificate(self.before, &mut self.own, owner.secrets.get(secret)?)
             }
             TlsMode::Auto => {
                 let wildcard = self.wildcards.serving(state, domain, &owner.name).cloned();
                 if let Some(Wildcard { domain, owner, tls, .. }) = &wildcard
                     && matches!(tls, TlsMode::Own(_))
                 {
-                    return self.of(state, domain, owner, tls, kept);
+                    return self.select(state, domain, owner, tls, previous);
                 }
                 let from = wildcard.map_or(domain, |wildcard| wildcard.domain);
                 let issued = state.certificates.get(from)?.issued.as_ref()?;
                 let chain_pem = issued.chain.clone();
                 let key_pem = issued.key.reveal().to_owned();
-                Some(reuse(kept, ServedCertificate { chain_pem, key_pem }))
+                Some(reuse(previous, ServedCertificate { chain_pem, key_pem }))
             }
             TlsMode::Off => None,
         }
     }
 }
 
-fn ports(state: &State, before: &Table) -> BTreeMap<ListenKey, Arc<PortTarget>> {
+fn build_ports(state: &State, before: &Table) -> BTreeMap<ListenKey, Arc<PortTarget>> {
     let mut ports: BTreeMap<ListenKey, Arc<PortTarget>> = BTreeMap::new();
     for spec in routed_specs(state) {
         for service in spec.services.values() {
@@ -279,20 +283,20 @@ mod tests {
     #[test]
     fn routes_share_equal_options_also_with_those_that_are_kept() {
         let with = |limit| RouteOptions { body_limit: limit, ..RouteOptions::default() };
-        let kept = Arc::new(with(Some(1)));
-        let mut options = Options::default();
-        options.note(&kept);
-        assert!(Arc::ptr_eq(&options.shared(&with(Some(1))), &kept));
-        let plain = options.shared(&with(None));
-        for limit in 1..OPTIONS as u64 {
-            assert_eq!(options.shared(&with(Some(limit))).body_limit, Some(limit));
-            assert!(Arc::ptr_eq(&options.shared(&with(None)), &plain), "{limit}");
+        let previous = Arc::new(with(Some(1)));
+        let mut options = OptionsInterner::default();
+        options.insert(&previous);
+        assert!(Arc::ptr_eq(&options.intern(&with(Some(1))), &previous));
+        let plain = options.intern(&with(None));
+        for limit in 1..INTERNED_OPTIONS as u64 {
+            assert_eq!(options.intern(&with(Some(limit))).body_limit, Some(limit));
+            assert!(Arc::ptr_eq(&options.intern(&with(None)), &plain), "{limit}");
         }
-        for limit in 0..OPTIONS as u64 {
-            options.shared(&with(Some(100 + limit)));
+        for limit in 0..INTERNED_OPTIONS as u64 {
+            options.intern(&with(Some(100 + limit)));
         }
-        assert_eq!(options.0.len(), OPTIONS);
-        assert!(!Arc::ptr_eq(&options.shared(&with(None)), &plain), "forgotten for others");
+        assert_eq!(options.0.len(), INTERNED_OPTIONS);
+        assert!(!Arc::ptr_eq(&options.intern(&with(None)), &plain), "forgotten for others");
     }
 
     #[test]
@@ -320,8 +324,10 @@ mod tests {
         for written in ["/k%c3%a4se", "/k\u{e4}se", "/%6b%C3%A4se"] {
             let guest = spec("b", written, &[]);
             let routes = [&owner, &guest].map(|spec| (spec, &spec.routes[0]));
-            let site = site_of("a.test", &routes, None, &mut Options::default()).expect("a site");
-            let owners: Vec<&str> = site.routes.iter().map(|r| r.deployment.as_str()).collect();
+            let vhost =
+                build_virtual_host("a.test", &routes, None, &mut OptionsInterner::default())
+                    .expect("a site");
+            let owners: Vec<&str> = vhost.routes.iter().map(|r| r.deployment.as_str()).collect();
             assert_eq!(owners, ["a"], "{written}");
         }
     }

@@ -3,7 +3,7 @@
 //! Covered by the tests below and in `listeners.rs`, and by `tests/acme/wildcard.rs`.
 
 use crate::effect::Effect;
-use crate::endpoints::Extra;
+use crate::endpoints::LocalView;
 use crate::input::Input;
 use crate::listeners::{Listeners, Settings};
 use crate::table::Table;
@@ -20,11 +20,11 @@ use std::sync::Arc;
 pub struct IngressCore {
     settings: Settings,
     state: Arc<State>,
-    extra: Extra,
+    local: LocalView,
     /// The table last sent to the driver.
     table: Arc<Table>,
     listeners: Listeners,
-    has_begun: bool,
+    has_state: bool,
     ops: OpIds,
     now: Mono,
 }
@@ -36,10 +36,10 @@ impl IngressCore {
         IngressCore {
             settings,
             state: Arc::new(State::default()),
-            extra: Extra { me, suspects: BTreeSet::new(), seated: BTreeMap::new() },
+            local: LocalView { me, suspects: BTreeSet::new(), local_addresses: BTreeMap::new() },
             table: Arc::new(Table::default()),
             listeners: Listeners::default(),
-            has_begun: false,
+            has_state: false,
             ops: OpIds::default(),
             now: Mono::default(),
         }
@@ -50,61 +50,61 @@ impl IngressCore {
         &self.table
     }
 
-    fn take(&mut self, input: Input) -> Vec<Effect> {
+    fn handle_input(&mut self, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {
                 let before = std::mem::replace(&mut self.state, state);
                 let touched = touched_deployments(&before, &self.state);
-                let mut effects = match touched.filter(|_| self.has_begun) {
+                let mut effects = match touched.filter(|_| self.has_state) {
                     Some(touched) => self.refresh(&touched),
                     None => self.rebuild(),
                 };
-                self.has_begun = true;
-                effects.extend(self.want());
+                self.has_state = true;
+                effects.extend(self.sync_listeners());
                 effects
             }
             Input::Suspects(suspects) => {
-                self.extra.suspects = suspects;
+                self.local.suspects = suspects;
                 self.rebuild()
             }
-            Input::Seated(seated) => {
-                let touched = self.deployments_seated(&seated);
-                self.extra.seated = seated;
+            Input::Seated(local_addresses) => {
+                let touched = self.deployments_with_new_addresses(&local_addresses);
+                self.local.local_addresses = local_addresses;
                 self.refresh(&touched)
             }
             Input::Listening { op, result } => {
-                self.listeners.heard(self.now, op, result, self.settings.retry);
+                self.listeners.on_result(self.now, op, result, self.settings.retry);
                 Vec::new()
             }
         }
     }
 
     /// Returns the deployments with a local container whose addresses changed.
-    fn deployments_seated(
+    fn deployments_with_new_addresses(
         &self,
-        seated: &BTreeMap<InstanceId, BTreeMap<String, String>>,
+        local_addresses: &BTreeMap<InstanceId, BTreeMap<String, String>>,
     ) -> BTreeSet<DeploymentName> {
-        let ids = seated.keys().chain(self.extra.seated.keys());
-        let moved = ids.filter(|id| seated.get(id) != self.extra.seated.get(id));
+        let ids = local_addresses.keys().chain(self.local.local_addresses.keys());
+        let moved = ids.filter(|id| local_addresses.get(id) != self.local.local_addresses.get(id));
         let owner = |id| self.state.instances.get(id).map(|instance| instance.deployment.clone());
         moved.filter_map(owner).collect()
     }
 
     fn rebuild(&mut self) -> Vec<Effect> {
-        let table = Table::build(&self.state, &self.extra, &self.table);
-        self.serve(table)
+        let table = Table::build(&self.state, &self.local, &self.table);
+        self.publish(table)
     }
 
     fn refresh(&mut self, touched: &BTreeSet<DeploymentName>) -> Vec<Effect> {
         if touched.is_empty() {
             return Vec::new();
         }
-        let table = self.table.refreshed(&self.state, &self.extra, touched);
-        self.serve(table)
+        let table = self.table.refreshed(&self.state, &self.local, touched);
+        self.publish(table)
     }
 
     /// Publishes `table` unless it equals the current table.
-    fn serve(&mut self, table: Table) -> Vec<Effect> {
+    fn publish(&mut self, table: Table) -> Vec<Effect> {
         if table.is_same(&self.table) {
             return Vec::new();
         }
@@ -112,11 +112,11 @@ impl IngressCore {
         vec![Effect::Serve(Arc::clone(&self.table))]
     }
 
-    fn want(&mut self) -> Vec<Effect> {
+    fn sync_listeners(&mut self) -> Vec<Effect> {
         // Published ports 80 and 443 are served through the proxy's own sockets.
         let ports = self.table.ports.keys().copied().filter(|key| !key.is_fallback());
         let wanted = self.settings.fixed().chain(ports).collect();
-        self.listeners.want(self.now, &wanted)
+        self.listeners.set_wanted(self.now, &wanted)
     }
 }
 
@@ -126,8 +126,8 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.revisions.ptr_eq(&now.revisions)
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
-        && are_alive_alike(before, now)
-        && trust_of(before) == trust_of(now);
+        && have_same_node_status(before, now)
+        && cluster_ca(before) == cluster_ca(now);
     if !is_same {
         return None;
     }
@@ -142,13 +142,13 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
     Some(touched)
 }
 
-fn trust_of(state: &State) -> Option<&Trust> {
+fn cluster_ca(state: &State) -> Option<&Trust> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
 /// Returns true if both states have the same nodes with the same status. Other node fields change
 /// often and do not affect routing.
-fn are_alive_alike(before: &State, now: &State) -> bool {
+fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
         || (before.nodes.len() == now.nodes.len()
@@ -161,15 +161,15 @@ impl Core for IngressCore {
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.now = now.mono;
-        let mut effects = self.take(input);
-        effects.extend(self.listeners.order_due(self.now, &mut self.ops));
-        effects.extend(self.listeners.news());
+        let mut effects = self.handle_input(input);
+        effects.extend(self.listeners.open_due(self.now, &mut self.ops));
+        effects.extend(self.listeners.report_changes());
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
         self.now = now.mono;
-        self.listeners.order_due(self.now, &mut self.ops)
+        self.listeners.open_due(self.now, &mut self.ops)
     }
 
     fn deadline(&self) -> Option<Mono> {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn all_who_have_the_roots_key_have_one_secret_for_tickets() {
+    fn nodes_with_the_same_ca_key_share_the_ticket_secret() {
         let secrets = |inputs: Vec<Input>| -> Vec<Option<TicketSecret>> {
             let me = NodeId::new("n1");
             let retry = std::time::Duration::from_secs(5);
@@ -228,6 +228,6 @@ mod tests {
         assert_eq!(secrets(vec![state(9, Some("k"))]), one, "at another node too");
         let other = secrets(vec![state(1, Some("k")), state(2, Some("other"))]);
         assert!(other.len() == 2 && other[0] == one[0] && other[1] != one[0], "{other:?}");
-        assert_eq!(format!("{:?}", one[0]), "Some((secret of tickets))");
+        assert_eq!(format!("{:?}", one[0]), "Some((ticket secret))");
     }
 }

@@ -18,9 +18,7 @@ pub enum Effect {
         key: ListenKey,
     },
     /// Close a listening socket. Accepted connections may finish.
-    Unlisten {
-        key: ListenKey,
-    },
+    Unlisten { key: ListenKey },
     /// Report all sockets whose last bind failed. Emitted once at startup and on every change. The
     /// core keeps retrying them.
     //~ ReportListenErrors

@@ -10,18 +10,18 @@ use std::net::Ipv4Addr;
 
 /// Node-local information that is not in the replicated state.
 #[derive(Debug)]
-pub(crate) struct Extra {
+pub(crate) struct LocalView {
     pub(crate) me: NodeId,
     /// Nodes that liveness suspects to be down.
     pub(crate) suspects: BTreeSet<NodeId>,
     /// Addresses of this node's containers by network key, before they are reported.
-    pub(crate) seated: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    pub(crate) local_addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
 /// Computes the current endpoints and replica count of a service.
 pub(crate) fn service_of(
     state: &State,
-    extra: &Extra,
+    local: &LocalView,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
 ) -> Service {
@@ -33,7 +33,7 @@ pub(crate) fn service_of(
         for instance in state.instances_of(&replica.id) {
             if instance.desired == Desired::Run {
                 meant_to_run = meant_to_run.saturating_add(1);
-                endpoints.extend(endpoint_of(state, extra, instance));
+                endpoints.extend(endpoint_of(state, local, instance));
             }
         }
     }
@@ -64,16 +64,16 @@ fn is_being_replaced(state: &State, replica: &Replica) -> bool {
 }
 
 /// Returns the endpoint of an instance that is ready and whose node is up.
-fn endpoint_of(state: &State, extra: &Extra, instance: &Instance) -> Option<Endpoint> {
-    let is_local = instance.node == extra.me;
+fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<Endpoint> {
+    let is_local = instance.node == local.me;
     // Local replicas stay reachable even if the cluster considers this node down.
-    let is_up = is_local || is_alive(state, &instance.node, &extra.suspects);
+    let is_up = is_local || is_alive(state, &instance.node, &local.suspects);
     if !is_up || !instance.status.state.is_ready() {
         return None;
     }
     Some(Endpoint {
         instance: instance.id.clone(),
-        address: address_of(state, extra, instance)?,
+        address: address_of(state, local, instance)?,
         node: instance.node.clone(),
         is_local,
         ready_since: instance.status.since,
@@ -87,18 +87,18 @@ fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
 
 /// Returns the container's address in the first network of its service in which it has one. With
 /// `network_mode: service:x`, this is the address of the container that owns the namespace.
-fn address_of(state: &State, extra: &Extra, instance: &Instance) -> Option<Ipv4Addr> {
+fn address_of(state: &State, local: &LocalView, instance: &Instance) -> Option<Ipv4Addr> {
     let (spec, service) = state.specs_of(instance)?;
-    let (seat, holder) = match &service.container.network_mode {
+    let (owner_spec, owner) = match &service.container.network_mode {
         NetworkMode::Service(name) => (spec.services.get(name)?, state.host_of(instance, name)?),
         _ => (service, instance),
     };
-    let scopes = spec.scopes_of(seat);
-    let seated = extra.seated.get(&holder.id).filter(|_| holder.node == extra.me);
-    let known = seated.into_iter().flatten().chain(&holder.status.addresses);
-    let place = |scope: &Scope| scopes.iter().position(|own| own == scope);
+    let scopes = spec.scopes_of(owner_spec);
+    let local_addresses = local.local_addresses.get(&owner.id).filter(|_| owner.node == local.me);
+    let known = local_addresses.into_iter().flatten().chain(&owner.status.addresses);
+    let rank = |scope: &Scope| scopes.iter().position(|own| own == scope);
     known
-        .filter_map(|(key, address)| Some((place(&spec.scope_of(key))?, address.parse().ok()?)))
-        .min_by_key(|(place, _)| *place)
+        .filter_map(|(key, address)| Some((rank(&spec.scope_of(key))?, address.parse().ok()?)))
+        .min_by_key(|(rank, _)| *rank)
         .map(|(_, address)| address)
 }

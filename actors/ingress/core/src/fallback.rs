@@ -16,7 +16,7 @@ const TCP: ListenKind = ListenKind::Port(Protocol::Tcp);
 impl Table {
     /// Returns the fallback virtual host for plain HTTP requests to the address `local`.
     pub fn http_fallback(&self, local: IpAddr) -> Option<&Arc<Site>> {
-        self.sites.get(&site_name(self.published(local, PortSpec::HTTP)?))
+        self.sites.get(&vhost_name(self.published(local, PortSpec::HTTP)?))
     }
 
     /// Returns the fallback port for TLS connections to the address `local`.
@@ -56,7 +56,7 @@ impl Site {
             verify: false,
         };
         let spec = Terms {
-            domain: site_name(key),
+            domain: vhost_name(key),
             path: String::new(),
             target: Some(target),
             tls: TlsMode::Off,
@@ -64,7 +64,7 @@ impl Site {
         };
         let route = Arc::new(Route { deployment: port.deployment.clone(), spec });
         Some(Site {
-            domain: site_name(key),
+            domain: vhost_name(key),
             owner: port.deployment.clone(),
             tls: TlsMode::Off,
             certificate: None,
@@ -73,6 +73,6 @@ impl Site {
     }
 }
 
-fn site_name(key: ListenKey) -> String {
+fn vhost_name(key: ListenKey) -> String {
     format!("*@{}", key.address)
 }

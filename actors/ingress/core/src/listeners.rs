@@ -84,7 +84,7 @@ impl Settings {
 pub(crate) struct Listeners {
     by_key: BTreeMap<ListenKey, Listener>,
     /// The errors last reported.
-    shown: Option<BTreeMap<ListenKey, SocketFault>>,
+    reported: Option<BTreeMap<ListenKey, SocketFault>>,
 }
 
 #[derive(Debug)]
@@ -96,14 +96,14 @@ struct Listener {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Phase {
-    Ordered(OpId),
+    Opening(OpId),
     Waiting { until: Mono },
     Open,
 }
 
 impl Listeners {
     /// Replaces the set of wanted sockets. Returns the effects that close the others.
-    pub(crate) fn want(&mut self, now: Mono, wanted: &BTreeSet<ListenKey>) -> Vec<Effect> {
+    pub(crate) fn set_wanted(&mut self, now: Mono, wanted: &BTreeSet<ListenKey>) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.by_key.retain(|key, _| {
             let stays = wanted.contains(key);
@@ -120,7 +120,7 @@ impl Listeners {
     }
 
     /// Records the result of a `Listen` operation.
-    pub(crate) fn heard(
+    pub(crate) fn on_result(
         &mut self,
         now: Mono,
         op: OpId,
@@ -129,7 +129,7 @@ impl Listeners {
     ) {
         // Results also arrive for sockets that were removed in the meantime.
         let mut all = self.by_key.values_mut();
-        let Some(listener) = all.find(|own| own.phase == Phase::Ordered(op)) else { return };
+        let Some(listener) = all.find(|own| own.phase == Phase::Opening(op)) else { return };
         listener.fault = result.err();
         listener.phase = match listener.fault {
             None => Phase::Open,
@@ -138,12 +138,12 @@ impl Listeners {
     }
 
     /// Starts a `Listen` operation for each socket that is due.
-    pub(crate) fn order_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
+    pub(crate) fn open_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
         let mut effects = Vec::new();
         for (key, listener) in &mut self.by_key {
             if matches!(listener.phase, Phase::Waiting { until } if until <= now) {
                 let op = ops.next_id();
-                listener.phase = Phase::Ordered(op);
+                listener.phase = Phase::Opening(op);
                 effects.push(Effect::Listen { op, key: *key });
             }
         }
@@ -154,20 +154,20 @@ impl Listeners {
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let due = |listener: &Listener| match listener.phase {
             Phase::Waiting { until } => Some(until),
-            Phase::Ordered(_) | Phase::Open => None,
+            Phase::Opening(_) | Phase::Open => None,
         };
         self.by_key.values().filter_map(due).min()
     }
 
     /// Returns a report of the bind errors if they changed since the last report.
-    pub(crate) fn news(&mut self) -> Option<Effect> {
+    pub(crate) fn report_changes(&mut self) -> Option<Effect> {
         let closed = self.by_key.iter();
         let closed: BTreeMap<_, _> =
             closed.filter_map(|(key, one)| Some((*key, one.fault.clone()?))).collect();
-        if self.shown.as_ref() == Some(&closed) {
+        if self.reported.as_ref() == Some(&closed) {
             return None;
         }
-        self.shown = Some(closed.clone());
+        self.reported = Some(closed.clone());
         Some(Effect::ShowClosed(closed))
     }
 }
@@ -182,34 +182,40 @@ mod tests {
         ListenKey { kind: ListenKind::Http, address: SocketAddr::from(([0, 0, 0, 0], port)) }
     }
 
-    fn ordered(effects: &[Effect]) -> OpId {
+    fn listen_op(effects: &[Effect]) -> OpId {
         match effects {
             [Effect::Listen { op, .. }] => *op,
-            other => panic!("not one order: {other:?}"),
+            other => panic!("expected one Listen effect: {other:?}"),
         }
     }
 
     #[test]
     fn a_taken_address_is_shown_once_tried_again_and_forgotten_when_it_opens() {
         let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
-        assert!(listeners.want(Mono(0), &[key(80)].into()).is_empty());
-        assert!(matches!(listeners.news(), Some(Effect::ShowClosed(all)) if all.is_empty()));
-        let op = ordered(&listeners.order_due(Mono(0), &mut ops));
+        assert!(listeners.set_wanted(Mono(0), &[key(80)].into()).is_empty());
+        assert!(
+            matches!(listeners.report_changes(), Some(Effect::ShowClosed(all)) if all.is_empty())
+        );
+        let op = listen_op(&listeners.open_due(Mono(0), &mut ops));
         let fault = SocketFault { is_taken: true, why: "in use".to_owned() };
-        listeners.heard(Mono(0), op, Err(fault.clone()), RETRY);
-        let Some(Effect::ShowClosed(shown)) = listeners.news() else { panic!("nothing shown") };
-        assert_eq!(shown, [(key(80), fault.clone())].into());
-        assert!(listeners.order_due(Mono(0), &mut ops).is_empty(), "not before the wait is over");
+        listeners.on_result(Mono(0), op, Err(fault.clone()), RETRY);
+        let Some(Effect::ShowClosed(reported)) = listeners.report_changes() else {
+            panic!("nothing shown")
+        };
+        assert_eq!(reported, [(key(80), fault.clone())].into());
+        assert!(listeners.open_due(Mono(0), &mut ops).is_empty(), "not before the wait is over");
         let later = Mono(0).plus(RETRY);
-        let op = ordered(&listeners.order_due(later, &mut ops));
-        assert!(listeners.news().is_none(), "nothing new while it is tried");
-        listeners.heard(later, op, Err(fault), RETRY);
-        assert!(listeners.news().is_none(), "the same again");
+        let op = listen_op(&listeners.open_due(later, &mut ops));
+        assert!(listeners.report_changes().is_none(), "nothing new while it is tried");
+        listeners.on_result(later, op, Err(fault), RETRY);
+        assert!(listeners.report_changes().is_none(), "the same again");
         let latest = later.plus(RETRY);
-        let op = ordered(&listeners.order_due(latest, &mut ops));
-        listeners.heard(latest, op, Ok(()), RETRY);
-        assert!(matches!(listeners.news(), Some(Effect::ShowClosed(all)) if all.is_empty()));
-        assert!(listeners.news().is_none());
+        let op = listen_op(&listeners.open_due(latest, &mut ops));
+        listeners.on_result(latest, op, Ok(()), RETRY);
+        assert!(
+            matches!(listeners.report_changes(), Some(Effect::ShowClosed(all)) if all.is_empty())
+        );
+        assert!(listeners.report_changes().is_none());
     }
 
     #[test]
@@ -217,17 +223,19 @@ mod tests {
         let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
         let (ipv4, ipv6) = (key(80), ListenKey { address: "[::]:80".parse().unwrap(), ..key(80) });
         let wanted = [ipv4, ipv6].into();
-        assert!(listeners.want(Mono(0), &wanted).is_empty());
+        assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
         let fault = SocketFault { is_taken: true, why: "in use".to_owned() };
-        for order in listeners.order_due(Mono(0), &mut ops) {
-            let Effect::Listen { op, key } = order else { panic!("{order:?}") };
+        for effect in listeners.open_due(Mono(0), &mut ops) {
+            let Effect::Listen { op, key } = effect else { panic!("{effect:?}") };
             let result = if key == ipv6 { Err(fault.clone()) } else { Ok(()) };
-            listeners.heard(Mono(0), op, result, RETRY);
+            listeners.on_result(Mono(0), op, result, RETRY);
         }
-        let Some(Effect::ShowClosed(shown)) = listeners.news() else { panic!("nothing shown") };
-        assert_eq!(shown, [(ipv6, fault)].into());
-        assert!(listeners.want(Mono(0).plus(RETRY), &wanted).is_empty(), "nothing is closed");
-        let again = listeners.order_due(Mono(0).plus(RETRY), &mut ops);
+        let Some(Effect::ShowClosed(reported)) = listeners.report_changes() else {
+            panic!("nothing shown")
+        };
+        assert_eq!(reported, [(ipv6, fault)].into());
+        assert!(listeners.set_wanted(Mono(0).plus(RETRY), &wanted).is_empty(), "nothing is closed");
+        let again = listeners.open_due(Mono(0).plus(RETRY), &mut ops);
         assert!(matches!(again[..], [Effect::Listen { key, .. }] if key == ipv6), "{again:?}");
     }
 }

@@ -4,13 +4,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Maximum length of a version 1 header, including CRLF (2.1).
-const LINE_MAX: usize = 107;
+const V1_MAX_LEN: usize = 107;
 /// Maximum accepted length of a version 2 header, including TLVs.
-const BINARY_MAX: usize = 4096;
-const LINE_BEGIN: &[u8] = b"PROXY ";
+const V2_MAX_LEN: usize = 4096;
+const V1_PREFIX: &[u8] = b"PROXY ";
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Bytes of version 2 before the addresses.
-const FIXED: usize = 16;
+const V2_FIXED_LEN: usize = 16;
 
 /// A complete header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,12 +18,12 @@ pub struct ProxyHeader {
     /// Length in bytes. Application data follows.
     pub length: usize,
     /// `None` for the load balancer's own connections and for unknown address families.
-    pub ends: Option<ProxyEnds>,
+    pub addrs: Option<ConnectionAddrs>,
 }
 
 /// The addresses of the original client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProxyEnds {
+pub struct ConnectionAddrs {
     pub client: SocketAddr,
     /// The address that the client connected to.
     pub local: SocketAddr,
@@ -31,116 +31,122 @@ pub struct ProxyEnds {
 
 /// The input does not start with a valid PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotProxied;
+pub struct InvalidProxyHeader;
 
 /// Parses the header at the start of `bytes`. Returns `None` if it is incomplete, in which case all
 /// of `bytes` belong to it.
 ///
 /// # Errors
 /// Fails if the header is malformed or too long.
-pub fn read_proxy_header(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
-    if begins(bytes, LINE_BEGIN) {
-        line(bytes)
-    } else if begins(bytes, SIGNATURE) {
-        binary(bytes)
+pub fn read_proxy_header(bytes: &[u8]) -> Result<Option<ProxyHeader>, InvalidProxyHeader> {
+    if could_start_with(bytes, V1_PREFIX) {
+        parse_v1(bytes)
+    } else if could_start_with(bytes, SIGNATURE) {
+        parse_v2(bytes)
     } else {
-        Err(NotProxied)
+        Err(InvalidProxyHeader)
     }
 }
 
 /// Returns true if either argument is a prefix of the other.
-fn begins(bytes: &[u8], with: &[u8]) -> bool {
+fn could_start_with(bytes: &[u8], with: &[u8]) -> bool {
     bytes.iter().zip(with).all(|(one, other)| one == other)
 }
 
 /// Parses the text format (version 1).
-fn line(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
-    let window = &bytes[..bytes.len().min(LINE_MAX)];
+fn parse_v1(bytes: &[u8]) -> Result<Option<ProxyHeader>, InvalidProxyHeader> {
+    let window = &bytes[..bytes.len().min(V1_MAX_LEN)];
     let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
         // CR is only valid directly before the final LF.
         let is_over = window[..window.len().saturating_sub(1)].contains(&b'\r');
-        let is_legal = window.len() < LINE_MAX && !is_over;
-        return if is_legal { Ok(None) } else { Err(NotProxied) };
+        let is_legal = window.len() < V1_MAX_LEN && !is_over;
+        return if is_legal { Ok(None) } else { Err(InvalidProxyHeader) };
     };
-    let text = window[..end].strip_suffix(b"\r").ok_or(NotProxied)?;
-    let text = std::str::from_utf8(text).map_err(|_| NotProxied)?;
-    let text = text.strip_prefix("PROXY ").ok_or(NotProxied)?;
+    let text = window[..end].strip_suffix(b"\r").ok_or(InvalidProxyHeader)?;
+    let text = std::str::from_utf8(text).map_err(|_| InvalidProxyHeader)?;
+    let text = text.strip_prefix("PROXY ").ok_or(InvalidProxyHeader)?;
     let words: Vec<&str> = text.split(' ').collect();
-    let ends = match words[..] {
+    let addrs = match words[..] {
         // The specification requires ignoring the rest of the line.
         ["UNKNOWN", ..] => None,
         ["TCP4", from, to, from_port, to_port] => {
             let address = |text: &str| text.parse::<Ipv4Addr>().ok().map(IpAddr::V4);
-            Some(ends_of(address(from), address(to), from_port, to_port).ok_or(NotProxied)?)
+            Some(
+                parse_addrs(address(from), address(to), from_port, to_port)
+                    .ok_or(InvalidProxyHeader)?,
+            )
         }
         ["TCP6", from, to, from_port, to_port] => {
             let address = |text: &str| text.parse::<Ipv6Addr>().ok().map(IpAddr::V6);
-            Some(ends_of(address(from), address(to), from_port, to_port).ok_or(NotProxied)?)
+            Some(
+                parse_addrs(address(from), address(to), from_port, to_port)
+                    .ok_or(InvalidProxyHeader)?,
+            )
         }
-        _ => return Err(NotProxied),
+        _ => return Err(InvalidProxyHeader),
     };
-    Ok(Some(ProxyHeader { length: end + 1, ends }))
+    Ok(Some(ProxyHeader { length: end + 1, addrs }))
 }
 
-fn ends_of(
+fn parse_addrs(
     from: Option<IpAddr>,
     to: Option<IpAddr>,
     from_port: &str,
     to_port: &str,
-) -> Option<ProxyEnds> {
+) -> Option<ConnectionAddrs> {
     let port = |text: &str| {
         let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
         text.parse::<u16>().ok().filter(|_| is_number)
     };
-    Some(ProxyEnds {
+    Some(ConnectionAddrs {
         client: SocketAddr::new(from?, port(from_port)?),
         local: SocketAddr::new(to?, port(to_port)?),
     })
 }
 
 /// Parses the binary format (version 2).
-fn binary(bytes: &[u8]) -> Result<Option<ProxyHeader>, NotProxied> {
+fn parse_v2(bytes: &[u8]) -> Result<Option<ProxyHeader>, InvalidProxyHeader> {
     let at = |index: usize| bytes.get(index).copied();
     // Version in the upper half, command in the lower.
-    let is_own = match at(12) {
+    let is_local_command = match at(12) {
         None | Some(0x21) => false,
         Some(0x20) => true,
-        Some(_) => return Err(NotProxied),
+        Some(_) => return Err(InvalidProxyHeader),
     };
     // Family in the upper half, transport in the lower.
     if at(13).is_some_and(|kind| kind >> 4 > 3 || kind & 0xf > 2) {
-        return Err(NotProxied);
+        return Err(InvalidProxyHeader);
     }
     let (Some(kind), Some(high), Some(low)) = (at(13), at(14), at(15)) else { return Ok(None) };
-    let length = FIXED + usize::from(u16::from_be_bytes([high, low]));
-    if length > BINARY_MAX {
-        return Err(NotProxied);
+    let length = V2_FIXED_LEN + usize::from(u16::from_be_bytes([high, low]));
+    if length > V2_MAX_LEN {
+        return Err(InvalidProxyHeader);
     }
-    let Some(rest) = bytes.get(FIXED..length) else { return Ok(None) };
-    let ends = if is_own { None } else { addresses(kind, rest)? };
-    Ok(Some(ProxyHeader { length, ends }))
+    let Some(rest) = bytes.get(V2_FIXED_LEN..length) else { return Ok(None) };
+    let addrs = if is_local_command { None } else { addresses(kind, rest)? };
+    Ok(Some(ProxyHeader { length, addrs }))
 }
 
 /// Parses the address block. The TLVs after it are ignored.
-fn addresses(kind: u8, rest: &[u8]) -> Result<Option<ProxyEnds>, NotProxied> {
-    let ends = match (kind >> 4, kind & 0xf) {
+fn addresses(kind: u8, rest: &[u8]) -> Result<Option<ConnectionAddrs>, InvalidProxyHeader> {
+    let addrs = match (kind >> 4, kind & 0xf) {
         // The family or the transport is unspecified.
         (0, _) | (_, 0) => return Ok(None),
         (1, _) => {
-            let (from, to, ports) = split::<4>(rest).ok_or(NotProxied)?;
+            let (from, to, ports) = split::<4>(rest).ok_or(InvalidProxyHeader)?;
             (Ipv4Addr::from(from).into(), Ipv4Addr::from(to).into(), ports)
         }
         (2, _) => {
-            let (from, to, ports) = split::<16>(rest).ok_or(NotProxied)?;
+            let (from, to, ports) = split::<16>(rest).ok_or(InvalidProxyHeader)?;
             (Ipv6Addr::from(from).into(), Ipv6Addr::from(to).into(), ports)
         }
         // Paths of unix sockets.
-        _ if rest.len() < 216 => return Err(NotProxied),
+        _ if rest.len() < 216 => return Err(InvalidProxyHeader),
         _ => return Ok(None),
     };
-    let (from, to, [from_port, to_port]) = ends;
+    let (from, to, [from_port, to_port]) = addrs;
     let (client, local) = (SocketAddr::new(from, from_port), SocketAddr::new(to, to_port));
-    Ok(Some(ProxyEnds { client, local }))
+    Ok(Some(ConnectionAddrs { client, local }))
 }
 
 /// Two addresses of `N` bytes and two ports.
@@ -157,9 +163,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn ends(client: &str, local: &str) -> Option<ProxyEnds> {
+    fn addrs(client: &str, local: &str) -> Option<ConnectionAddrs> {
         let parse = |text: &str| text.parse().expect("an address");
-        Some(ProxyEnds { client: parse(client), local: parse(local) })
+        Some(ConnectionAddrs { client: parse(client), local: parse(local) })
     }
 
     fn version2(command: u8, kind: u8, rest: &[u8]) -> Vec<u8> {
@@ -169,8 +175,8 @@ mod tests {
 
     #[test]
     fn lines_are_read() {
-        let four = ends("192.0.2.1:56324", "192.0.2.2:443");
-        let six = ends("[2001:db8::1]:1", "[2001:db8::2]:65535");
+        let four = addrs("192.0.2.1:56324", "192.0.2.2:443");
+        let six = addrs("[2001:db8::1]:1", "[2001:db8::2]:65535");
         for (text, wanted) in [
             ("PROXY TCP4 192.0.2.1 192.0.2.2 56324 443\r\n", Some(four)),
             ("PROXY TCP6 2001:db8::1 2001:db8::2 1 65535\r\n", Some(six)),
@@ -189,22 +195,22 @@ mod tests {
             ("GET / HTTP/1.1\r\n", None),
         ] {
             let found = read_proxy_header(text.as_bytes());
-            let wanted = wanted.map(|ends| Some(ProxyHeader { length: text.len(), ends }));
-            assert_eq!(found, wanted.ok_or(NotProxied), "{text:?}");
+            let wanted = wanted.map(|addrs| Some(ProxyHeader { length: text.len(), addrs }));
+            assert_eq!(found, wanted.ok_or(InvalidProxyHeader), "{text:?}");
         }
-        let long = format!("PROXY UNKNOWN {}", "x".repeat(LINE_MAX));
-        assert_eq!(read_proxy_header(long.as_bytes()), Err(NotProxied));
+        let long = format!("PROXY UNKNOWN {}", "x".repeat(V1_MAX_LEN));
+        assert_eq!(read_proxy_header(long.as_bytes()), Err(InvalidProxyHeader));
     }
 
     #[test]
     fn binary_headers_are_read() {
         let mut four = vec![192, 0, 2, 1, 192, 0, 2, 2, 0xdc, 4, 1, 0xbb];
-        let wanted = ends("192.0.2.1:56324", "192.0.2.2:443");
+        let wanted = addrs("192.0.2.1:56324", "192.0.2.2:443");
         let mut six = [0; 36];
         (six[15], six[31], six[33], six[35]) = (1, 2, 80, 81);
         for (command, kind, rest, wanted) in [
             (0x21, 0x11, &four[..], Some(wanted)),
-            (0x21, 0x21, &six[..], Some(ends("[::1]:80", "[::2]:81"))),
+            (0x21, 0x21, &six[..], Some(addrs("[::1]:80", "[::2]:81"))),
             (0x20, 0x11, &four[..], Some(None)),
             (0x20, 0x00, &[][..], Some(None)),
             (0x21, 0x00, &[1, 2, 3][..], Some(None)),
@@ -216,17 +222,17 @@ mod tests {
             (0x11, 0x11, &four[..], None),
             (0x21, 0x41, &four[..], None),
             (0x21, 0x13, &four[..], None),
-            (0x21, 0x11, &[0; BINARY_MAX][..], None),
+            (0x21, 0x11, &[0; V2_MAX_LEN][..], None),
         ] {
             let bytes = version2(command, kind, rest);
-            let wanted = wanted.map(|ends| Some(ProxyHeader { length: bytes.len(), ends }));
+            let wanted = wanted.map(|addrs| Some(ProxyHeader { length: bytes.len(), addrs }));
             let found = read_proxy_header(&bytes);
-            assert_eq!(found, wanted.ok_or(NotProxied), "{command:x} {kind:x} {rest:?}");
+            assert_eq!(found, wanted.ok_or(InvalidProxyHeader), "{command:x} {kind:x} {rest:?}");
         }
         // A TLV after the addresses.
         four.extend([4, 0, 1, 0]);
         let found = read_proxy_header(&version2(0x21, 0x11, &four));
-        assert_eq!(found, Ok(Some(ProxyHeader { length: 32, ends: wanted })));
+        assert_eq!(found, Ok(Some(ProxyHeader { length: 32, addrs: wanted })));
     }
 
     fn header() -> impl Strategy<Value = Vec<u8>> {
@@ -245,11 +251,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_much_for_it(
+        fn arbitrary_input_does_not_panic(
             bytes in prop::collection::vec(any::<u8>(), 0..300),
             begin in 0..3,
         ) {
-            let begin = [&b""[..], LINE_BEGIN, SIGNATURE][begin as usize];
+            let begin = [&b""[..], V1_PREFIX, SIGNATURE][begin as usize];
             let bytes = [begin, &bytes].concat();
             if let Ok(Some(found)) = read_proxy_header(&bytes) {
                 prop_assert!(found.length <= bytes.len());

@@ -3,8 +3,10 @@
 //! Guards are route options that can block a request, such as a password or an IP list. They also
 //! apply to alternative spellings of the route's path.
 
-use crate::names::{Named, Names};
-use crate::request::readings::{Reading, climbs, folded, is_ambiguous, may_climb};
+use crate::name_index::{NameIndex, Named};
+use crate::request::path_interpretations::{
+    Interpretation, escapes_root, folded, is_ambiguous, may_have_dot_dot,
+};
 use crate::table::Route;
 use std::slice;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use std::sync::Arc;
 /// Routes of one host, the empty path being the catch-all.
 #[derive(Clone, Debug, Default)]
 pub struct HostRoutes {
-    by_path: Names<Arc<Route>>,
+    by_path: NameIndex<Arc<Route>>,
     /// Routes that match by string prefix instead of by segment, longest path first.
     by_characters: Vec<Arc<Route>>,
     /// `None` if no guard could be bypassed through another route.
@@ -23,21 +25,21 @@ pub struct HostRoutes {
 #[derive(Clone, Debug, Default)]
 struct Spellings {
     /// Routes by case-folded path.
-    by_folded_path: Names<SameButCase>,
+    by_folded_path: NameIndex<CaseVariants>,
     /// Routes whose own path is ambiguous or matches by string prefix.
     ambiguous: Vec<Arc<Route>>,
     /// True if any route's path has an upper-case letter.
-    has_capitals: bool,
+    has_uppercase: bool,
 }
 
 /// Routes whose paths differ only in case.
 #[derive(Clone, Debug)]
-struct SameButCase {
+struct CaseVariants {
     path: String,
     routes: Vec<Arc<Route>>,
 }
 
-impl Named for SameButCase {
+impl Named for CaseVariants {
     fn name(&self) -> &str {
         &self.path
     }
@@ -45,7 +47,7 @@ impl Named for SameButCase {
 
 /// The path escapes the root in one of its interpretations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Climbs;
+pub(crate) struct EscapesRoot;
 
 impl HostRoutes {
     /// Looks up a route by its exact path.
@@ -81,13 +83,14 @@ impl HostRoutes {
         path: &str,
         normalised: &str,
         chosen: &Arc<Route>,
-    ) -> Result<Vec<Arc<Route>>, Climbs> {
+    ) -> Result<Vec<Arc<Route>>, EscapesRoot> {
         let Some(spellings) = &self.spellings else {
-            return if climbs(path) { Err(Climbs) } else { Ok(Vec::new()) };
+            return if escapes_root(path) { Err(EscapesRoot) } else { Ok(Vec::new()) };
         };
-        let has_capitals = || path.bytes().any(|byte| byte.is_ascii_uppercase());
-        let is_clear = !is_ambiguous(path) && !may_climb(path) && spellings.ambiguous.is_empty();
-        if is_clear && !spellings.has_capitals && !has_capitals() {
+        let has_uppercase = || path.bytes().any(|byte| byte.is_ascii_uppercase());
+        let is_clear =
+            !is_ambiguous(path) && !may_have_dot_dot(path) && spellings.ambiguous.is_empty();
+        if is_clear && !spellings.has_uppercase && !has_uppercase() {
             return Ok(Vec::new());
         }
         let mut guards: Vec<Arc<Route>> = Vec::new();
@@ -100,14 +103,17 @@ impl HostRoutes {
             }
             return Ok(guards);
         }
-        for reading in Reading::all_of(path) {
-            let read = reading.read(path).ok_or(Climbs)?;
-            for means in [self.as_read(&read, reading), spellings.folded(&read, reading)] {
+        for interpretation in Interpretation::all_of(path) {
+            let read = interpretation.read(path).ok_or(EscapesRoot)?;
+            for matches in [
+                self.match_interpreted(&read, interpretation),
+                spellings.folded(&read, interpretation),
+            ] {
                 // A route with exactly this spelling is intentional and takes precedence.
-                if means.iter().any(|route| Arc::ptr_eq(route, chosen)) {
+                if matches.iter().any(|route| Arc::ptr_eq(route, chosen)) {
                     continue;
                 }
-                for route in means.into_iter().filter(|route| route.has_guards()) {
+                for route in matches.into_iter().filter(|route| route.has_guards()) {
                     if !guards.iter().any(|known| Arc::ptr_eq(known, route)) {
                         guards.push(route.clone());
                     }
@@ -118,15 +124,15 @@ impl HostRoutes {
     }
 
     /// Returns the case-sensitive best matches for an interpreted path.
-    fn as_read(&self, read: &str, reading: Reading) -> Vec<&Arc<Route>> {
-        let mut longest = Longest::default();
+    fn match_interpreted(&self, read: &str, interpretation: Interpretation) -> Vec<&Arc<Route>> {
+        let mut longest = LongestMatches::default();
         if let Some(route) = self.prefix(read) {
             longest.add(route.spec.path.len(), route);
         }
         let ambiguous = self.spellings.iter().flat_map(|spellings| &spellings.ambiguous);
         for route in ambiguous {
-            let path = reading.read(&route.spec.path).unwrap_or_default();
-            if takes(route, &path, read) {
+            let path = interpretation.read(&route.spec.path).unwrap_or_default();
+            if matches_prefix(route, &path, read) {
                 longest.add(path.len(), route);
             }
         }
@@ -135,39 +141,39 @@ impl HostRoutes {
 }
 
 impl Spellings {
-    fn new(routes: &Names<Arc<Route>>) -> Spellings {
+    fn new(routes: &NameIndex<Arc<Route>>) -> Spellings {
         let (ambiguous, clear): (Vec<_>, Vec<_>) = routes.iter().cloned().partition(|route| {
             is_ambiguous(&route.spec.path) || route.spec.options.matches_characters
         });
-        let mut by_folded_path: Vec<SameButCase> = Vec::new();
+        let mut by_folded_path: Vec<CaseVariants> = Vec::new();
         let mut sorted: Vec<_> =
             clear.into_iter().map(|route| (folded(&route.spec.path), route)).collect();
         sorted.sort_by(|(one, _), (other, _)| one.cmp(other));
         for (path, route) in sorted {
             match by_folded_path.last_mut().filter(|last| last.path == path) {
                 Some(last) => last.routes.push(route),
-                None => by_folded_path.push(SameButCase { path, routes: vec![route] }),
+                None => by_folded_path.push(CaseVariants { path, routes: vec![route] }),
             }
         }
         Spellings {
             by_folded_path: by_folded_path.into_iter().collect(),
             ambiguous,
-            has_capitals: routes.iter().any(|route| folded(&route.spec.path) != route.spec.path),
+            has_uppercase: routes.iter().any(|route| folded(&route.spec.path) != route.spec.path),
         }
     }
 
     /// Returns the case-insensitive best matches for an interpreted path.
-    fn folded(&self, read: &str, reading: Reading) -> Vec<&Arc<Route>> {
+    fn folded(&self, read: &str, interpretation: Interpretation) -> Vec<&Arc<Route>> {
         let read = folded(read);
-        let mut longest = Longest::default();
+        let mut longest = LongestMatches::default();
         if let Some(same) = self.by_folded_path.prefix(&read) {
             for route in &same.routes {
                 longest.add(same.path.len(), route);
             }
         }
         for route in &self.ambiguous {
-            let path = folded(&reading.read(&route.spec.path).unwrap_or_default());
-            if takes(route, &path, &read) {
+            let path = folded(&interpretation.read(&route.spec.path).unwrap_or_default());
+            if matches_prefix(route, &path, &read) {
                 longest.add(path.len(), route);
             }
         }
@@ -177,12 +183,12 @@ impl Spellings {
 
 /// The routes with the longest path so far.
 #[derive(Default)]
-struct Longest<'r> {
+struct LongestMatches<'r> {
     length: usize,
     routes: Vec<&'r Arc<Route>>,
 }
 
-impl<'r> Longest<'r> {
+impl<'r> LongestMatches<'r> {
     fn add(&mut self, length: usize, route: &'r Arc<Route>) {
         if length > self.length {
             self.routes.clear();
@@ -196,7 +202,7 @@ impl<'r> Longest<'r> {
 
 /// Returns true if a route whose path is interpreted as `prefix` matches `path`. Interpretation may
 /// drop the trailing slash of either.
-fn takes(route: &Route, prefix: &str, path: &str) -> bool {
+fn matches_prefix(route: &Route, prefix: &str, path: &str) -> bool {
     let is_open_ended = route.spec.options.matches_characters && !route.spec.path.ends_with('/');
     path.strip_prefix(prefix.trim_end_matches('/'))
         .is_some_and(|rest| is_open_ended || rest.is_empty() || rest.starts_with('/'))
@@ -205,7 +211,7 @@ fn takes(route: &Route, prefix: &str, path: &str) -> bool {
 /// Among routes with the same path, the last wins.
 impl FromIterator<Arc<Route>> for HostRoutes {
     fn from_iter<I: IntoIterator<Item = Arc<Route>>>(routes: I) -> HostRoutes {
-        let by_path: Names<Arc<Route>> = routes.into_iter().collect();
+        let by_path: NameIndex<Arc<Route>> = routes.into_iter().collect();
         let is_guarded = by_path.len() > 1 && by_path.iter().any(|route| route.has_guards());
         let spellings = is_guarded.then(|| Box::new(Spellings::new(&by_path)));
         let partial = by_path.iter().filter(|route| route.spec.options.matches_characters);

@@ -1,9 +1,9 @@
 //! The routing table: an immutable snapshot that is replaced as a whole.
 
+use crate::custom_certificates::CustomCertificates;
 use crate::listeners::ListenKey;
-use crate::names::{Named, Names};
-use crate::pem::OwnCertificates;
-use crate::request::comparable;
+use crate::name_index::{NameIndex, Named};
+use crate::request::canonical_route_path;
 use crate::routes::HostRoutes;
 use jaco_model::spec::{PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub struct Table {
     /// Virtual hosts by domain. Wildcards start with `*.`; `*` is the catch-all.
     //~ virtual_hosts
-    pub sites: Names<Arc<Site>>,
+    pub sites: NameIndex<Arc<Site>>,
     /// Endpoints of the services that a route or a port targets.
     pub services: BTreeMap<(DeploymentName, ServiceName), Arc<Service>>,
     /// Targets of TCP and UDP listeners.
@@ -27,7 +27,7 @@ pub struct Table {
     pub tokens: BTreeMap<(String, String), String>,
     pub ticket_secret: Option<TicketSecret>,
     /// Parse cache of custom certificates, used to build the next table.
-    pub own_certificates: OwnCertificates,
+    pub custom_certificates: CustomCertificates,
 }
 
 impl Table {
@@ -90,7 +90,7 @@ pub struct TicketSecret(pub [u8; 32]);
 
 impl std::fmt::Debug for TicketSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("(secret of tickets)")
+        f.write_str("(ticket secret)")
     }
 }
 
@@ -154,7 +154,7 @@ impl Route {
     pub fn new(deployment: DeploymentName, spec: &RouteSpec, options: Arc<RouteOptions>) -> Route {
         let spec = Terms {
             domain: spec.domain.clone(),
-            path: comparable(&spec.path).into_owned(),
+            path: canonical_route_path(&spec.path).into_owned(),
             target: spec.target.clone(),
             tls: spec.tls.clone(),
             options,
@@ -168,12 +168,12 @@ impl Route {
     }
 
     /// Returns true if the route uses basic auth and must not forward the credentials.
-    pub fn keeps_password(&self) -> bool {
+    pub fn strips_credentials(&self) -> bool {
         self.spec.options.basic_auth.as_ref().is_some_and(|auth| !auth.forward)
     }
 
     /// Returns true if `spec` would produce this route. The caller has already compared the paths.
-    pub(crate) fn is_of(&self, deployment: &DeploymentName, spec: &RouteSpec) -> bool {
+    pub(crate) fn matches_spec(&self, deployment: &DeploymentName, spec: &RouteSpec) -> bool {
         let own = &self.spec;
         self.deployment == *deployment
             && own.domain == spec.domain

@@ -10,16 +10,16 @@ const TO_SERVER: &[u8] = &[CLOSE, MASKED | 2, 0, 0, 0, 0, 0x03, 0xe9];
 
 /// Scans one direction of an upgraded connection.
 #[derive(Debug, Default)]
-pub struct Messages {
+pub struct WebSocketScanner {
     head: Vec<u8>,
     /// Bytes of the payload that are still to come.
     left: u64,
     is_closed: bool,
 }
 
-impl Messages {
+impl WebSocketScanner {
     /// Advances over forwarded bytes.
-    pub fn follow(&mut self, mut bytes: &[u8]) {
+    pub fn feed(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.left > 0 {
                 let here = usize::try_from(self.left).unwrap_or(usize::MAX).min(bytes.len());
@@ -39,11 +39,11 @@ impl Messages {
 
     /// Returns true at a frame boundary, unless a close frame has already passed.
     pub fn may_close(&self) -> bool {
-        self.is_between() && !self.is_closed
+        self.is_at_boundary() && !self.is_closed
     }
 
     /// Returns true if the next byte starts a frame.
-    pub fn is_between(&self) -> bool {
+    pub fn is_at_boundary(&self) -> bool {
         self.left == 0 && self.head.is_empty()
     }
 }
@@ -97,9 +97,9 @@ mod tests {
     #[test]
     fn our_own_frames_are_whole() {
         for to_client in [true, false] {
-            let mut messages = Messages::default();
-            messages.follow(going_away(to_client));
-            assert!(messages.is_between());
+            let mut messages = WebSocketScanner::default();
+            messages.feed(going_away(to_client));
+            assert!(messages.is_at_boundary());
         }
     }
 
@@ -112,25 +112,26 @@ mod tests {
             ),
             piece in 1_usize..300,
         ) {
-            let mut messages = Messages::default();
+            let mut messages = WebSocketScanner::default();
             for (length, is_masked) in frames {
                 let bytes = frame(length, is_masked);
-                let (last, most) = bytes.split_last().expect("a frame");
-                for part in most.chunks(piece) {
-                    messages.follow(part);
-                    prop_assert!(!messages.is_between());
+                let (last, max) = bytes.split_last().expect("a frame");
+                for part in max.chunks(piece) {
+                    messages.feed(part);
+                    prop_assert!(!messages.is_at_boundary());
                 }
-                messages.follow(&[*last]);
-                prop_assert!(messages.is_between());
+                messages.feed(&[*last]);
+                prop_assert!(messages.is_at_boundary());
             }
         }
 
         #[test]
-        fn no_bytes_are_too_much_for_it(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let (mut whole, mut single) = (Messages::default(), Messages::default());
-            whole.follow(&bytes);
-            bytes.iter().for_each(|byte| single.follow(&[*byte]));
-            prop_assert_eq!(whole.is_between(), single.is_between());
+        fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            let mut whole = WebSocketScanner::default();
+            let mut single = WebSocketScanner::default();
+            whole.feed(&bytes);
+            bytes.iter().for_each(|byte| single.feed(&[*byte]));
+            prop_assert_eq!(whole.is_at_boundary(), single.is_at_boundary());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Header handling: `Host`, hop-by-hop headers, `X-Forwarded-*` and the header rules of routes.
 
-use super::answer::Refusal;
+use super::local_reply::LocalReply;
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{
@@ -9,7 +9,7 @@ use hyper::header::{
 };
 use hyper::{Method, Request, Version};
 use ipnet::IpNet;
-use jaco_ingress_core::request::fields::{self, Origin};
+use jaco_ingress_core::request::header_values::{self, Origin};
 use jaco_model::spec::HeaderRules;
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -19,23 +19,23 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-pub(super) const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub(crate) const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-pub(super) const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+pub(crate) const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const EMPTY: HeaderValue = HeaderValue::from_static("");
-pub(super) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Returns the request's host in lower case, without port and trailing dot (RFC 9112, 3.2).
 /// HTTP/1.0 without a host defaults to the local address.
-pub(super) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String, Refusal> {
-    let wrong = || Refusal::bad("bad_host");
+pub(crate) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String, LocalReply> {
+    let bad_host = || LocalReply::bad_request("bad_host");
     let mut hosts = request.headers().get_all(HOST).iter();
-    let given = hosts.next().map(HeaderValue::to_str).transpose().map_err(|_| wrong())?;
+    let given = hosts.next().map(HeaderValue::to_str).transpose().map_err(|_| bad_host())?;
     if hosts.next().is_some() {
-        return Err(wrong());
+        return Err(bad_host());
     }
-    let read = |text| fields::host_of(text).ok_or_else(wrong);
+    let read = |text| header_values::host_of(text).ok_or_else(bad_host);
     let authority = request.uri().authority().map(|authority| authority.as_str());
     let host = match (authority, given) {
         (Some(authority), None) => read(authority)?,
@@ -43,7 +43,7 @@ pub(super) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String,
             // Reject a mismatch, because other hops might route by the other value.
             Some(read(authority)?)
                 .filter(|host| read(given).ok().as_ref() == Some(host))
-                .ok_or_else(wrong)?
+                .ok_or_else(bad_host)?
         }
         (None, Some(given)) => read(given)?,
         (None, None) if request.version() == Version::HTTP_10 => {
@@ -52,13 +52,13 @@ pub(super) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String,
                 IpAddr::V6(address) => format!("[{address}]"),
             })
         }
-        (None, None) => return Err(wrong()),
+        (None, None) => return Err(bad_host()),
     };
     Ok(host.into_owned())
 }
 
 /// Removes hop-by-hop headers (RFC 9110, 7.6.1).
-pub(super) fn strip_hop(headers: &mut HeaderMap) {
+pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
     if headers.contains_key(CONNECTION) {
         let named: Vec<HeaderName> = headers
             .get_all(CONNECTION)
@@ -79,14 +79,14 @@ pub(super) fn strip_hop(headers: &mut HeaderMap) {
         headers.remove(CONNECTION);
     }
     // Usually none is present, and one scan is cheaper than six lookups.
-    if headers.keys().any(|name| HOP.contains(name)) {
-        for name in &HOP {
+    if headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
+        for name in &HOP_BY_HOP {
             headers.remove(name);
         }
     }
 }
 
-static HOP: [HeaderName; 6] = [
+static HOP_BY_HOP: [HeaderName; 6] = [
     TRANSFER_ENCODING,
     UPGRADE,
     KEEP_ALIVE,
@@ -96,36 +96,36 @@ static HOP: [HeaderName; 6] = [
 ];
 
 /// Returns the client address, honouring `X-Forwarded-For` from trusted proxies.
-pub(super) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
+pub(crate) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
     let values = headers.get_all(X_FORWARDED_FOR).iter();
-    fields::client(values.filter_map(|value| value.to_str().ok()), peer, trusted)
+    header_values::client(values.filter_map(|value| value.to_str().ok()), peer, trusted)
 }
 
 /// The scheme and port that the client itself connected to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Entry {
-    pub(super) is_https: bool,
-    pub(super) port: u16,
+pub(crate) struct Entrypoint {
+    pub(crate) is_https: bool,
+    pub(crate) port: u16,
 }
 
-impl Entry {
+impl Entrypoint {
     /// Overrides scheme and port with the headers of a trusted proxy. Each proxy in a chain may
     /// append a value, so the first is the client's.
-    pub(super) fn forwarded(self, headers: &HeaderMap) -> Entry {
+    pub(crate) fn forwarded(self, headers: &HeaderMap) -> Entrypoint {
         let first = |name| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
         let Some(scheme) = first(X_FORWARDED_PROTO) else { return self };
         let is_https = ["https", "wss"].iter().any(|secure| scheme.eq_ignore_ascii_case(secure));
         let port = first(X_FORWARDED_PORT).and_then(|port| port.parse().ok());
-        Entry { is_https, port: port.unwrap_or(if is_https { 443 } else { 80 }) }
+        Entrypoint { is_https, port: port.unwrap_or(if is_https { 443 } else { 80 }) }
     }
 }
 
 /// Forwarding headers in HTTP/1 wire format.
 #[derive(Debug)]
-pub(super) struct Said {
+pub(crate) struct EncodedForwardingHeaders {
     /// Header lines, each ending in CRLF.
-    pub(super) lines: Bytes,
-    pub(super) id: HeaderValue,
+    pub(crate) lines: Bytes,
+    pub(crate) id: HeaderValue,
 }
 
 /// Replaces the forwarding headers of a request.
@@ -133,37 +133,37 @@ pub(super) struct Said {
 /// With `may_pre_encode` they are returned in wire format instead of being inserted, unless the
 /// request came through a trusted proxy. Inserting and encoding them for every request costs about
 /// as much as the rest of the request.
-pub(super) fn forwarded(
+pub(crate) fn forwarded(
     headers: &mut HeaderMap,
     origin: &Origin<'_>,
     id: &HeaderValue,
-    told: &RefCell<Option<Told>>,
-    is_apart: bool,
-) -> Option<Said> {
+    cache: &RefCell<Option<ForwardingCache>>,
+    may_pre_encode: bool,
+) -> Option<EncodedForwardingHeaders> {
     let chain = chain(headers, origin);
-    let claims: Vec<HeaderName> =
-        headers.keys().filter(|name| fields::is_claim(name.as_str())).cloned().collect();
-    for name in claims {
+    let reserved: Vec<HeaderName> =
+        headers.keys().filter(|name| header_values::is_reserved(name.as_str())).cloned().collect();
+    for name in reserved {
         headers.remove(name);
     }
-    let mut told = told.borrow_mut();
-    let told = match told.as_mut() {
-        Some(told) => {
-            told.be_of(origin);
-            told
+    let mut cache = cache.borrow_mut();
+    let cache = match cache.as_mut() {
+        Some(cache) => {
+            cache.update(origin);
+            cache
         }
-        None => told.insert(Told::new(origin)),
+        None => cache.insert(ForwardingCache::new(origin)),
     };
-    if is_apart && chain.is_none() {
-        return Some(Said { lines: told.lines(origin), id: id.clone() });
+    if may_pre_encode && chain.is_none() {
+        return Some(EncodedForwardingHeaders { lines: cache.lines(origin), id: id.clone() });
     }
     // Space for the headers below and one that a route may set.
     headers.reserve(8);
     match chain {
         Some(chain) => set(headers, X_FORWARDED_FOR, &chain),
-        None => drop(headers.insert(X_FORWARDED_FOR, told.peer.clone())),
+        None => drop(headers.insert(X_FORWARDED_FOR, cache.peer.clone())),
     }
-    for (name, value) in told.besides(origin) {
+    for (name, value) in cache.headers(origin) {
         headers.insert(name, value);
     }
     headers.insert(X_REQUEST_ID, id.clone());
@@ -172,9 +172,9 @@ pub(super) fn forwarded(
 
 /// Per-connection cache of forwarding headers. Client and host rarely change within a connection.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(crate) struct ForwardingCache {
     client: IpAddr,
-    entry: (&'static str, u16),
+    entrypoint: (&'static str, u16),
     peer: HeaderValue,
     host_value: HeaderValue,
     port: HeaderValue,
@@ -184,23 +184,23 @@ pub(super) struct Told {
     lines: Option<Bytes>,
 }
 
-impl Told {
-    fn new(origin: &Origin<'_>) -> Told {
+impl ForwardingCache {
+    fn new(origin: &Origin<'_>) -> ForwardingCache {
         let client = origin.client.to_string();
-        Told {
+        ForwardingCache {
             client: origin.client,
-            entry: (origin.scheme, origin.port),
+            entrypoint: (origin.scheme, origin.port),
             peer: value(origin.peer.to_string()),
             host_value: value(origin.host.to_owned()),
             port: value(origin.port.to_string()),
-            forwarded: value(fields::forwarded(origin, &client)),
+            forwarded: value(header_values::forwarded(origin, &client)),
             client_value: value(client),
             lines: None,
         }
     }
 
     /// Returns the cached headers other than `X-Forwarded-For`.
-    fn besides(&self, origin: &Origin<'_>) -> [(HeaderName, HeaderValue); 5] {
+    fn headers(&self, origin: &Origin<'_>) -> [(HeaderName, HeaderValue); 5] {
         [
             (X_FORWARDED_PROTO, HeaderValue::from_static(origin.scheme)),
             (X_FORWARDED_HOST, self.host_value.clone()),
@@ -216,19 +216,19 @@ impl Told {
         }
         let mut lines = Vec::new();
         let chain = (X_FORWARDED_FOR, self.peer.clone());
-        for (name, value) in self.besides(origin).into_iter().chain([chain]) {
+        for (name, value) in self.headers(origin).into_iter().chain([chain]) {
             write_line(&mut lines, &name, &value);
         }
         self.lines.insert(lines.into()).clone()
     }
 
     /// Rebuilds the values that differ for `origin`.
-    fn be_of(&mut self, origin: &Origin<'_>) {
-        if self.client != origin.client || self.entry != (origin.scheme, origin.port) {
-            *self = Told::new(origin);
+    fn update(&mut self, origin: &Origin<'_>) {
+        if self.client != origin.client || self.entrypoint != (origin.scheme, origin.port) {
+            *self = ForwardingCache::new(origin);
         } else if self.host_value != *origin.host {
             let client = self.client_value.to_str().unwrap_or_default();
-            self.forwarded = value(fields::forwarded(origin, client));
+            self.forwarded = value(header_values::forwarded(origin, client));
             self.host_value = value(origin.host.to_owned());
             self.lines = None;
         }
@@ -236,7 +236,7 @@ impl Told {
 }
 
 /// Appends an HTTP/1 header line.
-pub(super) fn write_line(out: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
+pub(crate) fn write_line(out: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
     for part in [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"] {
         out.extend_from_slice(part);
     }
@@ -244,12 +244,12 @@ pub(super) fn write_line(out: &mut Vec<u8>, name: &HeaderName, value: &HeaderVal
 
 /// Returns true if an empty request needs `Content-Length: 0`, which some servers require (RFC
 /// 9110, 8.6).
-pub(super) fn tells_no_body(method: &Method) -> bool {
+pub(crate) fn needs_zero_length(method: &Method) -> bool {
     [Method::POST, Method::PUT, Method::PATCH].contains(method)
 }
 
 /// Converts text that is known to be a valid header value, such as an address or a validated host.
-pub(super) fn value(text: String) -> HeaderValue {
+pub(crate) fn value(text: String) -> HeaderValue {
     HeaderValue::try_from(text).unwrap_or(EMPTY)
 }
 
@@ -269,26 +269,27 @@ fn chain(headers: &HeaderMap, origin: &Origin<'_>) -> Option<String> {
 }
 
 /// Applies a route's header rules in the order remove, set, add.
-pub(super) fn apply(headers: &mut HeaderMap, rules: &HeaderRules, origin: &Origin<'_>) {
+pub(crate) fn apply(headers: &mut HeaderMap, rules: &HeaderRules, origin: &Origin<'_>) {
     for name in &rules.remove {
         headers.remove(name);
     }
     for (name, value) in &rules.set {
         if let Ok(name) = name.parse() {
-            set(headers, name, &fields::filled(value, origin));
+            set(headers, name, &header_values::expand_placeholders(value, origin));
         }
     }
     for (name, value) in &rules.add {
-        if let (Ok(name), Ok(value)) =
-            (name.parse::<HeaderName>(), HeaderValue::from_str(&fields::filled(value, origin)))
-        {
+        if let (Ok(name), Ok(value)) = (
+            name.parse::<HeaderName>(),
+            HeaderValue::from_str(&header_values::expand_placeholders(value, origin)),
+        ) {
             headers.append(name, value);
         }
     }
 }
 
 /// Joins multiple `Cookie` fields into one, as HTTP/1 requires (RFC 9113, 8.2.3).
-pub(super) fn join_cookies(headers: &mut HeaderMap) {
+pub(crate) fn join_cookies(headers: &mut HeaderMap) {
     let mut lines = headers.get_all(COOKIE).iter();
     let (Some(first), Some(second)) = (lines.next(), lines.next()) else { return };
     let mut joined = first.as_bytes().to_vec();
@@ -302,8 +303,18 @@ pub(super) fn join_cookies(headers: &mut HeaderMap) {
 }
 
 /// Sets a header. An invalid value is ignored.
-pub(super) fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
+pub(crate) fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
     }
+}
+
+/// Returns true if `address` is in one of the networks.
+pub(crate) fn in_networks(nets: &[IpNet], address: IpAddr) -> bool {
+    nets.iter().any(|net| net.contains(&address))
+}
+
+/// Returns the value of a header, or an empty string if it is absent or not ASCII.
+pub(crate) fn header_str<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
 }

@@ -1,10 +1,11 @@
 //! A worker thread: its command loop, accept loops and graceful shutdown.
 
-use super::connection;
-use super::counters::{count, uncount};
-use super::driver::{Phase, Shared};
-use super::loads::Routes;
-use super::pool::Pool;
+use super::downstream::handshake;
+use super::lifecycle::{Error, Phase};
+use super::shared::{Shared, Worker};
+use super::telemetry::counters::{decrement, increment};
+use super::upstream::pool::Pool;
+use super::upstream::registry::RouteCache;
 use jaco_ingress_core::{ListenKey, ListenKind};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -19,44 +20,22 @@ use tokio::task::{AbortHandle, JoinSet, LocalSet, spawn_local};
 
 /// A message from the driver handle to a worker.
 #[derive(Debug)]
-pub(super) enum Order {
+pub(crate) enum Command {
     Listen(ListenKey, TcpListener),
     Unlisten(ListenKey),
-    Swapped,
+    TableChanged,
 }
 
 /// Limits for emptying the accept queue at shutdown: the wait per connection, and the total.
-const QUEUED: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
-
-/// State of one worker thread, shared by its connections.
-pub(super) struct Worker {
-    pub(super) shared: Arc<Shared>,
-    pub(super) pool: Rc<Pool>,
-    pub(super) tls: Arc<rustls::ServerConfig>,
-    pub(super) phase: watch::Receiver<Phase>,
-    pub(super) routes: Routes,
-    random: Cell<u64>,
-}
-
-impl Worker {
-    /// Returns a non-cryptographic random number (xorshift*).
-    pub(super) fn random(&self) -> u64 {
-        let mut x = self.random.get();
-        x ^= x << 13;
-        x ^= x >> 7;
-        x ^= x << 17;
-        self.random.set(x);
-        x.wrapping_mul(0x2545_F491_4F6C_DD1D)
-    }
-}
+const BACKLOG_DRAIN: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
 /// Spawns a worker thread with its own single-threaded runtime.
-pub(super) fn start(
+pub(crate) fn start(
     shared: Arc<Shared>,
-    inbox: mpsc::UnboundedReceiver<Order>,
+    inbox: mpsc::UnboundedReceiver<Command>,
     phase: watch::Receiver<Phase>,
     seed: u64,
-) -> Result<(), super::Error> {
+) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tls = shared.certificates.server(&shared.tickets)?;
     std::thread::Builder::new().name("ingress".to_owned()).spawn(move || {
@@ -66,7 +45,7 @@ pub(super) fn start(
             // The state of xorshift must not be zero.
             let random = Cell::new(seed | 1);
             run(
-                Rc::new(Worker { shared, pool, tls, phase, routes: Routes::default(), random }),
+                Rc::new(Worker { shared, pool, tls, phase, routes: RouteCache::default(), random }),
                 inbox,
             )
             .await;
@@ -75,7 +54,7 @@ pub(super) fn start(
     Ok(())
 }
 
-async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Order>) {
+async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Command>) {
     let mut open: BTreeMap<ListenKey, AbortHandle> = BTreeMap::new();
     let mut accepting = JoinSet::new();
     let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
@@ -84,17 +63,21 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Order>) {
         tokio::select! {
             // Commands come first, so that listeners sent just before shutdown are drained too.
             biased;
-            order = inbox.recv() => match order {
+            command = inbox.recv() => match command {
                 None => return,
-                Some(Order::Listen(key, listener)) => {
+                Some(Command::Listen(key, listener)) => {
                     let accept = accept(worker.clone(), key.kind, listener);
                     open.insert(key, accepting.spawn_local(accept));
                 }
-                Some(Order::Unlisten(key)) => if let Some(task) = open.remove(&key) { task.abort() },
-                Some(Order::Swapped) => {
+                Some(Command::Unlisten(key)) => {
+                    if let Some(task) = open.remove(&key) {
+                        task.abort();
+                    }
+                }
+                Some(Command::TableChanged) => {
                     let table = worker.shared.table.load();
-                    worker.pool.keep(&table);
-                    worker.routes.keep(&table);
+                    worker.pool.prune(&table);
+                    worker.routes.prune(&table);
                 }
             },
             _ = sweep.tick() => worker.pool.sweep(),
@@ -109,7 +92,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Order>) {
     // Connections watch the same signal and close themselves.
     let _ = tokio::time::timeout(within, async {
         while accepting.join_next().await.is_some() {}
-        while !worker.shared.crowd.is_gone() {
+        while !worker.shared.limiter.is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
@@ -119,7 +102,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Order>) {
 async fn accept(worker: Rc<Worker>, kind: ListenKind, listener: TcpListener) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "cannot wait for connections"),
+        Err(error) => return tracing::error!(%error, "cannot register a listening socket"),
     };
     let forever = async {
         loop {
@@ -132,24 +115,27 @@ async fn accept(worker: Rc<Worker>, kind: ListenKind, listener: TcpListener) {
     }
     // Closing the listener would reset the connections that the kernel has already established.
     let queued = async {
-        while tokio::time::timeout(QUEUED.0, accept_one(&worker, kind, &listener)).await.is_ok() {}
+        while tokio::time::timeout(BACKLOG_DRAIN.0, accept_one(&worker, kind, &listener))
+            .await
+            .is_ok()
+        {}
     };
-    let _ = tokio::time::timeout(QUEUED.1, queued).await;
+    let _ = tokio::time::timeout(BACKLOG_DRAIN.1, queued).await;
 }
 
 async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net::TcpListener) {
-    let crowd = &worker.shared.crowd;
-    crowd.room().await;
+    let limiter = &worker.shared.limiter;
+    limiter.wait_for_capacity().await;
     match listener.accept().await {
-        Ok((stream, peer)) => {
+        Ok((stream, from)) => {
             // No await may follow: cancellation would drop the accepted connection.
-            let place = crowd.place();
-            let _ = prepare(&stream, worker.shared.config.stalled);
+            let node_permit = limiter.acquire_node();
+            let _ = configure_socket(&stream, worker.shared.config.send_timeout);
             let worker = worker.clone();
-            count(&worker.shared.counters.open);
+            increment(&worker.shared.counters.open);
             spawn_local(async move {
-                connection::serve(worker.clone(), stream, peer, kind, place).await;
-                uncount(&worker.shared.counters.open);
+                handshake::serve(worker.clone(), stream, from, kind, node_permit).await;
+                decrement(&worker.shared.counters.open);
             });
         }
         Err(error) => {
@@ -162,9 +148,9 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
 
 /// Sets the socket options. The send timeout keeps a client that stops reading from occupying a
 /// replica.
-fn prepare(stream: &tokio::net::TcpStream, stalled: Duration) -> io::Result<()> {
+fn configure_socket(stream: &tokio::net::TcpStream, send_timeout: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    socket2::SockRef::from(stream).set_tcp_user_timeout(Some(stalled))?;
+    socket2::SockRef::from(stream).set_tcp_user_timeout(Some(send_timeout))?;
     let keepalive = socket2::TcpKeepalive::new().with_time(Duration::from_secs(60));
     socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }

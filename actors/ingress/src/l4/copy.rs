@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 const BUFFER: usize = 64 << 10;
 /// Reads after which a connection yields to the others.
-const TURN: u32 = 8;
+const YIELD_AFTER: u32 = 8;
 
 thread_local! {
     // One buffer per thread, so that idle connections hold none.
@@ -22,29 +22,29 @@ thread_local! {
 ///
 /// # Errors
 /// Fails on a socket error, or if both directions are idle for `idle` (detected up to 25 % late).
-pub(super) async fn both(
+pub(super) async fn bidirectional(
     client: &TcpStream,
     upstream: &TcpStream,
     counters: &Counters,
     idle: Option<Duration>,
 ) -> io::Result<()> {
-    let moves = Cell::new(0);
-    let up = one_way(client, upstream, &counters.received, &moves);
-    let down = one_way(upstream, client, &counters.sent, &moves);
+    let activity = Cell::new(0);
+    let up = one_way(client, upstream, &counters.received, &activity);
+    let down = one_way(upstream, client, &counters.sent, &activity);
     tokio::select! {
         ended = async { tokio::try_join!(up, down) } => ended.map(|_| ()),
-        () = silence(&moves, idle) => Err(ErrorKind::TimedOut.into()),
+        () = wait_idle(&activity, idle) => Err(ErrorKind::TimedOut.into()),
     }
 }
 
 /// Completes when the counter has not changed for `idle`, or never without a timeout.
-pub(super) async fn silence(moves: &Cell<u64>, idle: Option<Duration>) {
+pub(super) async fn wait_idle(activity: &Cell<u64>, idle: Option<Duration>) {
     let Some(idle) = idle else { return std::future::pending().await };
-    let (mut seen, mut quiet) = (moves.get(), 0);
+    let (mut seen, mut quiet) = (activity.get(), 0);
     while quiet < 4 {
         tokio::time::sleep(idle / 4).await;
-        quiet = if moves.get() == seen { quiet + 1 } else { 0 };
-        seen = moves.get();
+        quiet = if activity.get() == seen { quiet + 1 } else { 0 };
+        seen = activity.get();
     }
 }
 
@@ -52,7 +52,7 @@ async fn one_way(
     from: &TcpStream,
     to: &TcpStream,
     counter: &AtomicU64,
-    moves: &Cell<u64>,
+    activity: &Cell<u64>,
 ) -> io::Result<()> {
     let (mut rest, mut turn) = (Vec::new(), 0);
     loop {
@@ -64,7 +64,7 @@ async fn one_way(
             Err(error) => return Err(error),
         };
         add(counter, read);
-        moves.set(moves.get() + 1);
+        activity.set(activity.get() + 1);
         let mut at = 0;
         while at < rest.len() {
             to.writable().await?;
@@ -73,12 +73,12 @@ async fn one_way(
                 Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
                 Err(error) => return Err(error),
             }
-            moves.set(moves.get() + 1);
+            activity.set(activity.get() + 1);
         }
         // Free the memory, which `clear` would keep.
         rest = Vec::new();
         turn += 1;
-        if turn % TURN == 0 {
+        if turn % YIELD_AFTER == 0 {
             tokio::task::yield_now().await;
         }
     }

@@ -17,40 +17,40 @@ use tokio::sync::watch;
 pub(super) struct Listener {
     pub(super) key: ListenKey,
     pub(super) counters: Arc<Counters>,
-    budget: Rc<Budget>,
+    node_limit: Rc<NodeLimit>,
     table: RefCell<Arc<Table>>,
-    lanes: RefCell<BTreeMap<InstanceId, Rc<Lane>>>,
-    roll: Cell<u64>,
+    replicas: RefCell<BTreeMap<InstanceId, Rc<ReplicaConnections>>>,
+    tie_breaker: Cell<u64>,
     drain: Cell<Duration>,
 }
 
 /// The connection limit of all published ports together. It keeps idle clients from using up the
 /// daemon's file descriptors.
 #[derive(Debug, Default)]
-pub(super) struct Budget {
-    most: u64,
+pub(super) struct NodeLimit {
+    max: u64,
     open: Cell<u64>,
 }
 
-impl Budget {
-    pub(super) fn new(most: u64) -> Budget {
-        Budget { most, open: Cell::new(0) }
+impl NodeLimit {
+    pub(super) fn new(max: u64) -> NodeLimit {
+        NodeLimit { max, open: Cell::new(0) }
     }
 }
 
 /// The connections of a listener to one replica.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct ReplicaConnections {
     active: Cell<u32>,
     /// The drain timeout once the replica has been removed.
-    leaving: watch::Sender<Option<Duration>>,
+    draining: watch::Sender<Option<Duration>>,
 }
 
 /// Counts a connection or session until dropped.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct ConnectionPermit {
     listener: Rc<Listener>,
-    lane: Rc<Lane>,
+    replica: Rc<ReplicaConnections>,
 }
 
 impl Listener {
@@ -58,15 +58,15 @@ impl Listener {
         key: ListenKey,
         table: Arc<Table>,
         seed: u64,
-        budget: Rc<Budget>,
+        node_limit: Rc<NodeLimit>,
     ) -> Listener {
         Listener {
             key,
             counters: Arc::default(),
-            budget,
+            node_limit,
             table: RefCell::new(table),
-            lanes: RefCell::default(),
-            roll: Cell::new(seed),
+            replicas: RefCell::default(),
+            tie_breaker: Cell::new(seed),
             drain: Cell::new(Duration::from_secs(30)),
         }
     }
@@ -89,23 +89,27 @@ impl Listener {
         client: IpAddr,
         tried: &[InstanceId],
     ) -> Option<Endpoint> {
-        let lanes = self.lanes.borrow();
-        let load = |instance: &InstanceId| lanes.get(instance).map_or(0, |lane| lane.active.get());
-        let roll = self.roll.get().wrapping_add(1);
-        self.roll.set(roll);
+        let replicas = self.replicas.borrow();
+        let load = |instance: &InstanceId| {
+            replicas.get(instance).map_or(0, |replica| replica.active.get())
+        };
+        let tie_breaker = self.tie_breaker.get().wrapping_add(1);
+        self.tie_breaker.set(tie_breaker);
         let policy = target.options.lb;
-        choose_for_port(&service.endpoints, policy, client, tried, load, roll).cloned()
+        choose_for_port(&service.endpoints, policy, client, tried, load, tie_breaker).cloned()
     }
 
     /// Counts a connection to a replica until the permit is dropped.
-    pub(super) fn sit(self: &Rc<Self>, instance: &InstanceId) -> Seat {
-        let mut lanes = self.lanes.borrow_mut();
-        let new = || Rc::new(Lane { active: Cell::new(0), leaving: watch::channel(None).0 });
-        let lane = lanes.entry(instance.clone()).or_insert_with(new).clone();
-        lane.active.set(lane.active.get() + 1);
+    pub(super) fn acquire(self: &Rc<Self>, instance: &InstanceId) -> ConnectionPermit {
+        let mut replicas = self.replicas.borrow_mut();
+        let new = || {
+            Rc::new(ReplicaConnections { active: Cell::new(0), draining: watch::channel(None).0 })
+        };
+        let replica = replicas.entry(instance.clone()).or_insert_with(new).clone();
+        replica.active.set(replica.active.get() + 1);
         add(&self.counters.active, 1);
-        self.budget.open.set(self.budget.open.get() + 1);
-        Seat { listener: self.clone(), lane }
+        self.node_limit.open.set(self.node_limit.open.get() + 1);
+        ConnectionPermit { listener: self.clone(), replica }
     }
 
     /// Replaces the table and starts draining the connections to removed replicas.
@@ -116,24 +120,24 @@ impl Listener {
         let stays = |instance: &InstanceId| {
             endpoints.as_ref().is_some_and(|s| s.endpoints.iter().any(|e| e.instance == *instance))
         };
-        self.lanes.borrow_mut().retain(|instance, lane| {
+        self.replicas.borrow_mut().retain(|instance, replica| {
             let stays = stays(instance);
-            lane.leave(Some(drain).filter(|_| !stays));
-            stays || lane.active.get() > 0
+            replica.set_draining(Some(drain).filter(|_| !stays));
+            stays || replica.active.get() > 0
         });
     }
 
     /// Starts draining all connections.
     pub(super) fn close(&self) {
-        for lane in self.lanes.borrow().values() {
-            lane.leave(Some(self.drain.get()));
+        for replica in self.replicas.borrow().values() {
+            replica.set_draining(Some(self.drain.get()));
         }
     }
 
     /// Returns true if the limit of the port or of the node is reached.
-    pub(super) fn is_full(&self, most: Option<u32>) -> bool {
-        let is_spent = self.budget.open.get() >= self.budget.most;
-        is_spent || most.is_some_and(|most| self.active() >= u64::from(most))
+    pub(super) fn is_full(&self, max: Option<u32>) -> bool {
+        let is_spent = self.node_limit.open.get() >= self.node_limit.max;
+        is_spent || max.is_some_and(|max| self.active() >= u64::from(max))
     }
 
     pub(super) fn active(&self) -> u64 {
@@ -141,9 +145,9 @@ impl Listener {
     }
 }
 
-impl Lane {
-    fn leave(&self, after: Option<Duration>) {
-        self.leaving.send_if_modified(|now| {
+impl ReplicaConnections {
+    fn set_draining(&self, after: Option<Duration>) {
+        self.draining.send_if_modified(|now| {
             // Notify only on a transition, or every table update would restart the drain timers.
             let changes = now.is_some() != after.is_some();
             if changes {
@@ -154,17 +158,17 @@ impl Lane {
     }
 }
 
-impl Seat {
+impl ConnectionPermit {
     /// Returns true if the replica takes no new connections.
-    pub(super) fn is_leaving(&self) -> bool {
-        self.lane.leaving.borrow().is_some()
+    pub(super) fn is_draining(&self) -> bool {
+        self.replica.draining.borrow().is_some()
     }
 
     /// Completes when the drain timeout expires. The timer is cancelled if the replica returns.
-    pub(super) async fn over(&self) {
-        let mut leaving = self.lane.leaving.subscribe();
+    pub(super) async fn drain_expired(&self) {
+        let mut draining = self.replica.draining.subscribe();
         loop {
-            let left = *leaving.borrow_and_update();
+            let left = *draining.borrow_and_update();
             let time = async {
                 match left {
                     Some(left) => tokio::time::sleep(left).await,
@@ -174,17 +178,17 @@ impl Seat {
             tokio::select! {
                 () = time => return,
                 // This cannot fail, because the permit keeps the sender alive.
-                _ = leaving.changed() => {}
+                _ = draining.changed() => {}
             }
         }
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.lane.active.set(self.lane.active.get().saturating_sub(1));
+        self.replica.active.set(self.replica.active.get().saturating_sub(1));
         self.listener.counters.active.fetch_sub(1, Ordering::Relaxed);
-        let open = &self.listener.budget.open;
+        let open = &self.listener.node_limit.open;
         open.set(open.get().saturating_sub(1));
     }
 }

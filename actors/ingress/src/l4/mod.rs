@@ -4,8 +4,8 @@
 mod copy;
 mod counters;
 mod dns_port;
-mod header;
 mod listener;
+mod proxy_protocol;
 mod sessions;
 mod sys;
 mod tcp;
@@ -16,7 +16,7 @@ pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, Table};
 use jaco_kit::Seeds;
 use jaco_model::spec::{PortSpec, Protocol};
-use listener::{Budget, Listener};
+use listener::{Listener, NodeLimit};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
@@ -32,37 +32,37 @@ use tokio::task::{JoinHandle, LocalSet};
 
 /// An error from starting the port balancer.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot start the balancer of ports")]
+#[error("cannot start the port balancer")]
 pub struct L4Error(#[from] io::Error);
 
 /// A cloneable handle to the port balancer's thread. Dropping the last clone closes all sockets and
 /// connections.
 #[derive(Clone)]
 pub struct L4 {
-    orders: mpsc::UnboundedSender<Order>,
-    counters: Shown,
+    commands: mpsc::UnboundedSender<Command>,
+    counters: SharedCounters,
 }
 
 /// Reads the counters of the open listeners.
 #[derive(Clone, Debug)]
 //~ PortStatsReader
-pub struct PortMeters(Shown);
+pub struct PortMeters(SharedCounters);
 
 impl PortMeters {
     /// Takes a snapshot.
     pub fn read(&self) -> BTreeMap<ListenKey, PortCounts> {
-        let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        shown.iter().map(|(key, counters)| (*key, counters.counts())).collect()
+        let published = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        published.iter().map(|(key, counters)| (*key, counters.counts())).collect()
     }
 }
 
-type Shown = Arc<Mutex<BTreeMap<ListenKey, Arc<Counters>>>>;
+type SharedCounters = Arc<Mutex<BTreeMap<ListenKey, Arc<Counters>>>>;
 type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Delay before a failed IPv6 bind is retried.
-const IPV6_AGAIN: Duration = Duration::from_secs(30);
+const IPV6_RETRY: Duration = Duration::from_secs(30);
 
-enum Order {
+enum Command {
     Open(ListenKey, Done),
     Close(ListenKey),
     TakeOver(ListenKey, Handover),
@@ -84,48 +84,48 @@ impl L4 {
     ///
     /// # Errors
     /// See [`L4::start`].
-    pub fn start_with(most: u64) -> Result<L4, L4Error> {
-        let (orders, inbox) = mpsc::unbounded_channel();
-        let counters = Shown::default();
+    pub fn start_with(max: u64) -> Result<L4, L4Error> {
+        let (commands, inbox) = mpsc::unbounded_channel();
+        let counters = SharedCounters::default();
         let seed = Seeds.seed()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let shown = counters.clone();
+        let published = counters.clone();
         std::thread::Builder::new().name("ingress-l4".to_owned()).spawn(move || {
-            let budget = Rc::new(Budget::new(most));
-            let hands = Hands { seed, shown, budget, ..Hands::default() };
-            LocalSet::new().block_on(&runtime, hands.run(inbox));
+            let node_limit = Rc::new(NodeLimit::new(max));
+            let balancer = Balancer { seed, published, node_limit, ..Balancer::default() };
+            LocalSet::new().block_on(&runtime, balancer.run(inbox));
         })?;
-        Ok(L4 { orders, counters })
+        Ok(L4 { commands, counters })
     }
 
     /// Opens a port unless it is already open. `done` runs on the balancer's thread and must not
     /// block.
     pub fn open(&self, key: ListenKey, done: impl FnOnce(io::Result<()>) + Send + 'static) {
-        self.order(Order::Open(key, Box::new(done)));
+        self.send(Command::Open(key, Box::new(done)));
     }
 
     /// Forwards a connection accepted by the HTTP proxy to a replica of this port.
     pub(crate) fn take_over(&self, key: ListenKey, handover: Handover) {
-        self.order(Order::TakeOver(key, handover));
+        self.send(Command::TakeOver(key, handover));
     }
 
     /// Closes a port. TCP connections continue for the service's `drain_timeout`.
     pub fn close(&self, key: ListenKey) {
-        self.order(Order::Close(key));
+        self.send(Command::Close(key));
     }
 
     /// Replaces the table. Connections to removed replicas continue for the service's
     /// `drain_timeout`; UDP sessions move with their next datagram.
     pub fn serve(&self, table: Arc<Table>) {
-        self.order(Order::Serve(table));
+        self.send(Command::Serve(table));
     }
 
     /// Closes all ports and waits up to `within` for open connections to finish.
     pub async fn stop(&self, within: Duration) {
-        let (done, over) = oneshot::channel();
-        self.order(Order::Stop(within, done));
+        let (done, stopped) = oneshot::channel();
+        self.send(Command::Stop(within, done));
         // An error means that the thread has already exited.
-        let _ = over.await;
+        let _ = stopped.await;
     }
 
     /// Returns the counters of the open listeners.
@@ -139,9 +139,9 @@ impl L4 {
         PortMeters(self.counters.clone())
     }
 
-    fn order(&self, order: Order) {
+    fn send(&self, command: Command) {
         // The thread lives as long as a handle does.
-        let _ = self.orders.send(order);
+        let _ = self.commands.send(command);
     }
 }
 
@@ -153,37 +153,37 @@ impl fmt::Debug for L4 {
 
 /// The state of the balancer's thread.
 #[derive(Default)]
-struct Hands {
+struct Balancer {
     seed: u64,
-    shown: Shown,
+    published: SharedCounters,
     table: Arc<Table>,
-    budget: Rc<Budget>,
+    node_limit: Rc<NodeLimit>,
     /// Open listeners and the tasks that own their sockets.
     open: BTreeMap<ListenKey, (Rc<Listener>, Vec<JoinHandle<()>>)>,
     /// Closed listeners that are still draining.
     closed: Vec<Rc<Listener>>,
 }
 
-impl Hands {
-    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Order>) {
-        while let Some(order) = inbox.recv().await {
+impl Balancer {
+    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+        while let Some(command) = inbox.recv().await {
             self.closed.retain(|listener| listener.active() > 0);
-            match order {
-                Order::Open(key, done) => done(self.open(key)),
-                Order::Close(key) => self.close(key).await,
-                Order::TakeOver(key, handover) => {
+            match command {
+                Command::Open(key, done) => done(self.open(key)),
+                Command::Close(key) => self.close(key).await,
+                Command::TakeOver(key, handover) => {
                     if self.open(key).is_ok()
                         && let Some((listener, _)) = self.open.get(&key)
                     {
                         tokio::task::spawn_local(tcp::take_over(listener.clone(), handover));
                     }
                 }
-                Order::Stop(within, done) => {
+                Command::Stop(within, done) => {
                     self.stop(within).await;
                     let _ = done.send(());
                     return;
                 }
-                Order::Serve(table) => {
+                Command::Serve(table) => {
                     for (listener, _) in self.open.values() {
                         listener.serve(table.clone());
                     }
@@ -206,8 +206,8 @@ impl Hands {
         let ListenKind::Port(protocol) = key.kind else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a published port"));
         };
-        let (table, budget) = (self.table.clone(), self.budget.clone());
-        let listener = Rc::new(Listener::new(key, table, self.seed, budget));
+        let (table, node_limit) = (self.table.clone(), self.node_limit.clone());
+        let listener = Rc::new(Listener::new(key, table, self.seed, node_limit));
         let tasks = if key.is_fallback() {
             Vec::new()
         } else if key.address.ip() != IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
@@ -218,7 +218,7 @@ impl Hands {
             let ipv4 = serve(listener.clone(), protocol, key.address)?;
             vec![ipv4, tokio::task::spawn_local(serve_ipv6(listener.clone(), protocol))]
         };
-        self.show(key, Some(listener.counters.clone()));
+        self.publish_counters(key, Some(listener.counters.clone()));
         self.open.insert(key, (listener, tasks));
         Ok(())
     }
@@ -231,7 +231,7 @@ impl Hands {
             // The socket is only released once the aborted task has been dropped.
             let _ = task.await;
         }
-        self.show(key, None);
+        self.publish_counters(key, None);
         listener.close();
         self.closed.push(listener);
     }
@@ -249,11 +249,11 @@ impl Hands {
         .await;
     }
 
-    fn show(&self, key: ListenKey, counters: Option<Arc<Counters>>) {
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+    fn publish_counters(&self, key: ListenKey, counters: Option<Arc<Counters>>) {
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         match counters {
-            Some(counters) => shown.insert(key, counters),
-            None => shown.remove(&key),
+            Some(counters) => published.insert(key, counters),
+            None => published.remove(&key),
         };
     }
 }
@@ -273,7 +273,7 @@ fn serve(
 /// Serves the IPv6 side of a port published on all addresses, retrying until the bind succeeds.
 async fn serve_ipv6(listener: Rc<Listener>, protocol: Protocol) {
     let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, listener.key.address.port()));
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         let error = match protocol {
             Protocol::Tcp => match tcp::open(address) {
@@ -289,10 +289,10 @@ async fn serve_ipv6(listener: Rc<Listener>, protocol: Protocol) {
             // This kernel has no IPv6.
             return;
         }
-        if !is_told {
+        if !is_logged {
             tracing::info!(%address, %error, "port is not open on IPv6");
-            is_told = true;
+            is_logged = true;
         }
-        tokio::time::sleep(IPV6_AGAIN).await;
+        tokio::time::sleep(IPV6_RETRY).await;
     }
 }

@@ -3,8 +3,8 @@
 //! A client that sent a single datagram, such as a DNS query, is probably finished. At a limit, the
 //! oldest such session is evicted; longer sessions never are.
 
-use super::listener::Seat;
-use jaco_ingress_core::request::fields::client_network;
+use super::listener::ConnectionPermit;
+use jaco_ingress_core::request::header_values::client_network;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -13,13 +13,13 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
 
 /// The client's address and the local address that it sent to.
-pub(super) type Ends = (SocketAddr, IpAddr);
+pub(super) type SessionKey = (SocketAddr, IpAddr);
 
 pub(super) struct Session {
     pub(super) socket: Rc<UdpSocket>,
-    pub(super) seat: Seat,
+    pub(super) permit: ConnectionPermit,
     /// Counts datagrams in both directions.
-    pub(super) moves: Rc<Cell<u64>>,
+    pub(super) activity: Rc<Cell<u64>>,
     pub(super) replies: JoinHandle<()>,
 }
 
@@ -32,25 +32,25 @@ impl Drop for Session {
 #[derive(Default)]
 pub(super) struct Sessions {
     /// Sessions, each with its sequence number until the client's second datagram.
-    open: BTreeMap<Ends, (Session, Option<u64>)>,
+    open: BTreeMap<SessionKey, (Session, Option<u64>)>,
     by_source: BTreeMap<IpAddr, u32>,
     /// Single-datagram sessions by age, overall and per source.
-    single: BTreeMap<u64, Ends>,
-    single_of: BTreeMap<(IpAddr, u64), Ends>,
-    begun: u64,
+    single: BTreeMap<u64, SessionKey>,
+    single_of: BTreeMap<(IpAddr, u64), SessionKey>,
+    next_sequence: u64,
 }
 
 impl Sessions {
     /// Returns the session for a further datagram. If its replica is draining, the session is
     /// removed and `None` is returned.
-    pub(super) fn resume(&mut self, ends: Ends) -> Option<&Session> {
-        let (session, number) = self.open.get_mut(&ends)?;
-        let (is_leaving, number) = (session.seat.is_leaving(), number.take());
-        self.forget_single(ends, number);
-        if is_leaving {
-            self.remove(ends);
+    pub(super) fn resume(&mut self, addrs: SessionKey) -> Option<&Session> {
+        let (session, number) = self.open.get_mut(&addrs)?;
+        let (is_draining, number) = (session.permit.is_draining(), number.take());
+        self.forget_single(addrs, number);
+        if is_draining {
+            self.remove(addrs);
         }
-        self.open.get(&ends).map(|(session, _)| session)
+        self.open.get(&addrs).map(|(session, _)| session)
     }
 
     /// Returns the number of sessions of a client address.
@@ -58,19 +58,19 @@ impl Sessions {
         self.by_source.get(&client_network(client)).copied().unwrap_or_default()
     }
 
-    pub(super) fn insert(&mut self, ends: Ends, session: Session) {
-        let (source, number) = (client_network(ends.0.ip()), self.begun);
-        self.begun += 1;
-        self.open.insert(ends, (session, Some(number)));
+    pub(super) fn insert(&mut self, addrs: SessionKey, session: Session) {
+        let (source, number) = (client_network(addrs.0.ip()), self.next_sequence);
+        self.next_sequence += 1;
+        self.open.insert(addrs, (session, Some(number)));
         *self.by_source.entry(source).or_default() += 1;
-        self.single.insert(number, ends);
-        self.single_of.insert((source, number), ends);
+        self.single.insert(number, addrs);
+        self.single_of.insert((source, number), addrs);
     }
 
-    pub(super) fn remove(&mut self, ends: Ends) -> Option<Session> {
-        let (session, number) = self.open.remove(&ends)?;
-        self.forget_single(ends, number);
-        let source = client_network(ends.0.ip());
+    pub(super) fn remove(&mut self, addrs: SessionKey) -> Option<Session> {
+        let (session, number) = self.open.remove(&addrs)?;
+        self.forget_single(addrs, number);
+        let source = client_network(addrs.0.ip());
         if let Some(count) = self.by_source.get_mut(&source) {
             *count -= 1;
             if *count == 0 {
@@ -82,20 +82,20 @@ impl Sessions {
 
     /// Evicts the oldest single-datagram session of `client`, or of any client. Returns false if
     /// there is none.
-    pub(super) fn make_room(&mut self, client: Option<IpAddr>) -> bool {
+    pub(super) fn evict_oldest(&mut self, client: Option<IpAddr>) -> bool {
         let oldest = match client.map(client_network) {
             Some(source) => {
                 let mut of_source = self.single_of.range((source, 0)..=(source, u64::MAX));
-                of_source.next().map(|(_, ends)| *ends)
+                of_source.next().map(|(_, addrs)| *addrs)
             }
-            None => self.single.first_key_value().map(|(_, ends)| *ends),
+            None => self.single.first_key_value().map(|(_, addrs)| *addrs),
         };
-        oldest.and_then(|ends| self.remove(ends)).is_some()
+        oldest.and_then(|addrs| self.remove(addrs)).is_some()
     }
 
-    fn forget_single(&mut self, ends: Ends, number: Option<u64>) {
+    fn forget_single(&mut self, addrs: SessionKey, number: Option<u64>) {
         let Some(number) = number else { return };
         self.single.remove(&number);
-        self.single_of.remove(&(client_network(ends.0.ip()), number));
+        self.single_of.remove(&(client_network(addrs.0.ip()), number));
     }
 }

@@ -11,7 +11,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Once;
 
 /// Sets or clears the client address option for the socket's outgoing packets.
-pub(super) fn name_client(socket: &impl AsRawFd, client: Option<Ipv4Addr>) {
+pub(super) fn set_client_option(socket: &impl AsRawFd, client: Option<Ipv4Addr>) {
     static WARNED: Once = Once::new();
     let option =
         client.map(|it| [PortSpec::CLIENT_OPTION, it.octets()].concat()).unwrap_or_default();
@@ -19,6 +19,11 @@ pub(super) fn name_client(socket: &impl AsRawFd, client: Option<Ipv4Addr>) {
     // SAFETY: the kernel only copies `length` bytes from `option`, which outlives the call.
     if unsafe { setsockopt(socket.as_raw_fd(), IPPROTO_IP, IP_OPTIONS, bytes, length) } != 0 {
         let error = io::Error::last_os_error();
-        WARNED.call_once(|| tracing::warn!(%error, "services do not see their clients' addresses; that needs CAP_NET_RAW"));
+        WARNED.call_once(|| {
+            tracing::warn!(
+                %error,
+                "services do not see their clients' addresses; that needs CAP_NET_RAW"
+            );
+        });
     }
 }

@@ -2,11 +2,11 @@
 
 use super::copy;
 use super::counters::add;
-use super::header::header;
-use super::listener::{Listener, Seat};
-use super::sys::name_client;
+use super::listener::{ConnectionPermit, Listener};
+use super::proxy_protocol::encode_header;
+use super::sys::set_client_option;
 use crate::hold::hold_while;
-use jaco_ingress_core::{PortTarget, ProxyEnds, Service, idle_timeout};
+use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
 use jaco_model::spec::Protocol;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
@@ -22,11 +22,11 @@ const BACKLOG: i32 = 1_024;
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Unanswered probes that end a connection, after five minutes in total.
 const KEEPALIVE_TRIES: u32 = 9;
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first replica and two others.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 /// Delay after an accept error, such as too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Opens a listening socket.
 ///
@@ -52,12 +52,17 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
         match socket.accept().await {
             Ok((stream, client)) => {
                 let Ok(local) = stream.local_addr() else { continue };
-                let ends = ProxyEnds { client, local };
-                tokio::task::spawn_local(talk(listener.clone(), stream, ends, Vec::new()));
+                let addrs = ConnectionAddrs { client, local };
+                tokio::task::spawn_local(proxy_connection(
+                    listener.clone(),
+                    stream,
+                    addrs,
+                    Vec::new(),
+                ));
             }
             Err(error) => {
-                tracing::debug!(%error, "connection to a port not accepted");
-                tokio::time::sleep(PAUSE).await;
+                tracing::debug!(%error, "cannot accept a connection on a published port");
+                tokio::time::sleep(ERROR_DELAY).await;
             }
         }
     }
@@ -66,7 +71,7 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
 /// A connection that the HTTP proxy accepted and passes through.
 pub(crate) struct Handover {
     pub(crate) stream: std::net::TcpStream,
-    pub(crate) ends: ProxyEnds,
+    pub(crate) addrs: ConnectionAddrs,
     /// The bytes that were read from it; the replica gets them first.
     pub(crate) read: Vec<u8>,
     /// Counts the connection against its client's limit until it is dropped.
@@ -75,15 +80,20 @@ pub(crate) struct Handover {
 
 /// Serves a connection of the proxy as if it had come to this listener.
 pub(super) async fn take_over(listener: Rc<Listener>, handover: Handover) {
-    let Handover { stream, ends, read, guard } = handover;
+    let Handover { stream, addrs, read, guard } = handover;
     if let Ok(stream) = TcpStream::from_std(stream) {
-        talk(listener, stream, ends, read).await;
+        proxy_connection(listener, stream, addrs, read).await;
     }
     drop(guard);
 }
 
-async fn talk(listener: Rc<Listener>, client: TcpStream, ends: ProxyEnds, read: Vec<u8>) {
-    let ProxyEnds { client: peer, local: asked } = ends;
+async fn proxy_connection(
+    listener: Rc<Listener>,
+    client: TcpStream,
+    addrs: ConnectionAddrs,
+    read: Vec<u8>,
+) {
+    let ConnectionAddrs { client: peer, local } = addrs;
     let counters = listener.counters.clone();
 
     hold_while(|| listener.target().is_some_and(|(_, service)| service.awaits_successor)).await;
@@ -95,24 +105,25 @@ async fn talk(listener: Rc<Listener>, client: TcpStream, ends: ProxyEnds, read: 
         add(&counters.refused, 1);
         return reset(&client);
     }
-    let Some((mut upstream, seat)) = connect(&listener, &target, &service, peer.ip()).await else {
+    let Some((mut upstream, permit)) = connect(&listener, &target, &service, peer.ip()).await
+    else {
         add(&counters.no_upstream, 1);
         return reset(&client);
     };
     add(&counters.connections, 1);
     let idle = idle_timeout(Protocol::Tcp, &target.options);
     let ended = async {
-        prepare(&client)?;
-        prepare(&upstream)?;
+        configure_socket(&client)?;
+        configure_socket(&upstream)?;
         if let Some(version) = target.options.proxy_protocol {
-            upstream.write_all(&header(version, Protocol::Tcp, peer, asked)).await?;
+            upstream.write_all(&encode_header(version, Protocol::Tcp, peer, local)).await?;
         }
         upstream.write_all(&read).await?;
         add(&counters.received, read.len());
         drop(read);
         tokio::select! {
-            ended = copy::both(&client, &upstream, &counters, idle) => ended,
-            () = seat.over() => Err(io::ErrorKind::TimedOut.into()),
+            ended = copy::bidirectional(&client, &upstream, &counters, idle) => ended,
+            () = permit.drain_expired() => Err(io::ErrorKind::TimedOut.into()),
         }
     };
     if ended.await.is_err() {
@@ -127,19 +138,19 @@ async fn connect(
     target: &PortTarget,
     service: &Service,
     client: IpAddr,
-) -> Option<(TcpStream, Seat)> {
+) -> Option<(TcpStream, ConnectionPermit)> {
     let mut tried = Vec::new();
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let endpoint = listener.choose(target, service, client, &tried)?;
         // Count the connection before connecting, so that a burst spreads over the replicas.
-        let seat = listener.sit(&endpoint.instance);
+        let permit = listener.acquire(&endpoint.instance);
         match timeout(
-            CONNECT,
+            CONNECT_TIMEOUT,
             dial((endpoint.address, target.port).into(), target.shown_client(client)),
         )
         .await
         {
-            Ok(Ok(stream)) => return Some((stream, seat)),
+            Ok(Ok(stream)) => return Some((stream, permit)),
             Ok(Err(_)) | Err(_) => tried.push(endpoint.instance),
         }
     }
@@ -148,15 +159,15 @@ async fn connect(
 
 async fn dial(replica: SocketAddr, client: Option<Ipv4Addr>) -> io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
-    name_client(&socket, client);
+    set_client_option(&socket, client);
     let stream = socket.connect(replica).await?;
     // Connection tracking has recorded the client, and packets with options miss the kernel's fast
     // paths.
-    name_client(&stream, None);
+    set_client_option(&stream, None);
     Ok(stream)
 }
 
-fn prepare(stream: &TcpStream) -> io::Result<()> {
+fn configure_socket(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     let keepalive = keepalive.with_retries(KEEPALIVE_TRIES);

@@ -1,10 +1,10 @@
 //! UDP sessions of one listener.
 
-use super::copy::silence;
+use super::copy::wait_idle;
 use super::counters::add;
-use super::header::header;
 use super::listener::Listener;
-use super::sessions::{Ends, Session, Sessions};
+use super::proxy_protocol::encode_header;
+use super::sessions::{Session, SessionKey, Sessions};
 use jaco_ingress_core::idle_timeout;
 use jaco_model::spec::{Protocol, ProxyVersion};
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
@@ -26,8 +26,8 @@ const PACKET_MAX: usize = 65_536;
 const SESSIONS_MAX: u32 = 65_536;
 const PER_SOURCE_MAX: u32 = 1_024;
 /// Datagrams after which the task yields.
-const TURN: usize = 32;
-const PAUSE: Duration = Duration::from_millis(100);
+const YIELD_AFTER: usize = 32;
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Opens a socket that reports the destination address of each datagram (`IP_PKTINFO`).
 ///
@@ -59,11 +59,11 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
     let mut packet = vec![0; PACKET_MAX];
     loop {
         if port.socket.readable().await.is_err() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ERROR_DELAY).await;
         }
-        for _ in 0..TURN {
-            match port.take(&mut packet) {
-                Ok((length, Some(ends))) => port.forward(ends, &packet[..length]),
+        for _ in 0..YIELD_AFTER {
+            match port.receive(&mut packet) {
+                Ok((length, Some(addrs))) => port.forward(addrs, &packet[..length]),
                 Ok((_, None)) => {}
                 Err(_) => break,
             }
@@ -73,14 +73,14 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
 }
 
 impl Port {
-    fn take(&self, packet: &mut [u8]) -> io::Result<(usize, Option<Ends>)> {
+    fn receive(&self, packet: &mut [u8]) -> io::Result<(usize, Option<SessionKey>)> {
         self.socket.try_io(Interest::READABLE, || {
             // `in6_pktinfo` is larger than `in_pktinfo`, so either fits.
             let mut control = nix::cmsg_space!(in6_pktinfo);
             let mut slices = [IoSliceMut::new(packet)];
             let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             let message = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), flags)?;
-            let asked = message.cmsgs()?.find_map(|control| match control {
+            let local = message.cmsgs()?.find_map(|control| match control {
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
                     Some(Ipv4Addr::from(info.ipi_spec_dst.s_addr.to_ne_bytes()).into())
                 }
@@ -90,18 +90,18 @@ impl Port {
                 _ => None,
             });
             let client = message.address.as_ref().and_then(address_of).filter(|at| at.port() != 0);
-            Ok((message.bytes, client.zip(asked)))
+            Ok((message.bytes, client.zip(local)))
         })
     }
 
-    fn forward(self: &Rc<Self>, ends: Ends, packet: &[u8]) {
+    fn forward(self: &Rc<Self>, addrs: SessionKey, packet: &[u8]) {
         let counters = &self.listener.counters;
         let mut sessions = self.sessions.borrow_mut();
-        let sent = if let Some(session) = sessions.resume(ends) {
-            session.moves.set(session.moves.get() + 1);
+        let sent = if let Some(session) = sessions.resume(addrs) {
+            session.activity.set(session.activity.get() + 1);
             SockRef::from(&*session.socket).send(packet)
         } else {
-            match self.begin(&mut sessions, ends) {
+            match self.open_session(&mut sessions, addrs) {
                 // Send directly, because the event loop has not yet seen the new socket as
                 // writable.
                 Some((session, header)) => {
@@ -117,23 +117,23 @@ impl Port {
 
     /// Opens a session. Returns its upstream socket and the PROXY header, if any, for the first
     /// datagram.
-    fn begin(
+    fn open_session(
         self: &Rc<Self>,
         sessions: &mut Sessions,
-        ends: Ends,
+        addrs: SessionKey,
     ) -> Option<(Rc<UdpSocket>, Vec<u8>)> {
-        let (client, asked) = ends;
+        let (client, local) = addrs;
         let counters = &self.listener.counters;
         let Some((target, service)) = self.listener.target() else {
             add(&counters.no_upstream, 1);
             return None;
         };
         let options = &target.options;
-        let most = options.max_connections.unwrap_or(SESSIONS_MAX).min(SESSIONS_MAX);
+        let max = options.max_connections.unwrap_or(SESSIONS_MAX).min(SESSIONS_MAX);
         let source = client.ip();
         let has_room = (sessions.count_of(source) < PER_SOURCE_MAX
-            || sessions.make_room(Some(source)))
-            && (!self.listener.is_full(Some(most)) || sessions.make_room(None));
+            || sessions.evict_oldest(Some(source)))
+            && (!self.listener.is_full(Some(max)) || sessions.evict_oldest(None));
         if !has_room {
             add(&counters.refused, 1);
             return None;
@@ -147,34 +147,36 @@ impl Port {
             return None;
         };
         // The option stays set, because connection tracking expires a session sooner than we do.
-        super::sys::name_client(&socket, target.shown_client(source));
-        let (socket, moves) = (Rc::new(socket), Rc::new(Cell::new(0)));
-        let seat = self.listener.sit(&endpoint.instance);
+        super::sys::set_client_option(&socket, target.shown_client(source));
+        let (socket, activity) = (Rc::new(socket), Rc::new(Cell::new(0)));
+        let permit = self.listener.acquire(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);
-        let replies = replies(Rc::downgrade(self), ends, socket.clone(), moves.clone(), idle);
+        let replies =
+            relay_replies(Rc::downgrade(self), addrs, socket.clone(), activity.clone(), idle);
         let replies = tokio::task::spawn_local(replies);
-        let session = Session { socket: socket.clone(), seat, moves, replies };
-        sessions.insert(ends, session);
+        let session = Session { socket: socket.clone(), permit, activity, replies };
+        sessions.insert(addrs, session);
         add(&counters.connections, 1);
-        let asked = SocketAddr::new(asked, self.listener.key.address.port());
-        let header =
-            options.proxy_protocol.map(|_| header(ProxyVersion::V2, Protocol::Udp, client, asked));
+        let local = SocketAddr::new(local, self.listener.key.address.port());
+        let header = options
+            .proxy_protocol
+            .map(|_| encode_header(ProxyVersion::V2, Protocol::Udp, client, local));
         Some((socket, header.unwrap_or_default()))
     }
 
     /// Sends a reply from the address that the client sent to. It is dropped if the socket buffer
     /// is full.
-    fn reply(&self, (client, asked): Ends, packet: &[u8]) {
+    fn reply(&self, (client, local): SessionKey, packet: &[u8]) {
         let (v4, v6);
-        let control = match asked {
-            IpAddr::V4(asked) => {
-                let address = in_addr { s_addr: u32::from_ne_bytes(asked.octets()) };
+        let control = match local {
+            IpAddr::V4(local) => {
+                let address = in_addr { s_addr: u32::from_ne_bytes(local.octets()) };
                 let nowhere = in_addr { s_addr: 0 };
                 v4 = in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: address, ipi_addr: nowhere };
                 ControlMessage::Ipv4PacketInfo(&v4)
             }
-            IpAddr::V6(asked) => {
-                let address = in6_addr { s6_addr: asked.octets() };
+            IpAddr::V6(local) => {
+                let address = in6_addr { s6_addr: local.octets() };
                 // The scope id of a link-local client already selects the interface.
                 v6 = in6_pktinfo { ipi6_addr: address, ipi6_ifindex: 0 };
                 ControlMessage::Ipv6PacketInfo(&v6)
@@ -201,11 +203,11 @@ fn connected(to: SocketAddrV4) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket)
 }
 
-async fn replies(
+async fn relay_replies(
     port: std::rc::Weak<Port>,
-    ends: Ends,
+    addrs: SessionKey,
     socket: Rc<UdpSocket>,
-    moves: Rc<Cell<u64>>,
+    activity: Rc<Cell<u64>>,
     idle: Option<Duration>,
 ) {
     let forward = async {
@@ -216,17 +218,17 @@ async fn replies(
             // Errors are ICMP reports about earlier datagrams.
             let Ok(_) = socket.recv_buf(&mut packet).await else { continue };
             packet.shrink_to(2_048);
-            moves.set(moves.get() + 1);
+            activity.set(activity.get() + 1);
             let Some(port) = port.upgrade() else { return };
-            port.reply(ends, &packet);
+            port.reply(addrs, &packet);
         }
     };
     tokio::select! {
         () = forward => {}
-        () = silence(&moves, idle) => {}
+        () = wait_idle(&activity, idle) => {}
     }
     if let Some(port) = port.upgrade() {
-        let gone = port.sessions.borrow_mut().remove(ends);
+        let gone = port.sessions.borrow_mut().remove(addrs);
         drop(gone);
     }
 }

@@ -6,14 +6,14 @@ use jaco_model::spec::{HostHeader, RouteSpec, TlsMode};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const TOKEN: &str = "/.well-known/acme-challenge/theirs";
 
 /// Starts a proxy, with or without a certificate, in front of an echo service.
-async fn before(has_certificate: bool, adjust: impl FnOnce(&mut RouteSpec)) -> (Proxy, u16) {
+async fn proxy_to_echo(has_certificate: bool, adjust: impl FnOnce(&mut RouteSpec)) -> (Proxy, u16) {
     let proxy = Proxy::start(|_| {});
     let port = echo("127.0.0.1:0").await.port();
-    let mut table = table(&[HERE], port, adjust);
+    let mut table = table(&[LOCALHOST], port, adjust);
     if has_certificate {
         certify(&mut table, "a.test");
     }
@@ -23,20 +23,20 @@ async fn before(has_certificate: bool, adjust: impl FnOnce(&mut RouteSpec)) -> (
 
 #[tokio::test]
 async fn a_route_may_wait_for_its_certificate() {
-    let (proxy, _) = before(false, |spec| spec.options.tls_pending_refuse = true).await;
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
-    assert!(answer.contains("retry-after: 5\r\n"), "{answer}");
+    let (proxy, _) = proxy_to_echo(false, |spec| spec.options.tls_pending_refuse = true).await;
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+    assert!(response.contains("retry-after: 5\r\n"), "{response}");
 }
 
 #[tokio::test]
 async fn a_route_may_stay_plain_beside_its_certificate() {
-    let (proxy, _) = before(true, |spec| spec.options.https_redirect = false).await;
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    let (proxy, _) = before(true, |spec| spec.tls = TlsMode::Off).await;
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let (proxy, _) = proxy_to_echo(true, |spec| spec.options.https_redirect = false).await;
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    let (proxy, _) = proxy_to_echo(true, |spec| spec.tls = TlsMode::Off).await;
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[tokio::test]
@@ -47,21 +47,24 @@ async fn challenges_of_others_pass_where_the_route_says_so() {
         let adjust = |spec: &mut RouteSpec| {
             (spec.tls, spec.options.acme_passthrough) = (tls.clone(), passes);
         };
-        let (proxy, _) = before(false, adjust).await;
-        let answer = proxy.ask("GET", TOKEN, "").await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{tls:?} {passes}: {answer}");
+        let (proxy, _) = proxy_to_echo(false, adjust).await;
+        let response = proxy.send_request("GET", TOKEN, "").await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")),
+            "{tls:?} {passes}: {response}"
+        );
     }
 }
 
 #[tokio::test]
-async fn other_methods_hear_which_ones_there_are() {
+async fn a_rejected_method_gets_the_allow_header() {
     let methods = BTreeSet::from(["GET".to_owned(), "PUT".to_owned()]);
-    let (proxy, _) = before(false, |spec| spec.options.methods = methods).await;
+    let (proxy, _) = proxy_to_echo(false, |spec| spec.options.methods = methods).await;
     for (method, status) in [("GET", "200"), ("PUT", "200"), ("POST", "405"), ("DELETE", "405")] {
-        let answer = proxy.ask(method, "/", "Content-Length: 0\r\n").await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{method}: {answer}");
-        let told = answer.contains("allow: GET, PUT\r\n");
-        assert_eq!(told, status == "405", "{method}: {answer}");
+        let response = proxy.send_request(method, "/", "Content-Length: 0\r\n").await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{method}: {response}");
+        let told = response.contains("allow: GET, PUT\r\n");
+        assert_eq!(told, status == "405", "{method}: {response}");
     }
 }
 
@@ -72,26 +75,27 @@ async fn the_service_sees_the_host_that_the_route_says() {
         (HostHeader::Literal("shop.internal:81".to_owned()), "host: shop.internal:81\n".to_owned()),
         (HostHeader::Upstream, String::new()),
     ] {
-        let (proxy, port) = before(false, |spec| spec.options.host_header = host.clone()).await;
-        let wanted = if wanted.is_empty() { format!("host: {HERE}:{port}\n") } else { wanted };
-        let answer = proxy.ask("GET", "/", "").await;
-        assert!(answer.contains(&wanted), "{host:?}: {answer}");
-        assert!(answer.contains("x-forwarded-host: a.test\n"), "{host:?}: {answer}");
+        let (proxy, port) =
+            proxy_to_echo(false, |spec| spec.options.host_header = host.clone()).await;
+        let wanted = if wanted.is_empty() { format!("host: {LOCALHOST}:{port}\n") } else { wanted };
+        let response = proxy.send_request("GET", "/", "").await;
+        assert!(response.contains(&wanted), "{host:?}: {response}");
+        assert!(response.contains("x-forwarded-host: a.test\n"), "{host:?}: {response}");
     }
 }
 
 /// Unknown hosts use the catch-all route, but only over plain HTTP.
 #[tokio::test]
-async fn a_route_for_any_host_takes_those_of_nobody() {
-    let (proxy, port) = before(false, |_| {}).await;
-    let mut all = table(&[HERE], port, |_| {});
+async fn the_catch_all_route_serves_unknown_hosts() {
+    let (proxy, port) = proxy_to_echo(false, |_| {}).await;
+    let mut all = table(&[LOCALHOST], port, |_| {});
     let root = certify(&mut all, "a.test");
-    let any = table(&[HERE], port, |spec| {
+    let any = table(&[LOCALHOST], port, |spec| {
         (spec.domain, spec.path, spec.tls) = ("*".to_owned(), "/any".to_owned(), TlsMode::Off);
     });
     all.sites = all.sites.iter().chain(any.sites.iter()).cloned().collect();
     proxy.serve(all);
-    let ask = async |host: &str, path: &str| {
+    let send_request = async |host: &str, path: &str| {
         let text = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         proxy.raw(&text).await
     };
@@ -103,13 +107,13 @@ async fn a_route_for_any_host_takes_those_of_nobody() {
         ("b.test", "/", "404"),
         ("b.test", TOKEN, "404"),
     ] {
-        let answer = ask(host, path).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{host}{path}: {answer}");
+        let response = send_request(host, path).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host}{path}: {response}");
     }
-    let answer = ask("b.test", "/any").await;
-    assert!(answer.contains("host: b.test\n"), "{answer}");
+    let response = send_request("b.test", "/any").await;
+    assert!(response.contains("host: b.test\n"), "{response}");
     let mut secure = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
-    let answer = secure.send_request(get("https://b.test/any")).await.unwrap();
-    assert_eq!(answer.status(), 421, "its certificate is another one's");
+    let response = secure.send_request(get("https://b.test/any")).await.unwrap();
+    assert_eq!(response.status(), 421, "its certificate is another one's");
     assert!(connect(proxy.https, "b.test", &root).await.is_err());
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 /// A proxy with this table, whose service also publishes `port` at `address`.
 fn publishing(mut table: Table, address: &str, port: u16) -> Proxy {
@@ -36,7 +36,7 @@ fn publishing(mut table: Table, address: &str, port: u16) -> Proxy {
 #[tokio::test]
 async fn requests_for_hosts_without_a_route_reach_the_service_on_port_80() {
     let port = echo("127.0.0.1:0").await.port();
-    let routed = table(&[HERE], port, |spec| spec.path = "/only".to_owned());
+    let routed = table(&[LOCALHOST], port, |spec| spec.path = "/only".to_owned());
     let challenge = "/.well-known/acme-challenge/token";
     for (address, host, path, status) in [
         ("0.0.0.0:80", "b.test", "/", "200"),
@@ -49,8 +49,8 @@ async fn requests_for_hosts_without_a_route_reach_the_service_on_port_80() {
         ("0.0.0.0:443", "b.test", "/", "404"),
     ] {
         let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        let answer = publishing(routed.clone(), address, port).raw(&request).await;
-        assert_eq!(answer.split(' ').nth(1), Some(status), "{address} {host} {path}");
+        let response = publishing(routed.clone(), address, port).raw(&request).await;
+        assert_eq!(response.split(' ').nth(1), Some(status), "{address} {host} {path}");
     }
 }
 
@@ -58,8 +58,8 @@ async fn requests_for_hosts_without_a_route_reach_the_service_on_port_80() {
 async fn tls_for_names_without_a_route_reaches_the_service_on_port_443_unopened() {
     let port = echo("127.0.0.1:0").await.port();
     // The service is another proxy, with certificates of its own for both names.
-    let mut ours = table(&[HERE], port, |_| {});
-    let mut theirs = table(&[HERE], port, |spec| spec.domain = "b.test".to_owned());
+    let mut ours = table(&[LOCALHOST], port, |_| {});
+    let mut theirs = table(&[LOCALHOST], port, |spec| spec.domain = "b.test".to_owned());
     theirs.sites.extend(ours.sites.clone());
     let [their_a, their_b] = ["a.test", "b.test"].map(|name| certify(&mut theirs, name));
     let service = Proxy::start(|_| {});
@@ -74,19 +74,19 @@ async fn tls_for_names_without_a_route_reaches_the_service_on_port_443_unopened(
     let proxy = publishing(ours, "0.0.0.0:443", service.https.port());
     for (name, root) in [("a.test", our_a), ("b.test", their_b)] {
         let mut client = client(connect(proxy.https, name, &root).await.unwrap()).await;
-        let answer = client.send_request(get(&format!("https://{name}/"))).await.unwrap();
-        assert_eq!(answer.status(), 200, "{name}");
+        let response = client.send_request(get(&format!("https://{name}/"))).await.unwrap();
+        assert_eq!(response.status(), 200, "{name}");
     }
 }
 
 #[tokio::test]
 async fn another_protocol_on_port_443_reaches_the_service_whole() {
     let service = scripted("127.0.0.1:0", |mut stream| async move {
-        let heard = read_all(&mut stream).await;
-        stream.write_all(heard.as_bytes()).await.unwrap();
+        let received = read_all(&mut stream).await;
+        stream.write_all(received.as_bytes()).await.unwrap();
     });
     let port = service.await.port();
-    let proxy = publishing(table(&[HERE], port, |_| {}), "0.0.0.0:443", port);
+    let proxy = publishing(table(&[LOCALHOST], port, |_| {}), "0.0.0.0:443", port);
     let mut stream = TcpStream::connect(proxy.https).await.unwrap();
     let sent = "SSH-2.0-client\r\n".repeat(500);
     stream.write_all(sent.as_bytes()).await.unwrap();

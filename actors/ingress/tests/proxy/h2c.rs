@@ -1,6 +1,6 @@
 //! HTTP/2 without TLS by prior knowledge (RFC 9113, 3.3), on the port of HTTP/1.
 
-use crate::support::{PATIENCE, Proxy, certify, echo, read_all, table};
+use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, table};
 use crate::tls::{client, get, grpc_passes, grpc_service, text};
 use jaco_model::spec::TlsMode;
 use std::net::Ipv4Addr;
@@ -9,7 +9,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The empty SETTINGS frame that starts a connection.
 const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -24,22 +24,22 @@ async fn connect(proxy: &Proxy) -> TcpStream {
 async fn a_route_without_tls_is_served_and_another_redirects() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    let mut both = table(&[HERE], service.port(), |spec| spec.tls = TlsMode::Off);
-    let other = table(&[HERE], service.port(), |spec| spec.domain = "b.test".to_owned());
+    let mut both = table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off);
+    let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
     both.sites.extend(other.sites);
     certify(&mut both, "b.test");
     proxy.serve(both);
     let mut client = client(connect(&proxy).await).await;
     for _ in 0..3 {
-        let answer = client.send_request(get("http://a.test/x?y")).await.unwrap();
-        assert_eq!(answer.status(), 200);
-        let text = text(answer).await;
+        let response = client.send_request(get("http://a.test/x?y")).await.unwrap();
+        assert_eq!(response.status(), 200);
+        let text = text(response).await;
         assert!(text.contains("GET /x?y\n"), "{text}");
         assert!(text.contains("x-forwarded-proto: http\n"), "{text}");
     }
-    let answer = client.send_request(get("http://b.test/x?y")).await.unwrap();
-    assert_eq!(answer.status(), 308);
-    assert_eq!(answer.headers()["location"], "https://b.test/x?y");
+    let response = client.send_request(get("http://b.test/x?y")).await.unwrap();
+    assert_eq!(response.status(), 308);
+    assert_eq!(response.headers()["location"], "https://b.test/x?y");
     assert_eq!(proxy.handle.counts().connections, 1);
 }
 
@@ -47,7 +47,7 @@ async fn a_route_without_tls_is_served_and_another_redirects() {
 async fn grpc_without_tls_passes() {
     let proxy = Proxy::start(|_| {});
     let port = grpc_service().await;
-    proxy.serve(table(&[HERE], port, |spec| spec.tls = TlsMode::Off));
+    proxy.serve(table(&[LOCALHOST], port, |spec| spec.tls = TlsMode::Off));
     let mut client = client(connect(&proxy).await).await;
     grpc_passes(&mut client, "http://a.test/x.Y/Z").await;
 }
@@ -56,7 +56,7 @@ async fn grpc_without_tls_passes() {
 async fn the_first_bytes_may_come_one_by_one() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |spec| spec.tls = TlsMode::Off));
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
     let request = b"PROPFIND / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
     for (bytes, begin) in [(&request[..], "HTTP/1.1 200"), (PREFACE, "\0\0")] {
         let mut stream = connect(&proxy).await;
@@ -67,13 +67,13 @@ async fn the_first_bytes_may_come_one_by_one() {
         // For HTTP/2 the response is the proxy's SETTINGS and the acknowledgement of ours.
         stream.write_all(SETTINGS).await.unwrap();
         stream.shutdown().await.unwrap();
-        let answer = read_all(&mut stream).await;
-        assert!(answer.starts_with(begin), "{answer:?}");
+        let response = read_all(&mut stream).await;
+        assert!(response.starts_with(begin), "{response:?}");
     }
 }
 
 #[tokio::test]
-async fn the_silent_are_closed_in_time() {
+async fn silent_connections_time_out() {
     let proxy = Proxy::start(|config| {
         config.header_timeout = Duration::from_millis(500);
         config.idle_timeout = Duration::from_secs(1);
@@ -88,7 +88,7 @@ async fn the_silent_are_closed_in_time() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, closing).await.expect("it is closed");
+    timeout(TIMEOUT, closing).await.expect("it is closed");
     let for_whole = began.elapsed();
     println!("closed after {for_part:?} with a part of the preface, {for_whole:?} with all of it");
     assert!(for_part >= Duration::from_millis(500), "{for_part:?}");
@@ -98,11 +98,11 @@ async fn the_silent_are_closed_in_time() {
 #[tokio::test]
 async fn a_flood_is_cut_off() {
     let proxy = Proxy::start(|_| {});
-    proxy.serve(table(&[HERE], 80, |_| {}));
+    proxy.serve(table(&[LOCALHOST], 80, |_| {}));
     let mut stream = connect(&proxy).await;
     stream.write_all(PREFACE).await.unwrap();
     let flooding = async { while stream.write_all(&SETTINGS.repeat(50)).await.is_ok() {} };
-    timeout(PATIENCE, flooding).await.expect("it is cut off");
+    timeout(TIMEOUT, flooding).await.expect("it is cut off");
     assert_eq!(proxy.handle.counts().floods, 1);
 }
 
@@ -111,9 +111,9 @@ async fn a_flood_is_cut_off() {
 async fn clients_that_connect_early_keep_nobody_waiting() {
     let proxy = Proxy::start(|config| config.connections.young = 1);
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |spec| spec.tls = TlsMode::Off));
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
     let _early = client(connect(&proxy).await).await;
     let mut other = client(connect(&proxy).await).await;
-    let answer = timeout(PATIENCE / 4, other.send_request(get("http://a.test/"))).await;
-    assert_eq!(answer.expect("its turn comes").unwrap().status(), 200);
+    let response = timeout(TIMEOUT / 4, other.send_request(get("http://a.test/"))).await;
+    assert_eq!(response.expect("its turn comes").unwrap().status(), 200);
 }

@@ -9,14 +9,14 @@ use std::net::Ipv4Addr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const HEALTH: &str = "/.well-known/jaco/health";
 
 /// A proxy with one route for any host.
 async fn proxy() -> Proxy {
     let port = echo("127.0.0.1:0").await.port();
     let proxy = Proxy::start(|config| config.names = vec!["node.test".to_owned()]);
-    proxy.serve(table(&[HERE], port, |spec| {
+    proxy.serve(table(&[LOCALHOST], port, |spec| {
         spec.domain = ANY_HOST.to_owned();
         spec.tls = TlsMode::Off;
     }));
@@ -24,7 +24,7 @@ async fn proxy() -> Proxy {
 }
 
 #[tokio::test]
-async fn the_health_is_told_without_a_host_and_by_address() {
+async fn health_is_served_without_a_host_and_by_address() {
     let proxy = proxy().await;
     for (version, host) in [
         ("1.0", ""),
@@ -34,24 +34,24 @@ async fn the_health_is_told_without_a_host_and_by_address() {
         ("1.1", "Host: node.test\r\n"),
     ] {
         let request = format!("GET {HEALTH} HTTP/{version}\r\n{host}Connection: close\r\n\r\n");
-        let answer = proxy.raw(&request).await;
-        assert!(answer.contains(" 200 OK") && answer.ends_with("ready"), "{host}: {answer}");
+        let response = proxy.raw(&request).await;
+        assert!(response.contains(" 200 OK") && response.ends_with("ready"), "{host}: {response}");
     }
     let other = format!("GET {HEALTH} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
-    let answer = proxy.raw(&other).await;
-    assert!(answer.contains("GET /.well-known/jaco/health"), "a service has its own: {answer}");
+    let response = proxy.raw(&other).await;
+    assert!(response.contains("GET /.well-known/jaco/health"), "a service has its own: {response}");
 }
 
 #[tokio::test]
 async fn a_request_without_a_host_goes_to_the_route_for_any() {
     let proxy = proxy().await;
-    let answer = proxy.raw("GET /x HTTP/1.0\r\n\r\n").await;
-    assert!(answer.contains("GET /x") && answer.contains("host: 127.0.0.1\n"), "{answer}");
-    let answer = proxy.raw("GET /x HTTP/1.1\r\nConnection: close\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "HTTP/1.1 has to say one: {answer}");
+    let response = proxy.raw("GET /x HTTP/1.0\r\n\r\n").await;
+    assert!(response.contains("GET /x") && response.contains("host: 127.0.0.1\n"), "{response}");
+    let response = proxy.raw("GET /x HTTP/1.1\r\nConnection: close\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 400"), "HTTP/1.1 has to say one: {response}");
     proxy.serve(Table::default());
-    let answer = proxy.raw("GET /x HTTP/1.0\r\n\r\n").await;
-    assert!(answer.contains(" 404 "), "{answer}");
+    let response = proxy.raw("GET /x HTTP/1.0\r\n\r\n").await;
+    assert!(response.contains(" 404 "), "{response}");
 }
 
 #[tokio::test]
@@ -63,8 +63,8 @@ async fn the_host_of_the_target_counts() {
         ("http://a.test/x", "b.test", "400"),
     ] {
         let request = format!("GET {target} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        let answer = proxy.raw(&request).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {wanted}")), "{target} {host}: {answer}");
+        let response = proxy.raw(&request).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {wanted}")), "{target} {host}: {response}");
     }
 }
 
@@ -73,7 +73,7 @@ async fn the_host_of_the_target_counts() {
 async fn tokens_are_answered_by_tls_too() {
     let port = echo("127.0.0.1:0").await.port();
     let proxy = Proxy::start(|_| {});
-    let mut table = table(&[HERE], port, |_| {});
+    let mut table = table(&[LOCALHOST], port, |_| {});
     let root = certify(&mut table, "a.test");
     table.tokens.insert(("a.test".to_owned(), "token".to_owned()), "token.print".to_owned());
     proxy.serve(table);
@@ -83,8 +83,8 @@ async fn tokens_are_answered_by_tls_too() {
         let path = format!("/.well-known/acme-challenge/{path}");
         let request = format!("GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        let _ = stream.read_to_string(&mut answer).await;
-        assert!(answer.ends_with(wanted), "{answer}");
+        let mut response = String::new();
+        let _ = stream.read_to_string(&mut response).await;
+        assert!(response.ends_with(wanted), "{response}");
     }
 }

@@ -1,6 +1,6 @@
 //! Basic HTTP/1.1 proxying: requests, responses and retries.
 
-use crate::support::{PATIENCE, Proxy, certify, echo, read_all, read_head, scripted, table};
+use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, read_head, scripted, table};
 use jaco_model::Millis;
 use jaco_model::spec::{BasicAuth, Redirect, SameSite, Sticky, TlsMode};
 use std::collections::BTreeMap;
@@ -11,24 +11,24 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 #[tokio::test]
-async fn a_service_hears_who_asks_and_no_lies_about_it() {
+async fn forwarding_headers_are_set_and_cannot_be_spoofed() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     let lies = "X-Forwarded-For: 9.9.9.9\r\nX_Forwarded_For: 8.8.8.8\r\nForwarded: for=7.7.7.7\r\n\
                 X-Real-IP: 6.6.6.6\r\nProxy: evil\r\nX-Secret: 1\r\nKeep-Alive: 5\r\n";
-    let answer = proxy.ask("GET", "/a/../b?q=1", lies).await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(answer.contains("x-forwarded-for: 127.0.0.1\n"), "{answer}");
-    assert!(answer.contains("x-forwarded-proto: http\n"), "{answer}");
-    assert!(answer.contains("host: a.test\n"), "{answer}");
-    assert!(answer.contains("GET /a/../b?q=1\n"), "the path goes on as it came: {answer}");
-    assert!(answer.to_lowercase().contains("\r\nx-request-id: "), "{answer}");
+    let response = proxy.send_request("GET", "/a/../b?q=1", lies).await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(response.contains("x-forwarded-for: 127.0.0.1\n"), "{response}");
+    assert!(response.contains("x-forwarded-proto: http\n"), "{response}");
+    assert!(response.contains("host: a.test\n"), "{response}");
+    assert!(response.contains("GET /a/../b?q=1\n"), "the path goes on as it came: {response}");
+    assert!(response.to_lowercase().contains("\r\nx-request-id: "), "{response}");
     for lie in ["9.9.9.9", "8.8.8.8", "7.7.7.7", "6.6.6.6", "evil", "keep-alive: 5"] {
-        assert!(!answer.contains(lie), "{lie}: {answer}");
+        assert!(!response.contains(lie), "{lie}: {response}");
     }
 }
 
@@ -41,13 +41,13 @@ async fn a_connection_serves_one_request_after_the_other() {
         counter.fetch_add(1, Ordering::SeqCst);
         async move {
             while read_head(&mut stream).await.ends_with("\r\n\r\n") {
-                let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-                stream.write_all(answer).await.unwrap();
+                let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+                stream.write_all(response).await.unwrap();
             }
         }
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     for _ in 0..50 {
         stream.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
@@ -61,7 +61,7 @@ async fn a_connection_serves_one_request_after_the_other() {
 }
 
 #[tokio::test]
-async fn what_is_unknown_is_told_so() {
+async fn requests_without_an_upstream_get_an_error() {
     let proxy = Proxy::start(|config| config.names = vec!["node.test".to_owned()]);
     proxy.serve(table(&[], 80, |spec| spec.path = "/api".to_owned()));
     let get = |host: &str, path: &str| {
@@ -76,12 +76,12 @@ async fn what_is_unknown_is_told_so() {
         ("a.test", "/.well-known/acme-challenge/x", "404"),
         ("node.test", "/.well-known/jaco/health", "200"),
     ] {
-        let answer = proxy.raw(&get(host, path)).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{host} {path}: {answer}");
-        assert!(answer.contains("server: jaco"), "{answer}");
+        let response = proxy.raw(&get(host, path)).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host} {path}: {response}");
+        assert!(response.contains("server: jaco"), "{response}");
     }
-    let answer = proxy.ask("TRACE", "/api", "").await;
-    assert!(answer.starts_with("HTTP/1.1 405"), "{answer}");
+    let response = proxy.send_request("TRACE", "/api", "").await;
+    assert!(response.starts_with("HTTP/1.1 405"), "{response}");
 }
 
 #[tokio::test]
@@ -89,18 +89,18 @@ async fn a_replica_that_refuses_is_passed_over_whatever_the_method() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let dead = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
-    proxy.serve(table(&[dead[0], HERE, dead[1]], service.port(), |_| {}));
+    proxy.serve(table(&[dead[0], LOCALHOST, dead[1]], service.port(), |_| {}));
     for method in ["GET", "POST", "DELETE"].repeat(10) {
-        let answer = proxy.ask(method, "/", "Content-Length: 0\r\n").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{method}: {answer}");
+        let response = proxy.send_request(method, "/", "Content-Length: 0\r\n").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{method}: {response}");
     }
-    let answer = proxy
+    let response = proxy
         .raw(
             "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\n\
                             Connection: close\r\n\r\nhello",
         )
         .await;
-    assert!(answer.contains("body 5"), "{answer}");
+    assert!(response.contains("body 5"), "{response}");
     assert!(proxy.handle.counts().retries > 0, "the dead ones were tried");
 }
 
@@ -110,26 +110,27 @@ async fn a_cookie_keeps_a_client_at_its_replica() {
     let service = echo("127.0.0.1:0").await;
     let other = Ipv4Addr::new(127, 0, 0, 2);
     echo(&format!("{other}:{}", service.port())).await;
-    proxy.serve(table(&[HERE, other], service.port(), |spec| {
+    proxy.serve(table(&[LOCALHOST, other], service.port(), |spec| {
         let cookie = "stay".to_owned();
         let (ttl, same_site) = (Millis(0), SameSite::Lax);
         spec.options.sticky = Some(Sticky { cookie, ttl, same_site });
     }));
-    let at =
-        |answer: &str| answer.lines().find_map(|line| line.strip_prefix("at ")).map(str::to_owned);
-    let first = proxy.ask("GET", "/", "").await;
+    let at = |response: &str| {
+        response.lines().find_map(|line| line.strip_prefix("at ")).map(str::to_owned)
+    };
+    let first = proxy.send_request("GET", "/", "").await;
     let set = first.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     assert!(set.starts_with("stay=") && set.contains("HttpOnly"), "{set}");
     let pair = set.split(';').next().expect("a name and a value");
     for _ in 0..20 {
-        let again = proxy.ask("GET", "/", &format!("Cookie: a=b; {pair}\r\n")).await;
+        let again = proxy.send_request("GET", "/", &format!("Cookie: a=b; {pair}\r\n")).await;
         assert_eq!(at(&again), at(&first), "{again}");
         assert!(!again.contains("set-cookie"), "{again}");
     }
 }
 
 #[tokio::test]
-async fn only_what_is_harmless_twice_is_sent_twice() {
+async fn only_safe_requests_are_sent_twice() {
     let proxy = Proxy::start(|_| {});
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = seen.clone();
@@ -141,12 +142,12 @@ async fn only_what_is_harmless_twice_is_sent_twice() {
         }
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
-    let answer = proxy.ask("POST", "/", "Content-Length: 0\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 502"), "{answer}");
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    let response = proxy.send_request("POST", "/", "Content-Length: 0\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 502"), "{response}");
     assert_eq!(seen.swap(0, Ordering::SeqCst), 1);
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 502"), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 502"), "{response}");
     assert_eq!(seen.load(Ordering::SeqCst), 3);
 }
 
@@ -156,7 +157,7 @@ async fn new_tables_under_load_fail_no_request() {
     let one = echo("127.0.0.1:0").await;
     let other = Ipv4Addr::new(127, 0, 0, 2);
     echo(&format!("{other}:{}", one.port())).await;
-    proxy.serve(table(&[HERE], one.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], one.port(), |_| {}));
     let http = proxy.http;
     let clients: Vec<_> = (0..8)
         .map(|_| {
@@ -177,7 +178,8 @@ async fn new_tables_under_load_fail_no_request() {
     let mut turn = 0;
     while clients.iter().any(|client| !client.is_finished()) {
         turn += 1;
-        let addresses = [vec![HERE], vec![HERE, other], vec![other], vec![other, HERE]];
+        let addresses =
+            [vec![LOCALHOST], vec![LOCALHOST, other], vec![other], vec![other, LOCALHOST]];
         proxy.serve(table(&addresses[turn % 4], one.port(), |_| {}));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -196,9 +198,9 @@ async fn bytes_pass_both_ways_after_an_upgrade() {
         let head = read_head(&mut stream).await.to_lowercase();
         assert!(head.contains("upgrade: websocket\r\n"), "{head}");
         assert!(head.contains("connection: upgrade\r\n"), "{head}");
-        let answer = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\
+        let response = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\
                        Upgrade: websocket\r\nSec-WebSocket-Accept: x\r\n\r\nhello";
-        stream.write_all(answer).await.unwrap();
+        stream.write_all(response).await.unwrap();
         let mut bytes = [0; 4];
         while stream.read_exact(&mut bytes).await.is_ok() {
             bytes.reverse();
@@ -206,11 +208,11 @@ async fn bytes_pass_both_ways_after_an_upgrade() {
         }
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
-    let ask = b"GET /ws HTTP/1.1\r\nHost: a.test\r\nConnection: keep-alive, Upgrade\r\n\
+    let send_request = b"GET /ws HTTP/1.1\r\nHost: a.test\r\nConnection: keep-alive, Upgrade\r\n\
                 Upgrade: websocket\r\nSec-WebSocket-Key: x\r\nSec-WebSocket-Version: 13\r\n\r\n";
-    stream.write_all(ask).await.unwrap();
+    stream.write_all(send_request).await.unwrap();
     let head = read_head(&mut stream).await.to_lowercase();
     assert!(head.starts_with("http/1.1 101"), "{head}");
     assert!(head.contains("upgrade: websocket"), "{head}");
@@ -251,7 +253,7 @@ async fn bodies_pass_piece_by_piece() {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     let head = b"POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n";
     stream.write_all(head).await.unwrap();
@@ -264,7 +266,7 @@ async fn bodies_pass_piece_by_piece() {
             is_first = false;
         }
         let mut chunk = [0; 6];
-        tokio::time::timeout(PATIENCE, stream.read_exact(&mut chunk)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_exact(&mut chunk)).await.unwrap().unwrap();
         assert_eq!(chunk, format!("1\r\n{letter}\r\n").as_bytes());
     }
     stream.write_all(b"0\r\n\r\n").await.unwrap();
@@ -274,28 +276,28 @@ async fn bodies_pass_piece_by_piece() {
 async fn bodies_have_a_limit_by_header_and_by_count() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |spec| spec.options.body_limit = Some(4)));
-    let answer = proxy
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.options.body_limit = Some(4)));
+    let response = proxy
         .raw(
             "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 4\r\n\
                             Connection: close\r\n\r\nfour",
         )
         .await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    let answer = proxy
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    let response = proxy
         .raw(
             "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\n\
                             Connection: close\r\n\r\nfiveb",
         )
         .await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
-    let answer = proxy
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+    let response = proxy
         .raw(
             "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\
                             Connection: close\r\n\r\n5\r\nfiveb\r\n0\r\n\r\n",
         )
         .await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
 }
 
 #[tokio::test]
@@ -305,13 +307,13 @@ async fn slow_headers_and_idle_connections_end() {
         config.idle_timeout = Duration::from_millis(300);
     });
     let service = echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     for bytes in ["", "GET / HT", "GET / HTTP/1.1\r\nHost: a.test\r\n"] {
-        let answer = proxy.raw(bytes).await;
-        assert!(!answer.contains(" 200 "), "{answer}");
+        let response = proxy.raw(bytes).await;
+        assert!(!response.contains(" 200 "), "{response}");
     }
-    let answer = proxy.raw("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "kept, then closed: {answer}");
+    let response = proxy.raw("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "kept, then closed: {response}");
 }
 
 #[tokio::test]
@@ -321,10 +323,10 @@ async fn routes_redirect_and_ask_for_passwords() {
     let hash = bcrypt::hash("secret", 4).unwrap();
     let users = BTreeMap::from([("alice".to_owned(), hash)]);
     let auth = BasicAuth { realm: "in".to_owned(), users, forward: false };
-    proxy.serve(table(&[HERE], service.port(), |spec| spec.options.basic_auth = Some(auth)));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 401"), "{answer}");
-    assert!(answer.contains("Basic realm=\"in\""), "{answer}");
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.options.basic_auth = Some(auth)));
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 401"), "{response}");
+    assert!(response.contains("Basic realm=\"in\""), "{response}");
     // alice:wrong, bob:secret, alice:secret twice
     for (credentials, status) in [
         ("YWxpY2U6d3Jvbmc=", "401"),
@@ -334,9 +336,9 @@ async fn routes_redirect_and_ask_for_passwords() {
         ("YWxpY2U6d3Jvbmc=", "401"),
     ] {
         let header = format!("Authorization: Basic {credentials}\r\n");
-        let answer = proxy.ask("GET", "/", &header).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
-        assert!(!answer.contains("authorization"), "{answer}");
+        let response = proxy.send_request("GET", "/", &header).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+        assert!(!response.contains("authorization"), "{response}");
     }
     let redirect = Redirect {
         to: "https://b.test".to_owned(),
@@ -348,41 +350,41 @@ async fn routes_redirect_and_ask_for_passwords() {
         (spec.target, spec.tls) = (None, TlsMode::Off);
         spec.options.redirect = Some(redirect);
     }));
-    let answer = proxy.ask("GET", "/x?y=1", "").await;
-    assert!(answer.starts_with("HTTP/1.1 302"), "{answer}");
-    assert!(answer.contains("location: https://b.test/x?y=1\r\n"), "{answer}");
+    let response = proxy.send_request("GET", "/x?y=1", "").await;
+    assert!(response.starts_with("HTTP/1.1 302"), "{response}");
+    assert!(response.contains("location: https://b.test/x?y=1\r\n"), "{response}");
 }
 
 #[tokio::test]
 async fn plain_requests_go_to_https_once_there_is_a_certificate() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    let mut plain = table(&[HERE], service.port(), |_| {});
+    let mut plain = table(&[LOCALHOST], service.port(), |_| {});
     proxy.serve(plain.clone());
-    assert!(proxy.ask("GET", "/", "").await.starts_with("HTTP/1.1 200"));
+    assert!(proxy.send_request("GET", "/", "").await.starts_with("HTTP/1.1 200"));
     certify(&mut plain, "a.test");
     let key = ("a.test".to_owned(), "token".to_owned());
     plain.tokens.insert(key, "token.print".to_owned());
     proxy.serve(plain);
-    let answer = proxy.ask("GET", "/x?y", "").await;
-    assert!(answer.starts_with("HTTP/1.1 308"), "{answer}");
-    assert!(answer.contains("location: https://a.test/x?y\r\n"), "{answer}");
-    let answer = proxy.ask("GET", "/.well-known/acme-challenge/token", "").await;
-    assert!(answer.ends_with("\r\n\r\ntoken.print"), "{answer}");
+    let response = proxy.send_request("GET", "/x?y", "").await;
+    assert!(response.starts_with("HTTP/1.1 308"), "{response}");
+    assert!(response.contains("location: https://a.test/x?y\r\n"), "{response}");
+    let response = proxy.send_request("GET", "/.well-known/acme-challenge/token", "").await;
+    assert!(response.ends_with("\r\n\r\ntoken.print"), "{response}");
 }
 
 #[tokio::test]
-async fn a_late_service_is_given_up() {
+async fn a_slow_service_times_out() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |spec| {
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.timeouts.response = Millis(200);
     }));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 504"), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 504"), "{response}");
 }
 
 #[tokio::test]
@@ -394,14 +396,14 @@ async fn stopping_lets_running_requests_end() {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await;
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |_| {}));
+    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
     let mut running = TcpStream::connect(proxy.http).await.unwrap();
     running.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
     while proxy.handle.counts().requests == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let stopping = proxy.handle.stop(PATIENCE);
-    let (answer, ()) = tokio::join!(read_all(&mut running), stopping);
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let stopping = proxy.handle.stop(TIMEOUT);
+    let (response, ()) = tokio::join!(read_all(&mut running), stopping);
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     assert!(TcpStream::connect(proxy.http).await.is_err(), "nothing is accepted any more");
 }

@@ -1,6 +1,6 @@
 //! Idle downstream connections: parking, reuse and timeouts.
 
-use crate::support::{PATIENCE, Proxy, certify, echo, table};
+use crate::support::{Proxy, TIMEOUT, certify, echo, table};
 use crate::tls::{self, handshake_for};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// Long enough for a connection to be parked.
-const AWHILE: Duration = Duration::from_millis(500);
+const PARK_DELAY: Duration = Duration::from_millis(500);
 
 /// Starts a proxy for `a.test` and `b.test` that trusts loopback. Also returns the root
 /// certificate.
@@ -20,8 +20,8 @@ async fn proxy(idle: Duration) -> (Proxy, Vec<u8>) {
         config.proxy_idle_timeout = idle;
     });
     let service = echo("127.0.0.1:0").await;
-    let mut both = table(&[HERE], service.port(), |spec| spec.options.https_redirect = false);
-    let other = table(&[HERE], service.port(), |spec| spec.domain = "b.test".to_owned());
+    let mut both = table(&[LOCALHOST], service.port(), |spec| spec.options.https_redirect = false);
+    let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
     both.sites.extend(other.sites);
     let root = certify(&mut both, "a.test");
     proxy.serve(both);
@@ -30,17 +30,17 @@ async fn proxy(idle: Duration) -> (Proxy, Vec<u8>) {
 
 /// Reads one response of the echo service.
 async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> String {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let reading = async {
-        while !answer.ends_with(b"body 0\n") && !answer.ends_with(b"body 3\n") {
-            answer.push(stream.read_u8().await.unwrap());
+        while !response.ends_with(b"body 0\n") && !response.ends_with(b"body 3\n") {
+            response.push(stream.read_u8().await.unwrap());
         }
     };
-    timeout(PATIENCE, reading).await.expect("an answer comes");
-    String::from_utf8(answer).unwrap()
+    timeout(TIMEOUT, reading).await.expect("an answer comes");
+    String::from_utf8(response).unwrap()
 }
 
-async fn ask<S: AsyncRead + AsyncWrite + Unpin>(
+async fn send_request<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     host: &str,
     client: &str,
@@ -51,7 +51,7 @@ async fn ask<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 #[tokio::test]
-async fn a_client_may_pause_and_each_request_is_told_as_its_own() {
+async fn each_request_after_a_pause_gets_its_own_forwarding_headers() {
     let (proxy, _) = proxy(Duration::from_secs(60)).await;
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     for (host, client, pauses) in [
@@ -61,7 +61,7 @@ async fn a_client_may_pause_and_each_request_is_told_as_its_own() {
         ("a.test", "2001:db8::1", true),
         ("a.test", "2001:db8::1", false),
     ] {
-        let answer = ask(&mut stream, host, client).await;
+        let response = send_request(&mut stream, host, client).await;
         let quoted = if client.contains(':') { format!("\"[{client}]\"") } else { client.into() };
         for line in [
             format!("x-forwarded-host: {host}\n"),
@@ -69,10 +69,10 @@ async fn a_client_may_pause_and_each_request_is_told_as_its_own() {
             format!("x-forwarded-for: {client}, 127.0.0.1\n"),
             format!("\nforwarded: for={quoted};host=\"{host}\";proto=http\n"),
         ] {
-            assert!(answer.contains(&line), "{line}: {answer}");
+            assert!(response.contains(&line), "{line}: {response}");
         }
         if pauses {
-            sleep(AWHILE).await;
+            sleep(PARK_DELAY).await;
         }
     }
     assert_eq!(proxy.handle.counts().connections, 1);
@@ -90,18 +90,21 @@ async fn after_a_pause_requests_come_in_pieces_and_in_numbers() {
 }
 
 async fn pieces<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
-    assert!(ask(&mut stream, "a.test", "1.1.1.1").await.starts_with("HTTP/1.1 200"));
+    assert!(send_request(&mut stream, "a.test", "1.1.1.1").await.starts_with("HTTP/1.1 200"));
     for round in 0..2 {
-        sleep(AWHILE).await;
+        sleep(PARK_DELAY).await;
         for piece in ["POST / HT", "TP/1.1\r\nHost: a.test\r\nContent-", "Length: 3\r\n\r\nab", "c"]
         {
             stream.write_all(piece.as_bytes()).await.unwrap();
             stream.flush().await.unwrap();
-            sleep(AWHILE).await;
+            sleep(PARK_DELAY).await;
         }
-        let answer = read(&mut stream).await;
-        assert!(answer.contains("POST /\n") && answer.ends_with("body 3\n"), "{round}: {answer}");
-        sleep(AWHILE).await;
+        let response = read(&mut stream).await;
+        assert!(
+            response.contains("POST /\n") && response.ends_with("body 3\n"),
+            "{round}: {response}"
+        );
+        sleep(PARK_DELAY).await;
         let two = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n".repeat(2);
         stream.write_all(two.as_bytes()).await.unwrap();
         for _ in 0..2 {
@@ -117,41 +120,41 @@ async fn a_silent_connection_ends_in_time_and_with_the_proxy() {
     let secure = TcpStream::connect(proxy.https).await.unwrap();
     let mut secure = handshake_for(b"http/1.1", secure, "a.test", &root).await.unwrap();
     for _ in 0..2 {
-        ask(&mut plain, "a.test", "1.1.1.1").await;
-        ask(&mut secure, "a.test", "1.1.1.1").await;
-        sleep(AWHILE).await;
+        send_request(&mut plain, "a.test", "1.1.1.1").await;
+        send_request(&mut secure, "a.test", "1.1.1.1").await;
+        sleep(PARK_DELAY).await;
     }
     // TLS ends with `close_notify`, so reading does not fail.
     let mut rest = Vec::new();
-    timeout(PATIENCE, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
-    timeout(PATIENCE, secure.read_to_end(&mut rest)).await.unwrap().unwrap();
+    timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
+    timeout(TIMEOUT, secure.read_to_end(&mut rest)).await.unwrap().unwrap();
     assert!(rest.is_empty());
     let (proxy, _) = self::proxy(Duration::from_secs(600)).await;
     let mut plain = TcpStream::connect(proxy.http).await.unwrap();
-    ask(&mut plain, "a.test", "1.1.1.1").await;
-    sleep(AWHILE).await;
-    timeout(PATIENCE, proxy.handle.stop(Duration::from_secs(600))).await.expect("it ends at once");
-    timeout(PATIENCE, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
+    send_request(&mut plain, "a.test", "1.1.1.1").await;
+    sleep(PARK_DELAY).await;
+    timeout(TIMEOUT, proxy.handle.stop(Duration::from_secs(600))).await.expect("it ends at once");
+    timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
     assert!(rest.is_empty());
 }
 
 #[tokio::test]
-async fn what_is_not_clear_after_a_pause_is_refused() {
+async fn a_malformed_request_after_a_pause_is_rejected() {
     let (proxy, _) = proxy(Duration::from_secs(60)).await;
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
-    ask(&mut stream, "a.test", "1.1.1.1").await;
-    sleep(AWHILE).await;
+    send_request(&mut stream, "a.test", "1.1.1.1").await;
+    sleep(PARK_DELAY).await;
     stream.write_all(b"GET / HTTP/1.1\r\nHost: a.test\nX: y\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    timeout(PATIENCE, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    let mut response = String::new();
+    timeout(TIMEOUT, stream.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.starts_with("HTTP/1.1 400"), "{response}");
 }
 
 #[tokio::test]
 async fn a_balancer_in_front_may_be_silent_for_longer() {
     let idle = Duration::from_secs(1);
     let service = echo("127.0.0.1:0").await;
-    let mut table = table(&[HERE], service.port(), |spec| spec.options.https_redirect = false);
+    let mut table = table(&[LOCALHOST], service.port(), |spec| spec.options.https_redirect = false);
     let root = certify(&mut table, "a.test");
     let us = || vec!["127.0.0.0/8".parse().unwrap()];
     let stranger = Proxy::start(|config| config.idle_timeout = idle);
@@ -169,7 +172,7 @@ async fn a_balancer_in_front_may_be_silent_for_longer() {
         proxy.serve(table.clone());
         let mut plain = TcpStream::connect(proxy.http).await.unwrap();
         plain.write_all(header.as_bytes()).await.unwrap();
-        ask(&mut plain, "a.test", "1.1.1.1").await;
+        send_request(&mut plain, "a.test", "1.1.1.1").await;
         let mut secure = TcpStream::connect(proxy.https).await.unwrap();
         secure.write_all(header.as_bytes()).await.unwrap();
         let secure = tls::handshake(secure, "a.test", &root).await.unwrap();
@@ -177,7 +180,7 @@ async fn a_balancer_in_front_may_be_silent_for_longer() {
         client.send_request(tls::get("https://a.test/")).await.unwrap();
         // HTTP/2 connections are checked only once per idle period.
         sleep(3 * idle).await;
-        let silent = timeout(AWHILE, plain.read_u8()).await;
+        let silent = timeout(PARK_DELAY, plain.read_u8()).await;
         assert_eq!(silent.is_err(), is_kept, "{header}: {silent:?}");
         assert_eq!(client.ready().await.is_ok(), is_kept, "{header}: HTTP/2");
     }

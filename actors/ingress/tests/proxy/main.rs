@@ -2,32 +2,32 @@
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
-mod access;
+mod access_log;
 mod admission;
-mod balance;
-mod crowd;
-mod expect;
+mod connection_limits;
+mod expect_continue;
 mod fallback;
-mod floods;
 mod h2c;
 mod health_checks;
 mod http1;
+mod http2_floods;
 mod keepalive;
-mod meters;
-mod options;
+mod load_balancing;
 mod path_guards;
-mod proxied;
+mod proxy_protocol;
 mod raw_targets;
 mod reach;
-mod refusals;
-mod refused;
-mod resume;
+mod refused_streams;
+mod rejections;
 mod retry;
-mod reused;
+mod route_options;
+mod shutdown;
 mod slow_uploads;
 mod smuggling;
-mod stopping;
+mod stats;
 mod support;
+mod timeouts;
 mod tls;
+mod tls_resumption;
 mod upstream;
-mod waiting;
+mod upstream_pool;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// nginx maps all of these to the same file.
 const SPELLINGS: [&str; 12] = [
     "/admin/x",
@@ -56,7 +56,8 @@ impl Nginx {
             std::fs::write(path, text).unwrap();
         }
         std::fs::write(directory.path().join("users"), "u:{PLAIN}p\n").unwrap();
-        let free = || std::net::TcpListener::bind((HERE, 0)).unwrap().local_addr().unwrap().port();
+        let free =
+            || std::net::TcpListener::bind((LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
         let (open, closed) = (free(), free());
         let config = format!(
             "daemon off; master_process off; pid {at}/pid; error_log {at}/log warn;
@@ -78,7 +79,7 @@ impl Nginx {
         let child = command.arg(directory.path().join("conf")).spawn().unwrap();
         let nginx = Nginx { open, closed, child, _directory: directory };
         for _ in 0..400 {
-            if TcpStream::connect((HERE, closed)).await.is_ok() {
+            if TcpStream::connect((LOCALHOST, closed)).await.is_ok() {
                 return nginx;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -89,7 +90,7 @@ impl Nginx {
 
 /// A route for all paths, and one for `/admin` with these options.
 fn guarded(port: u16, options: RouteOptions) -> Table {
-    let mut table = table(&[HERE], port, |spec| spec.tls = TlsMode::Off);
+    let mut table = table(&[LOCALHOST], port, |spec| spec.tls = TlsMode::Off);
     let mut site = Site::clone(table.sites.get("a.test").unwrap());
     let open = site.routes.get("").unwrap().clone();
     let spec = RouteSpec {
@@ -107,8 +108,8 @@ fn guarded(port: u16, options: RouteOptions) -> Table {
     table
 }
 
-fn status(answer: &str) -> u16 {
-    answer.split(' ').nth(1).and_then(|code| code.parse().ok()).expect(answer)
+fn status(response: &str) -> u16 {
+    response.split(' ').nth(1).and_then(|code| code.parse().ok()).expect(response)
 }
 
 #[tokio::test]
@@ -122,14 +123,14 @@ async fn a_password_holds_for_every_spelling_as_behind_nginx() {
         RouteOptions { basic_auth: Some(auth), ..RouteOptions::default() },
     ));
     for path in SPELLINGS.into_iter().chain(["/x", "/app/x", "/admin"]) {
-        let ours = proxy.ask("GET", path, "").await;
-        let mut stream = TcpStream::connect((HERE, nginx.closed)).await.unwrap();
+        let ours = proxy.send_request("GET", path, "").await;
+        let mut stream = TcpStream::connect((LOCALHOST, nginx.closed)).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
         tokio::io::AsyncWriteExt::write_all(&mut stream, request.as_bytes()).await.unwrap();
         let theirs = crate::support::read_all(&mut stream).await;
         assert_eq!(status(&ours), status(&theirs), "{path}");
         assert!(!ours.contains("secret"), "{path}: {ours}");
-        let known = proxy.ask("GET", path, "Authorization: Basic dTpw\r\n").await;
+        let known = proxy.send_request("GET", path, "Authorization: Basic dTpw\r\n").await;
         assert_ne!(status(&known), 401, "{path}");
     }
 }
@@ -148,8 +149,8 @@ async fn a_password_for_a_guard_stays_here() {
         let auth = BasicAuth { realm: "in".to_owned(), users: users.clone(), forward };
         let options = RouteOptions { basic_auth: Some(auth), ..RouteOptions::default() };
         proxy.serve(guarded(service.port(), options));
-        let answer = proxy.ask("GET", path, "Authorization: Basic dTpw\r\n").await;
-        assert_eq!(answer.contains("\nauthorization: "), is_passed_on, "{path}: {answer}");
+        let response = proxy.send_request("GET", path, "Authorization: Basic dTpw\r\n").await;
+        assert_eq!(response.contains("\nauthorization: "), is_passed_on, "{path}: {response}");
     }
 }
 
@@ -171,11 +172,15 @@ async fn all_guards_hold_for_every_spelling() {
     ] {
         proxy.serve(guarded(nginx.open, options));
         if wanted == 429 {
-            assert_eq!(status(&proxy.ask("GET", "/admin/x", "").await), 200, "the first may pass");
+            assert_eq!(
+                status(&proxy.send_request("GET", "/admin/x", "").await),
+                200,
+                "the first may pass"
+            );
         }
         for path in SPELLINGS {
-            assert_eq!(status(&proxy.ask("GET", path, "").await), wanted, "{path}");
+            assert_eq!(status(&proxy.send_request("GET", path, "").await), wanted, "{path}");
         }
-        assert_eq!(status(&proxy.ask("GET", "/app/x", "").await), 200);
+        assert_eq!(status(&proxy.send_request("GET", "/app/x", "").await), 200);
     }
 }

@@ -1,8 +1,8 @@
 //! Request targets with raw bytes, as scripts send them, reach the service percent-encoded in every
 //! protocol.
 
-use crate::floods::{PREFACE, frame, next};
-use crate::support::{PATIENCE, Proxy, certify, echo, read_all, table};
+use crate::http2_floods::{PREFACE, frame, next};
+use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, table};
 use crate::tls;
 use jaco_kit_core::mix::draw;
 use std::collections::VecDeque;
@@ -51,8 +51,8 @@ async fn by_http1() {
             stream.write_all(piece).await.unwrap();
             tokio::task::yield_now().await;
         }
-        let answers = read_all(&mut stream).await;
-        let mut rest = answers.as_str();
+        let responses = read_all(&mut stream).await;
+        let mut rest = responses.as_str();
         for (_, wanted) in TARGETS {
             let line = format!("\nPOST {wanted}\n");
             let at = rest.find(&line).unwrap_or_else(|| panic!("{wanted} in {rest}"));
@@ -96,7 +96,7 @@ async fn connected(proxy: &Proxy, root: &[u8]) -> TlsStream<TcpStream> {
 async fn body(stream: &mut (impl AsyncReadExt + Unpin)) -> String {
     let mut text = String::new();
     loop {
-        let frame = tokio::time::timeout(PATIENCE, next(stream)).await.expect("an answer");
+        let frame = tokio::time::timeout(TIMEOUT, next(stream)).await.expect("an answer");
         match frame {
             Some((0, data)) => text.push_str(&String::from_utf8_lossy(&data)),
             Some((kind @ (3 | 7), payload)) => return format!("frame {kind}: {payload:?}"),
@@ -117,8 +117,11 @@ async fn by_http2() {
         for (at, (target, wanted)) in TARGETS.iter().enumerate() {
             let bytes = get(1 + 2 * at as u32, &path(kind, target));
             stream.write_all(&bytes).await.unwrap();
-            let answer = body(&mut stream).await;
-            assert!(answer.contains(&format!("\nGET {wanted}\n")), "{kind:?} {wanted}: {answer}");
+            let response = body(&mut stream).await;
+            assert!(
+                response.contains(&format!("\nGET {wanted}\n")),
+                "{kind:?} {wanted}: {response}"
+            );
         }
     }
 }
@@ -132,8 +135,8 @@ async fn by_http2_in_a_later_frame() {
         let rest = [&path(Field::Once, target)[..], b"\x87\x01\x06a.test"].concat();
         let frames = [frame(1, 1, 1, b"\x82"), frame(9, 4, 1, &rest)].concat();
         stream.write_all(&frames).await.unwrap();
-        let answer = body(&mut stream).await;
-        assert!(answer.contains(&format!("\nGET {wanted}\n")), "{wanted}: {answer}");
+        let response = body(&mut stream).await;
+        assert!(response.contains(&format!("\nGET {wanted}\n")), "{wanted}: {response}");
     }
 }
 
@@ -175,9 +178,9 @@ async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
         let agent = table.write(58, format!("probe/{agent}").as_bytes());
         let block = [&b"\x82\x87\x01\x06a.test"[..], &path, &agent].concat();
         stream.write_all(&frame(1, 5, 1 + 2 * turn, &block)).await.unwrap();
-        let answer = body(&mut stream).await;
+        let response = body(&mut stream).await;
         let wanted = format!("\nGET {}\n", target.replace('"', "%22"));
-        assert!(answer.contains(&wanted), "{turn}, {target}: {answer}");
+        assert!(response.contains(&wanted), "{turn}, {target}: {response}");
     }
     assert!((100..350).contains(&referred), "{referred} of 400 were in the table");
 }
@@ -191,8 +194,8 @@ async fn a_route_beyond_ascii_is_found_by_both_writings() {
         spec.path = "/käse".to_owned();
     }));
     for (path, status) in [("/käse/x", 200), ("/k%C3%A4se/x", 200), ("/kase", 404)] {
-        let answer = proxy.ask("GET", path, "").await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {answer}");
+        let response = proxy.send_request("GET", path, "").await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {response}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Retries, request timeouts and the wait queue.
 
-use crate::support::{PATIENCE, Proxy, read_all, read_head, scripted, table};
+use crate::support::{Proxy, TIMEOUT, read_all, read_head, scripted, table};
 use jaco_model::Millis;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// Starts a service that counts requests and always responds with `status`.
@@ -22,8 +22,8 @@ async fn always(address: &str, status: &'static str) -> (u16, Arc<AtomicUsize>) 
         async move {
             while read_head(&mut stream).await.ends_with("\r\n\r\n") {
                 counter.fetch_add(1, Ordering::SeqCst);
-                let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
-                stream.write_all(answer.as_bytes()).await.unwrap();
+                let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+                stream.write_all(response.as_bytes()).await.unwrap();
             }
         }
     })
@@ -36,45 +36,45 @@ async fn a_status_of_the_list_is_tried_elsewhere_if_the_request_is_harmless() {
     let proxy = Proxy::start(|_| {});
     let (port, bad) = always("127.0.0.1:0", "503 Down").await;
     let (_, good) = always(&format!("{OTHER}:{port}"), "200 Fine").await;
-    proxy.serve(table(&[HERE, OTHER], port, |spec| {
+    proxy.serve(table(&[LOCALHOST, OTHER], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([503]);
     }));
     for _ in 0..3 {
-        let answer = proxy.ask("GET", "/", "").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response = proxy.send_request("GET", "/", "").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
     assert_eq!(good.load(Ordering::SeqCst), 3);
     let (mut refused, before) = (0, bad.load(Ordering::SeqCst));
     while refused == 0 {
-        let answer = proxy.ask("POST", "/", "Content-Length: 0\r\n").await;
-        refused += usize::from(answer.starts_with("HTTP/1.1 503"));
+        let response = proxy.send_request("POST", "/", "Content-Length: 0\r\n").await;
+        refused += usize::from(response.starts_with("HTTP/1.1 503"));
     }
     assert_eq!(bad.load(Ordering::SeqCst), before + 1, "a POST is sent once");
 }
 
 #[tokio::test]
-async fn the_last_answer_goes_to_the_client_and_others_are_not_tried_again() {
+async fn the_last_response_is_forwarded_and_other_statuses_are_not_retried() {
     let proxy = Proxy::start(|_| {});
     let (port, seen) = always("127.0.0.1:0", "502 Broken").await;
-    proxy.serve(table(&[HERE], port, |spec| {
+    proxy.serve(table(&[LOCALHOST], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([502]);
     }));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 502 Broken"), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 502 Broken"), "{response}");
     assert_eq!(seen.swap(0, Ordering::SeqCst), 3);
-    proxy.serve(table(&[HERE], port, |spec| {
+    proxy.serve(table(&[LOCALHOST], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([503, 504]);
     }));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 502 Broken"), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 502 Broken"), "{response}");
     assert_eq!(seen.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
-async fn a_service_that_fails_always_is_not_asked_thrice_as_often() {
+async fn the_budget_limits_retries_to_a_failing_service() {
     let proxy = Proxy::start(|_| {});
     let (port, seen) = always("127.0.0.1:0", "503 Down").await;
-    proxy.serve(table(&[HERE], port, |spec| {
+    proxy.serve(table(&[LOCALHOST], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([503]);
     }));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
@@ -103,16 +103,16 @@ async fn no_try_begins_after_its_time() {
         }
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |spec| {
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
         (spec.options.lb.retries, spec.options.lb.retry_for) = (10, Millis(100));
     }));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 502"), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 502"), "{response}");
     assert_eq!(seen.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
-async fn a_request_has_an_end_before_and_within_its_answer() {
+async fn the_request_timeout_applies_before_and_during_the_response() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         let head = read_head(&mut stream).await;
@@ -122,20 +122,20 @@ async fn a_request_has_an_end_before_and_within_its_answer() {
         read_all(&mut stream).await;
     })
     .await;
-    proxy.serve(table(&[HERE], service.port(), |spec| {
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.timeouts.request = Millis(300);
     }));
-    let answer = proxy.ask("GET", "/silent", "").await;
-    assert!(answer.starts_with("HTTP/1.1 504"), "{answer}");
-    let answer = proxy.ask("GET", "/begun", "").await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("beg"), "{answer}");
+    let response = proxy.send_request("GET", "/silent", "").await;
+    assert!(response.starts_with("HTTP/1.1 504"), "{response}");
+    let response = proxy.send_request("GET", "/begun", "").await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("beg"), "{response}");
 }
 
 #[tokio::test]
-async fn a_slow_upload_is_not_taken_for_a_late_answer() {
+async fn a_slow_upload_does_not_trigger_the_response_timeout() {
     let proxy = Proxy::start(|_| {});
     let service = crate::support::echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |spec| {
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
         spec.options.timeouts.response = Millis(1_500);
     }));
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
@@ -145,8 +145,8 @@ async fn a_slow_upload_is_not_taken_for_a_late_answer() {
         tokio::time::sleep(Duration::from_millis(250)).await;
         stream.write_all(b"x").await.unwrap();
     }
-    let answer = read_all(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("body 10"), "{answer}");
+    let response = read_all(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("body 10"), "{response}");
 }
 
 /// Starts a service that holds each request until the semaphore releases it.
@@ -161,8 +161,8 @@ async fn held() -> (u16, Arc<AtomicUsize>, Arc<tokio::sync::Semaphore>) {
                 running.fetch_add(1, Ordering::SeqCst);
                 gate.acquire().await.unwrap().forget();
                 running.fetch_sub(1, Ordering::SeqCst);
-                let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-                stream.write_all(answer).await.unwrap();
+                let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+                stream.write_all(response).await.unwrap();
             }
         }
     })
@@ -176,14 +176,14 @@ async fn until(what: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.expect("it comes to that");
+    tokio::time::timeout(TIMEOUT, waiting).await.expect("it comes to that");
 }
 
 #[tokio::test]
 async fn a_full_replica_lets_requests_wait_in_turn_for_a_second() {
     let proxy = Proxy::start(|_| {});
     let (port, running, gate) = held().await;
-    proxy.serve(table(&[HERE], port, |spec| spec.options.max_concurrent = Some(2)));
+    proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(2)));
     let mut streams = Vec::new();
     for _ in 0..4 {
         let mut stream = TcpStream::connect(proxy.http).await.unwrap();
@@ -222,9 +222,9 @@ async fn a_full_replica_lets_requests_wait_in_turn_for_a_second() {
 async fn no_more_than_a_hundred_wait() {
     let proxy = Proxy::start(|_| {});
     let (port, running, gate) = held().await;
-    proxy.serve(table(&[HERE], port, |spec| spec.options.max_concurrent = Some(1)));
-    let ask = || proxy.ask("GET", "/", "");
-    let first = ask();
+    proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(1)));
+    let send_request = || proxy.send_request("GET", "/", "");
+    let first = send_request();
     let mut first = std::pin::pin!(first);
     tokio::select! {
         _ = first.as_mut() => panic!("it is held"),

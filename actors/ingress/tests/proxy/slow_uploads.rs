@@ -1,6 +1,6 @@
 //! Timeouts of slow uploads and bidirectional streams.
 
-use crate::support::{PATIENCE, Proxy, certify, read_all, table};
+use crate::support::{Proxy, TIMEOUT, certify, read_all, table};
 use crate::tls;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -23,7 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// The pause between two writes of a slow client.
 const PAUSE: Duration = pauses(1).std();
 const PROTOCOLS: [UpstreamProtocol; 2] = [UpstreamProtocol::Http, UpstreamProtocol::H2c];
@@ -60,7 +60,7 @@ async fn service(protocol: UpstreamProtocol) -> (u16, Arc<Semaphore>) {
         loop {
             let stream = TokioIo::new(listener.accept().await.unwrap().0);
             let ended = ended.clone();
-            let service = service_fn(move |request| answer(request, ended.clone()));
+            let service = service_fn(move |request| response(request, ended.clone()));
             if protocol == UpstreamProtocol::H2c {
                 let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                 tokio::spawn(builder.serve_connection(stream, service));
@@ -73,7 +73,7 @@ async fn service(protocol: UpstreamProtocol) -> (u16, Arc<Semaphore>) {
     (port, over)
 }
 
-async fn answer(
+async fn response(
     request: Request<Incoming>,
     over: Arc<Semaphore>,
 ) -> Result<Response<Channel>, Infallible> {
@@ -106,19 +106,19 @@ async fn answer(
 }
 
 /// A request whose body is still open.
-struct Talk {
+struct Duplex {
     sender: mpsc::Sender<Bytes>,
-    answer: Incoming,
+    response: Incoming,
 }
 
-impl Talk {
-    async fn begin(proxy: &Proxy, root: Option<&[u8]>, path: &str) -> Talk {
+impl Duplex {
+    async fn begin(proxy: &Proxy, root: Option<&[u8]>, path: &str) -> Duplex {
         let (sender, receiver) = mpsc::channel(1);
         sender.send(Bytes::from_static(b"first")).await.unwrap();
         let origin = if root.is_some() { "https://a.test" } else { "" };
         let request = Request::post(format!("{origin}{path}")).header("host", "a.test");
         let request = request.body(Channel(receiver)).unwrap();
-        let answer = if let Some(root) = root {
+        let response = if let Some(root) = root {
             let stream = tls::connect(proxy.https, "a.test", root).await.unwrap();
             let shake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
             let (mut client, connection) = shake.unwrap();
@@ -130,23 +130,23 @@ impl Talk {
             tokio::spawn(connection);
             client.send_request(request).await
         };
-        let answer = answer.unwrap();
-        assert_eq!(answer.status(), 200);
-        Talk { sender, answer: answer.into_body() }
+        let response = response.unwrap();
+        assert_eq!(response.status(), 200);
+        Duplex { sender, response: response.into_body() }
     }
 
-    async fn say(&self, text: &'static str) {
+    async fn send_bytes(&self, text: &'static str) {
         self.sender.send(Bytes::from_static(text.as_bytes())).await.unwrap();
     }
 
     /// Returns the next chunk or error, or `None` at the end.
-    async fn hear(&mut self) -> Option<Result<Bytes, hyper::Error>> {
-        let frame = timeout(PATIENCE, self.answer.frame()).await.expect("something comes")?;
+    async fn receive(&mut self) -> Option<Result<Bytes, hyper::Error>> {
+        let frame = timeout(TIMEOUT, self.response.frame()).await.expect("something comes")?;
         Some(frame.map(|frame| frame.into_data().unwrap()))
     }
 
-    async fn hears(&mut self, text: &str) {
-        assert_eq!(self.hear().await.expect("it goes on").expect("it goes on"), text);
+    async fn assert_receives(&mut self, text: &str) {
+        assert_eq!(self.receive().await.expect("it goes on").expect("it goes on"), text);
     }
 }
 
@@ -161,11 +161,11 @@ async fn with_all<Fut: Future<Output = ()>>(
     for protocol in PROTOCOLS {
         for is_http2 in [false, true] {
             let proxy = Proxy::start(|config| {
-                config.slow_body = 3 * PAUSE;
+                config.min_rate_grace = 3 * PAUSE;
                 config.access_log_file = log.map(Path::to_owned);
             });
             let (port, over) = service(protocol).await;
-            let mut table = table(&[HERE], port, |spec| {
+            let mut table = table(&[LOCALHOST], port, |spec| {
                 spec.target.as_mut().unwrap().protocol = protocol;
                 spec.options.timeouts.read = pauses(4);
                 adjust(spec);
@@ -180,20 +180,20 @@ async fn with_all<Fut: Future<Output = ()>>(
 }
 
 #[tokio::test]
-async fn once_the_service_answers_a_client_may_be_as_slow_as_it_likes() {
+async fn the_minimum_rate_ends_when_the_response_starts() {
     let run = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
-        let mut talk = Talk::begin(&proxy, root.as_deref(), "/echo").await;
-        talk.hears("first").await;
+        let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/echo").await;
+        duplex.assert_receives("first").await;
         for _ in 0..6 {
             sleep(PAUSE).await;
-            talk.say("line").await;
-            talk.hears("line").await;
+            duplex.send_bytes("line").await;
+            duplex.assert_receives("line").await;
         }
         sleep(6 * PAUSE).await;
-        talk.say("last").await;
-        talk.hears("last").await;
-        drop(talk.sender);
-        let rest = timeout(PATIENCE, talk.answer.collect()).await.expect("it ends");
+        duplex.send_bytes("last").await;
+        duplex.assert_receives("last").await;
+        drop(duplex.sender);
+        let rest = timeout(TIMEOUT, duplex.response.collect()).await.expect("it ends");
         assert!(rest.expect("a good end").to_bytes().is_empty());
     };
     with_all(None, |_| {}, run).await;
@@ -207,26 +207,26 @@ async fn a_stream_is_silent_only_when_neither_side_says_anything() {
         spec.options.timeouts.stream_idle = pauses(4);
     };
     let watches = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
-        let mut talk = Talk::begin(&proxy, root.as_deref(), "/watch").await;
+        let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/watch").await;
         for _ in 0..10 {
-            talk.hears("event").await;
+            duplex.assert_receives("event").await;
         }
     };
     let ships = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
-        let mut talk = Talk::begin(&proxy, root.as_deref(), "/count").await;
+        let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/count").await;
         for _ in 0..10 {
             sleep(PAUSE).await;
-            talk.say("lines").await;
+            duplex.send_bytes("lines").await;
         }
-        drop(std::mem::replace(&mut talk.sender, mpsc::channel(1).0));
-        talk.hears("55").await;
+        drop(std::mem::replace(&mut duplex.sender, mpsc::channel(1).0));
+        duplex.assert_receives("55").await;
     };
     tokio::join!(with_all(None, idle, watches), with_all(None, idle, ships));
 }
 
 /// The client sees a truncated response, the service sees a disconnect, and the log has the reason.
 #[tokio::test]
-async fn an_upload_that_is_given_up_takes_the_answer_with_it() {
+async fn an_aborted_upload_aborts_the_response() {
     for (word, reason) in [("much more than ten", "body_limit"), ("", "client_timeout")] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("access.log");
@@ -235,14 +235,14 @@ async fn an_upload_that_is_given_up_takes_the_answer_with_it() {
             spec.options.timeouts.stream_idle = pauses(4);
         };
         let run = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, over: Arc<Semaphore>| async move {
-            let mut talk = Talk::begin(&proxy, root.as_deref(), "/echo").await;
-            talk.hears("first").await;
+            let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/echo").await;
+            duplex.assert_receives("first").await;
             if !word.is_empty() {
-                talk.say(word).await;
+                duplex.send_bytes(word).await;
             }
-            let end = talk.hear().await.expect("no good end");
+            let end = duplex.receive().await.expect("no good end");
             assert!(end.is_err(), "{end:?}");
-            timeout(PATIENCE, over.acquire()).await.expect("the service sees it").unwrap().forget();
+            timeout(TIMEOUT, over.acquire()).await.expect("the service sees it").unwrap().forget();
         };
         with_all(Some(&path), limits, run).await;
         let says = format!("\"reason\":\"{reason}\"");
@@ -251,15 +251,15 @@ async fn an_upload_that_is_given_up_takes_the_answer_with_it() {
                 sleep(PAUSE / 10).await;
             }
         };
-        timeout(PATIENCE, logged).await.expect("each is in the log");
+        timeout(TIMEOUT, logged).await.expect("each is in the log");
     }
 }
 
 /// Sends a body byte by byte for ten pauses, and then its end.
 async fn drips(min_rate: Option<u64>) -> String {
-    let proxy = Proxy::start(|config| config.slow_body = 3 * PAUSE);
+    let proxy = Proxy::start(|config| config.min_rate_grace = 3 * PAUSE);
     let service = crate::support::echo("127.0.0.1:0").await;
-    proxy.serve(table(&[HERE], service.port(), |spec| {
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
         let timeouts = &mut spec.options.timeouts;
         timeouts.min_rate = min_rate.unwrap_or(timeouts.min_rate);
     }));
@@ -285,14 +285,14 @@ async fn the_lowest_rate_is_that_of_the_route() {
 /// The response timeout starts at the end of the request body. Message streams may pause for longer
 /// than other bodies.
 #[tokio::test]
-async fn a_pause_of_the_client_is_no_late_answer() {
+async fn a_client_pause_does_not_trigger_the_response_timeout() {
     let kinds = [("text/plain", 8), ("application/connect+json", 4)];
     for (protocol, (kind, read)) in
         PROTOCOLS.into_iter().flat_map(|it| kinds.map(|kind| (it, kind)))
     {
         let proxy = Proxy::start(|_| {});
         let (port, _) = service(protocol).await;
-        proxy.serve(table(&[HERE], port, |spec| {
+        proxy.serve(table(&[LOCALHOST], port, |spec| {
             spec.target.as_mut().unwrap().protocol = protocol;
             let timeouts = &mut spec.options.timeouts;
             (timeouts.response, timeouts.read) = (pauses(3), pauses(read));
@@ -305,7 +305,7 @@ async fn a_pause_of_the_client_is_no_late_answer() {
         stream.write_all(head.as_bytes()).await.unwrap();
         sleep(5 * PAUSE).await;
         let _ = stream.write_all(b"0\r\n\r\n").await;
-        let answer = read_all(&mut stream).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{protocol:?} {kind}: {answer}");
+        let response = read_all(&mut stream).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{protocol:?} {kind}: {response}");
     }
 }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-const UNCLEAR: &[&str] = &[
+const AMBIGUOUS: &[&str] = &[
     "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 3\r\nContent-Length: 3\r\n\r\nabc",
     "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 3, 3\r\n\r\nabc",
@@ -35,32 +35,32 @@ const UNCLEAR: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn what_is_unclear_is_refused() {
+async fn ambiguous_requests_are_rejected() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
-    for bytes in UNCLEAR {
-        let answer = proxy.raw(bytes).await;
+    for bytes in AMBIGUOUS {
+        let response = proxy.raw(bytes).await;
         assert!(
-            answer.starts_with("HTTP/1.1 400") || answer.starts_with("HTTP/1.0 400"),
-            "{bytes:?}: {answer}"
+            response.starts_with("HTTP/1.1 400") || response.starts_with("HTTP/1.0 400"),
+            "{bytes:?}: {response}"
         );
-        assert_eq!(answer.matches("HTTP/1.").count(), 1, "{bytes:?}: {answer}");
+        assert_eq!(response.matches("HTTP/1.").count(), 1, "{bytes:?}: {response}");
     }
 }
 
 #[tokio::test]
-async fn what_came_before_is_answered_first() {
+async fn earlier_pipelined_requests_are_served_first() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
-    for bytes in UNCLEAR {
+    for bytes in AMBIGUOUS {
         let good = "GET /first HTTP/1.1\r\nHost: a.test\r\n\r\n";
-        let answer = proxy.raw(&format!("{good}{bytes}")).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{bytes:?}: {answer}");
-        let rest = answer.rsplit_once("HTTP/1.").unwrap().1;
-        assert!(rest.starts_with("1 400") || rest.starts_with("0 400"), "{bytes:?}: {answer}");
-        assert!(!answer.contains(" 500"), "{answer}");
+        let response = proxy.raw(&format!("{good}{bytes}")).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{bytes:?}: {response}");
+        let rest = response.rsplit_once("HTTP/1.").unwrap().1;
+        assert!(rest.starts_with("1 400") || rest.starts_with("0 400"), "{bytes:?}: {response}");
+        assert!(!response.contains(" 500"), "{response}");
     }
 }
 
@@ -71,7 +71,7 @@ async fn byte_by_byte_is_the_same() {
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     let good = "POST /first HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n\
                 3\r\nabc\r\n0\r\n\r\n";
-    let text = format!("{good}{}", UNCLEAR[0]);
+    let text = format!("{good}{}", AMBIGUOUS[0]);
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     stream.set_nodelay(true).unwrap();
     for byte in text.bytes() {
@@ -81,23 +81,23 @@ async fn byte_by_byte_is_the_same() {
         }
         tokio::task::yield_now().await;
     }
-    let answer = read_all(&mut stream).await;
-    assert!(answer.contains("body 3"), "{answer}");
+    let response = read_all(&mut stream).await;
+    assert!(response.contains("body 3"), "{response}");
 }
 
 #[tokio::test]
 async fn long_targets_and_headers_are_refused() {
     let proxy = Proxy::start(|_| {});
     let long = "x".repeat(17 * 1024);
-    let answer = proxy.ask("GET", &format!("/{long}"), "").await;
-    assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 414"), "{answer}");
+    let response = proxy.send_request("GET", &format!("/{long}"), "").await;
+    assert!(response.is_empty() || response.starts_with("HTTP/1.1 414"), "{response}");
     let many = "A: b\r\n".repeat(301);
-    let answer = proxy.ask("GET", "/", &many).await;
-    assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
+    let response = proxy.send_request("GET", "/", &many).await;
+    assert!(response.starts_with("HTTP/1.1 431"), "{response}");
 }
 
 #[tokio::test]
-async fn a_service_that_breaks_the_rules_is_no_answer() {
+async fn an_invalid_upstream_response_is_rejected() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
@@ -109,6 +109,6 @@ async fn a_service_that_breaks_the_rules_is_no_answer() {
     });
     certify(&mut table, "a.test");
     proxy.serve(table);
-    let answer = proxy.ask("POST", "/", "Content-Length: 0\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 502"), "{answer}");
+    let response = proxy.send_request("POST", "/", "Content-Length: 0\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 502"), "{response}");
 }

@@ -27,7 +27,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Timeout of every wait in the tests.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running proxy.
 pub(crate) struct Proxy {
@@ -66,7 +66,7 @@ impl Proxy {
     }
 
     /// Sends a request without a body, with the extra header lines `more`.
-    pub(crate) async fn ask(&self, method: &str, path: &str, more: &str) -> String {
+    pub(crate) async fn send_request(&self, method: &str, path: &str, more: &str) -> String {
         let text =
             format!("{method} {path} HTTP/1.1\r\nHost: a.test\r\n{more}Connection: close\r\n\r\n");
         self.raw(&text).await
@@ -74,11 +74,11 @@ impl Proxy {
 }
 
 pub(crate) async fn read_all(stream: &mut TcpStream) -> String {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // Treat a reset after the response as EOF.
-    let reading = stream.read_to_end(&mut answer);
-    let _ = tokio::time::timeout(PATIENCE, reading).await.expect("the proxy closes");
-    String::from_utf8_lossy(&answer).into_owned()
+    let reading = stream.read_to_end(&mut response);
+    let _ = tokio::time::timeout(TIMEOUT, reading).await.expect("the proxy closes");
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// A table with one service at `port` of these addresses, under `a.test`.
@@ -205,7 +205,7 @@ where
 pub(crate) async fn read_head(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        match tokio::time::timeout(PATIENCE, stream.read_u8()).await.expect("a header comes") {
+        match tokio::time::timeout(TIMEOUT, stream.read_u8()).await.expect("a header comes") {
             Ok(byte) => head.push(byte),
             Err(_) => break,
         }

@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 pub(crate) async fn connect(
     to: SocketAddr,
@@ -89,8 +89,8 @@ pub(crate) fn get(url: &str) -> Request<Full<Bytes>> {
     Request::get(url).body(Full::default()).unwrap()
 }
 
-pub(crate) async fn text(answer: Response<Incoming>) -> String {
-    let body = answer.into_body().collect().await.unwrap().to_bytes();
+pub(crate) async fn text(response: Response<Incoming>) -> String {
+    let body = response.into_body().collect().await.unwrap().to_bytes();
     String::from_utf8(body.to_vec()).unwrap()
 }
 
@@ -98,28 +98,28 @@ pub(crate) async fn text(answer: Response<Incoming>) -> String {
 async fn http2_over_tls_reaches_the_service() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    let mut table = table(&[HERE], service.port(), |spec| spec.options.hsts = Some(60));
+    let mut table = table(&[LOCALHOST], service.port(), |spec| spec.options.hsts = Some(60));
     let root = certify(&mut table, "a.test");
     proxy.serve(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
     for _ in 0..20 {
-        let answer = client.send_request(get("https://a.test/x?y")).await.unwrap();
-        assert_eq!(answer.status(), 200);
-        assert_eq!(answer.headers()["strict-transport-security"], "max-age=60");
-        let text = text(answer).await;
+        let response = client.send_request(get("https://a.test/x?y")).await.unwrap();
+        assert_eq!(response.status(), 200);
+        assert_eq!(response.headers()["strict-transport-security"], "max-age=60");
+        let text = text(response).await;
         assert!(text.contains("GET /x?y\n"), "{text}");
         assert!(text.contains("host: a.test\n"), "{text}");
         assert!(text.contains("x-forwarded-proto: https\n"), "{text}");
     }
-    let answer = client.send_request(get("https://b.test/")).await.unwrap();
-    assert_eq!(answer.status(), 421);
+    let response = client.send_request(get("https://b.test/")).await.unwrap();
+    assert_eq!(response.status(), 421);
 }
 
 #[tokio::test]
 async fn unknown_names_get_an_alert_and_new_certificates_are_served_at_once() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    let mut table = table(&[HERE], service.port(), |_| {});
+    let mut table = table(&[LOCALHOST], service.port(), |_| {});
     let old = certify(&mut table, "a.test");
     proxy.serve(table.clone());
     let error = connect(proxy.https, "b.test", &old).await.unwrap_err().to_string();
@@ -129,8 +129,8 @@ async fn unknown_names_get_an_alert_and_new_certificates_are_served_at_once() {
     proxy.serve(table);
     assert!(connect(proxy.https, "a.test", &old).await.is_err(), "the old one is gone");
     connect(proxy.https, "a.test", &new).await.unwrap();
-    let answer = running.send_request(get("https://a.test/")).await.unwrap();
-    assert_eq!(answer.status(), 200, "what runs goes on");
+    let response = running.send_request(get("https://a.test/")).await.unwrap();
+    assert_eq!(response.status(), 200, "what runs goes on");
 }
 
 #[tokio::test]
@@ -139,9 +139,9 @@ async fn a_client_without_sni_gets_the_first_valid_certificate() {
     let trusted =
         Proxy::start(|config| config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()]);
     let service = echo("127.0.0.1:0").await;
-    let mut all = table(&[HERE], service.port(), |spec| spec.domain = "b.test".to_owned());
+    let mut all = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
     for domain in ["a.test", "0.test"] {
-        let other = table(&[HERE], service.port(), |spec| spec.domain = domain.to_owned());
+        let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = domain.to_owned());
         all.sites.extend(other.sites);
     }
     certify(&mut all, "b.test");
@@ -153,10 +153,10 @@ async fn a_client_without_sni_gets_the_first_valid_certificate() {
         let stream = connect_without_sni(proxy.https, "a.test", &root).await.unwrap();
         let mut client = client(stream).await;
         for (url, status) in [("https://a.test/", 200), ("https://b.test/", other_host)] {
-            let answer = client.send_request(get(url)).await.unwrap();
-            assert_eq!(answer.status(), status, "{url}");
+            let response = client.send_request(get(url)).await.unwrap();
+            assert_eq!(response.status(), status, "{url}");
             if status == 200 {
-                let text = text(answer).await;
+                let text = text(response).await;
                 assert!(text.contains("x-forwarded-proto: https\n"), "{text}");
             }
         }
@@ -168,8 +168,8 @@ async fn a_client_without_sni_gets_the_first_valid_certificate() {
 #[tokio::test]
 async fn without_a_certificate_a_client_without_sni_gets_an_alert() {
     let proxy = Proxy::start(|_| {});
-    let root = certify(&mut table(&[HERE], 80, |_| {}), "a.test");
-    proxy.serve(table(&[HERE], 80, |_| {}));
+    let root = certify(&mut table(&[LOCALHOST], 80, |_| {}), "a.test");
+    proxy.serve(table(&[LOCALHOST], 80, |_| {}));
     let error = connect_without_sni(proxy.https, "a.test", &root).await.unwrap_err().to_string();
     assert!(error.contains("UnrecognisedName"), "{error}");
 }
@@ -178,7 +178,7 @@ async fn without_a_certificate_a_client_without_sni_gets_an_alert() {
 async fn trailers_of_grpc_pass() {
     let proxy = Proxy::start(|_| {});
     let port = grpc_service().await;
-    let mut table = table(&[HERE], port, |spec| {
+    let mut table = table(&[LOCALHOST], port, |spec| {
         spec.target.as_mut().unwrap().protocol = UpstreamProtocol::Http;
     });
     let root = certify(&mut table, "a.test");
@@ -187,9 +187,9 @@ async fn trailers_of_grpc_pass() {
     grpc_passes(&mut client, "https://a.test/x.Y/Z").await;
     table.services.clear();
     proxy.serve(table);
-    let answer = client.send_request(grpc_call("https://a.test/x.Y/Z")).await.unwrap();
-    assert_eq!(answer.status(), 200);
-    assert_eq!(answer.headers()["grpc-status"], "14", "our own error is one of gRPC");
+    let response = client.send_request(grpc_call("https://a.test/x.Y/Z")).await.unwrap();
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["grpc-status"], "14", "our own error is one of gRPC");
 }
 
 /// Starts a service that echoes the body with a status trailer. Returns its port.
@@ -215,9 +215,9 @@ fn grpc_call(url: &str) -> Request<Full<Bytes>> {
 }
 
 pub(crate) async fn grpc_passes(client: &mut http2::SendRequest<Full<Bytes>>, url: &str) {
-    let answer = client.send_request(grpc_call(url)).await.unwrap();
-    assert_eq!(answer.status(), 200);
-    let body = answer.into_body().collect().await.unwrap();
+    let response = client.send_request(grpc_call(url)).await.unwrap();
+    assert_eq!(response.status(), 200);
+    let body = response.into_body().collect().await.unwrap();
     assert_eq!(body.trailers().unwrap()["grpc-status"], "7");
     assert_eq!(body.to_bytes(), "hello");
 }
@@ -239,18 +239,19 @@ async fn only_a_trusted_proxy_is_believed_to_have_ended_tls() {
     let trusted =
         Proxy::start(|config| config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()]);
     let port = echo("127.0.0.1:0").await.port();
-    let mut secure = table(&[HERE], port, |spec| spec.options.hsts = Some(60));
+    let mut secure = table(&[LOCALHOST], port, |spec| spec.options.hsts = Some(60));
     certify(&mut secure, "a.test");
     for (proxy, scheme, status) in
         [(&stranger, "https", "308"), (&trusted, "http", "308"), (&trusted, "HTTPS, http", "200")]
     {
         proxy.serve(secure.clone());
-        let answer = proxy.ask("GET", "/", &format!("X-Forwarded-Proto: {scheme}\r\n")).await;
-        assert_eq!(answer.split(' ').nth(1), Some(status), "{answer}");
-        assert_eq!(answer.contains("max-age=60"), status == "200", "{answer}");
+        let response =
+            proxy.send_request("GET", "/", &format!("X-Forwarded-Proto: {scheme}\r\n")).await;
+        assert_eq!(response.split(' ').nth(1), Some(status), "{response}");
+        assert_eq!(response.contains("max-age=60"), status == "200", "{response}");
     }
     // One connection carries requests of both schemes.
-    trusted.serve(table(&[HERE], port, |_| {}));
+    trusted.serve(table(&[LOCALHOST], port, |_| {}));
     let mut client = client(TcpStream::connect(trusted.http).await.unwrap()).await;
     for (scheme, port) in [("https", 443), ("http", 80)] {
         let mut request = get("http://a.test/");

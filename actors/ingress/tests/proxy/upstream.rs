@@ -1,6 +1,6 @@
 //! Upstream protocols: TLS, HTTP/2, gRPC and upgrades.
 
-use crate::support::{PATIENCE, Proxy, certify, echo, read_head, scripted, table};
+use crate::support::{Proxy, TIMEOUT, certify, echo, read_head, scripted, table};
 use crate::tls::{client, connect, get};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Full};
@@ -19,10 +19,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 /// Starts a TLS service that responds with the protocol, server name and host of the request.
-async fn secure(names: &[&str]) -> (u16, Vec<u8>) {
+async fn tls_service(names: &[&str]) -> (u16, Vec<u8>) {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let made = rcgen::generate_simple_self_signed(names).unwrap();
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
@@ -44,7 +44,7 @@ async fn secure(names: &[&str]) -> (u16, Vec<u8>) {
             tokio::spawn(async move {
                 let Ok(stream) = acceptor.accept(stream).await else { return };
                 let name = stream.get_ref().1.server_name().unwrap_or("none").to_owned();
-                let service = service_fn(move |request| say(name.clone(), request));
+                let service = service_fn(move |request| describe_request(name.clone(), request));
                 if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
                     let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
@@ -58,7 +58,7 @@ async fn secure(names: &[&str]) -> (u16, Vec<u8>) {
     (port, made.cert.der().to_vec())
 }
 
-async fn say(
+async fn describe_request(
     name: String,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -70,8 +70,8 @@ async fn say(
 }
 
 #[tokio::test]
-async fn a_secure_replica_is_believed_unless_it_is_to_be_checked() {
-    let (port, root) = secure(&["a.test"]).await;
+async fn an_upstream_certificate_is_verified_only_if_configured() {
+    let (port, root) = tls_service(&["a.test"]).await;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from(root)).unwrap();
     let proxy = Proxy::start(|config| config.upstream_roots = Some(roots));
@@ -79,7 +79,7 @@ async fn a_secure_replica_is_believed_unless_it_is_to_be_checked() {
         config.upstream_roots = Some(rustls::RootCertStore::empty());
     });
     let with = |verify| {
-        table(&[HERE], port, |spec| {
+        table(&[LOCALHOST], port, |spec| {
             let target = spec.target.as_mut().unwrap();
             (target.protocol, target.verify) = (UpstreamProtocol::Https, verify);
         })
@@ -89,35 +89,39 @@ async fn a_secure_replica_is_believed_unless_it_is_to_be_checked() {
     {
         proxy.serve(with(verify));
         for _ in 0..3 {
-            let answer = proxy.ask("GET", "/", "").await;
-            assert_eq!(answer.starts_with("HTTP/1.1 200"), passes, "{answer}");
-            assert_eq!(answer.contains("HTTP/1.1 name a.test host a.test."), passes, "{answer}");
-            assert!(passes || answer.starts_with("HTTP/1.1 502"), "{answer}");
+            let response = proxy.send_request("GET", "/", "").await;
+            assert_eq!(response.starts_with("HTTP/1.1 200"), passes, "{response}");
+            assert_eq!(
+                response.contains("HTTP/1.1 name a.test host a.test."),
+                passes,
+                "{response}"
+            );
+            assert!(passes || response.starts_with("HTTP/1.1 502"), "{response}");
         }
     }
-    let answer = proxy.ask("POST", "/", "Content-Type: application/grpc\r\n").await;
-    assert!(answer.contains("HTTP/2.0 name a.test host a.test."), "{answer}");
+    let response = proxy.send_request("POST", "/", "Content-Type: application/grpc\r\n").await;
+    assert!(response.contains("HTTP/2.0 name a.test host a.test."), "{response}");
 }
 
 #[tokio::test]
-async fn a_certificate_for_another_name_is_none() {
-    let (port, root) = secure(&["b.test"]).await;
+async fn a_certificate_for_another_name_is_rejected() {
+    let (port, root) = tls_service(&["b.test"]).await;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from(root)).unwrap();
     let proxy = Proxy::start(|config| config.upstream_roots = Some(roots));
     let with = |host: HostHeader| {
-        table(&[HERE], port, |spec| {
+        table(&[LOCALHOST], port, |spec| {
             let target = spec.target.as_mut().unwrap();
             (target.protocol, target.verify) = (UpstreamProtocol::Https, true);
             spec.options.host_header = host;
         })
     };
     proxy.serve(with(HostHeader::Client));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.starts_with("HTTP/1.1 502"), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.starts_with("HTTP/1.1 502"), "{response}");
     proxy.serve(with(HostHeader::Literal("b.test".to_owned())));
-    let answer = proxy.ask("GET", "/", "").await;
-    assert!(answer.contains("name b.test host b.test."), "{answer}");
+    let response = proxy.send_request("GET", "/", "").await;
+    assert!(response.contains("name b.test host b.test."), "{response}");
 }
 
 /// Starts an h2c service that echoes bodies with a trailer.
@@ -155,10 +159,11 @@ async fn http2_in_clear_carries_trailers_both_ways() {
     let port = h2c().await;
     for protocol in [UpstreamProtocol::H2c, UpstreamProtocol::Grpc] {
         let mut table =
-            table(&[HERE], port, |spec| spec.target.as_mut().unwrap().protocol = protocol);
+            table(&[LOCALHOST], port, |spec| spec.target.as_mut().unwrap().protocol = protocol);
         proxy.serve(table.clone());
-        let answer = proxy.ask("POST", "/", "TE: trailers\r\nContent-Length: 0\r\n").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response =
+            proxy.send_request("POST", "/", "TE: trailers\r\nContent-Length: 0\r\n").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         let root = certify(&mut table, "a.test");
         proxy.serve(table);
         let stream = connect(proxy.https, "a.test", &root).await.unwrap();
@@ -171,10 +176,10 @@ async fn http2_in_clear_carries_trailers_both_ways() {
             .with_trailers(async move { Some(Ok::<_, Infallible>(sent)) })
             .boxed();
         let request = Request::post("https://a.test/").header("te", "trailers").body(body).unwrap();
-        let answer = sender.send_request(request).await.unwrap();
-        assert_eq!(answer.status(), 200);
-        assert_eq!(answer.headers()["x-te"], "trailers");
-        let body = answer.into_body().collect().await.unwrap();
+        let response = sender.send_request(request).await.unwrap();
+        assert_eq!(response.status(), 200);
+        assert_eq!(response.headers()["x-te"], "trailers");
+        let body = response.into_body().collect().await.unwrap();
         let trailers = body.trailers().unwrap();
         assert_eq!(
             (&trailers["x-end"], &trailers["x-sent"]),
@@ -193,9 +198,9 @@ async fn errors_of_a_grpc_route_are_those_of_grpc() {
     let root = certify(&mut table, "a.test");
     proxy.serve(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
-    let answer = client.send_request(get("https://a.test/x.Y/Z")).await.unwrap();
-    assert_eq!(answer.status(), 200);
-    assert_eq!(answer.headers()["grpc-status"], "14");
+    let response = client.send_request(get("https://a.test/x.Y/Z")).await.unwrap();
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["grpc-status"], "14");
 }
 
 /// Starts a service that accepts any upgrade, reports the key it received, and echoes data.
@@ -207,9 +212,9 @@ async fn upgrading() -> u16 {
             return;
         }
         assert!(head.starts_with("get /ws") && head.contains("sec-websocket-key: "), "{head}");
-        let answer = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\n\
+        let response = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\n\
                       Upgrade: websocket\r\nSec-WebSocket-Accept: x\r\nX-Own: 1\r\n\r\n";
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        stream.write_all(response.as_bytes()).await.unwrap();
         let mut buffer = [0; 64];
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
             if stream.write_all(&buffer[..count]).await.is_err() {
@@ -226,7 +231,7 @@ async fn an_extended_connect_becomes_an_upgrade() {
     let proxy = Proxy::start(|_| {});
     let port = upgrading().await;
     // The method check treats extended CONNECT as GET.
-    let mut table = table(&[HERE], port, |spec| {
+    let mut table = table(&[LOCALHOST], port, |spec| {
         spec.options.methods.insert("GET".to_owned());
     });
     let root = certify(&mut table, "a.test");
@@ -240,39 +245,39 @@ async fn an_extended_connect_becomes_an_upgrade() {
     // A first response guarantees that the SETTINGS that enable extended CONNECT have arrived.
     let plain = Request::get("https://a.test/other").body(Empty::new()).unwrap();
     assert_eq!(sender.send_request(plain).await.unwrap().status(), 403);
-    let ask = |protocol: &'static str| {
+    let send_request = |protocol: &'static str| {
         let mut request = Request::new(Empty::<Bytes>::new());
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = "https://a.test/ws?x".parse().unwrap();
         request.extensions_mut().insert(Protocol::from_static(protocol));
         request
     };
-    let answer = sender.send_request(ask("websocket")).await.unwrap();
-    assert_eq!(answer.status(), StatusCode::OK);
-    assert_eq!(answer.headers()["x-own"], "1");
-    assert!(!answer.headers().contains_key("sec-websocket-accept"));
-    let mut tunnel = TokioIo::new(hyper::upgrade::on(answer).await.unwrap());
+    let response = sender.send_request(send_request("websocket")).await.unwrap();
+    assert_eq!(response.status(), StatusCode::OK);
+    assert_eq!(response.headers()["x-own"], "1");
+    assert!(!response.headers().contains_key("sec-websocket-accept"));
+    let mut tunnel = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
     for word in [&b"one"[..], b"two"] {
         tunnel.write_all(word).await.unwrap();
         let mut back = [0; 3];
         let reading = tunnel.read_exact(&mut back);
-        tokio::time::timeout(PATIENCE, reading).await.expect("it comes back").unwrap();
+        tokio::time::timeout(TIMEOUT, reading).await.expect("it comes back").unwrap();
         assert_eq!(back, word);
     }
-    let answer = sender.send_request(ask("other")).await.unwrap();
-    assert_eq!(answer.status(), StatusCode::FORBIDDEN, "what the service says otherwise");
+    let response = sender.send_request(send_request("other")).await.unwrap();
+    assert_eq!(response.status(), StatusCode::FORBIDDEN, "what the service says otherwise");
     let mut plain = Request::new(Empty::<Bytes>::new());
     *plain.method_mut() = Method::CONNECT;
     *plain.uri_mut() = "a.test:443".parse().unwrap();
-    let answer = sender.send_request(plain).await.unwrap();
-    assert_eq!(answer.status(), StatusCode::METHOD_NOT_ALLOWED, "it is no way out");
+    let response = sender.send_request(plain).await.unwrap();
+    assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED, "it is no way out");
 }
 
 #[tokio::test]
 async fn an_upgrade_outlives_the_time_limit_of_its_request() {
     let proxy = Proxy::start(|_| {});
     let port = upgrading().await;
-    proxy.serve(table(&[HERE], port, |spec| {
+    proxy.serve(table(&[LOCALHOST], port, |spec| {
         spec.options.timeouts.request = jaco_model::Millis(1_000);
     }));
     let mut stream = tokio::net::TcpStream::connect(proxy.http).await.unwrap();
@@ -284,7 +289,7 @@ async fn an_upgrade_outlives_the_time_limit_of_its_request() {
     tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;
     stream.write_all(b"still").await.unwrap();
     let mut back = [0; 5];
-    tokio::time::timeout(PATIENCE, stream.read_exact(&mut back)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, stream.read_exact(&mut back)).await.unwrap().unwrap();
     assert_eq!(&back, b"still");
 }
 
@@ -292,7 +297,7 @@ async fn an_upgrade_outlives_the_time_limit_of_its_request() {
 async fn a_service_of_http1_knows_nothing_of_http2_clients() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
-    let mut table = table(&[HERE], service.port(), |_| {});
+    let mut table = table(&[LOCALHOST], service.port(), |_| {});
     let root = certify(&mut table, "a.test");
     proxy.serve(table);
     let mut client = client(connect(proxy.https, "a.test", &root).await.unwrap()).await;
@@ -301,27 +306,30 @@ async fn a_service_of_http1_knows_nothing_of_http2_clients() {
         .header("cookie", "c=d")
         .body(Full::new(Bytes::from_static(b"hello")))
         .unwrap();
-    let answer = client.send_request(request).await.unwrap();
-    let text = String::from_utf8(answer.into_body().collect().await.unwrap().to_bytes().to_vec());
+    let response = client.send_request(request).await.unwrap();
+    let text = String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec());
     let text = text.unwrap();
     assert!(text.contains("body 5\n") && text.contains("content-length: 5\n"), "{text}");
     assert!(text.contains("cookie: a=b; c=d\n"), "one line of cookies (RFC 9113, 8.2.3): {text}");
 }
 
 #[tokio::test]
-async fn an_answer_may_have_many_lines() {
+async fn a_response_may_have_many_header_fields() {
     let proxy = Proxy::start(|_| {});
     for count in [100, 101, 3_000] {
         let service = scripted("127.0.0.1:0", move |mut stream| async move {
             read_head(&mut stream).await;
             let lines: String = (0..count).map(|at| format!("X-{at}: y\r\n")).collect();
-            let answer = format!("HTTP/1.1 200 OK\r\n{lines}Content-Length: 2\r\n\r\nok");
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            let response = format!("HTTP/1.1 200 OK\r\n{lines}Content-Length: 2\r\n\r\nok");
+            stream.write_all(response.as_bytes()).await.unwrap();
         })
         .await;
-        proxy.serve(table(&[HERE], service.port(), |_| {}));
-        let answer = proxy.ask("GET", "/", "").await;
-        assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("\r\n\r\nok"), "{answer}");
-        assert_eq!(answer.matches("\r\nx-").count(), count + 1, "and the request's id");
+        proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+        let response = proxy.send_request("GET", "/", "").await;
+        assert!(
+            response.starts_with("HTTP/1.1 200") && response.ends_with("\r\n\r\nok"),
+            "{response}"
+        );
+        assert_eq!(response.matches("\r\nx-").count(), count + 1, "and the request's id");
     }
 }

@@ -2,9 +2,9 @@
 //! shared. Proxy and server must agree with the strict reference parser. `JACO_TEST_SEED` selects
 //! other mutations.
 
-use crate::differential::{Row, reflects, request, talk};
-use crate::messages::{Kind, Message, Messages};
-use crate::servers::Which;
+use crate::differential::{Fixture, exchange, reflects, request};
+use crate::reference_parser::{Kind, Message, Messages};
+use crate::servers::ServerKind;
 use crate::vectors;
 use jaco_kit_core::mix::draw;
 use jaco_model::Millis;
@@ -25,7 +25,7 @@ fn pick(state: &mut u64, below: usize) -> usize {
 }
 
 /// Returns a randomly mutated test vector.
-fn damaged(state: &mut u64, mark: &str) -> Vec<u8> {
+fn mutated(state: &mut u64, mark: &str) -> Vec<u8> {
     let all = vectors::all();
     let one = |state: &mut u64| all[pick(state, all.len())].bytes.replace("{m}", mark).into_bytes();
     let mut bytes = one(state);
@@ -71,30 +71,30 @@ fn line_at(bytes: &[u8], at: usize) -> (usize, usize) {
 }
 
 /// Checks a client's responses against the reference parse of its bytes.
-fn check(which: Which, bytes: &[u8], answers: &Messages) -> Result<(), String> {
+fn check(server_kind: ServerKind, bytes: &[u8], responses: &Messages) -> Result<(), String> {
     let asked = Messages::read(bytes, Kind::Request);
     let whole = asked.all.iter().filter(|request| request.is_whole).count();
     let shown = |why: &str| {
         let got: Vec<String> =
-            answers.all.iter().map(|it| format!("{}\n{}", it.line, it.text())).collect();
+            responses.all.iter().map(|it| format!("{}\n{}", it.line, it.text())).collect();
         format!("{why}: {:?}\n{got:#?}", String::from_utf8_lossy(bytes))
     };
-    if let Some(fault) = answers.fault {
+    if let Some(fault) = responses.fault {
         return Err(shown(fault));
     }
-    let finals: Vec<&Message> = answers.finals().collect();
-    for (at, answer) in finals.iter().enumerate() {
-        if answer.field("server") == Some("jaco") {
+    let finals: Vec<&Message> = responses.finals().collect();
+    for (at, response) in finals.iter().enumerate() {
+        if response.field("server") == Some("jaco") {
             continue;
         }
-        if answer.status() == 400 && answer.field("x-request-id").is_none() {
+        if response.status() == 400 && response.field("x-request-id").is_none() {
             return Err(shown("refused by the parser, without a word"));
         }
         let Some(request) = asked.all.get(at).filter(|_| at < whole) else {
             return Err(shown("answered what is no request"));
         };
-        if answer.status() == 200 && request.target().starts_with('/') {
-            reflects(which, answer, request.target(), request.body.len())
+        if response.status() == 200 && request.target().starts_with('/') {
+            reflects(server_kind, response, request.target(), request.body.len())
                 .map_err(|why| shown(&why))?;
         }
     }
@@ -105,21 +105,21 @@ fn check(which: Which, bytes: &[u8], answers: &Messages) -> Result<(), String> {
     Ok(())
 }
 
-async fn one(row: Arc<Row>, at: u64, seed: u64) -> Result<(), String> {
+async fn one(row: Arc<Fixture>, at: u64, seed: u64) -> Result<(), String> {
     let mark = format!("f{at}f");
     let mut state = seed.wrapping_add(at.wrapping_mul(0x1_0000_0001));
     let mut bytes = request(&mark, "").into_bytes();
-    bytes.extend(damaged(&mut state, &mark));
+    bytes.extend(mutated(&mut state, &mark));
     bytes.extend(request(&format!("{mark}-last"), "Connection: close\r\n").into_bytes());
-    let answers = talk(row.proxy.http, &bytes, usize::MAX).await;
-    check(row.which, &bytes, &answers).map_err(|why| format!("case {at}: {why}"))
+    let responses = exchange(row.proxy.http, &bytes, usize::MAX).await;
+    check(row.server_kind, &bytes, &responses).map_err(|why| format!("case {at}: {why}"))
 }
 
-async fn run(which: Which) {
+async fn run(server_kind: ServerKind) {
     let given = std::env::var("JACO_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed: u64 = given.unwrap_or(1);
-    let row = Row::start(
-        which,
+    let row = Fixture::start(
+        server_kind,
         |config| {
             // Many mutated requests are incomplete, so keep the timeouts short.
             config.header_timeout = Duration::from_millis(400);
@@ -145,33 +145,33 @@ async fn run(which: Which) {
         wrong.extend(ended.unwrap().err());
     }
     wrong.truncate(5);
-    assert!(wrong.is_empty(), "{which:?}, JACO_TEST_SEED={seed}: {}", wrong.join("\n"));
-    eprintln!("{which:?}: {begun} damaged requests, JACO_TEST_SEED={seed}");
+    assert!(wrong.is_empty(), "{server_kind:?}, JACO_TEST_SEED={seed}: {}", wrong.join("\n"));
+    eprintln!("{server_kind:?}: {begun} damaged requests, JACO_TEST_SEED={seed}");
     let Ok(row) = Arc::try_unwrap(row) else { panic!("nobody else holds it") };
     row.finish(true).await;
 }
 
 #[tokio::test]
-async fn before_hyper() {
-    run(Which::Hyper).await;
+async fn in_front_of_hyper() {
+    run(ServerKind::Hyper).await;
 }
 
 #[tokio::test]
-async fn before_nginx() {
-    run(Which::Nginx).await;
+async fn in_front_of_nginx() {
+    run(ServerKind::Nginx).await;
 }
 
 #[tokio::test]
-async fn before_lighttpd() {
-    run(Which::Lighttpd).await;
+async fn in_front_of_lighttpd() {
+    run(ServerKind::Lighttpd).await;
 }
 
 #[tokio::test]
-async fn before_python() {
-    run(Which::Python).await;
+async fn in_front_of_python() {
+    run(ServerKind::Python).await;
 }
 
 #[tokio::test]
-async fn before_the_probe() {
-    run(Which::Probe).await;
+async fn in_front_of_the_probe() {
+    run(ServerKind::Probe).await;
 }

@@ -3,16 +3,16 @@
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 #![expect(clippy::print_stderr, reason = "seeds and what was measured")]
 
+mod bad_upstreams;
 mod child;
 mod differential;
-mod expect;
+mod expect_continue;
 mod fuzz;
 mod h2;
-mod hostile;
 mod memory;
-mod messages;
-mod rude;
+mod reference_parser;
 mod servers;
+mod slow_clients;
 #[path = "../proxy/support.rs"]
 #[expect(dead_code, reason = "shared with the tests of the proxy's services")]
 mod support;

@@ -2,12 +2,12 @@
 //! client must be served meanwhile.
 
 use crate::child::Process;
-use crate::differential::{request, talk};
+use crate::differential::{exchange, request};
 use crate::h2::wire::{
-    CONTINUATION, DATA, END_HEADERS, HEADERS, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE, Wire,
+    CONTINUATION, DATA, END_HEADERS, HEADERS, PING, RST_STREAM, RawClient, SETTINGS, WINDOW_UPDATE,
     connect, fields, frame, get, post,
 };
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,28 +23,28 @@ const GREEDY: usize = 64;
 
 /// Bytes that the service received and sent.
 #[derive(Debug, Default)]
-struct Moved {
+struct Transferred {
     taken: AtomicU64,
     given: AtomicU64,
 }
 
 /// Starts a service that streams forever at `/endless`, never reads uploads to `/deaf`, and
 /// otherwise responds briefly.
-async fn service() -> (SocketAddr, Arc<Moved>) {
+async fn service() -> (SocketAddr, Arc<Transferred>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
-    let moved = Arc::new(Moved::default());
+    let moved = Arc::new(Transferred::default());
     let counted = moved.clone();
     tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
-            tokio::spawn(converse(stream, counted.clone()));
+            tokio::spawn(serve_connection(stream, counted.clone()));
         }
     });
     (here, moved)
 }
 
-async fn converse(mut stream: TcpStream, moved: Arc<Moved>) {
+async fn serve_connection(mut stream: TcpStream, moved: Arc<Transferred>) {
     loop {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
@@ -66,52 +66,52 @@ async fn converse(mut stream: TcpStream, moved: Arc<Moved>) {
             moved.taken.fetch_add(1, Ordering::Relaxed);
             return std::future::pending().await;
         }
-        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-        if stream.write_all(answer).await.is_err() {
+        let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+        if stream.write_all(response).await.is_err() {
             return;
         }
     }
 }
 
-struct Site {
+struct Fixture {
     process: Process,
-    moved: Arc<Moved>,
+    moved: Arc<Transferred>,
     before: u64,
 }
 
-impl Site {
-    async fn start() -> Site {
+impl Fixture {
+    async fn start() -> Fixture {
         let (address, moved) = service().await;
         let process = Process::start(address).await;
-        let mut site = Site { process, moved, before: 0 };
+        let mut fixture = Fixture { process, moved, before: 0 };
         // Warm up, so that one-time allocations are not measured.
-        site.behaves().await;
-        let mut wire = Wire::begun(site.process.https, &site.process.root, &[]).await;
+        fixture.assert_serves().await;
+        let mut wire = RawClient::begun(fixture.process.https, &fixture.process.root, &[]).await;
         wire.send(&get(1)).await;
         wire.until(|frame| frame.kind == HEADERS).await.expect("an answer");
-        site.before = site.process.resident();
-        site.process.forget_peak();
-        site
+        fixture.before = fixture.process.resident();
+        fixture.process.forget_peak();
+        fixture
     }
 
     /// Asserts that a well-behaved client is served.
-    async fn behaves(&self) {
+    async fn assert_serves(&self) {
         let asked = request("x", "Connection: close\r\n");
-        let answers = talk(self.process.http, asked.as_bytes(), usize::MAX).await;
-        assert_eq!(answers.all.len(), 1, "{answers:?}");
-        assert_eq!(answers.all[0].text(), "ok");
+        let responses = exchange(self.process.http, asked.as_bytes(), usize::MAX).await;
+        assert_eq!(responses.all.len(), 1, "{responses:?}");
+        assert_eq!(responses.all[0].text(), "ok");
     }
 
     /// Waits until the byte count stops changing.
-    async fn stands_still(&self, count: impl Fn() -> u64) -> u64 {
+    async fn wait_until_stable(&self, count: impl Fn() -> u64) -> u64 {
         let mut last = u64::MAX;
-        for _ in 0..PATIENCE.as_millis() / 500 {
+        for _ in 0..TIMEOUT.as_millis() / 500 {
             let now = count();
             if now == last {
                 return now;
             }
             last = now;
-            self.behaves().await;
+            self.assert_serves().await;
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         panic!("it goes on: {last}");
@@ -126,7 +126,7 @@ impl Site {
 }
 
 /// Connects from one of many addresses, to stay below the per-client limits.
-async fn from_somewhere(to: SocketAddr, at: usize) -> TcpStream {
+async fn connect_from_many_ips(to: SocketAddr, at: usize) -> TcpStream {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     let last = u8::try_from(1 + at / 32 % 250).unwrap();
     socket.bind(SocketAddr::from(([127, 0, 3, last], 0))).unwrap();
@@ -142,11 +142,11 @@ fn many() -> usize {
 }
 
 #[tokio::test]
-async fn thousands_that_are_silent() {
-    let site = Site::start().await;
+async fn thousands_of_idle_connections() {
+    let fixture = Fixture::start().await;
     let mut open = Vec::new();
     for at in 0..many() {
-        let mut stream = from_somewhere(site.process.http, at).await;
+        let mut stream = connect_from_many_ips(fixture.process.http, at).await;
         // A third each sends a complete request, a partial request and nothing.
         let text = match at % 3 {
             0 => request("x", ""),
@@ -156,32 +156,32 @@ async fn thousands_that_are_silent() {
         stream.write_all(text.as_bytes()).await.unwrap();
         open.push(stream);
         if at % 500 == 0 {
-            site.behaves().await;
+            fixture.assert_serves().await;
         }
     }
     for stream in open.iter_mut().step_by(3) {
         let reading = stream.read_u8();
-        tokio::time::timeout(PATIENCE, reading).await.expect("an answer").unwrap();
+        tokio::time::timeout(TIMEOUT, reading).await.expect("an answer").unwrap();
     }
-    site.behaves().await;
-    let cost = site.costs(&format!("{} silent connections", open.len()));
+    fixture.assert_serves().await;
+    let cost = fixture.costs(&format!("{} silent connections", open.len()));
     let each = cost * 1024 / open.len() as u64;
     eprintln!("{each} bytes each");
 }
 
 #[tokio::test]
-async fn those_that_pause() {
-    let site = Site::start().await;
-    let before = site.process.resident();
+async fn parked_connections() {
+    let fixture = Fixture::start().await;
+    let before = fixture.process.resident();
     let mut open = Vec::new();
     for at in 0..many() {
-        let mut stream = from_somewhere(site.process.http, at).await;
+        let mut stream = connect_from_many_ips(fixture.process.http, at).await;
         stream.write_all(request("x", "").as_bytes()).await.unwrap();
-        tokio::time::timeout(PATIENCE, stream.read_u8()).await.expect("an answer").unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_u8()).await.expect("an answer").unwrap();
         open.push(stream);
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let each = (site.process.resident() - before) * 1024 / open.len() as u64;
+    let each = (fixture.process.resident() - before) * 1024 / open.len() as u64;
     eprintln!("{each} bytes for each of {} connections that asked once", open.len());
     // Without parking it would be 15 KiB, even in a release build.
     assert!(each < 12 * 1024, "{each} bytes each");
@@ -189,34 +189,34 @@ async fn those_that_pause() {
 
 #[tokio::test]
 async fn headers_that_never_end() {
-    let site = Site::start().await;
+    let fixture = Fixture::start().await;
     let mut open = Vec::new();
     let head = format!("GET / HTTP/1.1\r\nHost: a.test\r\nX: {}", "x".repeat(30_000));
     for at in 0..500 {
-        let mut stream = from_somewhere(site.process.http, at).await;
+        let mut stream = connect_from_many_ips(fixture.process.http, at).await;
         stream.write_all(head.as_bytes()).await.unwrap();
         open.push(stream);
     }
-    site.behaves().await;
+    fixture.assert_serves().await;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    site.costs("500 headers of 30 kB without end");
+    fixture.costs("500 headers of 30 kB without end");
 }
 
 #[tokio::test]
 async fn downloads_that_nobody_reads() {
-    let site = Site::start().await;
-    let ask = "GET /endless HTTP/1.1\r\nHost: a.test\r\n\r\n";
+    let fixture = Fixture::start().await;
+    let send_request = "GET /endless HTTP/1.1\r\nHost: a.test\r\n\r\n";
     let mut open = Vec::new();
     for _ in 0..GREEDY {
-        let mut stream = TcpStream::connect(site.process.http).await.unwrap();
-        stream.write_all(ask.as_bytes()).await.unwrap();
+        let mut stream = TcpStream::connect(fixture.process.http).await.unwrap();
+        stream.write_all(send_request.as_bytes()).await.unwrap();
         open.push(stream);
     }
-    let given = site.stands_still(|| site.moved.given.load(Ordering::Relaxed)).await;
-    site.behaves().await;
+    let given = fixture.wait_until_stable(|| fixture.moved.given.load(Ordering::Relaxed)).await;
+    fixture.assert_serves().await;
     let each = given / GREEDY as u64;
     let cost =
-        site.costs(&format!("{GREEDY} downloads that nobody reads, {each} bytes taken each"));
+        fixture.costs(&format!("{GREEDY} downloads that nobody reads, {each} bytes taken each"));
     // The total includes the kernel's socket buffers on both sides.
     assert!(each < 32 << 20, "{each} bytes of 100 MiB were taken from the service");
     assert!(cost < GREEDY as u64 * 512, "{cost} KiB for {GREEDY} streams");
@@ -224,27 +224,27 @@ async fn downloads_that_nobody_reads() {
 
 #[tokio::test]
 async fn streams_that_nobody_reads() {
-    let site = Site::start().await;
+    let fixture = Fixture::start().await;
     // Maximum windows, so that only the connection's buffers apply backpressure.
     let window = [&[0, 4][..], &0x7fff_ffff_u32.to_be_bytes()].concat();
-    let mut wire = Wire::begun(site.process.https, &site.process.root, &window).await;
+    let mut wire = RawClient::begun(fixture.process.https, &fixture.process.root, &window).await;
     wire.send(&frame(WINDOW_UPDATE, 0, 0, &0x7ffe_0000_u32.to_be_bytes())).await;
     for stream in 0..100 {
         let block = fields("GET", "/endless", &[]);
         wire.send(&frame(HEADERS, 5, 2 * stream + 1, &block)).await;
     }
-    site.stands_still(|| site.moved.given.load(Ordering::Relaxed)).await;
-    site.behaves().await;
-    site.costs("100 streams of a connection that nobody reads");
+    fixture.wait_until_stable(|| fixture.moved.given.load(Ordering::Relaxed)).await;
+    fixture.assert_serves().await;
+    fixture.costs("100 streams of a connection that nobody reads");
 }
 
 #[tokio::test]
 async fn uploads_that_nobody_reads() {
-    let site = Site::start().await;
+    let fixture = Fixture::start().await;
     let sent = Arc::new(AtomicU64::new(0));
     let mut sending = JoinSet::new();
     for _ in 0..GREEDY {
-        let (sent, to) = (sent.clone(), site.process.http);
+        let (sent, to) = (sent.clone(), fixture.process.http);
         sending.spawn(async move {
             let mut stream = TcpStream::connect(to).await.unwrap();
             let head = "POST /deaf HTTP/1.1\r\nHost: a.test\r\nContent-Length: 104857600\r\n\r\n";
@@ -255,20 +255,21 @@ async fn uploads_that_nobody_reads() {
             }
         });
     }
-    let sent = site.stands_still(|| sent.load(Ordering::Relaxed)).await;
-    site.behaves().await;
+    let sent = fixture.wait_until_stable(|| sent.load(Ordering::Relaxed)).await;
+    fixture.assert_serves().await;
     let each = sent / GREEDY as u64;
-    let cost = site.costs(&format!("{GREEDY} uploads that nobody reads, {each} bytes sent each"));
+    let cost =
+        fixture.costs(&format!("{GREEDY} uploads that nobody reads, {each} bytes sent each"));
     assert!(each < 32 << 20, "{each} bytes of 100 MiB were taken from the client");
     assert!(cost < GREEDY as u64 * 512, "{cost} KiB for {GREEDY} streams");
     sending.abort_all();
 }
 
 /// Sends frames without reading, until all are sent or the proxy stops accepting them.
-async fn flood(site: &Site, what: &str, begin: Vec<u8>, each: impl Fn(u32) -> Vec<u8>) {
+async fn flood(fixture: &Fixture, what: &str, begin: Vec<u8>, each: impl Fn(u32) -> Vec<u8>) {
     let mut wires = Vec::new();
     for _ in 0..4 {
-        let mut wire = Wire::begun(site.process.https, &site.process.root, &[]).await;
+        let mut wire = RawClient::begun(fixture.process.https, &fixture.process.root, &[]).await;
         wire.send(&begin).await;
         for round in 0..100_u32 {
             let part: Vec<u8> = (0..200).flat_map(|at| each(round * 200 + at)).collect();
@@ -280,39 +281,41 @@ async fn flood(site: &Site, what: &str, begin: Vec<u8>, each: impl Fn(u32) -> Ve
         }
         wires.push(wire);
     }
-    site.behaves().await;
-    site.costs(what);
+    fixture.assert_serves().await;
+    fixture.costs(what);
 }
 
 #[tokio::test]
 async fn floods_of_frames() {
-    let site = Site::start().await;
+    let fixture = Fixture::start().await;
     let id = |at: u32| 2 * at + 1;
     let cancel = |at| frame(RST_STREAM, 0, id(at), &[0, 0, 0, 8]);
-    flood(&site, "rapid reset", Vec::new(), |at| [get(id(at)), cancel(at)].concat()).await;
-    flood(&site, "resets of uploads", Vec::new(), |at| [post(id(at)), cancel(at)].concat()).await;
-    flood(&site, "settings", Vec::new(), |_| frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 1])).await;
-    flood(&site, "pings", Vec::new(), |_| frame(PING, 0, 0, &[0; 8])).await;
+    flood(&fixture, "rapid reset", Vec::new(), |at| [get(id(at)), cancel(at)].concat()).await;
+    flood(&fixture, "resets of uploads", Vec::new(), |at| [post(id(at)), cancel(at)].concat())
+        .await;
+    flood(&fixture, "settings", Vec::new(), |_| frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 1])).await;
+    flood(&fixture, "pings", Vec::new(), |_| frame(PING, 0, 0, &[0; 8])).await;
     let begun = frame(HEADERS, 1, 1, &fields("GET", "/", &[]));
     let more = fields("GET", "/", &[]);
-    flood(&site, "continuations", begun, |_| frame(CONTINUATION, 0, 1, &more)).await;
-    flood(&site, "empty bodies", post(1), |_| frame(DATA, 0, 1, &[])).await;
-    let ask = |at| frame(HEADERS, END_HEADERS | 1, id(at), &fields("GET", "/endless", &[]));
-    flood(&site, "requests", Vec::new(), ask).await;
+    flood(&fixture, "continuations", begun, |_| frame(CONTINUATION, 0, 1, &more)).await;
+    flood(&fixture, "empty bodies", post(1), |_| frame(DATA, 0, 1, &[])).await;
+    let send_request =
+        |at| frame(HEADERS, END_HEADERS | 1, id(at), &fields("GET", "/endless", &[]));
+    flood(&fixture, "requests", Vec::new(), send_request).await;
 }
 
 #[tokio::test]
 async fn handshakes_that_never_end() {
-    let site = Site::start().await;
+    let fixture = Fixture::start().await;
     let mut open = Vec::new();
     // A truncated ClientHello that announces 16 KiB.
     let hello = [&[22, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc, 3, 3][..], &[0; 8000]].concat();
     for at in 0..500 {
-        let mut stream = from_somewhere(site.process.https, at).await;
+        let mut stream = connect_from_many_ips(fixture.process.https, at).await;
         let _ = stream.write_all(&hello).await;
         open.push(stream);
     }
-    site.behaves().await;
-    connect(site.process.https, &site.process.root, "h2").await.expect("others shake hands");
-    site.costs("500 handshakes without end");
+    fixture.assert_serves().await;
+    connect(fixture.process.https, &fixture.process.root, "h2").await.expect("others shake hands");
+    fixture.costs("500 handshakes without end");
 }

@@ -3,7 +3,7 @@
 //! All respond with the request line, and all but the probe with the body length. nginx and
 //! lighttpd do so by proxying to hyper.
 
-use crate::tap::Place;
+use crate::tap::ServerAddress;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, UnixStream};
 /// A running server, stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
-    pub(crate) place: Place,
+    pub(crate) place: ServerAddress,
     child: Option<Child>,
     _directory: Option<tempfile::TempDir>,
 }
@@ -37,7 +37,7 @@ impl Drop for Server {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Which {
+pub(crate) enum ServerKind {
     Hyper,
     Nginx,
     Lighttpd,
@@ -45,22 +45,22 @@ pub(crate) enum Which {
     Probe,
 }
 
-impl Which {
+impl ServerKind {
     pub(crate) async fn start(self) -> Server {
         match self {
-            Which::Hyper => {
-                Server { place: Place::Tcp(echo().await), child: None, _directory: None }
+            ServerKind::Hyper => {
+                Server { place: ServerAddress::Tcp(echo().await), child: None, _directory: None }
             }
-            Which::Nginx => nginx().await,
-            Which::Lighttpd => lighttpd().await,
-            Which::Python => python().await,
-            Which::Probe => probe().await,
+            ServerKind::Nginx => nginx().await,
+            ServerKind::Lighttpd => lighttpd().await,
+            ServerKind::Python => python().await,
+            ServerKind::Probe => probe().await,
         }
     }
 
     /// Returns true if the server reports the body length.
-    pub(crate) fn tells_length(self) -> bool {
-        self != Which::Probe
+    pub(crate) fn reports_length(self) -> bool {
+        self != ServerKind::Probe
     }
 }
 
@@ -152,7 +152,7 @@ async fn start(mut command: Command, directory: tempfile::TempDir) -> Server {
     let log = std::fs::File::create(directory.path().join("output")).unwrap();
     command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
     let child = Some(command.spawn().unwrap());
-    let place = Place::Unix(socket.clone());
+    let place = ServerAddress::Unix(socket.clone());
     let server = Server { place, child, _directory: Some(directory) };
     for _ in 0..400 {
         if UnixStream::connect(&socket).await.is_ok() {
@@ -176,6 +176,6 @@ async fn probe() -> Server {
     let port: u16 = word.and_then(|word| word.parse().ok()).expect("a port");
     // Keep draining stdout, so that the probe can go on printing.
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-    let place = Place::Tcp(SocketAddr::from(([127, 0, 0, 1], port)));
+    let place = ServerAddress::Tcp(SocketAddr::from(([127, 0, 0, 1], port)));
     Server { place, child: Some(child), _directory: None }
 }

@@ -9,37 +9,37 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 
 /// The listen address of a server.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum ServerAddress {
     Tcp(SocketAddr),
     Unix(PathBuf),
 }
 
 /// One connection of the proxy to the server.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Conversation {
+pub(crate) struct Recording {
     pub(crate) asked: Vec<u8>,
     pub(crate) answered: Vec<u8>,
     is_over: bool,
 }
 
-type Kept = Arc<Mutex<Conversation>>;
+type SharedRecording = Arc<Mutex<Recording>>;
 
 pub(crate) struct Tap {
     pub(crate) address: SocketAddr,
-    kept: Arc<Mutex<Vec<Kept>>>,
+    kept: Arc<Mutex<Vec<SharedRecording>>>,
 }
 
 impl Tap {
-    pub(crate) async fn before(server: Place) -> Tap {
+    pub(crate) async fn before(server: ServerAddress) -> Tap {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let kept: Arc<Mutex<Vec<Kept>>> = Arc::default();
+        let kept: Arc<Mutex<Vec<SharedRecording>>> = Arc::default();
         let all = kept.clone();
         tokio::spawn(async move {
             loop {
                 let (client, _) = listener.accept().await.unwrap();
                 client.set_nodelay(true).unwrap();
-                let one = Kept::default();
+                let one = SharedRecording::default();
                 all.lock().unwrap().push(one.clone());
                 tokio::spawn(relay(client, server.clone(), one));
             }
@@ -49,9 +49,9 @@ impl Tap {
 
     /// Waits for all connections to close and returns their traffic. The flag is false if some
     /// stayed open.
-    pub(crate) async fn finish(&self, patience: Duration) -> (Vec<Conversation>, bool) {
+    pub(crate) async fn finish(&self, timeout: Duration) -> (Vec<Recording>, bool) {
         let mut is_over = false;
-        for _ in 0..patience.as_millis() / 20 {
+        for _ in 0..timeout.as_millis() / 20 {
             is_over = self.kept.lock().unwrap().iter().all(|one| one.lock().unwrap().is_over);
             if is_over {
                 break;
@@ -63,15 +63,15 @@ impl Tap {
     }
 }
 
-async fn relay(client: TcpStream, server: Place, kept: Kept) {
+async fn relay(client: TcpStream, server: ServerAddress, kept: SharedRecording) {
     match server {
-        Place::Tcp(address) => {
+        ServerAddress::Tcp(address) => {
             if let Ok(stream) = TcpStream::connect(address).await {
                 stream.set_nodelay(true).unwrap();
                 both(client, stream, &kept).await;
             }
         }
-        Place::Unix(path) => {
+        ServerAddress::Unix(path) => {
             if let Ok(stream) = UnixStream::connect(path).await {
                 both(client, stream, &kept).await;
             }
@@ -80,7 +80,11 @@ async fn relay(client: TcpStream, server: Place, kept: Kept) {
     kept.lock().unwrap().is_over = true;
 }
 
-async fn both(client: TcpStream, server: impl AsyncRead + AsyncWrite + Unpin, kept: &Kept) {
+async fn both(
+    client: TcpStream,
+    server: impl AsyncRead + AsyncWrite + Unpin,
+    kept: &SharedRecording,
+) {
     let (from_client, to_client) = tokio::io::split(client);
     let (from_server, to_server) = tokio::io::split(server);
     let there = copy(from_client, to_server, |bytes| {

@@ -22,7 +22,12 @@ async fn start() -> Proxy {
 }
 
 /// Runs `openssl s_client` and returns its output.
-async fn ask(proxy: &Proxy, name: Option<&str>, words: &str, input: &[u8]) -> (Output, String) {
+async fn send_request(
+    proxy: &Proxy,
+    name: Option<&str>,
+    words: &str,
+    input: &[u8],
+) -> (Output, String) {
     let mut command = Command::new("openssl");
     command.args(["s_client", "-connect", &proxy.https.to_string()]);
     match name {
@@ -40,7 +45,7 @@ async fn ask(proxy: &Proxy, name: Option<&str>, words: &str, input: &[u8]) -> (O
         tokio::time::sleep(Duration::from_millis(700)).await;
     }
     drop(stdin);
-    let output = tokio::time::timeout(crate::support::PATIENCE, child.wait_with_output());
+    let output = tokio::time::timeout(crate::support::TIMEOUT, child.wait_with_output());
     let output = output.await.expect("openssl ends").unwrap();
     let text = [&output.stdout[..], &output.stderr].concat();
     (output, String::from_utf8_lossy(&text).into_owned())
@@ -58,7 +63,7 @@ async fn only_versions_1_2_and_1_3() {
         [("-tls1_3", true), ("-tls1_2", true), ("-tls1_1", false), ("-tls1", false)]
     {
         let words = format!("{version} -cipher ALL@SECLEVEL=0");
-        let (_, text) = ask(&proxy, Some("a.test"), &words, b"").await;
+        let (_, text) = send_request(&proxy, Some("a.test"), &words, b"").await;
         assert_eq!(agreed(&text), wanted, "{version}: {text}");
         if !wanted {
             // Either of protocol_version and handshake_failure.
@@ -85,11 +90,11 @@ async fn only_suites_with_forward_secrecy_and_authenticated_encryption() {
     assert!(bad.len() > 20, "{listed}");
     for name in good {
         let words = format!("-tls1_2 -cipher {name}");
-        assert!(agreed(&ask(&proxy, Some("a.test"), &words, b"").await.1), "{name}");
+        assert!(agreed(&send_request(&proxy, Some("a.test"), &words, b"").await.1), "{name}");
     }
     // Offer all other suites at once; any supported one would be negotiated.
     let words = format!("-tls1_2 -cipher {}@SECLEVEL=0", bad.join(":"));
-    let (_, text) = ask(&proxy, Some("a.test"), &words, b"").await;
+    let (_, text) = send_request(&proxy, Some("a.test"), &words, b"").await;
     assert!(!agreed(&text) && text.contains("SSL alert number 40"), "{text}");
     for (group, wanted) in [
         ("X25519", true),
@@ -99,16 +104,16 @@ async fn only_suites_with_forward_secrecy_and_authenticated_encryption() {
         ("ffdhe2048", false),
     ] {
         let words = format!("-tls1_3 -groups {group}");
-        let (_, text) = ask(&proxy, Some("a.test"), &words, b"").await;
+        let (_, text) = send_request(&proxy, Some("a.test"), &words, b"").await;
         assert_eq!(agreed(&text), wanted, "{group}: {text}");
     }
 }
 
 #[tokio::test]
-async fn nothing_is_negotiated_anew() {
+async fn renegotiation_is_rejected() {
     let proxy = start().await;
     let words = "-tls1_2 -legacy_renegotiation";
-    let (_, text) = ask(&proxy, Some("a.test"), words, b"R\n").await;
+    let (_, text) = send_request(&proxy, Some("a.test"), words, b"R\n").await;
     assert!(agreed(&text), "{text}");
     assert!(text.contains("Secure Renegotiation IS supported"), "{text}");
     assert!(text.contains("RENEGOTIATING"), "{text}");
@@ -121,7 +126,7 @@ async fn names_that_nobody_serves_are_unknown() {
     let proxy = start().await;
     for name in [Some("b.test"), Some("x.a.test"), Some("localhost")] {
         for version in ["-tls1_2", "-tls1_3"] {
-            let (output, text) = ask(&proxy, name, version, b"").await;
+            let (output, text) = send_request(&proxy, name, version, b"").await;
             assert!(!agreed(&text) && !output.status.success(), "{name:?}: {text}");
             assert!(text.contains("SSL alert number 112"), "{name:?}: {text}");
             assert!(text.contains("no peer certificate available"), "{name:?}: {text}");
@@ -130,10 +135,10 @@ async fn names_that_nobody_serves_are_unknown() {
 }
 
 #[tokio::test]
-async fn who_sends_no_name_gets_the_default_certificate() {
+async fn a_client_without_sni_gets_the_default_certificate() {
     let proxy = start().await;
     for version in ["-tls1_2", "-tls1_3"] {
-        let (_, text) = ask(&proxy, None, version, b"").await;
+        let (_, text) = send_request(&proxy, None, version, b"").await;
         assert!(agreed(&text), "{version}: {text}");
     }
 }
@@ -147,13 +152,13 @@ async fn protocols_are_chosen_and_no_data_comes_early() {
         ("http/1.1", "ALPN protocol: http/1.1"),
     ] {
         let words = format!("-tls1_3 -alpn {offered}");
-        let (_, text) = ask(&proxy, Some("a.test"), &words, b"").await;
+        let (_, text) = send_request(&proxy, Some("a.test"), &words, b"").await;
         assert!(text.contains(wanted), "{offered}: {text}");
     }
-    let (_, text) = ask(&proxy, Some("a.test"), "-tls1_3 -alpn spdy/3", b"").await;
+    let (_, text) = send_request(&proxy, Some("a.test"), "-tls1_3 -alpn spdy/3", b"").await;
     assert!(text.contains("SSL alert number 120"), "{text}");
     let get = b"GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
-    let (_, text) = ask(&proxy, Some("a.test"), "-tls1_3 -ign_eof", get).await;
+    let (_, text) = send_request(&proxy, Some("a.test"), "-tls1_3 -ign_eof", get).await;
     assert!(text.contains("HTTP/1.1 200"), "{text}");
     let early: Vec<&str> = text.lines().filter(|line| line.contains("Max Early Data:")).collect();
     assert!(!early.is_empty(), "no ticket was seen: {text}");

@@ -3,7 +3,7 @@
 
 /// The expected outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum Expected {
     /// 400, the connection ends, and nothing of what follows is read.
     Refused,
     /// The service responds after receiving a body of this length.
@@ -16,7 +16,7 @@ pub(crate) enum Wanted {
 pub(crate) struct Vector {
     pub(crate) name: &'static str,
     pub(crate) bytes: String,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: Expected,
 }
 
 const FIRST: &str = "POST /headers?m={m} HTTP/1.1\r\nHost: a.test\r\n";
@@ -34,15 +34,15 @@ pub(crate) fn all() -> Vec<Vector> {
             all.push(Vector { name, bytes: bytes.replace("{inner}", INNER), wanted });
         }
     };
-    add(Wanted::Refused, LENGTHS);
-    add(Wanted::Refused, CODINGS);
-    add(Wanted::Refused, CHUNKS);
-    add(Wanted::Refused, LINES);
-    add(Wanted::Refused, HOSTS);
-    add(Wanted::Refused, FIRST_LINES);
-    add(Wanted::Served(0), WITHOUT_BODY);
-    add(Wanted::Served(3), THREE_BYTES);
-    add(Wanted::Last(3), THREE_BYTES_AND_CLOSE);
+    add(Expected::Refused, LENGTHS);
+    add(Expected::Refused, CODINGS);
+    add(Expected::Refused, CHUNKS);
+    add(Expected::Refused, LINES);
+    add(Expected::Refused, HOSTS);
+    add(Expected::Refused, FIRST_LINES);
+    add(Expected::Served(0), WITHOUT_BODY);
+    add(Expected::Served(3), THREE_BYTES);
+    add(Expected::Last(3), THREE_BYTES_AND_CLOSE);
     let inner = INNER.replace("{m}", "x");
     for (name, wanted, field) in [
         (
@@ -57,13 +57,13 @@ pub(crate) fn all() -> Vec<Vector> {
         ),
     ] {
         let bytes = format!("{FIRST}{field}\r\n\r\n{inner}");
-        all.push(Vector { name, bytes, wanted: Wanted::Served(wanted) });
+        all.push(Vector { name, bytes, wanted: Expected::Served(wanted) });
     }
     let data = format!("0\r\n\r\n{inner}");
     let bytes =
         format!("{FIRST}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{data}\r\n0\r\n\r\n", data.len());
     let name = "a chunk that looks like the end and a request";
-    all.push(Vector { name, bytes, wanted: Wanted::Served(data.len()) });
+    all.push(Vector { name, bytes, wanted: Expected::Served(data.len()) });
     all
 }
 

@@ -1,9 +1,9 @@
 //! WebSocket (RFC 6455) on the wire: data passes only after the service accepts the upgrade, and
 //! any other response is ordinary HTTP.
 
-use crate::differential::talk;
-use crate::messages::Message;
-use crate::support::{PATIENCE, Proxy, read_head, scripted, table};
+use crate::differential::exchange;
+use crate::reference_parser::Message;
+use crate::support::{Proxy, TIMEOUT, read_head, scripted, table};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,14 +33,14 @@ async fn serve(proxy: &Proxy, port: u16) -> TcpStream {
 async fn exactly(stream: &mut TcpStream, wanted: &[u8]) {
     let mut got = vec![0; wanted.len()];
     let reading = stream.read_exact(&mut got);
-    tokio::time::timeout(PATIENCE, reading).await.expect("all of it comes").unwrap();
+    tokio::time::timeout(TIMEOUT, reading).await.expect("all of it comes").unwrap();
     assert_eq!(got, wanted);
 }
 
-async fn says_nothing(stream: &mut TcpStream) {
+async fn assert_no_data(stream: &mut TcpStream) {
     let mut byte = [0];
-    let said = tokio::time::timeout(MOMENT, stream.read(&mut byte)).await;
-    assert!(said.is_err(), "{said:?} {byte:?}");
+    let sent = tokio::time::timeout(MOMENT, stream.read(&mut byte)).await;
+    assert!(sent.is_err(), "{sent:?} {byte:?}");
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn bytes_pass_only_after_the_service_agreed() {
         ] {
             assert!(head.contains(field), "{field:?} in {head}");
         }
-        says_nothing(&mut stream).await;
+        assert_no_data(&mut stream).await;
         stream.write_all(AGREED.as_bytes()).await.unwrap();
         exactly(&mut stream, FRAMES).await;
         stream.write_all(FRAMES).await.unwrap();
@@ -86,12 +86,12 @@ async fn bytes_pass_only_after_the_service_agreed() {
     client.write_all(b"last").await.unwrap();
     client.shutdown().await.unwrap();
     exactly(&mut client, b"late").await;
-    let end = tokio::time::timeout(PATIENCE, client.read(&mut [0])).await;
+    let end = tokio::time::timeout(TIMEOUT, client.read(&mut [0])).await;
     assert_eq!(end.expect("it ends").unwrap(), 0);
 }
 
 #[tokio::test]
-async fn the_client_hears_nothing_before_the_service_agreed() {
+async fn the_client_receives_nothing_before_the_upgrade_is_accepted() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
@@ -103,7 +103,7 @@ async fn the_client_hears_nothing_before_the_service_agreed() {
     .await;
     let mut client = serve(&proxy, service.port()).await;
     client.write_all(ASK.as_bytes()).await.unwrap();
-    says_nothing(&mut client).await;
+    assert_no_data(&mut client).await;
     assert!(read_head(&mut client).await.starts_with("HTTP/1.1 101 "));
     exactly(&mut client, b"\x01\x02hi").await;
 }
@@ -117,9 +117,9 @@ async fn without_agreement_all_is_http() {
             let head = read_head(&mut stream).await;
             let Some(line) = head.lines().next() else { return };
             let status = if head.contains("websocket") { "426 Upgrade" } else { "200 OK" };
-            let answer =
+            let response =
                 format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{line}", line.len());
-            if stream.write_all(answer.as_bytes()).await.is_err() {
+            if stream.write_all(response.as_bytes()).await.is_err() {
                 return;
             }
         }
@@ -127,19 +127,19 @@ async fn without_agreement_all_is_http() {
     .await;
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     let next = "GET /next HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
-    let answers = talk(proxy.http, format!("{ASK}{next}").as_bytes(), usize::MAX).await;
-    let told: Vec<_> = answers.all.iter().map(|it| (it.status(), it.text())).collect();
+    let responses = exchange(proxy.http, format!("{ASK}{next}").as_bytes(), usize::MAX).await;
+    let told: Vec<_> = responses.all.iter().map(|it| (it.status(), it.text())).collect();
     let line = |path| format!("GET {path} HTTP/1.1");
-    assert_eq!(told, [(426, line("/ws?x=1")), (200, line("/next"))], "{answers:?}");
+    assert_eq!(told, [(426, line("/ws?x=1")), (200, line("/next"))], "{responses:?}");
     let bytes = [ASK.as_bytes(), FRAMES, next.as_bytes()].concat();
-    let answers = talk(proxy.http, &bytes, usize::MAX).await;
-    let told: Vec<u16> = answers.all.iter().map(Message::status).collect();
-    assert_eq!(told, [426, 400], "{answers:?}");
+    let responses = exchange(proxy.http, &bytes, usize::MAX).await;
+    let told: Vec<u16> = responses.all.iter().map(Message::status).collect();
+    assert_eq!(told, [426, 400], "{responses:?}");
 }
 
 /// An invalid upgrade request never switches protocols, whatever the service responds.
 #[tokio::test]
-async fn nobody_is_switched_who_did_not_ask() {
+async fn an_unrequested_upgrade_is_rejected() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         let head = read_head(&mut stream).await;
@@ -167,20 +167,21 @@ async fn nobody_is_switched_who_did_not_ask() {
     ] {
         let head = format!("POST /ws HTTP/1.1\r\nHost: a.test\r\n{fields}\r\n{body}");
         let secret = "GET /secret HTTP/1.1\r\nHost: b.test\r\nConnection: close\r\n\r\n";
-        let answers = talk(proxy.http, format!("{head}{secret}").as_bytes(), usize::MAX).await;
-        let told: Vec<u16> = answers.all.iter().map(Message::status).collect();
-        assert_eq!(told, [502, 404], "{name}: {answers:?}");
+        let responses =
+            exchange(proxy.http, format!("{head}{secret}").as_bytes(), usize::MAX).await;
+        let told: Vec<u16> = responses.all.iter().map(Message::status).collect();
+        assert_eq!(told, [502, 404], "{name}: {responses:?}");
     }
     let old = ASK.replace("HTTP/1.1", "HTTP/1.0");
-    let answers = talk(proxy.http, old.as_bytes(), usize::MAX).await;
-    assert_eq!(answers.all[0].status(), 502, "{answers:?}");
+    let responses = exchange(proxy.http, old.as_bytes(), usize::MAX).await;
+    assert_eq!(responses.all[0].status(), 502, "{responses:?}");
 }
 
 #[tokio::test]
-async fn a_retired_replica_that_just_exits_is_told_as_going_away() {
+async fn the_exit_of_a_retired_replica_sends_going_away() {
     let (normal, going_away) = (&b"\x88\x02\x03\xe8"[..], &b"\x88\x02\x03\xe9"[..]);
     let proxy = Proxy::start(|_| {});
-    for (is_retired, last, heard) in
+    for (is_retired, last, received) in
         [(true, &b""[..], going_away), (true, normal, normal), (false, b"", b"")]
     {
         let service = scripted("127.0.0.1:0", move |mut stream| async move {
@@ -197,7 +198,7 @@ async fn a_retired_replica_that_just_exits_is_told_as_going_away() {
             proxy.serve(table(&[], service.port(), |_| {}));
         }
         client.write_all(b"exit").await.unwrap();
-        exactly(&mut client, heard).await;
+        exactly(&mut client, received).await;
         assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
     }
 }

@@ -1,14 +1,14 @@
 //! Rules for compressing responses (RFC 9110, 8.4, 8.8 and 12.5.3).
 
 /// Smaller bodies are not worth compressing.
-const LEAST: u64 = 1024;
+const MIN_LENGTH: u64 = 1024;
 
 /// The parts of a response head that decide on compression. Absent headers are empty.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Answer<'a> {
+pub struct ResponseInfo<'a> {
     pub status: u16,
     /// `Content-Type`.
-    pub kind: &'a str,
+    pub content_type: &'a str,
     /// `Content-Encoding`.
     pub encoding: &'a str,
     /// `Cache-Control`.
@@ -20,22 +20,23 @@ pub struct Answer<'a> {
 }
 
 /// Returns true if the response should be compressed for clients that accept gzip.
-pub fn is_worth_it(answer: &Answer<'_>) -> bool {
-    let has_body = answer.status >= 200 && ![204, 205, 206, 304].contains(&answer.status);
-    let is_plain = answer.encoding.is_empty() || answer.encoding.eq_ignore_ascii_case("identity");
-    let mut directives = answer.cache_control.split(',').map(str::trim);
+pub fn should_compress(info: &ResponseInfo<'_>) -> bool {
+    let has_body = info.status >= 200 && ![204, 205, 206, 304].contains(&info.status);
+    let is_plain = info.encoding.is_empty() || info.encoding.eq_ignore_ascii_case("identity");
+    let mut directives = info.cache_control.split(',').map(str::trim);
     has_body
         && is_plain
-        && !answer.is_range
-        && answer.length.is_none_or(|length| length >= LEAST)
+        && !info.is_range
+        && info.length.is_none_or(|length| length >= MIN_LENGTH)
         && !directives.any(|directive| directive.eq_ignore_ascii_case("no-transform"))
-        && is_text(answer.kind)
+        && is_text(info.content_type)
 }
 
 /// Returns true for textual media types, except streams whose messages must not be delayed.
-fn is_text(kind: &str) -> bool {
-    let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    match kind.as_str() {
+fn is_text(content_type: &str) -> bool {
+    let content_type =
+        content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    match content_type.as_str() {
         "text/event-stream" => false,
         "application/json"
         | "application/javascript"
@@ -44,13 +45,17 @@ fn is_text(kind: &str) -> bool {
         | "application/xml"
         | "application/toml"
         | "application/yaml" => true,
-        _ if kind.starts_with("application/grpc") => false,
-        _ => kind.starts_with("text/") || kind.ends_with("+json") || kind.ends_with("+xml"),
+        _ if content_type.starts_with("application/grpc") => false,
+        _ => {
+            content_type.starts_with("text/")
+                || content_type.ends_with("+json")
+                || content_type.ends_with("+xml")
+        }
     }
 }
 
 /// Returns true if the `Accept-Encoding` values allow gzip.
-pub fn takes_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
+pub fn accepts_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     let (mut named, mut any) = (None, None);
     for coding in values.into_iter().flat_map(|value| value.split(',')) {
         let mut parts = coding.split(';').map(str::trim);
@@ -76,7 +81,7 @@ pub fn varies<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
 
 /// Returns the weak form of an ETag, because compression changes the bytes but not the content.
 /// Returns `None` if the ETag is already weak.
-pub fn weakened(tag: &str) -> Option<String> {
+pub fn weak_etag(tag: &str) -> Option<String> {
     (!tag.starts_with("W/")).then(|| format!("W/{tag}"))
 }
 
@@ -85,31 +90,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_a_piece_is_compressed_and_nothing_else() {
-        let page = Answer { status: 200, kind: "text/html; charset=utf-8", ..Answer::default() };
-        let long = |kind| Answer { kind, length: Some(LEAST), ..page };
-        for answer in [page, long("application/json"), long("image/svg+xml"), long("Text/CSS")] {
-            assert!(is_worth_it(&answer), "{answer:?}");
+    fn only_non_streaming_text_is_compressed() {
+        let page = ResponseInfo {
+            status: 200,
+            content_type: "text/html; charset=utf-8",
+            ..ResponseInfo::default()
+        };
+        let long = |content_type| ResponseInfo { content_type, length: Some(MIN_LENGTH), ..page };
+        for info in [page, long("application/json"), long("image/svg+xml"), long("Text/CSS")] {
+            assert!(should_compress(&info), "{info:?}");
         }
-        for answer in [
-            Answer { length: Some(LEAST - 1), ..page },
-            Answer { status: 304, ..page },
-            Answer { status: 206, ..page },
-            Answer { is_range: true, ..page },
-            Answer { encoding: "br", ..page },
-            Answer { cache_control: "max-age=1, No-Transform", ..page },
-            Answer { kind: "text/event-stream", ..page },
-            Answer { kind: "application/grpc+json", ..page },
-            Answer { kind: "application/x-ndjson", ..page },
-            Answer { kind: "image/png", ..page },
-            Answer { kind: "", ..page },
+        for info in [
+            ResponseInfo { length: Some(MIN_LENGTH - 1), ..page },
+            ResponseInfo { status: 304, ..page },
+            ResponseInfo { status: 206, ..page },
+            ResponseInfo { is_range: true, ..page },
+            ResponseInfo { encoding: "br", ..page },
+            ResponseInfo { cache_control: "max-age=1, No-Transform", ..page },
+            ResponseInfo { content_type: "text/event-stream", ..page },
+            ResponseInfo { content_type: "application/grpc+json", ..page },
+            ResponseInfo { content_type: "application/x-ndjson", ..page },
+            ResponseInfo { content_type: "image/png", ..page },
+            ResponseInfo { content_type: "", ..page },
         ] {
-            assert!(!is_worth_it(&answer), "{answer:?}");
+            assert!(!should_compress(&info), "{info:?}");
         }
     }
 
     #[test]
-    fn a_client_says_what_it_takes() {
+    fn accept_encoding_is_parsed() {
         for (value, wanted) in [
             ("gzip", true),
             ("deflate, GZIP;q=0.5", true),
@@ -120,11 +129,11 @@ mod tests {
             ("br", false),
             ("", false),
         ] {
-            assert_eq!(takes_gzip([value]), wanted, "{value}");
+            assert_eq!(accepts_gzip([value]), wanted, "{value}");
         }
-        assert!(takes_gzip(["br", "gzip"]));
+        assert!(accepts_gzip(["br", "gzip"]));
         assert!(varies(["Cookie, Accept-Encoding"]) && varies(["*"]) && !varies(["Cookie"]));
-        assert_eq!(weakened("\"a\"").as_deref(), Some("W/\"a\""));
-        assert_eq!(weakened("W/\"a\""), None);
+        assert_eq!(weak_etag("\"a\"").as_deref(), Some("W/\"a\""));
+        assert_eq!(weak_etag("W/\"a\""), None);
     }
 }

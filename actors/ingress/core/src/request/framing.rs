@@ -13,7 +13,7 @@ pub use repairs::Repairs;
 
 /// The reason for rejecting a request before it is routed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wrong {
+pub enum FramingError {
     /// The request violates the protocol.
     Malformed,
     /// The target exceeds [`MAX_TARGET_LEN`].
@@ -21,24 +21,24 @@ pub enum Wrong {
     /// The head exceeds [`MAX_HEAD_LEN`] or [`MAX_FIELDS`].
     LongHeader,
     /// The header was not complete in time.
-    Late,
+    Timeout,
 }
 
 /// Maximum length of a request target after percent-encoding.
-pub const TARGET: usize = 16 * 1024;
+pub const MAX_TARGET_LEN: usize = 16 * 1024;
 /// Maximum length of a request head as received.
-pub const HEADER: usize = 32 * 1024;
+pub const MAX_HEAD_LEN: usize = 32 * 1024;
 /// Maximum number of header fields. Browsers send up to 180 cookies, in HTTP/2 one per field.
-pub const FIELDS: usize = 256;
-const CHUNK_LINE: usize = 16;
+pub const MAX_FIELDS: usize = 256;
+const MAX_CHUNK_LINE_LEN: usize = 16;
 /// Far above any legitimate chunk size.
-const CHUNK: u64 = 1 << 40;
+const MAX_CHUNK_LEN: u64 = 1 << 40;
 /// Far above any legitimate body size, and below the lengths that hyper rejects.
-const LENGTH: u64 = 1 << 62;
+const MAX_BODY_LEN: u64 = 1 << 62;
 
 /// The position within the current request.
 #[derive(Debug, Default)]
-enum At {
+enum State {
     #[default]
     Header,
     Body(u64),
@@ -52,7 +52,7 @@ enum At {
 /// Incremental validator of all requests on one connection.
 #[derive(Debug, Default)]
 pub struct Framing {
-    at: At,
+    at: State,
     line: Vec<u8>,
     head: Head,
     heads: u64,
@@ -68,7 +68,7 @@ struct Head {
     lines: usize,
     is_after_empty: bool,
     is_raw: bool,
-    is_old: bool,
+    is_http10: bool,
     is_chunked: bool,
     hosts: usize,
     length: Option<u64>,
@@ -81,13 +81,13 @@ impl Framing {
     }
 
     /// Returns true if the next byte starts a request.
-    pub fn is_between(&self) -> bool {
-        matches!(self.at, At::Header) && self.head.bytes == 0
+    pub fn is_at_boundary(&self) -> bool {
+        matches!(self.at, State::Header) && self.head.bytes == 0
     }
 
     /// Returns true if the next byte belongs to a request head.
     pub fn is_in_header(&self) -> bool {
-        matches!(self.at, At::Header)
+        matches!(self.at, State::Header)
     }
 
     /// Returns true if the current head has a complete, valid request line.
@@ -96,49 +96,51 @@ impl Framing {
     }
 
     /// Returns true inside a head or chunk size line, which can only be validated when complete.
-    fn is_within(&self) -> bool {
+    fn is_incomplete(&self) -> bool {
         match self.at {
-            At::Header => !self.is_between(),
-            At::ChunkLine => !self.line.is_empty(),
-            At::Body(_) | At::ChunkData(_) | At::ChunkEnd(_) | At::Trailers => false,
+            State::Header => !self.is_at_boundary(),
+            State::ChunkLine => !self.line.is_empty(),
+            State::Body(_) | State::ChunkData(_) | State::ChunkEnd(_) | State::Trailers => false,
         }
     }
 
     /// Validates received bytes. Returns how many may be passed to the parser: those before an
     /// incomplete head or chunk size line, or before the error.
-    pub fn follow(&mut self, bytes: &[u8]) -> Result<usize, (usize, Wrong)> {
+    pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, (usize, FramingError)> {
         let (mut good, mut at) = (0, 0);
         self.repairs.clear();
         while at < bytes.len() {
             at += match &mut self.at {
-                At::Body(left) | At::ChunkData(left) => {
+                State::Body(left) | State::ChunkData(left) => {
                     let here = u64::try_from(bytes.len() - at).unwrap_or(u64::MAX).min(*left);
                     *left -= here;
                     let is_over = *left == 0;
                     if is_over {
-                        self.body_over();
+                        self.end_body();
                     }
                     usize::try_from(here).unwrap_or(usize::MAX)
                 }
-                At::ChunkEnd(_) => {
-                    self.byte(bytes[at]).map_err(|wrong| (good, wrong))?;
+                State::ChunkEnd(_) => {
+                    self.on_byte(bytes[at]).map_err(|error| (good, error))?;
                     1
                 }
-                At::Header | At::ChunkLine | At::Trailers => match self.whole_line(&bytes[at..]) {
-                    Some(line) => {
-                        self.line(line).map_err(|wrong| (good, wrong))?;
-                        line.len() + 2
+                State::Header | State::ChunkLine | State::Trailers => {
+                    match self.whole_line(&bytes[at..]) {
+                        Some(line) => {
+                            self.on_line(line).map_err(|error| (good, error))?;
+                            line.len() + 2
+                        }
+                        None => {
+                            self.on_byte(bytes[at]).map_err(|error| (good, error))?;
+                            1
+                        }
                     }
-                    None => {
-                        self.byte(bytes[at]).map_err(|wrong| (good, wrong))?;
-                        1
-                    }
-                },
+                }
             };
             if let Some(repair) = self.repair.take() {
                 self.repairs.push(at, repair);
             }
-            if !self.is_within() {
+            if !self.is_incomplete() {
                 good = at;
             }
         }
@@ -160,11 +162,11 @@ impl Framing {
             return None;
         }
         let length = end + 1;
-        if matches!(self.at, At::ChunkLine) {
-            return (length <= CHUNK_LINE).then(|| &bytes[..end]);
+        if matches!(self.at, State::ChunkLine) {
+            return (length <= MAX_CHUNK_LINE_LEN).then(|| &bytes[..end]);
         }
-        let is_long =
-            (self.head.lines == 0 && length > TARGET) || self.head.bytes + length > HEADER;
+        let is_long = (self.head.lines == 0 && length > MAX_TARGET_LEN)
+            || self.head.bytes + length > MAX_HEAD_LEN;
         if is_long {
             return None;
         }
@@ -172,112 +174,118 @@ impl Framing {
         Some(&bytes[..end])
     }
 
-    fn body_over(&mut self) {
+    fn end_body(&mut self) {
         self.at = match self.at {
-            At::ChunkData(_) => At::ChunkEnd(2),
+            State::ChunkData(_) => State::ChunkEnd(2),
             _ => self.next(),
         };
     }
 
-    fn next(&mut self) -> At {
+    fn next(&mut self) -> State {
         self.head = Head::default();
-        At::Header
+        State::Header
     }
 
-    fn byte(&mut self, byte: u8) -> Result<(), Wrong> {
-        if let At::ChunkEnd(left) = &mut self.at {
+    fn on_byte(&mut self, byte: u8) -> Result<(), FramingError> {
+        if let State::ChunkEnd(left) = &mut self.at {
             let wanted = if *left == 2 { b'\r' } else { b'\n' };
             if byte != wanted {
-                return Err(Wrong::Malformed);
+                return Err(FramingError::Malformed);
             }
             *left -= 1;
             if *left == 0 {
-                self.at = At::ChunkLine;
+                self.at = State::ChunkLine;
             }
             return Ok(());
         }
         if self.line.last() == Some(&b'\r') {
             if byte != b'\n' {
-                return Err(Wrong::Malformed);
+                return Err(FramingError::Malformed);
             }
             self.line.pop();
             let line = std::mem::take(&mut self.line);
-            return self.line(&line);
+            return self.on_line(&line);
         }
         if byte == b'\n' || byte == 0 {
-            return Err(Wrong::Malformed);
+            return Err(FramingError::Malformed);
         }
         self.line.push(byte);
-        self.bounds()
+        self.check_limits()
     }
 
-    fn bounds(&mut self) -> Result<(), Wrong> {
-        if matches!(self.at, At::ChunkLine) {
-            return if self.line.len() > CHUNK_LINE { Err(Wrong::Malformed) } else { Ok(()) };
+    fn check_limits(&mut self) -> Result<(), FramingError> {
+        if matches!(self.at, State::ChunkLine) {
+            return if self.line.len() > MAX_CHUNK_LINE_LEN {
+                Err(FramingError::Malformed)
+            } else {
+                Ok(())
+            };
         }
         self.head.bytes += 1;
-        if self.head.lines == 0 && self.line.len() > TARGET {
-            return Err(Wrong::LongTarget);
+        if self.head.lines == 0 && self.line.len() > MAX_TARGET_LEN {
+            return Err(FramingError::LongTarget);
         }
-        if self.head.bytes > HEADER {
-            return Err(Wrong::LongHeader);
+        if self.head.bytes > MAX_HEAD_LEN {
+            return Err(FramingError::LongHeader);
         }
         Ok(())
     }
 
-    fn line(&mut self, line: &[u8]) -> Result<(), Wrong> {
+    fn on_line(&mut self, line: &[u8]) -> Result<(), FramingError> {
         match self.at {
-            At::ChunkLine => {
-                let size = chunk_size(line).ok_or(Wrong::Malformed)?;
-                self.at = if size == 0 { At::Trailers } else { At::ChunkData(size) };
+            State::ChunkLine => {
+                let size = chunk_size(line).ok_or(FramingError::Malformed)?;
+                self.at = if size == 0 { State::Trailers } else { State::ChunkData(size) };
             }
-            At::Trailers if line.is_empty() => self.at = self.next(),
-            At::Trailers => {
-                field(line).ok_or(Wrong::Malformed)?;
+            State::Trailers if line.is_empty() => self.at = self.next(),
+            State::Trailers => {
+                field(line).ok_or(FramingError::Malformed)?;
             }
-            At::Header if self.head.lines == 0 && line.is_empty() && !self.head.is_after_empty => {
+            State::Header
+                if self.head.lines == 0 && line.is_empty() && !self.head.is_after_empty =>
+            {
                 // Some clients send an empty line after a body (RFC 9112, 2.2).
                 self.head = Head { is_after_empty: true, ..Head::default() };
                 self.repair = Some(Repair::EmptyLine);
             }
-            At::Header if self.head.lines == 0 => {
-                let (is_old, raw) = request_line(line).ok_or(Wrong::Malformed)?;
+            State::Header if self.head.lines == 0 => {
+                let (is_http10, raw) = request_line(line).ok_or(FramingError::Malformed)?;
                 // Each raw byte becomes three.
-                if raw > 0 && line.len() + 2 * raw > TARGET {
-                    return Err(Wrong::LongTarget);
+                if raw > 0 && line.len() + 2 * raw > MAX_TARGET_LEN {
+                    return Err(FramingError::LongTarget);
                 }
                 self.head.lines = 1;
-                (self.head.is_old, self.head.is_raw) = (is_old, raw > 0);
+                (self.head.is_http10, self.head.is_raw) = (is_http10, raw > 0);
             }
-            At::Header if line.is_empty() => {
+            State::Header if line.is_empty() => {
                 let length = self.head.bytes + self.head.lines + 1;
                 let repair = self.head.is_raw.then_some(Repair::Target(length));
                 self.at = self.begin_body()?;
                 self.heads += 1;
                 self.repair = repair;
             }
-            At::Header if self.head.lines > FIELDS => return Err(Wrong::LongHeader),
-            At::Header => {
+            State::Header if self.head.lines > MAX_FIELDS => return Err(FramingError::LongHeader),
+            State::Header => {
                 self.head.lines += 1;
-                self.head.field(line).ok_or(Wrong::Malformed)?;
+                self.head.field(line).ok_or(FramingError::Malformed)?;
             }
-            At::Body(_) | At::ChunkData(_) | At::ChunkEnd(_) => {}
+            State::Body(_) | State::ChunkData(_) | State::ChunkEnd(_) => {}
         }
         Ok(())
     }
 
-    fn begin_body(&mut self) -> Result<At, Wrong> {
+    fn begin_body(&mut self) -> Result<State, FramingError> {
         let head = &self.head;
         // Chunked coding is ambiguous together with `Content-Length` or HTTP/1.0 (RFC 9112, 6.1).
-        let is_twice = head.is_chunked && (head.length.is_some() || head.is_old);
-        if is_twice || head.hosts > 1 || (head.hosts == 0 && !head.is_old) {
-            return Err(Wrong::Malformed);
+        let is_ambiguous = head.is_chunked && (head.length.is_some() || head.is_http10);
+        if is_ambiguous || head.hosts > 1 || (head.hosts == 0 && !head.is_http10) {
+            return Err(FramingError::Malformed);
         }
         if head.is_chunked {
-            return Ok(At::ChunkLine);
+            return Ok(State::ChunkLine);
         }
         match head.length {
-            Some(length) if length > 0 => Ok(At::Body(length)),
+            Some(length) if length > 0 => Ok(State::Body(length)),
             _ => Ok(self.next()),
         }
     }
@@ -295,7 +303,7 @@ impl Head {
                     return None;
                 }
                 let length = std::str::from_utf8(value).ok()?.parse().ok()?;
-                self.length = (length <= LENGTH).then_some(length);
+                self.length = (length <= MAX_BODY_LEN).then_some(length);
                 self.length?;
             }
             17 if is(b"transfer-encoding") => {
@@ -350,8 +358,8 @@ fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
         !(has_below(eight, 0x20) || has_delete) || eight.iter().all(is_legal)
     };
     // Validate the untrimmed value, because trimming also removes illegal whitespace.
-    let is_clear = eights.iter().all(are_legal) && rest.iter().all(is_legal);
-    (is_clear && is_token(name)).then_some((name, value.trim_ascii()))
+    let is_valid = eights.iter().all(are_legal) && rest.iter().all(is_legal);
+    (is_valid && is_token(name)).then_some((name, value.trim_ascii()))
 }
 
 /// RFC 9110, 5.6.2.
@@ -381,27 +389,27 @@ fn chunk_size(line: &[u8]) -> Option<u64> {
         return None;
     }
     let size = u64::from_str_radix(std::str::from_utf8(line).ok()?, 16).ok()?;
-    (size <= CHUNK).then_some(size)
+    (size <= MAX_CHUNK_LEN).then_some(size)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn follow(text: &str) -> Result<(), (usize, Wrong)> {
-        let whole = Framing::default().follow(text.as_bytes()).map(|_| ());
+    fn feed(text: &str) -> Result<(), (usize, FramingError)> {
+        let whole = Framing::default().feed(text.as_bytes()).map(|_| ());
         let mut framing = Framing::default();
         let mut single = Ok(());
         for byte in text.bytes() {
-            single = single
-                .and_then(|()| framing.follow(&[byte]).map(|_| ()).map_err(|(_, wrong)| wrong));
+            single =
+                single.and_then(|()| framing.feed(&[byte]).map(|_| ()).map_err(|(_, error)| error));
         }
-        assert_eq!(whole.map_err(|(_, wrong)| wrong), single, "in one piece and in many: {text:?}");
+        assert_eq!(whole.map_err(|(_, error)| error), single, "in one piece and in many: {text:?}");
         whole
     }
 
     #[test]
-    fn what_is_clear_passes() {
+    fn valid_requests_pass() {
         for text in [
             "GET / HTTP/1.1\r\nHost: a\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n",
             "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\n\n\0xGET / HTTP/1.1\r\n",
@@ -409,7 +417,7 @@ mod tests {
              3\r\n\n\0x\r\n0\r\nA: b\r\n\r\nGET /",
             "GET / HTTP/1.0\r\n\r\n",
         ] {
-            assert_eq!(follow(text), Ok(()), "{text:?}");
+            assert_eq!(feed(text), Ok(()), "{text:?}");
         }
     }
 
@@ -417,15 +425,15 @@ mod tests {
     fn a_byte_that_is_wrong_is_found_in_one_piece_as_in_many() {
         let good = "POST /a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n\
                     3\r\nabc\r\n0\r\nA: b\r\n\r\n";
-        assert_eq!(follow(good), Ok(()));
+        assert_eq!(feed(good), Ok(()));
         let mut refused = 0;
         for at in 0..good.len() {
             for wrong in ["\r", "\n", "\0", " ", ":", "\r\n"] {
                 // `feed` asserts that both results agree.
                 refused +=
-                    usize::from(follow(&format!("{}{wrong}{}", &good[..at], &good[at..])).is_err());
+                    usize::from(feed(&format!("{}{wrong}{}", &good[..at], &good[at..])).is_err());
                 refused += usize::from(
-                    follow(&format!("{}{wrong}{}", &good[..at], &good[at + 1..])).is_err(),
+                    feed(&format!("{}{wrong}{}", &good[..at], &good[at + 1..])).is_err(),
                 );
             }
         }
@@ -433,22 +441,22 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_leaves_the_requests_before_it() {
+    fn requests_before_an_error_pass() {
         let first = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc";
         let text = format!("{first}GET / HTTP/1.1\r\nHost : a\r\n\r\n");
         assert_eq!(
-            Framing::default().follow(text.as_bytes()),
-            Err((first.len(), Wrong::Malformed))
+            Framing::default().feed(text.as_bytes()),
+            Err((first.len(), FramingError::Malformed))
         );
     }
 
     #[test]
-    fn a_fault_in_a_size_leaves_nothing_of_it() {
+    fn an_invalid_chunk_size_is_withheld() {
         let first = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n";
         for size in ["0;\n\r\n", "3;a=b\r\n", "0\n"] {
             let text = format!("{first}{size}");
-            let stopped = Framing::default().follow(text.as_bytes());
-            assert_eq!(stopped, Err((first.len(), Wrong::Malformed)), "{size:?}");
+            let stopped = Framing::default().feed(text.as_bytes());
+            assert_eq!(stopped, Err((first.len(), FramingError::Malformed)), "{size:?}");
         }
     }
 
@@ -467,11 +475,11 @@ mod tests {
 
     #[test]
     fn lengths_are_bounded() {
-        let text = format!("GET /{} HTTP/1.1\r\n", "x".repeat(TARGET));
-        assert_eq!(follow(&text), Err((0, Wrong::LongTarget)));
-        let text = format!("GET / HTTP/1.1\r\nHost: a\r\nX: {}\r\n", "x".repeat(HEADER));
-        assert_eq!(follow(&text), Err((0, Wrong::LongHeader)));
-        let text = format!("GET / HTTP/1.1\r\nHost: a\r\n{}\r\n", "X: y\r\n".repeat(FIELDS));
-        assert_eq!(follow(&text), Err((0, Wrong::LongHeader)));
+        let text = format!("GET /{} HTTP/1.1\r\n", "x".repeat(MAX_TARGET_LEN));
+        assert_eq!(feed(&text), Err((0, FramingError::LongTarget)));
+        let text = format!("GET / HTTP/1.1\r\nHost: a\r\nX: {}\r\n", "x".repeat(MAX_HEAD_LEN));
+        assert_eq!(feed(&text), Err((0, FramingError::LongHeader)));
+        let text = format!("GET / HTTP/1.1\r\nHost: a\r\n{}\r\n", "X: y\r\n".repeat(MAX_FIELDS));
+        assert_eq!(feed(&text), Err((0, FramingError::LongHeader)));
     }
 }

@@ -1,8 +1,8 @@
 //! Route matching and path normalisation (RFC 3986, 5.2.4 and 6.2.2).
 
-use super::readings::{climbs, has_nul, is_maze};
+use super::path_interpretations::{escapes_root, has_nul, is_too_ambiguous};
 use super::request_target;
-use crate::routes::Climbs;
+use crate::routes::EscapesRoot;
 use crate::table::{Route, Site, Table};
 use jaco_model::name::ANY_HOST;
 use std::borrow::Cow;
@@ -24,7 +24,7 @@ impl Table {
 
 /// The result of matching a request path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found<'p> {
+pub struct RouteMatch<'p> {
     /// The route with the longest matching prefix.
     pub route: Arc<Route>,
     /// Routes whose guards also apply, because some services would map the path to them.
@@ -35,7 +35,7 @@ pub struct Found<'p> {
 
 /// The reason that a path has no route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotFound {
+pub enum MatchError {
     /// No route of the host matches.
     NoRoute,
     /// The path is not absolute, escapes the root in some interpretation, contains NUL, or has too
@@ -45,16 +45,17 @@ pub enum NotFound {
 
 impl Site {
     /// Matches a path as received from the client.
-    pub fn find<'p>(&self, sent: &'p str) -> Result<Found<'p>, NotFound> {
-        let is_bad = has_nul(sent) || is_maze(sent);
-        let path = normalise(sent).filter(|_| !is_bad).ok_or(NotFound::BadPath)?;
-        let route = self.routes.prefix(&path).ok_or(NotFound::NoRoute)?;
+    pub fn find<'p>(&self, sent: &'p str) -> Result<RouteMatch<'p>, MatchError> {
+        let is_bad = has_nul(sent) || is_too_ambiguous(sent);
+        let path = normalise(sent).filter(|_| !is_bad).ok_or(MatchError::BadPath)?;
+        let route = self.routes.prefix(&path).ok_or(MatchError::NoRoute)?;
         let mut guards =
-            self.routes.guards(sent, &path, route).map_err(|Climbs| NotFound::BadPath)?;
+            self.routes.guards(sent, &path, route).map_err(|EscapesRoot| MatchError::BadPath)?;
         if route.spec.options.strip_path {
-            self.check_stripped(route, &path, &mut guards).map_err(|Climbs| NotFound::BadPath)?;
+            self.check_stripped(route, &path, &mut guards)
+                .map_err(|EscapesRoot| MatchError::BadPath)?;
         }
-        Ok(Found { route: route.clone(), guards, path })
+        Ok(RouteMatch { route: route.clone(), guards, path })
     }
 
     /// Checks the path that remains after `strip_path`, which escapes the root sooner. Stripping
@@ -64,14 +65,14 @@ impl Site {
         route: &Arc<Route>,
         path: &str,
         guards: &mut Vec<Arc<Route>>,
-    ) -> Result<(), Climbs> {
+    ) -> Result<(), EscapesRoot> {
         let prefix = route.spec.path.trim_end_matches('/');
         let rest = path.get(prefix.len()..).unwrap_or_default();
         if rest.is_empty() || rest.starts_with('/') {
-            return if climbs(rest) { Err(Climbs) } else { Ok(()) };
+            return if escapes_root(rest) { Err(EscapesRoot) } else { Ok(()) };
         }
         let rest = format!("/{rest}");
-        let seen = normalise(&rest).filter(|_| !climbs(&rest)).ok_or(Climbs)?;
+        let seen = normalise(&rest).filter(|_| !escapes_root(&rest)).ok_or(EscapesRoot)?;
         let same = format!("{prefix}{seen}");
         for other in self.routes.guards(&same, &same, route)? {
             if !guards.contains(&other) {
@@ -110,7 +111,7 @@ pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Encodes a route's path in the same way as normalised request paths.
-pub(crate) fn comparable(path: &str) -> Cow<'_, str> {
+pub(crate) fn canonical_route_path(path: &str) -> Cow<'_, str> {
     if request_target::raw_bytes(path.as_bytes()) == Some(0) && !path.contains('%') {
         return path.into();
     }

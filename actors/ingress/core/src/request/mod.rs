@@ -4,26 +4,26 @@
 //! read an immutable table and count with atomics. Covered by `tests/request/`.
 
 pub mod compress;
-pub mod fields;
 pub mod framing;
+pub mod header_values;
 pub mod request_target;
-pub mod response;
+pub mod response_framing;
 pub mod sticky;
 
-mod bucket;
-mod budget;
-mod choose;
-mod load;
+mod load_balancer;
 mod matching;
-pub(crate) mod readings;
+pub(crate) mod path_interpretations;
+mod rate_limit;
 mod retry;
-mod target;
+mod retry_budget;
+mod rewrite;
+mod upstream_health;
 
-pub use bucket::{Buckets, Who};
-pub use budget::Budget;
-pub use choose::{Choice, NoReplica, choose};
-pub use load::Load;
-pub(crate) use matching::comparable;
-pub use matching::{Found, NotFound, normalise};
-pub use retry::{Retries, Tried};
-pub use target::{redirected, stripped};
+pub use load_balancer::{NoReplica, Selection, choose};
+pub(crate) use matching::canonical_route_path;
+pub use matching::{MatchError, RouteMatch, normalise};
+pub use rate_limit::{BucketKey, RateLimiter};
+pub use retry::{AttemptOutcome, Retries};
+pub use retry_budget::RetryBudget;
+pub use rewrite::{redirect_location, stripped};
+pub use upstream_health::EndpointState;

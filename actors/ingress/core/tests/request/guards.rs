@@ -1,7 +1,7 @@
 //! Route guards apply to every spelling of a path, however the service interprets it.
 
 use crate::support::{guarded, route};
-use jaco_ingress_core::request::NotFound;
+use jaco_ingress_core::request::MatchError;
 use jaco_ingress_core::{Route, Site};
 use jaco_model::DeploymentName;
 use jaco_model::spec::TlsMode;
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-fn site(routes: impl IntoIterator<Item = Route>) -> Site {
+fn vhost(routes: impl IntoIterator<Item = Route>) -> Site {
     Site {
         domain: "a.test".to_owned(),
         owner: DeploymentName::new("shop"),
@@ -65,14 +65,14 @@ impl Service {
     }
 
     /// Returns the route that is meant to protect `file` on this server.
-    fn owner<'s>(self, site: &'s Site, file: &str) -> Option<&'s Arc<Route>> {
+    fn owner<'s>(self, vhost: &'s Site, file: &str) -> Option<&'s Arc<Route>> {
         let cased = |path: &str| if self.ignores_case { path.to_lowercase() } else { path.into() };
         let file = cased(file);
         let leads = |route: &&Arc<Route>| {
             let rest = file.strip_prefix(&cased(&route.spec.path));
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        site.routes.iter().filter(leads).max_by_key(|route| route.spec.path.len())
+        vhost.routes.iter().filter(leads).max_by_key(|route| route.spec.path.len())
     }
 }
 
@@ -114,7 +114,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_service_answers_from_behind_a_guard_that_was_not_asked(
+    fn no_spelling_bypasses_a_guard(
         routes in prop::collection::btree_map(prop_oneof![1 => Just(String::new()), 4 => plain()],
             any::<bool>(), 1..6),
         files in prop::collection::btree_set(plain(), 1..8),
@@ -126,13 +126,13 @@ proptest! {
             .into_iter()
             .map(|(path, is_guarded)| (path.to_lowercase(), (path, is_guarded)))
             .collect();
-        let site = site(routes.into_values().map(|(path, is_guarded)| {
+        let vhost = vhost(routes.into_values().map(|(path, is_guarded)| {
             if is_guarded { guarded("a.test", &path) } else { route("a.test", &path) }
         }));
         for (sent, service) in sent.iter().flat_map(|sent| services.iter().map(move |s| (sent, s))) {
             let Some(file) = service.open(&files, sent) else { continue };
-            let Some(owner) = service.owner(&site, file) else { continue };
-            let Ok(found) = site.find(sent) else { continue };
+            let Some(owner) = service.owner(&vhost, file) else { continue };
+            let Ok(found) = vhost.find(sent) else { continue };
             let mut asked = found.guards.iter().chain([&found.route]);
             let holds = !owner.has_guards() || asked.any(|route| Arc::ptr_eq(route, owner));
             prop_assert!(holds, "{sent} gives {file} by {service:?}: {found:#?}");
@@ -141,8 +141,8 @@ proptest! {
 }
 
 #[test]
-fn only_other_spellings_ask_other_guards() {
-    let site = site([
+fn only_alternative_spellings_add_guards() {
+    let vhost = vhost([
         route("a.test", ""),
         guarded("a.test", "/admin"),
         route("a.test", "/admin/public"),
@@ -174,35 +174,39 @@ fn only_other_spellings_ask_other_guards() {
         ("/hook/a%2fb", "/hook", &[]),
         ("/hook/caf%C3%A9%20au%20lait", "/hook", &[]),
     ] {
-        let found = site.find(sent).expect(sent);
+        let found = vhost.find(sent).expect(sent);
         let guards: Vec<_> = found.guards.iter().map(|route| &*route.spec.path).collect();
         assert_eq!((&*found.route.spec.path, &*guards), (chosen, others), "{sent}");
     }
 }
 
 #[test]
-fn what_some_service_reads_as_above_the_root_is_no_path() {
-    let open = site([route("a.test", ""), route("a.test", "/a")]);
-    let closed = site([guarded("a.test", ""), route("a.test", "/a")]);
+fn a_path_that_may_escape_the_root_is_rejected() {
+    let open = vhost([route("a.test", ""), route("a.test", "/a")]);
+    let closed = vhost([guarded("a.test", ""), route("a.test", "/a")]);
     for sent in ["/..%2fx", "/a/..;/..;/x", "/a//../../x", "/a/..%5c..%5cx", "/x%00", "x"] {
-        assert_eq!(open.find(sent), Err(NotFound::BadPath), "{sent}");
-        assert_eq!(closed.find(sent), Err(NotFound::BadPath), "{sent}");
+        assert_eq!(open.find(sent), Err(MatchError::BadPath), "{sent}");
+        assert_eq!(closed.find(sent), Err(MatchError::BadPath), "{sent}");
     }
     assert!(open.find("/a..b/x%2f..%2fy").is_ok());
     let mut stripped = route("a.test", "/a");
     let options = Arc::make_mut(&mut stripped.spec.options);
     options.strip_path = true;
-    let stripped = site([stripped]);
+    let stripped = vhost([stripped]);
     assert!(stripped.find("/a/b/..%2fx").is_ok());
-    assert_eq!(stripped.find("/a/..%2fa/x"), Err(NotFound::BadPath), "the service sees /..%2fa/x");
+    assert_eq!(
+        stripped.find("/a/..%2fa/x"),
+        Err(MatchError::BadPath),
+        "the service sees /..%2fa/x"
+    );
 }
 
 #[test]
 fn long_paths_have_few_meanings() {
-    let site = site([route("a.test", ""), guarded("a.test", "/admin")]);
+    let vhost = vhost([route("a.test", ""), guarded("a.test", "/admin")]);
     let long = "%2Fx".repeat(1_000);
-    assert_eq!(site.find(&format!("/a/%2e%3B%5C{long}")), Err(NotFound::BadPath));
+    assert_eq!(vhost.find(&format!("/a/%2e%3B%5C{long}")), Err(MatchError::BadPath));
     for path in ["/a/%2e%3B%5C", &format!("/a{long}"), &format!("/a;b=1{long}")] {
-        assert!(site.find(path).is_ok(), "{path}");
+        assert!(vhost.find(path).is_ok(), "{path}");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The expectations in `testdata/labels.txt` are written by hand, from the manuals of those proxies.
 
-use jaco_ingress_core::request::{NotFound, stripped};
+use jaco_ingress_core::request::{MatchError, stripped};
 use jaco_ingress_core::{Route, Site, Table};
 use jaco_manifest::{Input, LoadOptions, MemFiles, Outcome, compile, emit, load, parse_document};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
@@ -28,7 +28,7 @@ fn requests_go_where_the_old_proxy_sent_them_or_nowhere() {
                 "has" if whole.contains(wanted) => continue,
                 "warns" | "has" => "missing".to_owned(),
                 "asks" => outcome.unconfirmed_routes.len().to_string(),
-                url => fate(&table, url),
+                url => routing_result(&table, url),
             };
             if found != wanted {
                 faults.push(format!("{title}: {subject} {wanted}: {found}"));
@@ -86,12 +86,12 @@ fn table(spec: &DeploymentSpec) -> Table {
 
 /// Describes the routing result: an error status, or the upstream service, port and path with the
 /// guards applied.
-fn fate(table: &Table, url: &str) -> String {
+fn routing_result(table: &Table, url: &str) -> String {
     let (host, path) = url.split_at(url.find('/').expect("a path"));
-    let found = match table.site(host).map(|site| site.find(path)) {
+    let found = match table.site(host).map(|vhost| vhost.find(path)) {
         Some(Ok(found)) => found,
-        Some(Err(NotFound::BadPath)) => return "400".to_owned(),
-        Some(Err(NotFound::NoRoute)) | None => return "404".to_owned(),
+        Some(Err(MatchError::BadPath)) => return "400".to_owned(),
+        Some(Err(MatchError::NoRoute)) | None => return "404".to_owned(),
     };
     let passed = || found.guards.iter().chain([&found.route]).map(|route| &route.spec.options);
     if let Some(closed) = passed().find_map(|options| options.maintenance.as_ref()) {
@@ -100,12 +100,12 @@ fn fate(table: &Table, url: &str) -> String {
     let spec = &found.route.spec;
     let target = spec.target.as_ref().expect("a service");
     let seen = stripped(if spec.options.strip_path { &spec.path } else { "" }, path, None);
-    let mut fate = format!("{}:{}{seen}", target.service, target.port);
+    let mut routing_result = format!("{}:{}{seen}", target.service, target.port);
     let marks = [
         (" password", passed().any(|options| options.basic_auth.is_some())),
         (" addresses", passed().any(|options| !options.ip_allow.is_empty())),
         (" plain", spec.tls == TlsMode::Off),
     ];
-    fate.extend(marks.iter().filter(|(_, is_so)| *is_so).map(|(mark, _)| *mark));
-    fate
+    routing_result.extend(marks.iter().filter(|(_, is_so)| *is_so).map(|(mark, _)| *mark));
+    routing_result
 }

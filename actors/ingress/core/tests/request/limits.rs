@@ -1,7 +1,7 @@
 //! Rate limits, retry policy and retry budget.
 
 use crate::support::{NOW, later};
-use jaco_ingress_core::request::{Buckets, Budget, Retries, Tried, Who};
+use jaco_ingress_core::request::{AttemptOutcome, BucketKey, RateLimiter, Retries, RetryBudget};
 use jaco_kit_core::Mono;
 use jaco_model::Millis;
 use jaco_model::spec::{LoadBalancing, RateKey, RateLimit};
@@ -13,26 +13,26 @@ fn limit(requests: u32, per: Millis, burst: u32) -> RateLimit {
     RateLimit { requests, per, burst, key: RateKey::Ip }
 }
 
-fn client(n: u32) -> Who {
-    Who::Address(IpAddr::V4(Ipv4Addr::from(n)))
+fn client(n: u32) -> BucketKey {
+    BucketKey::Address(IpAddr::V4(Ipv4Addr::from(n)))
 }
 
 #[test]
 fn a_bucket_is_empty_after_its_burst_and_says_when_it_is_not() {
-    let (mut buckets, limit) = (Buckets::default(), limit(2, Millis::secs(1), 3));
+    let (mut buckets, limit) = (RateLimiter::default(), limit(2, Millis::secs(1), 3));
     for _ in 0..3 {
-        assert_eq!(buckets.take(&limit, Who::All, NOW), Ok(()));
+        assert_eq!(buckets.take(&limit, BucketKey::All, NOW), Ok(()));
     }
-    let wait = buckets.take(&limit, Who::All, NOW).expect_err("it is empty");
+    let wait = buckets.take(&limit, BucketKey::All, NOW).expect_err("it is empty");
     assert_eq!(wait.as_millis(), 500);
     assert_eq!(buckets.take(&limit, client(1), NOW), Ok(()), "another one's is not");
-    assert_eq!(buckets.take(&limit, Who::All, NOW.plus(wait)), Ok(()));
-    assert!(buckets.take(&limit, Who::All, NOW.plus(wait)).is_err());
+    assert_eq!(buckets.take(&limit, BucketKey::All, NOW.plus(wait)), Ok(()));
+    assert!(buckets.take(&limit, BucketKey::All, NOW.plus(wait)).is_err());
 }
 
 #[test]
-fn memory_is_bounded_whoever_asks() {
-    let (mut buckets, limit) = (Buckets::default(), limit(1, Millis::secs(3_600), 1));
+fn the_number_of_buckets_is_bounded() {
+    let (mut buckets, limit) = (RateLimiter::default(), limit(1, Millis::secs(3_600), 1));
     for n in 0..30_000 {
         assert_eq!(buckets.take(&limit, client(n), NOW), Ok(()));
     }
@@ -40,41 +40,41 @@ fn memory_is_bounded_whoever_asks() {
 }
 
 #[test]
-fn only_what_does_no_harm_is_sent_again_after_it_was_sent() {
-    let budget = Budget::default();
+fn only_safe_requests_are_retried_after_being_sent() {
+    let budget = RetryBudget::default();
     let mut lb = LoadBalancing::default();
     let again = |lb: &LoadBalancing, is_safe, tried| {
-        Retries::new(is_safe, NOW).again(lb, tried, &budget, NOW)
+        Retries::new(is_safe, NOW).should_retry(lb, tried, &budget, NOW)
     };
-    assert!(again(&lb, false, Tried::Unsent));
-    assert!(!again(&lb, false, Tried::Lost));
-    assert!(again(&lb, true, Tried::Lost));
-    assert!(!again(&lb, true, Tried::Answered(503)));
+    assert!(again(&lb, false, AttemptOutcome::Unsent));
+    assert!(!again(&lb, false, AttemptOutcome::Lost));
+    assert!(again(&lb, true, AttemptOutcome::Lost));
+    assert!(!again(&lb, true, AttemptOutcome::Responded(503)));
     lb.retry_on = BTreeSet::from([503]);
-    assert!(!again(&lb, false, Tried::Answered(503)));
-    assert!(!again(&lb, true, Tried::Answered(502)));
-    assert!(again(&lb, true, Tried::Answered(503)));
+    assert!(!again(&lb, false, AttemptOutcome::Responded(503)));
+    assert!(!again(&lb, true, AttemptOutcome::Responded(502)));
+    assert!(again(&lb, true, AttemptOutcome::Responded(503)));
 }
 
 #[test]
-fn a_budget_that_is_used_up_stops_all_but_what_reached_nobody() {
-    let (budget, lb) = (Budget::default(), LoadBalancing::default());
-    let again = |tried| Retries::new(true, NOW).again(&lb, tried, &budget, NOW);
-    assert_eq!((0..50).filter(|_| again(Tried::Lost)).count(), 3);
-    assert_eq!((0..50).filter(|_| again(Tried::Unsent)).count(), 50);
-    assert!(!again(Tried::Lost));
+fn an_exhausted_budget_still_retries_unsent_requests() {
+    let (budget, lb) = (RetryBudget::default(), LoadBalancing::default());
+    let again = |tried| Retries::new(true, NOW).should_retry(&lb, tried, &budget, NOW);
+    assert_eq!((0..50).filter(|_| again(AttemptOutcome::Lost)).count(), 3);
+    assert_eq!((0..50).filter(|_| again(AttemptOutcome::Unsent)).count(), 50);
+    assert!(!again(AttemptOutcome::Lost));
 }
 
 #[test]
 fn tries_are_bounded_in_number_and_in_time() {
-    let (budget, lb) = (Budget::default(), LoadBalancing::default());
-    (0..1_000).for_each(|_| budget.request(NOW));
+    let (budget, lb) = (RetryBudget::default(), LoadBalancing::default());
+    (0..1_000).for_each(|_| budget.record_request(NOW));
     let mut retries = Retries::new(true, NOW);
-    let mut again = |now| retries.again(&lb, Tried::Lost, &budget, now);
+    let mut again = |now| retries.should_retry(&lb, AttemptOutcome::Lost, &budget, now);
     assert!(again(NOW) && again(later(9)));
     assert!(!again(later(9)));
     let mut retries = Retries::new(true, NOW);
-    assert!(!retries.again(&lb, Tried::Unsent, &budget, later(10)));
+    assert!(!retries.should_retry(&lb, AttemptOutcome::Unsent, &budget, later(10)));
 }
 
 proptest! {
@@ -85,7 +85,7 @@ proptest! {
         per in prop::sample::select(vec![1, 60, 3_600]),
         steps in prop::collection::vec((0..400_u64, 1..40_u32), 1..40),
     ) {
-        let (mut buckets, limit) = (Buckets::default(), limit(requests, Millis::secs(per), burst));
+        let (mut buckets, limit) = (RateLimiter::default(), limit(requests, Millis::secs(per), burst));
         let (mut now, mut let_in) = (NOW, Vec::new());
         for (pause, tries) in steps {
             now = Mono(now.0 + pause);
@@ -99,9 +99,9 @@ proptest! {
             for (last, to) in let_in.iter().enumerate().skip(first) {
                 let millis = u128::from(to.0 - from.0);
                 // One more than the exact value, which need not be a whole number of requests.
-                let most = millis * u128::from(requests) / (u128::from(per) * 1_000) + 1;
+                let max = millis * u128::from(requests) / (u128::from(per) * 1_000) + 1;
                 let count = (last - first + 1) as u128;
-                prop_assert!(count <= most + u128::from(burst), "{} in {} ms", count, millis);
+                prop_assert!(count <= max + u128::from(burst), "{} in {} ms", count, millis);
             }
         }
     }
@@ -110,12 +110,12 @@ proptest! {
     fn retries_are_a_fifth_of_ten_seconds_or_three_a_second(
         steps in prop::collection::vec((0..3_000_u64, 0..60_u32, 0..60_u32), 1..40),
     ) {
-        let (budget, mut now) = (Budget::default(), NOW);
+        let (budget, mut now) = (RetryBudget::default(), NOW);
         let (mut requests, mut retries) = (Vec::new(), Vec::new());
         for (pause, asked, tries) in steps {
             now = Mono(now.0 + pause);
             for _ in 0..asked {
-                budget.request(now);
+                budget.record_request(now);
                 requests.push(now);
             }
             for _ in 0..tries {
@@ -124,7 +124,7 @@ proptest! {
                 };
                 let here = retries.iter().filter(|at: &&Mono| at.0 / 1_000 == now.0 / 1_000).count();
                 let may = (since(&retries) + 1) * 5 <= since(&requests) || here < 3;
-                prop_assert_eq!(budget.retry(now), may);
+                prop_assert_eq!(budget.try_withdraw(now), may);
                 if may {
                     retries.push(now);
                 }

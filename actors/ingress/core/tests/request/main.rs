@@ -1,9 +1,9 @@
 //! Tests of per-request decisions, mostly against simple reference models.
 
-mod choose;
 mod guards;
 mod labels;
 mod limits;
+mod load_balancer;
 mod matching;
-mod names;
+mod name_index;
 mod support;

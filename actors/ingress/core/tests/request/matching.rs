@@ -1,8 +1,8 @@
 //! Route matching, URL rewriting and header values.
 
 use crate::support::route;
-use jaco_ingress_core::request::fields::{self, Origin};
-use jaco_ingress_core::request::{normalise, redirected, stripped};
+use jaco_ingress_core::request::header_values::{self, Origin};
+use jaco_ingress_core::request::{normalise, redirect_location, stripped};
 use jaco_ingress_core::{Site, Table};
 use jaco_model::DeploymentName;
 use jaco_model::name::{ANY_HOST, is_under_wildcard};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 fn table(domains: &BTreeSet<String>, paths: &BTreeSet<String>) -> Table {
-    let site = |domain: &String| {
+    let vhost = |domain: &String| {
         let routes = paths.iter().map(|path| Arc::new(route(domain, path)));
         Arc::new(Site {
             domain: domain.clone(),
@@ -22,7 +22,7 @@ fn table(domains: &BTreeSet<String>, paths: &BTreeSet<String>) -> Table {
             routes: routes.collect(),
         })
     };
-    Table { sites: domains.iter().map(site).collect(), ..Table::default() }
+    Table { sites: domains.iter().map(vhost).collect(), ..Table::default() }
 }
 
 /// Reference model: linear search for the longest prefix.
@@ -61,11 +61,11 @@ proptest! {
         let exact = domains.iter().find(|domain| **domain == host);
         let wanted = exact.or_else(|| domains.iter().find(|it| is_under_wildcard(&host, it)));
         let wanted = wanted.or_else(|| domains.get(ANY_HOST));
-        let site = table.site(&host);
-        prop_assert_eq!(site.map(|site| &site.domain), wanted);
-        if let Some(site) = site {
+        let vhost = table.site(&host);
+        prop_assert_eq!(vhost.map(|vhost| &vhost.domain), wanted);
+        if let Some(vhost) = vhost {
             let path = format!("/{}", path.trim_start_matches('/'));
-            let found = site.find(&path).ok().map(|found| found.route.spec.path.clone());
+            let found = vhost.find(&path).ok().map(|found| found.route.spec.path.clone());
             prop_assert_eq!(found.as_ref(), longest(&paths, &path), "{}", path);
         }
     }
@@ -83,7 +83,7 @@ proptest! {
     #[test]
     fn any_text_can_be_a_path_or_an_authority(text in any::<String>()) {
         let _ = normalise(&text);
-        if let Some(host) = fields::host_of(&text) {
+        if let Some(host) = header_values::host_of(&text) {
             prop_assert!(!host.bytes().any(|byte| byte.is_ascii_uppercase()));
             prop_assert!(text.len() >= host.len());
         }
@@ -104,12 +104,12 @@ fn hosts_are_read_from_authorities() {
         ("a b", None),
         ("ä.test", None),
     ] {
-        assert_eq!(fields::host_of(given).as_deref(), wanted, "{given}");
+        assert_eq!(header_values::host_of(given).as_deref(), wanted, "{given}");
     }
 }
 
 #[test]
-fn what_is_left_of_a_target_is_a_path() {
+fn a_stripped_target_is_an_absolute_path() {
     for (prefix, path, query, wanted) in [
         ("/api", "/api", None, "/"),
         ("/api", "/api/", None, "/"),
@@ -125,7 +125,7 @@ fn what_is_left_of_a_target_is_a_path() {
 fn a_redirect_keeps_what_it_is_told_to() {
     let to = |to: &str, keep_path, keep_query| {
         let redirect = Redirect { to: to.to_owned(), status: 308, keep_path, keep_query };
-        redirected(&redirect, ("http", "a.test"), ("/old", "/old/x"), Some("y=1"))
+        redirect_location(&redirect, ("http", "a.test"), ("/old", "/old/x"), Some("y=1"))
     };
     assert_eq!(to("https://b.test/", true, true), "https://b.test/x?y=1");
     assert_eq!(to("{scheme}://www.{host}", true, false), "http://www.a.test/x");
@@ -138,7 +138,7 @@ fn the_client_is_the_last_that_no_trusted_proxy_vouches_for() {
     let trusted = ["10.0.0.0/8".parse().expect("a net"), "fd00::/8".parse().expect("a net")];
     let of = |peer: &str, chain: &[&str]| {
         let peer = peer.parse().expect("an address");
-        fields::client(chain.iter().copied(), peer, &trusted).to_string()
+        header_values::client(chain.iter().copied(), peer, &trusted).to_string()
     };
     assert_eq!(of("9.9.9.9", &["1.1.1.1"]), "9.9.9.9", "its word is not taken");
     assert_eq!(of("10.0.0.1", &[]), "10.0.0.1");
@@ -163,14 +163,20 @@ fn placeholders_are_filled_once() {
         port: 443,
         id: "{host}",
     };
-    let filled = |text| fields::filled(text, &origin).into_owned();
+    let filled = |text| header_values::expand_placeholders(text, &origin).into_owned();
     assert_eq!(filled("plain"), "plain");
     assert_eq!(filled("{scheme}://{host}/{request_id}"), "https://a.test/{host}");
     assert_eq!(filled("{what}{client_ip}{"), "{what}2001:db8::1{");
     let wanted = "for=\"[2001:db8::1]\";host=\"a.test\";proto=https";
-    assert_eq!(fields::forwarded(&origin, "2001:db8::1"), wanted);
-    assert!(fields::is_forged("x_forwarded_for") && fields::is_forged("x-real_ip"));
-    assert!(!fields::is_forged("x-forwarded-for") && !fields::is_forged("my_header"));
+    assert_eq!(header_values::forwarded(&origin, "2001:db8::1"), wanted);
+    assert!(
+        header_values::is_underscore_alias("x_forwarded_for")
+            && header_values::is_underscore_alias("x-real_ip")
+    );
+    assert!(
+        !header_values::is_underscore_alias("x-forwarded-for")
+            && !header_values::is_underscore_alias("my_header")
+    );
 }
 
 #[test]
@@ -185,6 +191,6 @@ fn a_denial_wins() {
         (net("10.0.0.0/8"), net("10.1.2.3/32"), false),
         (vec![], net("11.0.0.0/8"), true),
     ] {
-        assert_eq!(fields::admits(&allowed, &denied, client), passes);
+        assert_eq!(header_values::is_ip_allowed(&allowed, &denied, client), passes);
     }
 }

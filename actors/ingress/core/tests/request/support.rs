@@ -1,6 +1,6 @@
 //! Endpoint and route fixtures.
 
-use jaco_ingress_core::request::{Choice, Load};
+use jaco_ingress_core::request::{EndpointState, Selection};
 use jaco_ingress_core::{Endpoint, Route};
 use jaco_kit_core::Mono;
 use jaco_model::spec::{Challenge, LbPolicy, LoadBalancing, RouteOptions, RouteSpec, TlsMode};
@@ -29,14 +29,14 @@ pub(crate) fn endpoints(locals: &[bool]) -> Vec<Endpoint> {
     locals.iter().enumerate().map(endpoint).collect()
 }
 
-pub(crate) fn loads(count: usize) -> Vec<Load> {
-    (0..count).map(|n| Load::new(address(n), Mono(0))).collect()
+pub(crate) fn loads(count: usize) -> Vec<EndpointState> {
+    (0..count).map(|n| EndpointState::new(address(n), Mono(0))).collect()
 }
 
 /// Ejects an endpoint at `NOW`.
-pub(crate) fn tire(load: &Load) {
+pub(crate) fn eject(load: &EndpointState) {
     for _ in 0..3 {
-        load.failed(NOW);
+        load.record_connect_failure(NOW);
     }
 }
 
@@ -44,12 +44,12 @@ pub(crate) fn balancing(policy: LbPolicy) -> LoadBalancing {
     LoadBalancing { policy, ..LoadBalancing::default() }
 }
 
-pub(crate) fn choice(lb: &LoadBalancing, number: u64) -> Choice<'_> {
-    Choice {
+pub(crate) fn selection(lb: &LoadBalancing, number: u64) -> Selection<'_> {
+    Selection {
         lb,
-        most: None,
+        max_concurrent: None,
         affinity: number,
-        wanted: None,
+        sticky_index: None,
         tried: &[],
         now: NOW,
         random: number.wrapping_mul(0x9e37_79b9_7f4a_7c15),

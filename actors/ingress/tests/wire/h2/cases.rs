@@ -18,12 +18,12 @@ pub(super) enum Begin {
 /// The required reaction. A close without GOAWAY also counts as a connection error. A connection
 /// error or an error response also counts as a stream error.
 #[derive(Clone, Debug)]
-pub(super) enum Wanted {
+pub(super) enum Expected {
     /// End the connection, with one of these codes.
     Connection(&'static [u32]),
     /// End the stream, with one of these codes.
     Stream(u32, &'static [u32]),
-    Answer(u32, u16),
+    Response(u32, u16),
     /// Acknowledge a subsequent PING.
     Alive,
     /// Acknowledge settings.
@@ -35,7 +35,7 @@ pub(super) struct Case {
     pub(super) name: &'static str,
     pub(super) begin: Begin,
     pub(super) bytes: Vec<u8>,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: Expected,
 }
 
 const PROTOCOL: u32 = 1;
@@ -43,14 +43,14 @@ const FLOW: u32 = 3;
 const CLOSED: u32 = 5;
 const SIZE: u32 = 6;
 const COMPRESSION: u32 = 9;
-const CALM: u32 = 11;
+const ENHANCE_YOUR_CALM: u32 = 11;
 
-const BAD: Wanted = Wanted::Connection(&[PROTOCOL]);
+const BAD: Expected = Expected::Connection(&[PROTOCOL]);
 /// `h2` closes the connection, but reports most frame size errors as `PROTOCOL_ERROR`.
-const BAD_SIZE: Wanted = Wanted::Connection(&[SIZE, PROTOCOL]);
-const BAD_STREAM: Wanted = Wanted::Stream(1, &[PROTOCOL]);
-const IS_CLOSED: Wanted = Wanted::Connection(&[CLOSED, PROTOCOL]);
-const OK: Wanted = Wanted::Answer(1, 200);
+const BAD_SIZE: Expected = Expected::Connection(&[SIZE, PROTOCOL]);
+const BAD_STREAM: Expected = Expected::Stream(1, &[PROTOCOL]);
+const IS_CLOSED: Expected = Expected::Connection(&[CLOSED, PROTOCOL]);
+const OK: Expected = Expected::Response(1, 200);
 
 pub(super) fn all() -> Vec<Case> {
     let mut all = Vec::new();
@@ -76,7 +76,7 @@ pub(super) fn all() -> Vec<Case> {
     all
 }
 
-type Rows = Vec<(&'static str, &'static str, Vec<Vec<u8>>, Wanted)>;
+type Rows = Vec<(&'static str, &'static str, Vec<Vec<u8>>, Expected)>;
 
 fn block(more: &[(&str, &str)]) -> Vec<u8> {
     fields("GET", "/", more)
@@ -116,7 +116,7 @@ fn beginnings() -> Rows {
 #[rustfmt::skip]
 fn first_frames() -> Rows {
     vec![
-        ("3.4", "settings first", vec![frame(SETTINGS, 0, 0, &[])], Wanted::Settled),
+        ("3.4", "settings first", vec![frame(SETTINGS, 0, 0, &[])], Expected::Settled),
         ("3.4", "settings too long", vec![frame(SETTINGS, 0, 0, &[0; 16390])], BAD_SIZE),
     ]
 }
@@ -125,18 +125,18 @@ fn first_frames() -> Rows {
 fn frames() -> Rows {
     let most = 16_384;
     vec![
-        ("4.1", "unknown kind", vec![frame(0x16, 0, 0, &[0; 8])], Wanted::Alive),
-        ("4.1", "unknown flags", vec![frame(PING, 0x16, 0, &[0; 8])], Wanted::Alive),
-        ("4.1", "reserved bit", vec![frame(PING, 0, 1 << 31, &[0; 8])], Wanted::Alive),
+        ("4.1", "unknown kind", vec![frame(0x16, 0, 0, &[0; 8])], Expected::Alive),
+        ("4.1", "unknown flags", vec![frame(PING, 0x16, 0, &[0; 8])], Expected::Alive),
+        ("4.1", "reserved bit", vec![frame(PING, 0, 1 << 31, &[0; 8])], Expected::Alive),
         ("4.2", "longest body", vec![post(1), frame(DATA, END_STREAM, 1, &vec![0; most])], OK),
-        ("4.2", "body too long", vec![post(1), frame(DATA, END_STREAM, 1, &vec![0; most + 1])], Wanted::Stream(1, &[SIZE])),
+        ("4.2", "body too long", vec![post(1), frame(DATA, END_STREAM, 1, &vec![0; most + 1])], Expected::Stream(1, &[SIZE])),
         ("4.2", "headers too long", vec![frame(HEADERS, 5, 1, &vec![0; most + 1])], BAD_SIZE),
         ("4.2", "unknown kind too long", vec![frame(0x16, 0, 0, &vec![0; most + 1])], BAD_SIZE),
-        ("4.3", "a block that cannot be read", vec![with(&[0x40, 0xff])], Wanted::Connection(&[COMPRESSION, PROTOCOL])),
+        ("4.3", "a block that cannot be read", vec![with(&[0x40, 0xff])], Expected::Connection(&[COMPRESSION, PROTOCOL])),
         ("4.3", "priority within a block", vec![frame(HEADERS, END_STREAM, 1, &block(&[])), frame(PRIORITY, 0, 1, &[0, 0, 0, 0, 15])], BAD),
         ("4.3", "headers of another within a block", vec![frame(HEADERS, END_STREAM, 1, &block(&[])), get(3)], BAD),
         ("5.5", "unknown kind within a block", vec![frame(HEADERS, END_STREAM, 1, &block(&[])), frame(0x16, 0, 1, &[])], BAD),
-        ("5.5", "unknown setting", vec![setting(0xff, 1)], Wanted::Alive),
+        ("5.5", "unknown setting", vec![setting(0xff, 1)], Expected::Alive),
         ("5.4.1", "GOAWAY before the end", vec![frame(PING, 0, 1, &[0; 8])], BAD),
     ]
 }
@@ -150,20 +150,20 @@ fn streams() -> Rows {
         ("5.1", "idle: reset", vec![reset(1)], BAD),
         ("5.1", "idle: window", vec![update(1, 100)], BAD),
         ("5.1", "idle: continuation", vec![frame(CONTINUATION, END_HEADERS, 1, &block(&[]))], BAD),
-        ("5.1", "idle: priority", vec![frame(PRIORITY, 0, 1, &[0, 0, 0, 3, 15])], Wanted::Alive),
+        ("5.1", "idle: priority", vec![frame(PRIORITY, 0, 1, &[0, 0, 0, 3, 15])], Expected::Alive),
         ("5.1", "half closed: body", vec![whole(), data(END_STREAM)], IS_CLOSED),
         ("5.1", "half closed: headers", vec![whole(), whole()], IS_CLOSED),
         ("5.1", "half closed: continuation", vec![whole(), frame(CONTINUATION, END_HEADERS, 1, &block(&[]))], BAD),
         ("5.1", "half closed: window", vec![whole(), update(1, 100)], OK),
-        ("5.1", "reset: body", vec![post(1), reset(1), data(END_STREAM)], Wanted::Stream(1, &[CLOSED])),
+        ("5.1", "reset: body", vec![post(1), reset(1), data(END_STREAM)], Expected::Stream(1, &[CLOSED])),
         ("5.1", "reset: continuation", vec![post(1), reset(1), frame(CONTINUATION, END_HEADERS, 1, &block(&[]))], BAD),
-        ("5.1", "reset: priority", vec![post(1), reset(1), frame(PRIORITY, 0, 1, &[0, 0, 0, 3, 15])], Wanted::Alive),
+        ("5.1", "reset: priority", vec![post(1), reset(1), frame(PRIORITY, 0, 1, &[0, 0, 0, 3, 15])], Expected::Alive),
         ("5.1.1", "even number", vec![get(2)], BAD),
-        ("5.1.1", "smaller number", vec![get(5), get(3)], Wanted::Connection(&[PROTOCOL, CLOSED])),
-        ("5.1.1", "numbers left out", vec![get(7)], Wanted::Answer(7, 200)),
-        ("5.1.1", "largest number", vec![get(0x7fff_ffff)], Wanted::Answer(0x7fff_ffff, 200)),
+        ("5.1.1", "smaller number", vec![get(5), get(3)], Expected::Connection(&[PROTOCOL, CLOSED])),
+        ("5.1.1", "numbers left out", vec![get(7)], Expected::Response(7, 200)),
+        ("5.1.1", "largest number", vec![get(0x7fff_ffff)], Expected::Response(0x7fff_ffff, 200)),
         ("5.3.1", "depends on itself: headers", vec![frame(HEADERS, END_STREAM | END_HEADERS | WITH_PRIORITY, 1, &[vec![0, 0, 0, 1, 15], block(&[])].concat())], BAD_STREAM),
-        ("5.3.2", "depends on itself: priority is not looked at", vec![frame(PRIORITY, 0, 1, &[0, 0, 0, 1, 15])], Wanted::Alive),
+        ("5.3.2", "depends on itself: priority is not looked at", vec![frame(PRIORITY, 0, 1, &[0, 0, 0, 1, 15])], Expected::Alive),
         ("5.3.2", "priority in headers", vec![frame(HEADERS, END_STREAM | END_HEADERS | WITH_PRIORITY, 1, &[vec![0, 0, 0, 0, 15], block(&[])].concat())], OK),
     ]
 }
@@ -177,12 +177,12 @@ fn data_and_headers() -> Rows {
         ("6.1", "padded body", vec![post(1), frame(DATA, END_STREAM | PADDED, 1, &padded(3, b"abc\0\0\0"))], OK),
         ("6.1", "only padding", vec![post(1), frame(DATA, END_STREAM | PADDED, 1, &padded(3, b"\0\0\0"))], OK),
         ("6.1", "padding too long", vec![post(1), frame(DATA, END_STREAM | PADDED, 1, &padded(6, b"abc"))], BAD),
-        ("6.1", "no room for padding", vec![post(1), frame(DATA, END_STREAM | PADDED, 1, &[])], Wanted::Connection(&[PROTOCOL, SIZE])),
+        ("6.1", "no room for padding", vec![post(1), frame(DATA, END_STREAM | PADDED, 1, &[])], Expected::Connection(&[PROTOCOL, SIZE])),
         ("6.2", "headers of stream 0", vec![frame(HEADERS, flags, 0, &block(&[]))], BAD),
         ("6.2", "padded headers", vec![frame(HEADERS, flags | PADDED, 1, &[padded(2, &block(&[])), vec![0, 0]].concat())], OK),
         ("6.2", "padding too long", vec![frame(HEADERS, flags | PADDED, 1, &padded(255, b"\x82\x87\x84"))], BAD),
-        ("6.2", "no room for padding", vec![frame(HEADERS, flags | PADDED, 1, &[])], Wanted::Connection(&[PROTOCOL, SIZE])),
-        ("6.2", "no room for priority", vec![frame(HEADERS, flags | WITH_PRIORITY, 1, &[0, 0])], Wanted::Connection(&[PROTOCOL, SIZE])),
+        ("6.2", "no room for padding", vec![frame(HEADERS, flags | PADDED, 1, &[])], Expected::Connection(&[PROTOCOL, SIZE])),
+        ("6.2", "no room for priority", vec![frame(HEADERS, flags | WITH_PRIORITY, 1, &[0, 0])], Expected::Connection(&[PROTOCOL, SIZE])),
         ("6.2", "no fields", vec![frame(HEADERS, flags, 1, &[])], BAD_STREAM),
     ]
 }
@@ -191,13 +191,13 @@ fn data_and_headers() -> Rows {
 fn small_frames() -> Rows {
     vec![
         ("6.3", "priority of stream 0", vec![frame(PRIORITY, 0, 0, &[0, 0, 0, 3, 15])], BAD),
-        ("6.3", "priority too short", vec![post(1), frame(PRIORITY, 0, 1, &[0; 4])], Wanted::Stream(1, &[SIZE, PROTOCOL])),
+        ("6.3", "priority too short", vec![post(1), frame(PRIORITY, 0, 1, &[0; 4])], Expected::Stream(1, &[SIZE, PROTOCOL])),
         ("6.4", "reset of stream 0", vec![reset(0)], BAD),
         ("6.4", "reset too short", vec![post(1), frame(RST_STREAM, 0, 1, &[0; 3])], BAD_SIZE),
         ("6.4", "reset too long", vec![post(1), frame(RST_STREAM, 0, 1, &[0; 5])], BAD_SIZE),
         ("6.6", "a push from a client", vec![frame(PUSH_PROMISE, END_HEADERS, 1, &[vec![0, 0, 0, 2], block(&[])].concat())], BAD),
-        ("6.7", "ping", vec![frame(PING, 0, 0, &[1; 8])], Wanted::Alive),
-        ("6.7", "acknowledgement unasked", vec![frame(PING, ACK, 0, &[1; 8])], Wanted::Alive),
+        ("6.7", "ping", vec![frame(PING, 0, 0, &[1; 8])], Expected::Alive),
+        ("6.7", "acknowledgement unasked", vec![frame(PING, ACK, 0, &[1; 8])], Expected::Alive),
         ("6.7", "ping of a stream", vec![frame(PING, 0, 1, &[0; 8])], BAD),
         ("6.7", "ping too short", vec![frame(PING, 0, 0, &[0; 6])], BAD_SIZE),
         ("6.7", "ping too long", vec![frame(PING, 0, 0, &[0; 9])], BAD_SIZE),
@@ -214,12 +214,12 @@ fn settings() -> Rows {
         ("6.5", "settings of a stream", vec![frame(SETTINGS, 0, 1, &[0, 3, 0, 0, 0, 100])], BAD),
         ("6.5", "length no multiple of six", vec![frame(SETTINGS, 0, 0, &[0, 3, 0])], BAD_SIZE),
         ("6.5.2", "push 2", vec![setting(2, 2)], BAD),
-        ("6.5.2", "window too large", vec![setting(4, 1 << 31)], Wanted::Connection(&[FLOW, PROTOCOL])),
+        ("6.5.2", "window too large", vec![setting(4, 1 << 31)], Expected::Connection(&[FLOW, PROTOCOL])),
         ("6.5.2", "frames too small", vec![setting(5, 16_383)], BAD),
         ("6.5.2", "frames too large", vec![setting(5, 1 << 24)], BAD),
         ("6.5.2", "connect protocol 2", vec![setting(8, 2)], BAD),
-        ("6.5.2", "the same twice", vec![frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 100, 0, 4, 0, 0, 0, 1])], Wanted::Alive),
-        ("6.5.3", "acknowledged", vec![setting(1, 4096)], Wanted::Settled),
+        ("6.5.2", "the same twice", vec![frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 100, 0, 4, 0, 0, 0, 1])], Expected::Alive),
+        ("6.5.3", "acknowledged", vec![setting(1, 4096)], Expected::Settled),
     ]
 }
 
@@ -230,10 +230,10 @@ fn windows() -> Rows {
         ("6.9", "no growth", vec![update(0, 0)], BAD),
         ("6.9", "no growth of a stream", vec![post(1), update(1, 0)], BAD_STREAM),
         ("6.9", "too short", vec![frame(WINDOW_UPDATE, 0, 0, &[0; 3])], BAD_SIZE),
-        ("6.9", "reserved bit", vec![frame(WINDOW_UPDATE, 0, 0, &[0x80, 0, 0, 1])], Wanted::Alive),
-        ("6.9.1", "window of all too large", vec![update(0, far), update(0, far)], Wanted::Connection(&[FLOW])),
-        ("6.9.1", "window of a stream too large", vec![post(1), update(1, far), update(1, far)], Wanted::Stream(1, &[FLOW])),
-        ("6.9.2", "settings make a window too large", vec![post(1), update(1, far - 65_535), setting(4, far)], Wanted::Connection(&[FLOW])),
+        ("6.9", "reserved bit", vec![frame(WINDOW_UPDATE, 0, 0, &[0x80, 0, 0, 1])], Expected::Alive),
+        ("6.9.1", "window of all too large", vec![update(0, far), update(0, far)], Expected::Connection(&[FLOW])),
+        ("6.9.1", "window of a stream too large", vec![post(1), update(1, far), update(1, far)], Expected::Stream(1, &[FLOW])),
+        ("6.9.2", "settings make a window too large", vec![post(1), update(1, far - 65_535), setting(4, far)], Expected::Connection(&[FLOW])),
     ]
 }
 
@@ -250,7 +250,7 @@ fn continuations() -> Rows {
         ("6.10", "after the end", vec![post(1), more(END_HEADERS, 1)], BAD),
         ("6.10", "after the end of another", vec![begun(), more(END_HEADERS, 1), more(END_HEADERS, 1)], BAD),
         ("6.10", "after a body", vec![post(1), frame(DATA, 0, 1, b"abc"), more(END_HEADERS, 1)], BAD),
-        ("6.10", "without end", [vec![begun()], vec![more(0, 1); 400]].concat(), Wanted::Connection(&[CALM, PROTOCOL])),
+        ("6.10", "without end", [vec![begun()], vec![more(0, 1); 400]].concat(), Expected::Connection(&[ENHANCE_YOUR_CALM, PROTOCOL])),
     ]
 }
 
@@ -305,7 +305,7 @@ fn pseudo_fields() -> Rows {
         ("8.3.1", "CR LF in the path", request(&[method, scheme, (":path", "/ HTTP/1.1\r\nx: y"), authority]), BAD_STREAM),
         ("8.3.1", "blank in the method", request(&[(":method", "GET / HTTP/1.1"), scheme, path, authority]), BAD_STREAM),
         ("8.3.1", "user in the authority", request(&[method, scheme, path, (":authority", "x@a.test")]), BAD_STREAM),
-        ("8.5", "CONNECT", request(&[(":method", "CONNECT"), authority]), Wanted::Answer(1, 405)),
+        ("8.5", "CONNECT", request(&[(":method", "CONNECT"), authority]), Expected::Response(1, 405)),
     ]
 }
 
@@ -338,7 +338,7 @@ fn messages() -> Rows {
 
 #[rustfmt::skip]
 fn compression() -> Rows {
-    let bad = || Wanted::Connection(&[COMPRESSION, PROTOCOL]);
+    let bad = || Expected::Connection(&[COMPRESSION, PROTOCOL]);
     vec![
         ("hpack 2.3.3", "index beyond the tables", vec![with(&[block(&[]), vec![0xc6]].concat())], bad()),
         ("hpack 2.3.3", "name beyond the tables", vec![with(&[block(&[]), b"\x7f\x20\x05empty".to_vec()].concat())], bad()),

@@ -2,12 +2,12 @@
 //! rejected.
 
 use super::wire::{
-    DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, RST_STREAM, Wire, field, fields, frame, serve,
-    status,
+    DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, RST_STREAM, RawClient, field, fields, frame,
+    serve, status,
 };
-use crate::messages::{Kind, Message, Messages};
-use crate::servers::Which;
-use crate::support::{PATIENCE, Proxy};
+use crate::reference_parser::{Kind, Message, Messages};
+use crate::servers::ServerKind;
+use crate::support::{Proxy, TIMEOUT};
 use crate::tap::Tap;
 use jaco_ingress_core::Table;
 
@@ -104,8 +104,8 @@ fn all() -> Vec<Sent> {
 }
 
 /// Returns the response status, or `None` if the stream or connection was ended.
-async fn ask(proxy: &Proxy, root: &[u8], sent: &Sent) -> Option<u16> {
-    let mut wire = Wire::begun(proxy.https, root, &[]).await;
+async fn send_request(proxy: &Proxy, root: &[u8], sent: &Sent) -> Option<u16> {
+    let mut wire = RawClient::begun(proxy.https, root, &[]).await;
     match &sent.body {
         None => {
             wire.send(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &sent.block)).await;
@@ -115,31 +115,31 @@ async fn ask(proxy: &Proxy, root: &[u8], sent: &Sent) -> Option<u16> {
             wire.send(&[head, frame(DATA, END_STREAM, 1, body)].concat()).await;
         }
     }
-    let told = |kind| [HEADERS, RST_STREAM, GOAWAY].contains(&kind);
-    let frame = wire.until(|frame| told(frame.kind)).await?;
+    let decides = |kind| [HEADERS, RST_STREAM, GOAWAY].contains(&kind);
+    let frame = wire.until(|frame| decides(frame.kind)).await?;
     if frame.kind == HEADERS { status(&frame) } else { None }
 }
 
-async fn run(which: Which) {
-    let server = which.start().await;
+async fn run(server_kind: ServerKind) {
+    let server = server_kind.start().await;
     let tap = Tap::before(server.place.clone()).await;
     let proxy = Proxy::start(|_| {});
     let root = serve(&proxy, tap.address.port(), |_| {});
     for sent in all() {
-        let status = ask(&proxy, &root, &sent).await;
+        let status = send_request(&proxy, &root, &sent).await;
         match sent.seen {
-            Some(_) => assert_eq!(status, Some(200), "{which:?}: {}", sent.name),
+            Some(_) => assert_eq!(status, Some(200), "{server_kind:?}: {}", sent.name),
             None => {
                 let is_refused = status.is_none_or(|status| (400..500).contains(&status));
-                assert!(is_refused, "{which:?}: {}: {status:?}", sent.name);
+                assert!(is_refused, "{server_kind:?}: {}: {status:?}", sent.name);
             }
         }
     }
     proxy.serve(Table::default());
-    let (conversations, is_over) = tap.finish(PATIENCE).await;
+    let (recordings, is_over) = tap.finish(TIMEOUT).await;
     assert!(is_over, "connections to the server stay open");
     let mut seen: Vec<usize> = Vec::new();
-    for conversation in conversations {
+    for conversation in recordings {
         let asked = Messages::read(&conversation.asked, Kind::Request);
         assert_eq!(asked.fault, None, "{conversation:?}");
         let answered = Messages::read(&conversation.answered, Kind::Response);
@@ -154,20 +154,20 @@ async fn run(which: Which) {
     seen.sort_unstable();
     let mut wanted: Vec<usize> = all().iter().filter_map(|sent| sent.seen).collect();
     wanted.sort_unstable();
-    assert_eq!(seen, wanted, "{which:?}");
+    assert_eq!(seen, wanted, "{server_kind:?}");
 }
 
 #[tokio::test]
-async fn before_hyper() {
-    run(Which::Hyper).await;
+async fn in_front_of_hyper() {
+    run(ServerKind::Hyper).await;
 }
 
 #[tokio::test]
-async fn before_nginx() {
-    run(Which::Nginx).await;
+async fn in_front_of_nginx() {
+    run(ServerKind::Nginx).await;
 }
 
 #[tokio::test]
-async fn before_python() {
-    run(Which::Python).await;
+async fn in_front_of_python() {
+    run(ServerKind::Python).await;
 }

@@ -1,6 +1,6 @@
 //! A raw HTTP/2 client that sends arbitrary bytes and parses only frames.
 
-use crate::support::{PATIENCE, Proxy, certify, table};
+use crate::support::{Proxy, TIMEOUT, certify, table};
 use jaco_model::spec::RouteSpec;
 use rustls::pki_types::{CertificateDer, ServerName};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -112,19 +112,19 @@ pub(crate) fn serve(proxy: &Proxy, port: u16, adjust: impl FnOnce(&mut RouteSpec
 }
 
 /// A frame-level client connection.
-pub(crate) struct Wire {
+pub(crate) struct RawClient {
     stream: TlsStream<TcpStream>,
 }
 
-impl Wire {
+impl RawClient {
     /// Connects without sending the preface.
-    pub(crate) async fn silent(to: SocketAddr, root: &[u8]) -> Wire {
-        Wire { stream: connect(to, root, "h2").await.unwrap() }
+    pub(crate) async fn silent(to: SocketAddr, root: &[u8]) -> RawClient {
+        RawClient { stream: connect(to, root, "h2").await.unwrap() }
     }
 
     /// Connects and sends the preface and `settings`.
-    pub(crate) async fn begun(to: SocketAddr, root: &[u8], settings: &[u8]) -> Wire {
-        let mut wire = Wire::silent(to, root).await;
+    pub(crate) async fn begun(to: SocketAddr, root: &[u8], settings: &[u8]) -> RawClient {
+        let mut wire = RawClient::silent(to, root).await;
         wire.send(PREFACE).await;
         wire.send(&frame(SETTINGS, 0, 0, settings)).await;
         wire
@@ -136,7 +136,7 @@ impl Wire {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        tokio::time::timeout(PATIENCE, sending).await.is_ok_and(|sent| sent.is_ok())
+        tokio::time::timeout(TIMEOUT, sending).await.is_ok_and(|sent| sent.is_ok())
     }
 
     /// The next frame; `None` at the end.
@@ -150,7 +150,7 @@ impl Wire {
             let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
             Some(Frame { kind: head[3], flags: head[4], stream, payload })
         };
-        tokio::time::timeout(PATIENCE, reading).await.expect("a frame, or the end")
+        tokio::time::timeout(TIMEOUT, reading).await.expect("a frame, or the end")
     }
 
     /// Reads up to a frame for which `is_it` holds.

@@ -65,7 +65,7 @@ mod tests {
     fn seen(bytes: &[u8], piece: usize) -> Vec<u8> {
         let (mut framing, mut held, mut out) = (Framing::default(), Vec::new(), Vec::new());
         for fresh in bytes.chunks(piece) {
-            let (good, rest) = fresh.split_at(framing.follow(fresh).expect("all is clear"));
+            let (good, rest) = fresh.split_at(framing.feed(fresh).expect("all is clear"));
             if !good.is_empty() {
                 out.extend(framing.repairs().write(&held, good));
                 held.clear();

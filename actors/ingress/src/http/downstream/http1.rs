@@ -1,0 +1,102 @@
+//! Serves an HTTP/1 connection with hyper.
+//!
+//! An idle connection is parked: hyper's state and buffers are dropped, and recreated for the next
+//! request.
+
+use super::connection_info::ConnectionInfo;
+use super::http1_stream::{DownstreamIo, Http1Stream, ReadTimeouts};
+use super::service::{serve_request, shutdown_grace};
+use crate::http::lifecycle::Phase;
+use crate::http::shared::Worker;
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use jaco_ingress_core::request::framing::{MAX_FIELDS, MAX_HEAD_LEN};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::Poll;
+use tokio::io::AsyncWriteExt;
+
+/// Serves a connection until it ends.
+pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: ConnectionInfo) {
+    let info = Rc::new(info);
+    let config = &worker.shared.config;
+    let (header, idle) = (config.header_timeout, info.idle_timeout(config));
+    let timeouts = ReadTimeouts { header, idle, clock: config.clock };
+    let mut client = Http1Stream::new(stream, info.state.clone(), timeouts);
+    let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
+    loop {
+        // Boxed, so that the future's memory is freed while the connection is parked.
+        let busy =
+            Box::pin(serve_until_idle(worker.clone(), info.clone(), client, stopping.as_mut()));
+        client = match busy.await {
+            Some(client) => client,
+            None => return,
+        };
+        info.forwarding_cache.take();
+        let is_readable = tokio::select! {
+            is_readable = client.wait_readable() => is_readable,
+            () = stopping.as_mut() => false,
+        };
+        if !is_readable {
+            // The client may have disconnected already.
+            let _ = client.shutdown().await;
+            return;
+        }
+    }
+}
+
+/// Serves requests until the connection can be parked. Returns `None` if it has ended.
+async fn serve_until_idle<S: DownstreamIo>(
+    worker: Rc<Worker>,
+    info: Rc<ConnectionInfo>,
+    client: Http1Stream<S>,
+    mut stopping: Pin<&mut impl Future<Output = ()>>,
+) -> Option<Http1Stream<S>> {
+    let (state, builder) = (info.state.clone(), parser());
+    let service = service_fn(move |request| serve_request(worker.clone(), info.clone(), request));
+    let connection = builder.serve_connection(TokioIo::new(client), service);
+    let mut connection = connection.with_upgrades();
+    let ended = poll_fn(|cx| match Pin::new(&mut connection).poll(cx) {
+        Poll::Ready(ended) => Poll::Ready(Some(ended)),
+        Poll::Pending if state.take_park_request() => Poll::Ready(None),
+        Poll::Pending => Poll::Pending,
+    });
+    let ended = tokio::select! {
+        ended = ended => ended,
+        () = stopping.as_mut() => {
+            // Before the first request, hyper would close without reading pending input.
+            if state.started() > 0 {
+                Pin::new(&mut connection).graceful_shutdown();
+            }
+            Some(tokio::select! {
+                ended = &mut connection => ended,
+                () = shutdown_grace(&state) => Ok(()),
+            })
+        }
+    };
+    match ended {
+        None => {
+            let parts = connection.into_parts()?;
+            let mut client = parts.io.into_inner();
+            client.park(&parts.read_buf);
+            return Some(client);
+        }
+        Some(Err(error)) => tracing::debug!(%error, "client connection failed"),
+        Some(Ok(())) => {}
+    }
+    None
+}
+
+fn parser() -> Builder {
+    let mut builder = Builder::new();
+    builder
+        // The stream wrapper enforces the timeout and passes on only complete heads. The size
+        // limits are doubled because percent-encoding lengthens the target.
+        .header_read_timeout(None)
+        .max_headers(MAX_FIELDS)
+        .max_header_size(2 * MAX_HEAD_LEN)
+        .max_buf_size(2 * MAX_HEAD_LEN);
+    builder
+}

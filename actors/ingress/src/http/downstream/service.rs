@@ -1,0 +1,56 @@
+//! The hyper service of both HTTP versions: runs the request pipeline and decides on keep-alive.
+
+use super::connection_info::ConnectionInfo;
+use super::connection_state::ConnectionState;
+use crate::http::body::Body;
+use crate::http::headers;
+use crate::http::lifecycle::Health;
+use crate::http::request::pipeline;
+use crate::http::shared::Worker;
+use hyper::body::Incoming;
+use hyper::header::CONNECTION;
+use hyper::{Request, Response, StatusCode, Version};
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Timeout of the TLS handshake, and of the GOAWAY exchange on an idle connection.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time during shutdown in which an open connection may still start a request.
+pub(crate) const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// Serves one request and decides if it is the last on its connection.
+pub(crate) async fn serve_request(
+    worker: Rc<Worker>,
+    downstream: Rc<ConnectionInfo>,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Infallible> {
+    let max = worker.shared.config.requests_per_connection;
+    let is_http1 = request.version() < Version::HTTP_2;
+    let mut response = pipeline::respond(worker.clone(), downstream.clone(), request).await;
+    let shared = &worker.shared;
+    let is_last = downstream.state.started() >= max
+        || shared.health() == Health::Draining
+        // Free the permit for clients that wait in the accept queue.
+        || shared.limiter.is_full();
+    if is_last && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        headers::set(response.headers_mut(), CONNECTION, "close");
+    } else if is_last {
+        downstream.state.request_close();
+    }
+    if !is_http1 && let Some(id) = response.headers_mut().get_mut(headers::X_REQUEST_ID) {
+        // Keep unique ids out of the HPACK table, where they would evict reusable entries and slow
+        // down lookups.
+        id.set_sensitive(true);
+    }
+    Ok(response)
+}
+
+/// Completes after the shutdown grace period, or never if a request is active then.
+pub(crate) async fn shutdown_grace(state: &ConnectionState) {
+    tokio::time::sleep(SHUTDOWN_GRACE).await;
+    if state.running() > 0 {
+        std::future::pending().await
+    }
+}

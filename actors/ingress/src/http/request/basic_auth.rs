@@ -1,0 +1,125 @@
+//! HTTP basic authentication (RFC 7617) against bcrypt and Argon2 hashes.
+//!
+//! These hashes are slow by design, so they are verified on blocking threads with limited
+//! concurrency. Accepted credentials are cached as hashes under a per-process key.
+
+use argon2::{Argon2, PasswordHash, PasswordVerifier};
+use hyper::HeaderMap;
+use hyper::header::AUTHORIZATION;
+use jaco_model::spec::BasicAuth;
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use tokio::sync::Semaphore;
+
+/// Capacity of the cache of accepted credentials.
+const CACHE_CAPACITY: usize = 1024;
+const MAX_CONCURRENT_HASHES: usize = 2;
+
+/// Verifies passwords and caches the successes.
+#[derive(Debug)]
+pub(crate) struct Authenticator {
+    key: [u8; 32],
+    accepted: Mutex<BTreeSet<[u8; 32]>>,
+    permits: Semaphore,
+}
+
+impl Authenticator {
+    pub(crate) fn new(key: [u8; 32]) -> Authenticator {
+        Authenticator {
+            key,
+            accepted: Mutex::default(),
+            permits: Semaphore::new(MAX_CONCURRENT_HASHES),
+        }
+    }
+
+    /// Returns true if the request has valid credentials.
+    pub(crate) async fn verify(&self, auth: &BasicAuth, headers: &HeaderMap) -> bool {
+        let Some((name, password)) = credentials(headers) else { return false };
+        // Verify a hash for unknown users too, so that timing does not reveal user names.
+        let known = auth.users.get(&name);
+        let Some(hash) = known.or_else(|| auth.users.values().next()).cloned() else {
+            return false;
+        };
+        let is_known = known.is_some();
+        let cache_key = self.cache_key(&hash, &password);
+        if is_known && self.cache().contains(&cache_key) {
+            return true;
+        }
+        let Ok(_permit) = self.permits.acquire().await else { return false };
+        let check = tokio::task::spawn_blocking(move || verify_hash(&hash, &password));
+        let passes = check.await.unwrap_or(false) && is_known;
+        if passes {
+            let mut cache = self.cache();
+            if cache.len() >= CACHE_CAPACITY {
+                cache.clear();
+            }
+            cache.insert(cache_key);
+        }
+        passes
+    }
+
+    fn cache(&self) -> std::sync::MutexGuard<'_, BTreeSet<[u8; 32]>> {
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn cache_key(&self, hash: &str, password: &[u8]) -> [u8; 32] {
+        let mut hasher = blake3::Hasher::new_keyed(&self.key);
+        // Including the stored hash invalidates the entry when the password changes.
+        hasher.update(&(hash.len() as u64).to_le_bytes()).update(hash.as_bytes()).update(password);
+        *hasher.finalize().as_bytes()
+    }
+}
+
+fn verify_hash(hash: &str, password: &[u8]) -> bool {
+    if hash.starts_with("$argon2") {
+        return PasswordHash::new(hash)
+            .is_ok_and(|hash| Argon2::default().verify_password(password, &hash).is_ok());
+    }
+    bcrypt::verify(password, hash).unwrap_or(false)
+}
+
+fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+    let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, value) = value.split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let bytes = decode_base64(value.trim())?;
+    let colon = bytes.iter().position(|byte| *byte == b':')?;
+    let name = String::from_utf8(bytes[..colon].to_vec()).ok()?;
+    Some((name, bytes[colon + 1..].to_vec()))
+}
+
+/// Decodes Base64 (RFC 4648, 4), with or without padding.
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    let (mut out, mut bits, mut held) = (Vec::new(), 0u32, 0);
+    for byte in text.trim_end_matches('=').bytes() {
+        let six = match byte {
+            b'A'..=b'Z' => byte - b'A',
+            b'a'..=b'z' => byte - b'a' + 26,
+            b'0'..=b'9' => byte - b'0' + 52,
+            b'+' => 62,
+            b'/' => 63,
+            _ => return None,
+        };
+        bits = (bits << 6) | u32::from(six);
+        held += 6;
+        if held >= 8 {
+            held -= 8;
+            out.push(u8::try_from((bits >> held) & 0xff).ok()?);
+        }
+    }
+    Some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base_64_is_read() {
+        assert_eq!(decode_base64("YWxpY2U6c2VjcmV0").as_deref(), Some(&b"alice:secret"[..]));
+        assert_eq!(decode_base64("Zg==").as_deref(), Some(&b"f"[..]));
+        assert_eq!(decode_base64("a*b"), None);
+    }
+}

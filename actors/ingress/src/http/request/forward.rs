@@ -1,0 +1,337 @@
+//! Rewrites a request for its upstream, and the upstream's response for the client.
+
+use super::context::RequestContext;
+use super::tunnel::{self, TunnelOptions};
+use super::upgrade::Upgrade;
+use crate::hold::hold_while;
+use crate::http::body::Body;
+use crate::http::body::expect_continue;
+use crate::http::body::gzip;
+use crate::http::body::timeout::{BodyKind, BodyTimeout, UploadProgress};
+use crate::http::headers::{self, EncodedForwardingHeaders};
+use crate::http::lifecycle::Phase;
+use crate::http::local_reply::LocalReply;
+use crate::http::upstream::connect::TlsParams;
+use crate::http::upstream::registry::{RouteState, UpstreamSet};
+use crate::http::upstream::retry::{self, ForwardContext, UpstreamResponse};
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{
+    self, ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderValue,
+    SET_COOKIE,
+};
+use hyper::{Request, Response, StatusCode, Uri, Version};
+use jaco_ingress_core::Route;
+use jaco_ingress_core::request::compress::accepts_gzip;
+use jaco_ingress_core::request::header_values::host_of;
+use jaco_ingress_core::request::{sticky, stripped};
+use jaco_kit_core::mix::fnv;
+use jaco_model::spec::{
+    HeaderRules, HostHeader, LbPolicy, RouteOptions, RouteTarget, UpstreamProtocol,
+};
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Values from the request that affect its response.
+#[derive(Clone, Copy)]
+struct ResponseOptions {
+    /// Index of the replica named by the sticky cookie.
+    sticky_index: Option<usize>,
+    accepts_gzip: bool,
+    deadline: Option<Instant>,
+}
+
+impl RequestContext {
+    /// Proxies the request to a replica of the route's service.
+    pub(crate) async fn forward(
+        &mut self,
+        route_state: &RouteState,
+        route: &Route,
+        mut request: Request<Incoming>,
+        path: &str,
+    ) -> Result<Response<Body>, LocalReply> {
+        let options = &route.spec.options;
+        let no_route = || LocalReply::new(StatusCode::NOT_FOUND, "no_route");
+        let target = route.spec.target.as_ref().ok_or_else(no_route)?;
+        let upstreams = self.upstreams(route_state).await.ok_or_else(LocalReply::no_upstream)?;
+        let is_http2 = match target.protocol {
+            UpstreamProtocol::H2c | UpstreamProtocol::Grpc => true,
+            // gRPC needs HTTP/2 even if the route does not declare it.
+            UpstreamProtocol::Http | UpstreamProtocol::Https => self.reply_ctx.is_grpc,
+        };
+        self.reply_ctx.is_grpc |= target.protocol == UpstreamProtocol::Grpc;
+        // Read the client's headers before they are rewritten.
+        let affinity = self.affinity(&options.lb.policy, request.headers());
+        let response_options = self.response_options(options, &upstreams, request.headers());
+        let (upgrade, forwarding) = self.rewrite_request(route, &mut request, path, is_http2)?;
+        let upload = Rc::new(UploadProgress::default());
+        self.upload = Some(upload.clone());
+        let has_body = upgrade.is_none() && !request.body().is_end_stream();
+        let expects_continue = expect_continue::is_expected(&mut request, has_body)?;
+        let continue_timeout =
+            expect_continue::timeout(self.shared().config.continue_timeout, is_http2);
+        let request = match has_body {
+            true => self.limit_body(options, request, &upload),
+            false => request.map(|_| Body::empty()),
+        };
+        let forward_ctx = ForwardContext {
+            worker: &self.worker,
+            route_state,
+            upstreams: &upstreams,
+            options,
+            port: target.port,
+            tls: self.tls(route, target),
+            is_http2,
+            affinity,
+            sticky_index: response_options.sticky_index,
+            upload,
+            continue_timeout: expects_continue.then_some(continue_timeout),
+            forwarding,
+            attempts: Cell::new(0),
+        };
+        let clock = self.shared().config.clock;
+        let sent = clock.mono();
+        let sending = retry::send(&forward_ctx, request, sent);
+        let outcome = match response_options.deadline {
+            None => sending.await,
+            Some(deadline) => {
+                let late =
+                    |_| Err(LocalReply::new(StatusCode::GATEWAY_TIMEOUT, "upstream_timeout"));
+                tokio::time::timeout_at(deadline, sending).await.unwrap_or_else(late)
+            }
+        };
+        self.attempts = forward_ctx.attempts.get();
+        self.expects_continue = expects_continue && !forward_ctx.upload.is_requested();
+        let upstream_response = outcome?;
+        self.upstream = Some(clock.mono().since(sent));
+        self.served = Some((upstreams.clone(), upstream_response.at));
+        self.rewrite_response(route, upstream_response, upgrade, &upstreams, response_options)
+    }
+
+    /// Returns the route's upstreams, first waiting if the only replica is being replaced.
+    async fn upstreams(&self, route_state: &RouteState) -> Option<Rc<UpstreamSet>> {
+        let shared = self.shared();
+        let upstreams = route_state.upstreams(&self.table, &shared.config, &shared.registry)?;
+        if !upstreams.awaits_successor() {
+            return Some(upstreams);
+        }
+        // The request's own table never changes, so poll the current one.
+        let newest =
+            || route_state.upstreams(&shared.table.load(), &shared.config, &shared.registry);
+        hold_while(|| newest().is_some_and(|upstreams| upstreams.awaits_successor())).await;
+        newest()
+    }
+
+    /// Applies the route's size limit and timeouts to the request body.
+    fn limit_body(
+        &self,
+        options: &RouteOptions,
+        request: Request<Incoming>,
+        upload: &Rc<UploadProgress>,
+    ) -> Request<Body> {
+        let is_stream =
+            self.reply_ctx.is_grpc || BodyKind::of(request.headers()) != BodyKind::Document;
+        let grace = self.shared().config.min_rate_grace;
+        let timeout = BodyTimeout::for_request(&options.timeouts, is_stream, grace, upload.clone());
+        request.map(|body| {
+            let body = Body::stream(body).with_limit(options.body_limit).with_timeout(timeout);
+            body.with_progress(upload.clone())
+        })
+    }
+
+    fn response_options(
+        &self,
+        options: &RouteOptions,
+        upstreams: &UpstreamSet,
+        headers: &HeaderMap,
+    ) -> ResponseOptions {
+        let encodings = || {
+            let values = headers.get_all(ACCEPT_ENCODING).iter();
+            values.filter_map(|value| value.to_str().ok())
+        };
+        ResponseOptions {
+            sticky_index: sticky_index(options, upstreams, headers),
+            accepts_gzip: options.compress && accepts_gzip(encodings()),
+            deadline: self.deadline(options),
+        }
+    }
+
+    /// Returns the deadline of the whole request. It does not apply to upgraded connections.
+    fn deadline(&self, options: &RouteOptions) -> Option<Instant> {
+        let timeout = Some(options.timeouts.request.std()).filter(|timeout| !timeout.is_zero())?;
+        let elapsed = self.shared().config.clock.mono().since(self.began);
+        Some(Instant::now() + timeout.saturating_sub(elapsed))
+    }
+
+    /// Returns the TLS parameters of an HTTPS upstream. The server name is the route's literal
+    /// `Host`, or else the requested host.
+    fn tls(&self, route: &Route, target: &RouteTarget) -> Option<Arc<TlsParams>> {
+        if target.protocol != UpstreamProtocol::Https {
+            return None;
+        }
+        let name = match &route.spec.options.host_header {
+            HostHeader::Literal(host) => host_of(host).map_or_else(String::new, Cow::into_owned),
+            _ => self.host.clone(),
+        };
+        Some(Arc::new(TlsParams { name, verify: target.verify }))
+    }
+
+    /// Returns the hash key for hashing policies. A missing header falls back to the client
+    /// address.
+    fn affinity(&self, policy: &LbPolicy, headers: &HeaderMap) -> u64 {
+        let by_address = || match self.client {
+            IpAddr::V4(address) => fnv(address.octets(), 0),
+            IpAddr::V6(address) => fnv(address.octets(), 0),
+        };
+        match policy {
+            LbPolicy::LeastRequests | LbPolicy::Random | LbPolicy::RoundRobin => 0,
+            LbPolicy::IpHash => by_address(),
+            LbPolicy::HeaderHash(name) => match headers.get(name) {
+                Some(value) => fnv(value.as_bytes().iter().copied(), 0),
+                None => by_address(),
+            },
+        }
+    }
+
+    /// Rewrites the headers and the target for the upstream.
+    fn rewrite_request(
+        &self,
+        route: &Route,
+        request: &mut Request<Incoming>,
+        path: &str,
+        is_http2: bool,
+    ) -> Result<(Option<Upgrade>, Option<EncodedForwardingHeaders>), LocalReply> {
+        let options = &route.spec.options;
+        // This reads hop-by-hop headers, so it must run before they are stripped.
+        let upgrade = Upgrade::take(request, is_http2)?;
+        let fields = request.headers_mut();
+        headers::strip_hop_by_hop(fields);
+        // The length is regenerated from the parsed body.
+        fields.remove(CONTENT_LENGTH);
+        if let Some(te) = fields.remove(header::TE)
+            && te.to_str().is_ok_and(|te| te.contains("trailers"))
+        {
+            fields.insert(header::TE, HeaderValue::from_static("trailers"));
+        }
+        headers::join_cookies(fields);
+        if route.strips_credentials() {
+            fields.remove(AUTHORIZATION);
+        }
+        let authority = request.uri().authority().map(|authority| authority.to_string());
+        let fields = request.headers_mut();
+        match (&options.host_header, authority) {
+            (HostHeader::Literal(host), _) => headers::set(fields, header::HOST, host),
+            (_, Some(authority)) => headers::set(fields, header::HOST, &authority),
+            _ => {}
+        }
+        let origin = self.origin();
+        // Header rules and the HTTP/2 client need all headers in the map.
+        let may_pre_encode = !is_http2 && options.request_headers == HeaderRules::default();
+        let forwarding = headers::forwarded(
+            fields,
+            &origin,
+            &self.reply_ctx.id,
+            &self.downstream.forwarding_cache,
+            may_pre_encode,
+        );
+        let prefix = &route.spec.path;
+        let whole = request.uri().path_and_query();
+        let target = if options.strip_path && !prefix.is_empty() {
+            let target = stripped(prefix, path, request.uri().query());
+            headers::set(request.headers_mut(), headers::X_FORWARDED_PREFIX, prefix);
+            target.parse::<Uri>().map_err(|_| LocalReply::bad_request("bad_path"))?
+        } else {
+            whole.map_or_else(|| Uri::from_static("/"), |whole| whole.clone().into())
+        };
+        headers::apply(request.headers_mut(), &options.request_headers, &origin);
+        if let Some(upgrade) = &upgrade {
+            upgrade.add_request_headers(request.headers_mut());
+        }
+        *request.uri_mut() = target;
+        Ok((upgrade, forwarding))
+    }
+
+    /// Rewrites the upstream response for the client, and starts the tunnel after an upgrade.
+    fn rewrite_response(
+        &self,
+        route: &Route,
+        upstream_response: UpstreamResponse,
+        upgrade: Option<Upgrade>,
+        upstreams: &Rc<UpstreamSet>,
+        response_options: ResponseOptions,
+    ) -> Result<Response<Body>, LocalReply> {
+        let UpstreamResponse { mut response, at, permit, upgraded, unsent_body } =
+            upstream_response;
+        let options = &route.spec.options;
+        let is_switch = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        let kind = BodyKind::of(response.headers());
+        headers::strip_hop_by_hop(response.headers_mut());
+        // The upstream's alternative services do not apply to the proxy's address.
+        response.headers_mut().remove(header::ALT_SVC);
+        headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
+        if let Some(seconds) = options.hsts.filter(|_| self.entrypoint.is_https) {
+            let name = header::STRICT_TRANSPORT_SECURITY;
+            headers::set(response.headers_mut(), name, &format!("max-age={seconds}"));
+        }
+        if let Some(settings) = &options.sticky
+            && response_options.sticky_index != Some(at)
+            && let Some(mark) = upstreams.cookie_values.get(at)
+            && let Ok(cookie) =
+                HeaderValue::from_str(&sticky::cookie(settings, mark, self.entrypoint.is_https))
+        {
+            response.headers_mut().append(SET_COOKIE, cookie);
+        }
+        let is_compressed = options.compress
+            && !is_switch
+            && gzip::negotiate(&mut response, response_options.accepts_gzip);
+        *response.version_mut() = Version::HTTP_11;
+        if is_switch {
+            let invalid = || LocalReply::new(StatusCode::BAD_GATEWAY, "upstream_invalid");
+            let (upgrade, replica) = upgrade.zip(upgraded).ok_or_else(invalid)?;
+            upgrade.accept(&mut response);
+            self.downstream.state.set_tunnel();
+            let (upstreams, shared) = (upstreams.clone(), self.worker.shared.clone());
+            let tunnel_options = TunnelOptions {
+                idle: options.timeouts.stream_idle.std(),
+                is_websocket: upgrade.is_websocket(),
+                phase: self.worker.phase.clone(),
+                is_retired: Box::new(move || upstreams.is_retired(at, &shared.table.load())),
+            };
+            let active_request = self.downstream.state.start_request();
+            tokio::task::spawn_local(async move {
+                if let Err(error) = tunnel::run(upgrade.client, replica, tunnel_options).await {
+                    tracing::debug!(%error, "tunnel failed");
+                }
+                drop((permit, active_request));
+            });
+            return Ok(response.map(|_| Body::empty()));
+        }
+        // Event streams never finish, so they are ended at shutdown and the client reconnects.
+        let phase = (kind == BodyKind::Events).then(|| self.worker.phase.clone());
+        let timeouts = &options.timeouts;
+        let idle = if kind == BodyKind::Document { timeouts.read } else { timeouts.stream_idle };
+        let upload = self.upload.as_ref().filter(|upload| upload.start_response()).cloned();
+        let timeout = BodyTimeout::for_response(idle.std(), upload);
+        Ok(response.map(|body| {
+            let body = if is_compressed { Body::compressed(body) } else { body };
+            let body = body.with_timeout(timeout).until(response_options.deadline);
+            body.with_stop_signal(phase.map(Phase::stopping))
+                .on_end(move |_, _| drop((permit, unsent_body)))
+        }))
+    }
+}
+
+/// Returns the index of the replica named by the sticky cookie.
+fn sticky_index(
+    options: &RouteOptions,
+    upstreams: &UpstreamSet,
+    headers: &HeaderMap,
+) -> Option<usize> {
+    let sticky = options.sticky.as_ref()?;
+    let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+    let value = sticky::value_of(sticky, cookies)?;
+    upstreams.cookie_values.iter().position(|mark| mark == value)
+}

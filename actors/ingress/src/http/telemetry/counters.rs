@@ -1,0 +1,98 @@
+//! Proxy-wide event counters for status pages and metrics.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock};
+
+/// A snapshot of the counters, cumulative since startup unless they are gauges.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Connections accepted.
+    pub connections: u64,
+    /// Requests started.
+    pub requests: u64,
+    /// Local replies with status 400 or above.
+    pub refused: u64,
+    /// Attempts after the first.
+    pub retries: u64,
+    /// TLS handshakes that failed.
+    pub handshakes_failed: u64,
+    /// Connections of a load balancer that did not begin with a PROXY header.
+    //~ no_proxy_header
+    pub unproxied: u64,
+    /// Connections rejected by a per-client limit.
+    //~ over_client_limit
+    pub crowded: u64,
+    /// HTTP/2 connections closed for frame floods.
+    pub floods: u64,
+    /// Connections that are open.
+    pub open: u64,
+    /// Requests in flight.
+    pub active: u64,
+    /// Routing table updates.
+    pub swaps: u64,
+}
+
+/// The counters that threads share.
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) connections: AtomicU64,
+    pub(crate) requests: AtomicU64,
+    pub(crate) refused: AtomicU64,
+    pub(crate) retries: AtomicU64,
+    pub(crate) handshakes_failed: AtomicU64,
+    //~ no_proxy_header
+    pub(crate) unproxied: AtomicU64,
+    //~ over_client_limit
+    pub(crate) crowded: AtomicU64,
+    pub(crate) floods: AtomicU64,
+    pub(crate) open: AtomicU64,
+    pub(crate) active: AtomicU64,
+    pub(crate) swaps: AtomicU64,
+}
+
+pub(crate) fn increment(counter: &AtomicU64) {
+    counter.fetch_add(1, Ordering::Relaxed);
+}
+
+pub(crate) fn decrement(counter: &AtomicU64) {
+    counter.fetch_sub(1, Ordering::Relaxed);
+}
+
+/// Counts of rejected requests by reason. Only the first use of a reason takes the write lock.
+#[derive(Debug, Default)]
+pub(crate) struct Rejections(RwLock<BTreeMap<&'static str, AtomicU64>>);
+
+impl Rejections {
+    pub(crate) fn count(&self, reason: &'static str) {
+        if let Some(counter) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(reason) {
+            return increment(counter);
+        }
+        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        increment(all.entry(reason).or_default());
+    }
+
+    pub(crate) fn read(&self) -> BTreeMap<&'static str, u64> {
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        all.iter().map(|(reason, counter)| (*reason, counter.load(Ordering::Relaxed))).collect()
+    }
+}
+
+impl Counters {
+    pub(crate) fn counts(&self) -> Counts {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        Counts {
+            connections: read(&self.connections),
+            requests: read(&self.requests),
+            refused: read(&self.refused),
+            retries: read(&self.retries),
+            handshakes_failed: read(&self.handshakes_failed),
+            unproxied: read(&self.unproxied),
+            crowded: read(&self.crowded),
+            floods: read(&self.floods),
+            open: read(&self.open),
+            active: read(&self.active),
+            swaps: read(&self.swaps),
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Opens TCP and TLS connections to upstreams.
+
+use hyper_rustls::ConfigBuilderExt;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, RootCertStore};
+use std::io;
+use std::mem::MaybeUninit;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// The pool key. Requests share a connection only if their keys are equal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct UpstreamKey {
+    pub(crate) to: SocketAddr,
+    /// `None` for plain TCP.
+    pub(crate) tls: Option<Arc<TlsParams>>,
+}
+
+/// TLS parameters of an upstream.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TlsParams {
+    /// The server name for SNI and, if enabled, certificate verification.
+    pub(crate) name: String,
+    pub(crate) verify: bool,
+}
+
+/// A plain or encrypted stream to an upstream.
+pub(crate) enum MaybeTlsStream {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl MaybeTlsStream {
+    /// Returns true if the socket has neither data nor EOF pending. It asks the kernel, because the
+    /// event loop's readiness may be stale.
+    pub(crate) fn has_no_input(&self) -> bool {
+        let stream = match self {
+            MaybeTlsStream::Plain(stream) => stream,
+            MaybeTlsStream::Tls(stream) => stream.get_ref().0,
+        };
+        let peeked = socket2::SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
+        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+}
+
+impl AsyncRead for MaybeTlsStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
+            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+        }
+    }
+}
+
+impl AsyncWrite for MaybeTlsStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
+            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_flush(cx),
+            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
+            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+        }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+}
+
+/// TLS client configurations, each with ALPN for HTTP/1.1 and for HTTP/2.
+#[derive(Debug)]
+pub(crate) struct UpstreamTls {
+    unverified: [Arc<ClientConfig>; 2],
+    /// `None` when the host's trusted roots cannot be read.
+    verified: Option<[Arc<ClientConfig>; 2]>,
+}
+
+impl UpstreamTls {
+    pub(crate) fn new(roots: Option<RootCertStore>) -> Result<UpstreamTls, rustls::Error> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = || {
+            ClientConfig::builder_with_provider(provider.clone())
+                .with_safe_default_protocol_versions()
+        };
+        // Replicas on the cluster network often use self-signed certificates.
+        let unverified = jaco_kit::unverified_tls()?;
+        let verified = match roots {
+            Some(roots) => Some(builder()?.with_root_certificates(roots)),
+            None => match builder()?.try_with_platform_verifier() {
+                Ok(builder) => Some(builder),
+                Err(error) => {
+                    tracing::warn!(%error, "the host's trusted roots cannot be read");
+                    None
+                }
+            },
+        };
+        let verified = verified.map(|builder| with_alpn(builder.with_no_client_auth()));
+        Ok(UpstreamTls { unverified: with_alpn(unverified), verified })
+    }
+
+    fn config(&self, tls: &TlsParams, is_http2: bool) -> io::Result<Arc<ClientConfig>> {
+        let missing = || io::Error::other("the host's trusted roots cannot be read");
+        let configs = match tls.verify {
+            true => self.verified.as_ref().ok_or_else(missing)?,
+            false => &self.unverified,
+        };
+        Ok(configs[usize::from(is_http2)].clone())
+    }
+}
+
+fn with_alpn(config: ClientConfig) -> [Arc<ClientConfig>; 2] {
+    [&b"http/1.1"[..], &b"h2"[..]].map(|protocol| {
+        let mut config = config.clone();
+        config.alpn_protocols = vec![protocol.to_vec()];
+        Arc::new(config)
+    })
+}
+
+/// Opens upstream connections with a timeout.
+#[derive(Clone, Copy)]
+pub(crate) struct Connector<'a> {
+    pub(crate) upstream_tls: &'a UpstreamTls,
+    /// Includes the TLS handshake. Zero disables the timeout.
+    pub(crate) timeout: Duration,
+}
+
+impl Connector<'_> {
+    pub(crate) async fn connect(
+        self,
+        key: &UpstreamKey,
+        is_http2: bool,
+    ) -> io::Result<MaybeTlsStream> {
+        let connecting = self.connect_inner(key, is_http2);
+        if self.timeout.is_zero() {
+            return connecting.await;
+        }
+        tokio::time::timeout(self.timeout, connecting).await.map_err(|_| io::ErrorKind::TimedOut)?
+    }
+
+    async fn connect_inner(self, key: &UpstreamKey, is_http2: bool) -> io::Result<MaybeTlsStream> {
+        let stream = TcpStream::connect(key.to).await?;
+        stream.set_nodelay(true)?;
+        let Some(tls) = &key.tls else { return Ok(MaybeTlsStream::Plain(stream)) };
+        let name = match ServerName::try_from(tls.name.clone()) {
+            Ok(name) => name,
+            Err(error) if tls.verify => return Err(io::Error::other(error)),
+            Err(_) => ServerName::from(key.to.ip()),
+        };
+        let connector = TlsConnector::from(self.upstream_tls.config(tls, is_http2)?);
+        let stream = connector.connect(name, stream).await?;
+        if is_http2 && stream.get_ref().1.alpn_protocol() != Some(b"h2") {
+            return Err(io::Error::other("the replica did not negotiate HTTP/2"));
+        }
+        Ok(MaybeTlsStream::Tls(Box::new(stream)))
+    }
+}

@@ -1,0 +1,11 @@
+//! The executor of hyper's HTTP/2 connections.
+
+/// Spawns hyper's futures on the current worker thread, so they need not be `Send`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalExecutor;
+
+impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for LocalExecutor {
+    fn execute(&self, future: F) {
+        tokio::task::spawn_local(future);
+    }
+}
