@@ -1,8 +1,8 @@
-//! Which request reaches which replica, and what is done to it on the way.
+//! Routing and load balancing decisions of the ingress, without I/O.
 //!
-//! Decides from the replicated state which domains, routes and ports this node serves, which
-//! replicas may take a request, and which one does. It opens no socket: the driver moves bytes,
-//! asks [`Table`] about each request, and carries out the [`Effect`]s of [`IngressCore`].
+//! [`IngressCore`] derives a [`Table`] of domains, routes, ports and endpoints from the replicated
+//! state. The driver, `jaco-ingress`, performs its [`Effect`]s and uses the table and the functions
+//! in [`request`] for each request.
 
 #![forbid(unsafe_code)]
 
@@ -11,37 +11,33 @@ pub mod request;
 
 mod build;
 mod core;
+mod custom_certificates;
 mod effect;
 mod endpoints;
 mod fallback;
-mod flood;
-mod frames;
-mod hpack;
+mod http2;
 mod input;
 mod listeners;
-mod names;
-mod parser_refusals;
-mod path_escaper;
-mod pem;
-mod port;
+mod name_index;
+mod port_balancer;
 mod proxy_protocol;
 mod routes;
 mod table;
 mod websocket;
 
 pub use crate::core::IngressCore;
+pub use custom_certificates::{CustomCertificates, split_pem};
 pub use effect::Effect;
-pub use flood::{Flood, FloodGuard};
+pub use http2::flood::{Flood, FloodGuard};
+pub use http2::parser_rejections::ParserRejection;
+pub use http2::path_escaper::PathEscaper;
 pub use input::Input;
 pub use listeners::{ListenKey, ListenKind, Settings, SocketFault};
-pub use names::{Named, Names};
-pub use parser_refusals::ParserRefusal;
-pub use path_escaper::PathEscaper;
-pub use pem::{OwnCertificates, split_pem};
-pub use port::{choose as choose_for_port, idle_timeout};
-pub use proxy_protocol::{NotProxied, ProxyEnds, ProxyHeader, read_proxy_header};
+pub use name_index::{NameIndex, Named};
+pub use port_balancer::{choose as choose_for_port, idle_timeout};
+pub use proxy_protocol::{ConnectionAddrs, InvalidProxyHeader, ProxyHeader, read_proxy_header};
 pub use routes::HostRoutes;
 pub use table::{
     Endpoint, PortTarget, Route, ServedCertificate, Service, Site, Table, Terms, TicketSecret,
 };
-pub use websocket::{Messages, going_away};
+pub use websocket::{WebSocketScanner, going_away};

@@ -1,12 +1,12 @@
-//! The sockets of this node: wanted, ordered, open.
+//! State machine of the node's listening sockets.
 //!
-//! | from | what happens | to |
+//! | from | event | to |
 //! |---|---|---|
-//! | - | wanted | ordered |
-//! | ordered | opened | open |
-//! | ordered | not opened | waiting |
-//! | waiting | the wait is over | ordered |
-//! | any | not wanted any more | -, and closed |
+//! | - | wanted | opening |
+//! | opening | bind succeeded | open |
+//! | opening | bind failed | waiting |
+//! | waiting | retry delay elapsed | opening |
+//! | any | no longer wanted | -, and closed |
 
 use crate::effect::Effect;
 use jaco_kit_core::{Mono, OpId, OpIds};
@@ -17,21 +17,18 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// One listening socket.
+/// Identifies a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListenKey {
-    /// For what.
     pub kind: ListenKind,
-    /// Where.
     pub address: SocketAddr,
 }
 
-/// What a socket is for.
+/// The purpose of a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenKind {
     /// HTTP: redirects, plain routes, ACME challenges.
     Http,
-    /// HTTPS.
     Https,
     /// A published port.
     Port(Protocol),
@@ -49,26 +46,27 @@ impl fmt::Display for ListenKey {
     }
 }
 
-/// Why a socket could not be opened.
+/// The error from opening a listening socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ ListenError
 pub struct SocketFault {
-    /// Whether something else has the address.
+    //~ is_address_in_use
     pub is_taken: bool,
-    /// For people.
+    //~ message
     pub why: String,
 }
 
-/// What this node is told about its front door.
+/// Node-local settings of the ingress core.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// This node.
     pub me: NodeId,
-    /// Where HTTP is served; empty, as `https`, for a node without ingress. Published ports are
-    /// opened all the same.
+    /// HTTP listen addresses. Empty, like `https`, if the ingress is disabled; published ports are
+    /// still opened.
     pub http: Vec<SocketAddr>,
-    /// Where HTTPS is served.
+    /// HTTPS listen addresses.
     pub https: Vec<SocketAddr>,
-    /// Wait before a socket that could not be opened is tried again.
+    /// Delay before a failed bind is retried.
     pub retry: Duration,
 }
 
@@ -85,27 +83,27 @@ impl Settings {
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     by_key: BTreeMap<ListenKey, Listener>,
-    /// Sockets that were last shown as closed.
-    shown: Option<BTreeMap<ListenKey, SocketFault>>,
+    /// The errors last reported.
+    reported: Option<BTreeMap<ListenKey, SocketFault>>,
 }
 
 #[derive(Debug)]
 struct Listener {
     phase: Phase,
-    /// Why it was not opened the last time.
+    /// The error of the last attempt.
     fault: Option<SocketFault>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Phase {
-    Ordered(OpId),
+    Opening(OpId),
     Waiting { until: Mono },
     Open,
 }
 
 impl Listeners {
-    /// Listens there and nowhere else; returns what to close.
-    pub(crate) fn want(&mut self, now: Mono, wanted: &BTreeSet<ListenKey>) -> Vec<Effect> {
+    /// Replaces the set of wanted sockets. Returns the effects that close the others.
+    pub(crate) fn set_wanted(&mut self, now: Mono, wanted: &BTreeSet<ListenKey>) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.by_key.retain(|key, _| {
             let stays = wanted.contains(key);
@@ -121,17 +119,17 @@ impl Listeners {
         effects
     }
 
-    /// An order came back.
-    pub(crate) fn heard(
+    /// Records the result of a `Listen` operation.
+    pub(crate) fn on_result(
         &mut self,
         now: Mono,
         op: OpId,
         result: Result<(), SocketFault>,
         retry: Duration,
     ) {
-        // The order of a socket that is not wanted any more is answered too.
+        // Results also arrive for sockets that were removed in the meantime.
         let mut all = self.by_key.values_mut();
-        let Some(listener) = all.find(|own| own.phase == Phase::Ordered(op)) else { return };
+        let Some(listener) = all.find(|own| own.phase == Phase::Opening(op)) else { return };
         listener.fault = result.err();
         listener.phase = match listener.fault {
             None => Phase::Open,
@@ -139,37 +137,37 @@ impl Listeners {
         };
     }
 
-    /// Orders what is due.
-    pub(crate) fn order_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
+    /// Starts a `Listen` operation for each socket that is due.
+    pub(crate) fn open_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
         let mut effects = Vec::new();
         for (key, listener) in &mut self.by_key {
             if matches!(listener.phase, Phase::Waiting { until } if until <= now) {
                 let op = ops.next_id();
-                listener.phase = Phase::Ordered(op);
+                listener.phase = Phase::Opening(op);
                 effects.push(Effect::Listen { op, key: *key });
             }
         }
         effects
     }
 
-    /// When something is due next.
+    /// Returns the time of the next retry.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let due = |listener: &Listener| match listener.phase {
             Phase::Waiting { until } => Some(until),
-            Phase::Ordered(_) | Phase::Open => None,
+            Phase::Opening(_) | Phase::Open => None,
         };
         self.by_key.values().filter_map(due).min()
     }
 
-    /// What to show, if it is not what was shown last: sockets that could not be opened.
-    pub(crate) fn news(&mut self) -> Option<Effect> {
+    /// Returns a report of the bind errors if they changed since the last report.
+    pub(crate) fn report_changes(&mut self) -> Option<Effect> {
         let closed = self.by_key.iter();
         let closed: BTreeMap<_, _> =
             closed.filter_map(|(key, one)| Some((*key, one.fault.clone()?))).collect();
-        if self.shown.as_ref() == Some(&closed) {
+        if self.reported.as_ref() == Some(&closed) {
             return None;
         }
-        self.shown = Some(closed.clone());
+        self.reported = Some(closed.clone());
         Some(Effect::ShowClosed(closed))
     }
 }
@@ -184,34 +182,40 @@ mod tests {
         ListenKey { kind: ListenKind::Http, address: SocketAddr::from(([0, 0, 0, 0], port)) }
     }
 
-    fn ordered(effects: &[Effect]) -> OpId {
+    fn listen_op(effects: &[Effect]) -> OpId {
         match effects {
             [Effect::Listen { op, .. }] => *op,
-            other => panic!("not one order: {other:?}"),
+            other => panic!("expected one Listen effect: {other:?}"),
         }
     }
 
     #[test]
     fn a_taken_address_is_shown_once_tried_again_and_forgotten_when_it_opens() {
         let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
-        assert!(listeners.want(Mono(0), &[key(80)].into()).is_empty());
-        assert!(matches!(listeners.news(), Some(Effect::ShowClosed(all)) if all.is_empty()));
-        let op = ordered(&listeners.order_due(Mono(0), &mut ops));
+        assert!(listeners.set_wanted(Mono(0), &[key(80)].into()).is_empty());
+        assert!(
+            matches!(listeners.report_changes(), Some(Effect::ShowClosed(all)) if all.is_empty())
+        );
+        let op = listen_op(&listeners.open_due(Mono(0), &mut ops));
         let fault = SocketFault { is_taken: true, why: "in use".to_owned() };
-        listeners.heard(Mono(0), op, Err(fault.clone()), RETRY);
-        let Some(Effect::ShowClosed(shown)) = listeners.news() else { panic!("nothing shown") };
-        assert_eq!(shown, [(key(80), fault.clone())].into());
-        assert!(listeners.order_due(Mono(0), &mut ops).is_empty(), "not before the wait is over");
+        listeners.on_result(Mono(0), op, Err(fault.clone()), RETRY);
+        let Some(Effect::ShowClosed(reported)) = listeners.report_changes() else {
+            panic!("nothing shown")
+        };
+        assert_eq!(reported, [(key(80), fault.clone())].into());
+        assert!(listeners.open_due(Mono(0), &mut ops).is_empty(), "not before the wait is over");
         let later = Mono(0).plus(RETRY);
-        let op = ordered(&listeners.order_due(later, &mut ops));
-        assert!(listeners.news().is_none(), "nothing new while it is tried");
-        listeners.heard(later, op, Err(fault), RETRY);
-        assert!(listeners.news().is_none(), "the same again");
+        let op = listen_op(&listeners.open_due(later, &mut ops));
+        assert!(listeners.report_changes().is_none(), "nothing new while it is tried");
+        listeners.on_result(later, op, Err(fault), RETRY);
+        assert!(listeners.report_changes().is_none(), "the same again");
         let latest = later.plus(RETRY);
-        let op = ordered(&listeners.order_due(latest, &mut ops));
-        listeners.heard(latest, op, Ok(()), RETRY);
-        assert!(matches!(listeners.news(), Some(Effect::ShowClosed(all)) if all.is_empty()));
-        assert!(listeners.news().is_none());
+        let op = listen_op(&listeners.open_due(latest, &mut ops));
+        listeners.on_result(latest, op, Ok(()), RETRY);
+        assert!(
+            matches!(listeners.report_changes(), Some(Effect::ShowClosed(all)) if all.is_empty())
+        );
+        assert!(listeners.report_changes().is_none());
     }
 
     #[test]
@@ -219,17 +223,19 @@ mod tests {
         let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
         let (ipv4, ipv6) = (key(80), ListenKey { address: "[::]:80".parse().unwrap(), ..key(80) });
         let wanted = [ipv4, ipv6].into();
-        assert!(listeners.want(Mono(0), &wanted).is_empty());
+        assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
         let fault = SocketFault { is_taken: true, why: "in use".to_owned() };
-        for order in listeners.order_due(Mono(0), &mut ops) {
-            let Effect::Listen { op, key } = order else { panic!("{order:?}") };
+        for effect in listeners.open_due(Mono(0), &mut ops) {
+            let Effect::Listen { op, key } = effect else { panic!("{effect:?}") };
             let result = if key == ipv6 { Err(fault.clone()) } else { Ok(()) };
-            listeners.heard(Mono(0), op, result, RETRY);
+            listeners.on_result(Mono(0), op, result, RETRY);
         }
-        let Some(Effect::ShowClosed(shown)) = listeners.news() else { panic!("nothing shown") };
-        assert_eq!(shown, [(ipv6, fault)].into());
-        assert!(listeners.want(Mono(0).plus(RETRY), &wanted).is_empty(), "nothing is closed");
-        let again = listeners.order_due(Mono(0).plus(RETRY), &mut ops);
+        let Some(Effect::ShowClosed(reported)) = listeners.report_changes() else {
+            panic!("nothing shown")
+        };
+        assert_eq!(reported, [(ipv6, fault)].into());
+        assert!(listeners.set_wanted(Mono(0).plus(RETRY), &wanted).is_empty(), "nothing is closed");
+        let again = listeners.open_due(Mono(0).plus(RETRY), &mut ops);
         assert!(matches!(again[..], [Effect::Listen { key, .. }] if key == ipv6), "{again:?}");
     }
 }

@@ -1,5 +1,4 @@
-//! Frames of WebSocket by their headers (RFC 6455, 5.2), so that one of ours can be put between
-//! two of them.
+//! Tracks WebSocket frame boundaries (RFC 6455, 5.2), so that the proxy can insert a close frame.
 
 const MASKED: u8 = 0x80;
 /// First byte of a close frame.
@@ -9,18 +8,18 @@ const TO_CLIENT: &[u8] = &[CLOSE, 2, 0x03, 0xe9];
 /// As [`TO_CLIENT`], with the mask that a server expects; a mask of zeros changes nothing.
 const TO_SERVER: &[u8] = &[CLOSE, MASKED | 2, 0, 0, 0, 0, 0x03, 0xe9];
 
-/// Walks along one direction of a connection after its upgrade.
+/// Scans one direction of an upgraded connection.
 #[derive(Debug, Default)]
-pub struct Messages {
+pub struct WebSocketScanner {
     head: Vec<u8>,
     /// Bytes of the payload that are still to come.
     left: u64,
     is_closed: bool,
 }
 
-impl Messages {
-    /// Bytes passed.
-    pub fn follow(&mut self, mut bytes: &[u8]) {
+impl WebSocketScanner {
+    /// Advances over forwarded bytes.
+    pub fn feed(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.left > 0 {
                 let here = usize::try_from(self.left).unwrap_or(usize::MAX).min(bytes.len());
@@ -38,18 +37,18 @@ impl Messages {
         }
     }
 
-    /// Whether a close frame may follow: between two frames, and once.
+    /// Returns true at a frame boundary, unless a close frame has already passed.
     pub fn may_close(&self) -> bool {
-        self.is_between() && !self.is_closed
+        self.is_at_boundary() && !self.is_closed
     }
 
-    /// Whether the next byte begins a frame.
-    pub fn is_between(&self) -> bool {
+    /// Returns true if the next byte starts a frame.
+    pub fn is_at_boundary(&self) -> bool {
         self.left == 0 && self.head.is_empty()
     }
 }
 
-/// The frame that says that this end goes away; a client's side is masked.
+/// Returns a close frame with status 1001 (going away). Frames to the server are masked.
 pub fn going_away(to_client: bool) -> &'static [u8] {
     if to_client { TO_CLIENT } else { TO_SERVER }
 }
@@ -98,9 +97,9 @@ mod tests {
     #[test]
     fn our_own_frames_are_whole() {
         for to_client in [true, false] {
-            let mut messages = Messages::default();
-            messages.follow(going_away(to_client));
-            assert!(messages.is_between());
+            let mut messages = WebSocketScanner::default();
+            messages.feed(going_away(to_client));
+            assert!(messages.is_at_boundary());
         }
     }
 
@@ -113,25 +112,26 @@ mod tests {
             ),
             piece in 1_usize..300,
         ) {
-            let mut messages = Messages::default();
+            let mut messages = WebSocketScanner::default();
             for (length, is_masked) in frames {
                 let bytes = frame(length, is_masked);
-                let (last, most) = bytes.split_last().expect("a frame");
-                for part in most.chunks(piece) {
-                    messages.follow(part);
-                    prop_assert!(!messages.is_between());
+                let (last, max) = bytes.split_last().expect("a frame");
+                for part in max.chunks(piece) {
+                    messages.feed(part);
+                    prop_assert!(!messages.is_at_boundary());
                 }
-                messages.follow(&[*last]);
-                prop_assert!(messages.is_between());
+                messages.feed(&[*last]);
+                prop_assert!(messages.is_at_boundary());
             }
         }
 
         #[test]
-        fn no_bytes_are_too_much_for_it(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let (mut whole, mut single) = (Messages::default(), Messages::default());
-            whole.follow(&bytes);
-            bytes.iter().for_each(|byte| single.follow(&[*byte]));
-            prop_assert_eq!(whole.is_between(), single.is_between());
+        fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            let mut whole = WebSocketScanner::default();
+            let mut single = WebSocketScanner::default();
+            whole.feed(&bytes);
+            bytes.iter().for_each(|byte| single.feed(&[*byte]));
+            prop_assert_eq!(whole.is_at_boundary(), single.is_at_boundary());
         }
     }
 }

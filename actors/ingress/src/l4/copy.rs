@@ -1,4 +1,4 @@
-//! Bytes both ways between two connections, each direction ending by itself.
+//! Bidirectional copy between two TCP streams, with half-close.
 
 use super::counters::{Counters, add};
 use socket2::SockRef;
@@ -10,42 +10,41 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 const BUFFER: usize = 64 << 10;
-/// Reads of one connection before others get their turn.
-const TURN: u32 = 8;
+/// Reads after which a connection yields to the others.
+const YIELD_AFTER: u32 = 8;
 
 thread_local! {
-    // One for all: idle connections need none.
+    // One buffer per thread, so that idle connections hold none.
     static BYTES: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER]);
 }
 
-/// Copies until both sides have ended.
+/// Copies until both directions reach EOF.
 ///
 /// # Errors
-/// When a side breaks, or both are silent for `idle` (at most a quarter longer), if there is such a
-/// limit.
-pub(super) async fn both(
+/// Fails on a socket error, or if both directions are idle for `idle` (detected up to 25 % late).
+pub(super) async fn bidirectional(
     client: &TcpStream,
     upstream: &TcpStream,
     counters: &Counters,
     idle: Option<Duration>,
 ) -> io::Result<()> {
-    let moves = Cell::new(0);
-    let up = one_way(client, upstream, &counters.received, &moves);
-    let down = one_way(upstream, client, &counters.sent, &moves);
+    let activity = Cell::new(0);
+    let up = one_way(client, upstream, &counters.received, &activity);
+    let down = one_way(upstream, client, &counters.sent, &activity);
     tokio::select! {
         ended = async { tokio::try_join!(up, down) } => ended.map(|_| ()),
-        () = silence(&moves, idle) => Err(ErrorKind::TimedOut.into()),
+        () = wait_idle(&activity, idle) => Err(ErrorKind::TimedOut.into()),
     }
 }
 
-/// Returns when the number has not changed for that long; never without a limit.
-pub(super) async fn silence(moves: &Cell<u64>, idle: Option<Duration>) {
+/// Completes when the counter has not changed for `idle`, or never without a timeout.
+pub(super) async fn wait_idle(activity: &Cell<u64>, idle: Option<Duration>) {
     let Some(idle) = idle else { return std::future::pending().await };
-    let (mut seen, mut quiet) = (moves.get(), 0);
+    let (mut seen, mut quiet) = (activity.get(), 0);
     while quiet < 4 {
         tokio::time::sleep(idle / 4).await;
-        quiet = if moves.get() == seen { quiet + 1 } else { 0 };
-        seen = moves.get();
+        quiet = if activity.get() == seen { quiet + 1 } else { 0 };
+        seen = activity.get();
     }
 }
 
@@ -53,7 +52,7 @@ async fn one_way(
     from: &TcpStream,
     to: &TcpStream,
     counter: &AtomicU64,
-    moves: &Cell<u64>,
+    activity: &Cell<u64>,
 ) -> io::Result<()> {
     let (mut rest, mut turn) = (Vec::new(), 0);
     loop {
@@ -65,7 +64,7 @@ async fn one_way(
             Err(error) => return Err(error),
         };
         add(counter, read);
-        moves.set(moves.get() + 1);
+        activity.set(activity.get() + 1);
         let mut at = 0;
         while at < rest.len() {
             to.writable().await?;
@@ -74,11 +73,12 @@ async fn one_way(
                 Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
                 Err(error) => return Err(error),
             }
-            moves.set(moves.get() + 1);
+            activity.set(activity.get() + 1);
         }
+        // Free the memory, which `clear` would keep.
         rest = Vec::new();
         turn += 1;
-        if turn % TURN == 0 {
+        if turn % YIELD_AFTER == 0 {
             tokio::task::yield_now().await;
         }
     }
@@ -88,7 +88,7 @@ async fn one_way(
     }
 }
 
-/// Reads once and writes what fits at once; what does not goes to `rest`.
+/// Reads once and writes without blocking. Unwritten bytes are copied to `rest`.
 fn step(from: &TcpStream, to: &TcpStream, rest: &mut Vec<u8>) -> io::Result<usize> {
     BYTES.with_borrow_mut(|bytes| {
         let read = from.try_read(bytes)?;

@@ -1,10 +1,10 @@
-//! Damaged requests: those of the list with bytes changed, lines doubled and parts exchanged, so
-//! many at once that the proxy's connections to the server are shared. What the proxy and the
-//! server read must be what the letter of the RFC reads. `JACO_TEST_SEED` gives other damage.
+//! Fuzzes the proxy with mutated test vectors, concurrently so that upstream connections are
+//! shared. Proxy and server must agree with the strict reference parser. `JACO_TEST_SEED` selects
+//! other mutations.
 
-use crate::differential::{Row, reflects, request, talk};
-use crate::messages::{Kind, Message, Messages};
-use crate::servers::Which;
+use crate::differential::{Fixture, exchange, reflects, request};
+use crate::reference_parser::{Kind, Message, Messages};
+use crate::servers::ServerKind;
 use crate::vectors;
 use jaco_kit_core::mix::draw;
 use jaco_model::Millis;
@@ -12,20 +12,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Damaged requests for each server, unless time runs out before.
+/// Mutated requests per server, unless time runs out first.
 const CASES: u64 = 1500;
-/// For each server.
+/// Time limit per server.
 const LONGEST: Duration = Duration::from_secs(8);
 const AT_ONCE: usize = 24;
-/// What is put in place of bytes.
+/// Replacement bytes for mutations.
 const BYTES: &[u8] = b"\r\n\0\t :;,+-0139afxAH/%\x0b\x0c\x1b\x7f\x80\xff";
 
 fn pick(state: &mut u64, below: usize) -> usize {
     usize::try_from(draw(state) % below.max(1) as u64).unwrap_or(0)
 }
 
-/// One of the list's requests with some damage done to it.
-fn damaged(state: &mut u64, mark: &str) -> Vec<u8> {
+/// Returns a randomly mutated test vector.
+fn mutated(state: &mut u64, mark: &str) -> Vec<u8> {
     let all = vectors::all();
     let one = |state: &mut u64| all[pick(state, all.len())].bytes.replace("{m}", mark).into_bytes();
     let mut bytes = one(state);
@@ -63,65 +63,65 @@ fn damaged(state: &mut u64, mark: &str) -> Vec<u8> {
     bytes
 }
 
-/// The line around a place, with its end.
+/// Returns the range of the line that contains `at`, including its terminator.
 fn line_at(bytes: &[u8], at: usize) -> (usize, usize) {
     let from = bytes[..at].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     let to = bytes[at..].iter().position(|byte| *byte == b'\n');
     (from, to.map_or(bytes.len(), |end| at + end + 1))
 }
 
-/// Checks the answers to one client against what its bytes say.
-fn check(which: Which, bytes: &[u8], answers: &Messages) -> Result<(), String> {
+/// Checks a client's responses against the reference parse of its bytes.
+fn check(server_kind: ServerKind, bytes: &[u8], responses: &Messages) -> Result<(), String> {
     let asked = Messages::read(bytes, Kind::Request);
     let whole = asked.all.iter().filter(|request| request.is_whole).count();
     let shown = |why: &str| {
         let got: Vec<String> =
-            answers.all.iter().map(|it| format!("{}\n{}", it.line, it.text())).collect();
+            responses.all.iter().map(|it| format!("{}\n{}", it.line, it.text())).collect();
         format!("{why}: {:?}\n{got:#?}", String::from_utf8_lossy(bytes))
     };
-    if let Some(fault) = answers.fault {
+    if let Some(fault) = responses.fault {
         return Err(shown(fault));
     }
-    let finals: Vec<&Message> = answers.finals().collect();
-    for (at, answer) in finals.iter().enumerate() {
-        if answer.field("server") == Some("jaco") {
+    let finals: Vec<&Message> = responses.finals().collect();
+    for (at, response) in finals.iter().enumerate() {
+        if response.field("server") == Some("jaco") {
             continue;
         }
-        if answer.status() == 400 && answer.field("x-request-id").is_none() {
+        if response.status() == 400 && response.field("x-request-id").is_none() {
             return Err(shown("refused by the parser, without a word"));
         }
         let Some(request) = asked.all.get(at).filter(|_| at < whole) else {
             return Err(shown("answered what is no request"));
         };
-        if answer.status() == 200 && request.target().starts_with('/') {
-            reflects(which, answer, request.target(), request.body.len())
+        if response.status() == 200 && request.target().starts_with('/') {
+            reflects(server_kind, response, request.target(), request.body.len())
                 .map_err(|why| shown(&why))?;
         }
     }
-    // Each request has one answer, up to the one that ends the connection.
+    // Each request has one response, up to the request that ends the connection.
     if finals.len() > asked.all.len() + 1 {
         return Err(shown("more answers than requests"));
     }
     Ok(())
 }
 
-async fn one(row: Arc<Row>, at: u64, seed: u64) -> Result<(), String> {
+async fn one(row: Arc<Fixture>, at: u64, seed: u64) -> Result<(), String> {
     let mark = format!("f{at}f");
     let mut state = seed.wrapping_add(at.wrapping_mul(0x1_0000_0001));
     let mut bytes = request(&mark, "").into_bytes();
-    bytes.extend(damaged(&mut state, &mark));
+    bytes.extend(mutated(&mut state, &mark));
     bytes.extend(request(&format!("{mark}-last"), "Connection: close\r\n").into_bytes());
-    let answers = talk(row.proxy.http, &bytes, usize::MAX).await;
-    check(row.which, &bytes, &answers).map_err(|why| format!("case {at}: {why}"))
+    let responses = exchange(row.proxy.http, &bytes, usize::MAX).await;
+    check(row.server_kind, &bytes, &responses).map_err(|why| format!("case {at}: {why}"))
 }
 
-async fn run(which: Which) {
+async fn run(server_kind: ServerKind) {
     let given = std::env::var("JACO_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed: u64 = given.unwrap_or(1);
-    let row = Row::start(
-        which,
+    let row = Fixture::start(
+        server_kind,
         |config| {
-            // Much of what is damaged lacks its end.
+            // Many mutated requests are incomplete, so keep the timeouts short.
             config.header_timeout = Duration::from_millis(400);
             config.idle_timeout = Duration::from_millis(400);
         },
@@ -145,33 +145,33 @@ async fn run(which: Which) {
         wrong.extend(ended.unwrap().err());
     }
     wrong.truncate(5);
-    assert!(wrong.is_empty(), "{which:?}, JACO_TEST_SEED={seed}: {}", wrong.join("\n"));
-    eprintln!("{which:?}: {begun} damaged requests, JACO_TEST_SEED={seed}");
+    assert!(wrong.is_empty(), "{server_kind:?}, JACO_TEST_SEED={seed}: {}", wrong.join("\n"));
+    eprintln!("{server_kind:?}: {begun} damaged requests, JACO_TEST_SEED={seed}");
     let Ok(row) = Arc::try_unwrap(row) else { panic!("nobody else holds it") };
     row.finish(true).await;
 }
 
 #[tokio::test]
-async fn before_hyper() {
-    run(Which::Hyper).await;
+async fn in_front_of_hyper() {
+    run(ServerKind::Hyper).await;
 }
 
 #[tokio::test]
-async fn before_nginx() {
-    run(Which::Nginx).await;
+async fn in_front_of_nginx() {
+    run(ServerKind::Nginx).await;
 }
 
 #[tokio::test]
-async fn before_lighttpd() {
-    run(Which::Lighttpd).await;
+async fn in_front_of_lighttpd() {
+    run(ServerKind::Lighttpd).await;
 }
 
 #[tokio::test]
-async fn before_python() {
-    run(Which::Python).await;
+async fn in_front_of_python() {
+    run(ServerKind::Python).await;
 }
 
 #[tokio::test]
-async fn before_the_probe() {
-    run(Which::Probe).await;
+async fn in_front_of_the_probe() {
+    run(ServerKind::Probe).await;
 }

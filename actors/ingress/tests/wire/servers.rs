@@ -1,8 +1,9 @@
-//! Real servers behind the proxy, each with its own reading of HTTP: hyper, nginx, lighttpd,
-//! Python's, and our probe. All answer with the first line of the request; those but the probe also
-//! with the length of its body, the two that are proxies themselves by asking hyper.
+//! Real upstream servers with different HTTP parsers: hyper, nginx, lighttpd, Python and our probe.
+//!
+//! All respond with the request line, and all but the probe with the body length. nginx and
+//! lighttpd do so by proxying to hyper.
 
-use crate::tap::Place;
+use crate::tap::ServerAddress;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -18,10 +19,10 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, UnixStream};
 
-/// A program that ends with its guard.
+/// A running server, stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
-    pub(crate) place: Place,
+    pub(crate) place: ServerAddress,
     child: Option<Child>,
     _directory: Option<tempfile::TempDir>,
 }
@@ -36,7 +37,7 @@ impl Drop for Server {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Which {
+pub(crate) enum ServerKind {
     Hyper,
     Nginx,
     Lighttpd,
@@ -44,26 +45,26 @@ pub(crate) enum Which {
     Probe,
 }
 
-impl Which {
+impl ServerKind {
     pub(crate) async fn start(self) -> Server {
         match self {
-            Which::Hyper => {
-                Server { place: Place::Tcp(echo().await), child: None, _directory: None }
+            ServerKind::Hyper => {
+                Server { place: ServerAddress::Tcp(echo().await), child: None, _directory: None }
             }
-            Which::Nginx => nginx().await,
-            Which::Lighttpd => lighttpd().await,
-            Which::Python => python().await,
-            Which::Probe => probe().await,
+            ServerKind::Nginx => nginx().await,
+            ServerKind::Lighttpd => lighttpd().await,
+            ServerKind::Python => python().await,
+            ServerKind::Probe => probe().await,
         }
     }
 
-    /// Whether it says how long the body was.
-    pub(crate) fn tells_length(self) -> bool {
-        self != Which::Probe
+    /// Returns true if the server reports the body length.
+    pub(crate) fn reports_length(self) -> bool {
+        self != ServerKind::Probe
     }
 }
 
-/// hyper, with the first line and the length of the body.
+/// Starts a hyper server that responds with the request line and body length.
 pub(crate) async fn echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
@@ -145,13 +146,13 @@ async fn python() -> Server {
     start(command, directory).await
 }
 
-/// Starts what will listen at `socket` in its directory.
+/// Starts a program that listens on `socket` in its directory.
 async fn start(mut command: Command, directory: tempfile::TempDir) -> Server {
     let socket = directory.path().join("socket");
     let log = std::fs::File::create(directory.path().join("output")).unwrap();
     command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
     let child = Some(command.spawn().unwrap());
-    let place = Place::Unix(socket.clone());
+    let place = ServerAddress::Unix(socket.clone());
     let server = Server { place, child, _directory: Some(directory) };
     for _ in 0..400 {
         if UnixStream::connect(&socket).await.is_ok() {
@@ -173,8 +174,8 @@ async fn probe() -> Server {
     let line = lines.next_line().await.unwrap().expect("the probe says where it listens");
     let word = line.split("http=").nth(1).and_then(|rest| rest.split(' ').next());
     let port: u16 = word.and_then(|word| word.parse().ok()).expect("a port");
-    // It goes on to print, so somebody has to read.
+    // Keep draining stdout, so that the probe can go on printing.
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-    let place = Place::Tcp(SocketAddr::from(([127, 0, 0, 1], port)));
+    let place = ServerAddress::Tcp(SocketAddr::from(([127, 0, 0, 1], port)));
     Server { place, child: Some(child), _directory: None }
 }

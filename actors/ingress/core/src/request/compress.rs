@@ -1,42 +1,42 @@
-//! Which answers are compressed (RFC 9110, 8.4, 8.8 and 12.5.3).
+//! Rules for compressing responses (RFC 9110, 8.4, 8.8 and 12.5.3).
 
-/// Fewer bytes are not worth it.
-const LEAST: u64 = 1024;
+/// Smaller bodies are not worth compressing.
+const MIN_LENGTH: u64 = 1024;
 
-/// What is known of an answer before its body. Headers that are missing are empty.
+/// The parts of a response head that decide on compression. Absent headers are empty.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Answer<'a> {
-    /// Its status.
+pub struct ResponseInfo<'a> {
     pub status: u16,
     /// `Content-Type`.
-    pub kind: &'a str,
+    pub content_type: &'a str,
     /// `Content-Encoding`.
     pub encoding: &'a str,
     /// `Cache-Control`.
     pub cache_control: &'a str,
-    /// Whether it is a part of the whole.
+    /// True if the response has a `Content-Range`.
     pub is_range: bool,
-    /// Bytes of its body, if that is known.
+    /// Body length in bytes, if known.
     pub length: Option<u64>,
 }
 
-/// Whether an answer may be compressed, for clients that take it so.
-pub fn is_worth_it(answer: &Answer<'_>) -> bool {
-    let has_body = answer.status >= 200 && ![204, 205, 206, 304].contains(&answer.status);
-    let is_plain = answer.encoding.is_empty() || answer.encoding.eq_ignore_ascii_case("identity");
-    let mut directives = answer.cache_control.split(',').map(str::trim);
+/// Returns true if the response should be compressed for clients that accept gzip.
+pub fn should_compress(info: &ResponseInfo<'_>) -> bool {
+    let has_body = info.status >= 200 && ![204, 205, 206, 304].contains(&info.status);
+    let is_plain = info.encoding.is_empty() || info.encoding.eq_ignore_ascii_case("identity");
+    let mut directives = info.cache_control.split(',').map(str::trim);
     has_body
         && is_plain
-        && !answer.is_range
-        && answer.length.is_none_or(|length| length >= LEAST)
+        && !info.is_range
+        && info.length.is_none_or(|length| length >= MIN_LENGTH)
         && !directives.any(|directive| directive.eq_ignore_ascii_case("no-transform"))
-        && is_text(answer.kind)
+        && is_text(info.content_type)
 }
 
-/// Whether a media type is text of a piece: no stream, where each part is wanted at once.
-fn is_text(kind: &str) -> bool {
-    let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    match kind.as_str() {
+/// Returns true for textual media types, except streams whose messages must not be delayed.
+fn is_text(content_type: &str) -> bool {
+    let content_type =
+        content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    match content_type.as_str() {
         "text/event-stream" => false,
         "application/json"
         | "application/javascript"
@@ -45,19 +45,23 @@ fn is_text(kind: &str) -> bool {
         | "application/xml"
         | "application/toml"
         | "application/yaml" => true,
-        _ if kind.starts_with("application/grpc") => false,
-        _ => kind.starts_with("text/") || kind.ends_with("+json") || kind.ends_with("+xml"),
+        _ if content_type.starts_with("application/grpc") => false,
+        _ => {
+            content_type.starts_with("text/")
+                || content_type.ends_with("+json")
+                || content_type.ends_with("+xml")
+        }
     }
 }
 
-/// Whether a client takes gzip, by the values of its `Accept-Encoding`.
-pub fn takes_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
+/// Returns true if the `Accept-Encoding` values allow gzip.
+pub fn accepts_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     let (mut named, mut any) = (None, None);
     for coding in values.into_iter().flat_map(|value| value.split(',')) {
         let mut parts = coding.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default();
         let weight = parts.find_map(|part| part.strip_prefix("q=").or(part.strip_prefix("Q=")));
-        // A weight is 0 when none of its digits is another one.
+        // A weight is positive if it has a non-zero digit.
         let is_wanted =
             weight.is_none_or(|weight| weight.bytes().any(|c| (b'1'..=b'9').contains(&c)));
         if name.eq_ignore_ascii_case("gzip") || name.eq_ignore_ascii_case("x-gzip") {
@@ -69,15 +73,15 @@ pub fn takes_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     named.or(any).unwrap_or(false)
 }
 
-/// Whether `Vary` names `Accept-Encoding` already.
+/// Returns true if the `Vary` values already cover `Accept-Encoding`.
 pub fn varies<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
     let mut names = values.into_iter().flat_map(|value| value.split(',')).map(str::trim);
     names.any(|name| name == "*" || name.eq_ignore_ascii_case("accept-encoding"))
 }
 
-/// The tag of a compressed answer: the same content, not the same bytes. `None` when it says so
-/// already.
-pub fn weakened(tag: &str) -> Option<String> {
+/// Returns the weak form of an ETag, because compression changes the bytes but not the content.
+/// Returns `None` if the ETag is already weak.
+pub fn weak_etag(tag: &str) -> Option<String> {
     (!tag.starts_with("W/")).then(|| format!("W/{tag}"))
 }
 
@@ -86,31 +90,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_a_piece_is_compressed_and_nothing_else() {
-        let page = Answer { status: 200, kind: "text/html; charset=utf-8", ..Answer::default() };
-        let long = |kind| Answer { kind, length: Some(LEAST), ..page };
-        for answer in [page, long("application/json"), long("image/svg+xml"), long("Text/CSS")] {
-            assert!(is_worth_it(&answer), "{answer:?}");
+    fn only_non_streaming_text_is_compressed() {
+        let page = ResponseInfo {
+            status: 200,
+            content_type: "text/html; charset=utf-8",
+            ..ResponseInfo::default()
+        };
+        let long = |content_type| ResponseInfo { content_type, length: Some(MIN_LENGTH), ..page };
+        for info in [page, long("application/json"), long("image/svg+xml"), long("Text/CSS")] {
+            assert!(should_compress(&info), "{info:?}");
         }
-        for answer in [
-            Answer { length: Some(LEAST - 1), ..page },
-            Answer { status: 304, ..page },
-            Answer { status: 206, ..page },
-            Answer { is_range: true, ..page },
-            Answer { encoding: "br", ..page },
-            Answer { cache_control: "max-age=1, No-Transform", ..page },
-            Answer { kind: "text/event-stream", ..page },
-            Answer { kind: "application/grpc+json", ..page },
-            Answer { kind: "application/x-ndjson", ..page },
-            Answer { kind: "image/png", ..page },
-            Answer { kind: "", ..page },
+        for info in [
+            ResponseInfo { length: Some(MIN_LENGTH - 1), ..page },
+            ResponseInfo { status: 304, ..page },
+            ResponseInfo { status: 206, ..page },
+            ResponseInfo { is_range: true, ..page },
+            ResponseInfo { encoding: "br", ..page },
+            ResponseInfo { cache_control: "max-age=1, No-Transform", ..page },
+            ResponseInfo { content_type: "text/event-stream", ..page },
+            ResponseInfo { content_type: "application/grpc+json", ..page },
+            ResponseInfo { content_type: "application/x-ndjson", ..page },
+            ResponseInfo { content_type: "image/png", ..page },
+            ResponseInfo { content_type: "", ..page },
         ] {
-            assert!(!is_worth_it(&answer), "{answer:?}");
+            assert!(!should_compress(&info), "{info:?}");
         }
     }
 
     #[test]
-    fn a_client_says_what_it_takes() {
+    fn accept_encoding_is_parsed() {
         for (value, wanted) in [
             ("gzip", true),
             ("deflate, GZIP;q=0.5", true),
@@ -121,11 +129,11 @@ mod tests {
             ("br", false),
             ("", false),
         ] {
-            assert_eq!(takes_gzip([value]), wanted, "{value}");
+            assert_eq!(accepts_gzip([value]), wanted, "{value}");
         }
-        assert!(takes_gzip(["br", "gzip"]));
+        assert!(accepts_gzip(["br", "gzip"]));
         assert!(varies(["Cookie, Accept-Encoding"]) && varies(["*"]) && !varies(["Cookie"]));
-        assert_eq!(weakened("\"a\"").as_deref(), Some("W/\"a\""));
-        assert_eq!(weakened("W/\"a\""), None);
+        assert_eq!(weak_etag("\"a\"").as_deref(), Some("W/\"a\""));
+        assert_eq!(weak_etag("W/\"a\""), None);
     }
 }

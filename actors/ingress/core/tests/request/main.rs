@@ -1,9 +1,9 @@
-//! What is decided about single requests, against models that are slower and simpler.
+//! Tests of per-request decisions, mostly against simple reference models.
 
-mod choose;
 mod guards;
 mod labels;
 mod limits;
+mod load_balancer;
 mod matching;
-mod names;
+mod name_index;
 mod support;

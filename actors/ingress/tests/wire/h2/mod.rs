@@ -1,9 +1,9 @@
-//! HTTP/2 by its frames, over TLS.
+//! Frame-level HTTP/2 tests over TLS.
 
 pub(crate) mod wire;
 
 mod cases;
 mod conformance;
 mod downgrade;
-mod lives;
-mod windows;
+mod flow_control;
+mod lifecycle;

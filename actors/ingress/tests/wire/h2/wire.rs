@@ -1,6 +1,6 @@
-//! A client of HTTP/2 that sends what it is told, right or wrong, and understands only frames.
+//! A raw HTTP/2 client that sends arbitrary bytes and parses only frames.
 
-use crate::support::{PATIENCE, Proxy, certify, table};
+use crate::support::{Proxy, TIMEOUT, certify, table};
 use jaco_model::spec::RouteSpec;
 use rustls::pki_types::{CertificateDer, ServerName};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -103,7 +103,7 @@ pub(crate) async fn connect(
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
-/// Serves a.test from there; returns the certificate.
+/// Routes a.test to `port` and returns the certificate.
 pub(crate) fn serve(proxy: &Proxy, port: u16, adjust: impl FnOnce(&mut RouteSpec)) -> Vec<u8> {
     let mut table = table(&[Ipv4Addr::LOCALHOST], port, adjust);
     let root = certify(&mut table, "a.test");
@@ -111,32 +111,32 @@ pub(crate) fn serve(proxy: &Proxy, port: u16, adjust: impl FnOnce(&mut RouteSpec
     root
 }
 
-/// A connection.
-pub(crate) struct Wire {
+/// A frame-level client connection.
+pub(crate) struct RawClient {
     stream: TlsStream<TcpStream>,
 }
 
-impl Wire {
-    /// A connection on which nothing was said.
-    pub(crate) async fn silent(to: SocketAddr, root: &[u8]) -> Wire {
-        Wire { stream: connect(to, root, "h2").await.unwrap() }
+impl RawClient {
+    /// Connects without sending the preface.
+    pub(crate) async fn silent(to: SocketAddr, root: &[u8]) -> RawClient {
+        RawClient { stream: connect(to, root, "h2").await.unwrap() }
     }
 
-    /// One that has begun, with these settings of ours.
-    pub(crate) async fn begun(to: SocketAddr, root: &[u8], settings: &[u8]) -> Wire {
-        let mut wire = Wire::silent(to, root).await;
+    /// Connects and sends the preface and `settings`.
+    pub(crate) async fn begun(to: SocketAddr, root: &[u8], settings: &[u8]) -> RawClient {
+        let mut wire = RawClient::silent(to, root).await;
         wire.send(PREFACE).await;
         wire.send(&frame(SETTINGS, 0, 0, settings)).await;
         wire
     }
 
-    /// Sends what the other side may refuse by closing.
+    /// Sends bytes. Returns false if the proxy has closed the connection.
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> bool {
         let sending = async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        tokio::time::timeout(PATIENCE, sending).await.is_ok_and(|sent| sent.is_ok())
+        tokio::time::timeout(TIMEOUT, sending).await.is_ok_and(|sent| sent.is_ok())
     }
 
     /// The next frame; `None` at the end.
@@ -150,7 +150,7 @@ impl Wire {
             let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
             Some(Frame { kind: head[3], flags: head[4], stream, payload })
         };
-        tokio::time::timeout(PATIENCE, reading).await.expect("a frame, or the end")
+        tokio::time::timeout(TIMEOUT, reading).await.expect("a frame, or the end")
     }
 
     /// Reads up to a frame for which `is_it` holds.
@@ -164,7 +164,7 @@ impl Wire {
     }
 }
 
-/// The status of an answer, from the tables that hyper's encoder uses for it.
+/// Decodes the response status from the representations that hyper's encoder uses.
 pub(crate) fn status(headers: &Frame) -> Option<u16> {
     assert_eq!(headers.kind, HEADERS);
     let mut block = headers.payload.as_slice();
