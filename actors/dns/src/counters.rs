@@ -1,41 +1,41 @@
-//! What the responder did, for status pages and metrics.
+//! Counters and upstream status of the responder, for status pages and metrics.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How often things happened since the start.
+/// A snapshot of the counters, cumulative since the responder started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Questions answered from the tables.
+    /// Queries answered from the zones.
     pub answered: u64,
-    /// Questions about other names.
+    /// Queries for external names.
     pub forwarded: u64,
-    /// Of those, answered from what was kept.
+    /// Forwarded queries that were answered from the cache.
     pub from_cache: u64,
-    /// Of those, answered `SERVFAIL`.
+    /// Forwarded queries that were answered with `SERVFAIL`.
     pub failed: u64,
-    /// Of those, not asked because too many were in flight.
+    /// Failed queries that were not sent upstream because too many were in flight.
     pub crowded: u64,
-    /// Messages of somebody who is no container of this node, or no questions.
+    /// Messages that were not queries or did not come from a local container.
     pub ignored: u64,
-    /// Questions beyond the rate of a container.
+    /// Queries dropped by the per-container rate limit.
+    //~ rate_limited
     pub excess: u64,
-    /// TCP connections beyond the limit of a container.
+    /// TCP connections closed by the per-container limit.
     pub connections_refused: u64,
 }
 
-/// One upstream.
+/// The status of one upstream resolver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpstreamView {
-    /// Its address.
     pub address: SocketAddr,
-    /// Whether it failed the last time it was asked.
+    /// The last query to this resolver failed.
     pub is_failing: bool,
-    /// Whether questions to it came back here; then it is not asked.
+    /// The resolver forwards queries back to this responder and is therefore not used.
     pub is_loop: bool,
 }
 
-/// The counters that threads share.
+/// The atomic counters behind [`Counts`].
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) answered: AtomicU64,
@@ -44,11 +44,11 @@ pub(crate) struct Counters {
     pub(crate) failed: AtomicU64,
     pub(crate) crowded: AtomicU64,
     pub(crate) ignored: AtomicU64,
+    //~ rate_limited
     pub(crate) excess: AtomicU64,
     pub(crate) connections_refused: AtomicU64,
 }
 
-/// Counts one.
 pub(crate) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }

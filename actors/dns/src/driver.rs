@@ -1,4 +1,4 @@
-//! The responder's thread, and how others talk to it.
+//! The responder's thread, which opens and closes listeners, and its handle.
 
 use crate::counters::{Counters, Counts, UpstreamView};
 use crate::forwarder::Forwarder;
@@ -18,37 +18,36 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, LocalSet};
 
-/// Where the responder listens and whom it asks.
+/// Configuration of the responder.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The port on every gateway: 53.
+    /// The port to listen on at every gateway; normally 53.
     pub port: u16,
-    /// Upstreams; empty to take those of `resolv_conf`.
+    /// Upstream resolvers; empty to use those in `resolv_conf`.
     pub forwarders: Vec<SocketAddr>,
-    /// The host's list of name servers, read again when it changes.
+    /// Path of the host's resolv.conf, which is reloaded when it changes.
     pub resolv_conf: PathBuf,
-    /// The process's clock.
     pub clock: Clock,
 }
 
 impl Config {
-    /// Port 53 and the host's own name servers.
+    /// Returns the defaults: port 53 and the host's resolvers.
     pub fn new(clock: Clock) -> Config {
         let resolv_conf = PathBuf::from("/etc/resolv.conf");
         Config { port: 53, forwarders: Vec::new(), resolv_conf, clock }
     }
 }
 
-/// Why the responder could not start.
+/// An error while starting the responder.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot start the DNS responder")]
 pub struct Error(#[from] io::Error);
 
-/// The responder, before it runs.
+/// Starts the responder; see [`Driver::spawn`].
 #[derive(Debug)]
 pub struct Driver;
 
-/// A running responder. Cloning shares it; when the last clone goes its sockets close.
+/// A handle to the running responder. Dropping the last clone closes the sockets.
 #[derive(Clone)]
 pub struct DriverHandle {
     orders: mpsc::UnboundedSender<Order>,
@@ -60,17 +59,17 @@ pub struct DriverHandle {
 
 type Listening = Arc<Gateways>;
 
-/// The state of the sockets, for other threads.
+/// The status of the listeners, readable from other threads.
 #[derive(Default)]
 struct Gateways {
     open: ArcSwap<BTreeSet<Ipv4Addr>>,
-    /// Those whose port another program has.
+    /// Gateways on which another process uses the port.
     taken: ArcSwap<BTreeSet<Ipv4Addr>>,
 }
 
 type Deliver = Box<dyn Fn(Input) + Send>;
 
-/// An effect for the thread.
+/// An effect that must run on the responder's thread.
 #[derive(Debug)]
 enum Order {
     Listen { op: jaco_kit_core::OpId, bridge: String, gateway: Ipv4Addr },
@@ -81,7 +80,7 @@ impl Driver {
     /// Starts the thread. Inputs go to `deliver`, which must not block.
     ///
     /// # Errors
-    /// When the system gives no thread, event loop or randomness.
+    /// Fails if the thread, the runtime or the RNG seed cannot be created.
     pub fn spawn(
         config: Config,
         deliver: impl Fn(Input) + Send + 'static,
@@ -109,38 +108,38 @@ impl Driver {
 }
 
 impl DriverHandle {
-    /// Carries out one order. New tables are in use at once; a `Listen` is answered by one input.
+    /// Performs an effect. New zones apply immediately; a `Listen` produces exactly one input.
     pub fn run(&self, effect: Effect) {
         let order = match effect {
             Effect::Serve(zones) => return self.zones.store(zones),
             Effect::Listen { op, bridge, gateway } => Order::Listen { op, bridge, gateway },
             Effect::Unlisten { gateway } => Order::Unlisten { gateway },
         };
-        // The thread lives as long as a handle does.
+        // The thread runs as long as any handle exists.
         let _ = self.orders.send(order);
     }
 
-    /// What it did so far.
     pub fn counts(&self) -> Counts {
         self.counters.counts()
     }
 
-    /// What a container would be told about a name now.
+    /// Returns the answer that the container at `source` would currently get for `name`.
+    //~ explain
     pub fn tell(&self, source: Ipv4Addr, name: &str) -> Told {
         tell(&self.zones.load(), source, name)
     }
 
-    /// The gateways on which it answers.
+    /// Returns the gateways with open sockets.
     pub fn listening(&self) -> Arc<BTreeSet<Ipv4Addr>> {
         self.listening.open.load_full()
     }
 
-    /// Whether another program has the port on some gateway.
+    /// Returns true if another process uses the port on any gateway.
     pub fn is_port_taken(&self) -> bool {
         !self.listening.taken.load().is_empty()
     }
 
-    /// The node's own upstreams, as far as they were needed yet.
+    /// Returns the status of the node's upstream resolvers; empty until they are first needed.
     pub fn upstreams(&self) -> Arc<Vec<UpstreamView>> {
         self.upstreams.load_full()
     }
@@ -155,12 +154,13 @@ impl fmt::Debug for DriverHandle {
 /// Sockets of one gateway; they close when dropped.
 struct Open {
     bridge: String,
-    /// The interface they are bound to.
+    /// Index of the interface that the sockets are bound to.
     index: u32,
     address: SocketAddr,
     tasks: JoinSet<()>,
 }
 
+/// The state of the responder's thread.
 struct Hands {
     shared: Rc<Shared>,
     port: u16,
@@ -196,6 +196,7 @@ impl Hands {
                 self.test();
                 return Ok(());
             }
+            // The bridge was removed or recreated, so the old sockets receive nothing.
             self.close(gateway).await;
         }
         let index = index?;
@@ -205,7 +206,7 @@ impl Hands {
         tasks.spawn_local(udp::serve(self.shared.clone(), sockets.udp));
         tasks.spawn_local(tcp::serve(self.shared.clone(), sockets.tcp));
         let bridge = bridge.to_owned();
-        tracing::debug!(%gateway, bridge, "answers names on a bridge");
+        tracing::debug!(%gateway, bridge, "dns responder listens on a bridge");
         self.open.insert(gateway, Open { bridge, index, address, tasks });
         self.shared.forwarder.listens(address, true);
         self.show();
@@ -213,13 +214,13 @@ impl Hands {
         Ok(())
     }
 
-    /// Tests upstreams that were not tested yet.
+    /// Starts loop detection, unless the current upstream resolvers were already probed.
     fn test(&self) {
         let shared = self.shared.clone();
         tokio::task::spawn_local(async move { shared.forwarder.test(&shared).await });
     }
 
-    /// Returns when the sockets are closed, so that others can be opened in their place.
+    /// Closes a gateway's sockets and waits for that, so that the address can be bound again.
     async fn close(&mut self, gateway: Ipv4Addr) {
         if let Some(mut open) = self.open.remove(&gateway) {
             open.tasks.shutdown().await;
@@ -235,7 +236,7 @@ impl Hands {
         self.listening.taken.store(Arc::new(taken));
     }
 
-    /// Shows to others where it answers.
+    /// Publishes the set of open gateways to the handles.
     fn show(&self) {
         self.listening.open.store(Arc::new(self.open.keys().copied().collect()));
     }

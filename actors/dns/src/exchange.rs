@@ -1,4 +1,4 @@
-//! One question to one upstream.
+//! Sends one query to one upstream resolver, over UDP with fallback to TCP.
 
 use jaco_dns_core::{Query, Reply, Transport, Unfit};
 use std::io;
@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// Larger than any answer that was asked for.
+/// Size of the receive buffer; larger than the advertised EDNS size.
 const PACKET_MAX: usize = 4_096;
 
-/// Asks by UDP, and by TCP when the answer was cut or its letters were changed.
+/// Queries over UDP, and retries over TCP if the reply is truncated or has different letter case.
 ///
 /// # Errors
-/// When nothing that fits came within `wait`.
+/// Fails if no valid reply arrives within `wait`.
 pub(crate) async fn ask(upstream: SocketAddr, query: &Query, wait: Duration) -> io::Result<Reply> {
     let asked = async {
         match by_udp(upstream, query).await? {
@@ -23,7 +23,8 @@ pub(crate) async fn ask(upstream: SocketAddr, query: &Query, wait: Duration) -> 
             Err(Unfit::Truncated) => by_tcp(upstream, query).await,
             Err(Unfit::Case) => match by_tcp(upstream, query).await {
                 Ok(reply) => Ok(reply),
-                // Some boxes change letters and know no TCP. Port and id must still be guessed.
+                // Some devices change the case and do not support TCP. A spoofed reply must still
+                // match the port and the id.
                 Err(_) => by_udp(upstream, &query.lowered()).await?.map_err(|_| broken()),
             },
         }
@@ -31,8 +32,8 @@ pub(crate) async fn ask(upstream: SocketAddr, query: &Query, wait: Duration) -> 
     timeout(wait, asked).await.unwrap_or_else(|_| Err(timed_out()))
 }
 
-/// The first message that belongs to the question. A socket of its own for each question takes a
-/// random port, and the kernel drops what others send there.
+/// Returns the first message that belongs to the query. A new connected socket per query gets a
+/// random source port, and the kernel drops packets from other senders.
 async fn by_udp(upstream: SocketAddr, query: &Query) -> io::Result<Result<Reply, Unfit>> {
     let socket = UdpSocket::bind(any_port(upstream)).await?;
     socket.connect(upstream).await?;
@@ -57,10 +58,10 @@ async fn by_tcp(upstream: SocketAddr, query: &Query) -> io::Result<Reply> {
     Reply::read(query, &packet, Transport::Tcp).map_err(|_| broken())
 }
 
-/// Sends a question and waits for nothing.
+/// Sends a query without waiting for a reply.
 ///
 /// # Errors
-/// When it could not be sent.
+/// Fails if the query cannot be sent.
 pub(crate) async fn tell(upstream: SocketAddr, query: &Query) -> io::Result<()> {
     let socket = UdpSocket::bind(any_port(upstream)).await?;
     socket.send_to(query.as_bytes(), upstream).await.map(|_| ())
@@ -74,9 +75,9 @@ fn any_port(upstream: SocketAddr) -> SocketAddr {
 }
 
 fn timed_out() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "no answer in time")
+    io::Error::new(io::ErrorKind::TimedOut, "query timed out")
 }
 
 fn broken() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the answer cannot be read")
+    io::Error::new(io::ErrorKind::InvalidData, "malformed answer")
 }

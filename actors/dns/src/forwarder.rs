@@ -1,4 +1,4 @@
-//! Carries questions about other names to upstreams and their answers back.
+//! Resolves external names through the cache and the upstream resolvers.
 
 use crate::counters::{UpstreamView, count};
 use crate::exchange;
@@ -15,20 +15,20 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// A question of a container about a name that is not ours.
+/// A container's query for an external name.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) source: Ipv4Addr,
     pub(crate) packet: Vec<u8>,
-    /// Whom its service wants asked.
+    /// The upstream resolvers of the container's service; `None` to use those of the node.
     pub(crate) upstreams: Option<Arc<[SocketAddr]>>,
     pub(crate) transport: Transport,
 }
 
-/// Upstreams, what they said, and what is in flight.
+/// Forwarding state: upstream resolvers, their health, the cache and the in-flight limit.
 pub(crate) struct Forwarder {
     pub(crate) upstreams: Upstreams,
-    /// Where this responder listens.
+    /// The addresses on which this responder listens.
     own: RefCell<BTreeSet<SocketAddr>>,
     cache: RefCell<Cache>,
     health: RefCell<Health>,
@@ -48,7 +48,7 @@ impl Forwarder {
         }
     }
 
-    /// This responder listens there now, or no more.
+    /// Adds or removes an address on which this responder listens.
     pub(crate) fn listens(&self, address: SocketAddr, does: bool) {
         let mut own = self.own.borrow_mut();
         match does {
@@ -61,7 +61,7 @@ impl Forwarder {
         self.own.borrow().iter().copied().collect()
     }
 
-    /// Whether the upstreams send questions round in a circle; the answer is noticed later.
+    /// Sends loop probes. [`Forwarder::detect_loop`] recognises those that come back.
     pub(crate) async fn test(&self, shared: &Shared) {
         let zones = shared.zones.load_full();
         let own = self.own();
@@ -69,12 +69,12 @@ impl Forwarder {
         self.show();
     }
 
-    /// Looks whether a message is a question of our own that came back.
+    /// Checks whether an incoming message is one of this responder's loop probes.
     pub(crate) fn notice(&self, packet: &[u8]) {
         self.upstreams.notice(packet);
     }
 
-    /// The answer to a question; always one.
+    /// Returns the encoded answer to a query; `SERVFAIL` if the name cannot be resolved.
     pub(crate) async fn resolve(&self, shared: &Shared, asked: Asked) -> Vec<u8> {
         let mut out = Vec::new();
         let Some(request) = Request::parse(&asked.packet) else { return out };
@@ -84,6 +84,7 @@ impl Forwarder {
         }
         let zones = shared.zones.load_full();
         let list = self.upstreams.usable(asked.upstreams.as_ref(), &zones, &self.own());
+        // Do not keep replaced zones alive while waiting for a resolver.
         drop(zones);
         let key = CacheKey::new(&request, &list);
         let fresh = self.cache.borrow().fresh(shared.clock.mono(), &key);
@@ -115,7 +116,7 @@ impl Forwarder {
         out
     }
 
-    /// Asks one upstream after the other.
+    /// Tries the upstream resolvers in turn until one gives a final reply.
     async fn search(
         &self,
         shared: &Shared,
@@ -125,7 +126,7 @@ impl Forwarder {
         let mut chain = Chain::new(shared.clock.mono(), list, &self.health.borrow());
         loop {
             let (upstream, wait) = chain.ask(shared.clock.mono())?;
-            // Without randomness anybody could answer in the upstream's place.
+            // A predictable id and letter case would allow spoofing, so fail without randomness.
             let random = Seeds.bytes::<18>().ok()?;
             let (id, case) = random.split_first_chunk::<2>()?;
             let case = u128::from_le_bytes(case.try_into().ok()?);
@@ -135,7 +136,7 @@ impl Forwarder {
                     self.answered(upstream);
                     return Some(reply);
                 }
-                Ok(_) => self.failed(shared, upstream, "it cannot say"),
+                Ok(_) => self.failed(shared, upstream, "it answered with an error code"),
                 Err(error) => self.failed(shared, upstream, &error.to_string()),
             }
         }
@@ -143,19 +144,19 @@ impl Forwarder {
 
     fn answered(&self, upstream: SocketAddr) {
         if self.health.borrow_mut().answered(upstream) {
-            tracing::info!(%upstream, "upstream answers again");
+            tracing::info!(%upstream, "upstream resolver recovered");
             self.show();
         }
     }
 
     fn failed(&self, shared: &Shared, upstream: SocketAddr, reason: &str) {
         if self.health.borrow_mut().failed(shared.clock.mono(), upstream) {
-            tracing::warn!(%upstream, reason, "upstream failed, asked last for a while");
+            tracing::warn!(%upstream, reason, "upstream resolver failed, temporarily tried last");
             self.show();
         }
     }
 
-    /// Shows the upstreams to whoever watches.
+    /// Publishes the status of the upstream resolvers to the handles.
     fn show(&self) {
         let failing: BTreeSet<SocketAddr> = self.health.borrow().failing().collect();
         let known = self.upstreams.known().into_iter();
@@ -168,7 +169,7 @@ impl Forwarder {
     }
 }
 
-/// A question in flight; counted off when it ends, however it does.
+/// A permit for one forwarded query; released on drop, so also on cancellation.
 struct Landing<'f> {
     forwarder: &'f Forwarder,
     source: Ipv4Addr,

@@ -1,9 +1,8 @@
 //! DNS responder and forwarder driver.
 //!
-//! Opens the sockets that the dns core asks for, on a thread of its own, and moves messages
-//! between them, the tables and the upstreams. What is answered, who may ask how much and which
-//! upstream is believed is decided in `jaco-dns-core`. Why no server of a library does this is in
-//! ADR 0019.
+//! Opens the sockets that the DNS core requests, on a dedicated thread, and passes messages between
+//! them, the zones and the upstream resolvers. Answers, limits and reply validation are decided in
+//! `jaco-dns-core`. ADR 0019 explains why no DNS server library is used.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! What all sockets of the responder share. It lives on the responder's thread.
+//! Handles one incoming message over either transport: client check, rate limit and lookup.
 
 use crate::counters::{Counters, count};
 use crate::forwarder::{Asked, Forwarder};
@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Sockets of one node take part in all of this.
+/// The state that all listeners share. It stays on the responder's thread.
 pub(crate) struct Shared {
     pub(crate) zones: Arc<ArcSwap<Zones>>,
     pub(crate) clock: Clock,
@@ -20,18 +20,18 @@ pub(crate) struct Shared {
     pub(crate) forwarder: Forwarder,
     pub(crate) connections: RefCell<InFlight>,
     rates: RefCell<Rates>,
-    /// Which tables the rates were last tidied for.
+    /// Memory address of the zones for which the rate limiter was last pruned.
     tidied_for: Cell<usize>,
     dice: RefCell<Dice>,
 }
 
-/// What became of a message.
+/// The result of handling a message.
 pub(crate) enum Taken {
-    /// Nothing is said.
+    /// Send nothing.
     Silence,
     /// The answer is in the buffer.
     Answered,
-    /// Others are to be asked.
+    /// The query must go to an upstream resolver.
     Forward(Asked),
 }
 
@@ -56,12 +56,13 @@ impl Shared {
         })
     }
 
-    /// Whether a container of this node has this address.
+    /// Returns true if `source` is the address of a local container.
     pub(crate) fn is_known(&self, source: Ipv4Addr) -> bool {
         self.zones.load().source(source).is_some()
     }
 
-    /// Takes one message; `out` is replaced by the answer.
+    /// Handles one message; `out` is replaced by the answer.
+    //~ handle
     pub(crate) fn take(
         &self,
         source: Ipv4Addr,
@@ -70,6 +71,7 @@ impl Shared {
         out: &mut Vec<u8>,
     ) -> Taken {
         let zones = self.zones.load();
+        // This precedes the client check, because a looping resolver is usually not a container.
         self.forwarder.notice(packet);
         if zones.source(source).is_none() {
             count(&self.counters.ignored);
@@ -98,7 +100,7 @@ impl Shared {
         }
     }
 
-    /// Forgets the rates of containers that are gone, once for each change of the tables.
+    /// Drops the token buckets of removed containers, once per change of the zones.
     fn tidy(&self, zones: &Arc<Zones>) {
         let tables = Arc::as_ptr(zones).addr();
         if self.tidied_for.replace(tables) != tables {

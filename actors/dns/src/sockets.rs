@@ -1,8 +1,8 @@
-//! Sockets on one bridge: bound to its address and to the interface itself.
+//! Opens the sockets of a bridge, bound to its address and to the interface (`SO_BINDTODEVICE`).
 //!
-//! By the address alone a packet that comes in through another interface would be heard too. A
-//! socket stays bound to the interface it was opened on; when a bridge of the same name takes its
-//! place it is deaf, so its index is kept to compare.
+//! A socket that is bound only to the address would also receive packets from other interfaces. If
+//! the bridge is recreated under the same name, the old socket receives nothing, so the driver
+//! compares interface indexes.
 
 use nix::net::if_::if_nametoindex;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -10,22 +10,22 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use tokio::net::{TcpListener, UdpSocket};
 
-/// Connections that may wait to be accepted.
+/// Length of the TCP accept queue.
 const BACKLOG: i32 = 128;
-/// Bytes of questions that may wait: a burst of all containers of a bridge.
+/// UDP receive buffer in bytes, sized for a burst from all containers of a bridge.
 const RECEIVE_BUFFER: usize = 1 << 20;
 
-/// Open sockets.
+/// The sockets of one gateway.
 #[derive(Debug)]
 pub(crate) struct Sockets {
     pub(crate) udp: UdpSocket,
     pub(crate) tcp: TcpListener,
 }
 
-/// The number the kernel gave to an interface.
+/// Returns the kernel's index of an interface.
 ///
 /// # Errors
-/// When there is none of that name.
+/// Fails if the interface does not exist.
 pub(crate) fn interface_index(name: &str) -> io::Result<u32> {
     if_nametoindex(name).map_err(io::Error::from)
 }
@@ -33,13 +33,13 @@ pub(crate) fn interface_index(name: &str) -> io::Result<u32> {
 /// Opens both sockets.
 ///
 /// # Errors
-/// When the address or interface is not there (yet), or somebody else has the port.
+/// Fails if the address or interface does not exist yet, or the port is in use.
 pub(crate) fn open(bridge: &str, gateway: Ipv4Addr, port: u16) -> io::Result<Sockets> {
     let tcp = bound(bridge, SocketAddrV4::new(gateway, port), Type::STREAM)?;
     tcp.listen(BACKLOG)?;
     let tcp = TcpListener::from_std(tcp.into())?;
     let udp = bound(bridge, SocketAddrV4::new(gateway, port), Type::DGRAM)?;
-    // The kernel gives what it may; less only loses more of a burst.
+    // Best effort: a smaller buffer only drops more of a burst.
     let _ = udp.set_recv_buffer_size(RECEIVE_BUFFER);
     Ok(Sockets { udp: UdpSocket::from_std(udp.into())?, tcp })
 }
@@ -50,7 +50,7 @@ fn bound(bridge: &str, address: SocketAddrV4, kind: Type) -> io::Result<Socket> 
     let socket = Socket::new(Domain::IPV4, kind, Some(protocol))?;
     socket.set_nonblocking(true)?;
     if is_stream {
-        // Connections of a responder that ended a moment ago may linger.
+        // Connections of the previous listener may still be in TIME_WAIT.
         socket.set_reuse_address(true)?;
     }
     socket.bind_device(Some(bridge.as_bytes()))?;

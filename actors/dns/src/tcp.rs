@@ -1,4 +1,4 @@
-//! Questions by TCP on one gateway (RFC 7766): many on one connection, answered as they are ready.
+//! Serves DNS over TCP on one gateway, with pipelining and out-of-order answers (RFC 7766).
 
 use crate::counters::count;
 use crate::shared::{Shared, Taken};
@@ -14,22 +14,23 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The longest time without a whole question, and for writing an answer.
+/// Timeout for receiving a complete query, and for writing an answer.
 const IDLE: Duration = Duration::from_secs(10);
-/// Answers of one connection that may wait to be written before no more questions are read.
+/// Maximum queued answers per connection. Reading stops while the queue is full.
 const WAITING_MAX: usize = 64;
-/// After an error of the listener.
+/// Delay after an accept error.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts until it is aborted; its connections end with it.
+/// Accepts connections until the task is aborted, which also closes them.
 pub(crate) async fn serve(shared: Rc<Shared>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     loop {
+        // Reap finished tasks, which the set would otherwise keep.
         while connections.try_join_next().is_some() {}
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::debug!(%error, "dns connection not accepted");
+                tracing::debug!(%error, "cannot accept a dns connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -46,7 +47,7 @@ pub(crate) async fn serve(shared: Rc<Shared>, listener: TcpListener) {
     }
 }
 
-/// One of the connections that a container may have; given back when dropped.
+/// A permit for one TCP connection of a container; released on drop.
 struct Seat {
     shared: Rc<Shared>,
     source: Ipv4Addr,
@@ -65,14 +66,13 @@ impl Drop for Seat {
     }
 }
 
-/// One connection, from accept to close.
 async fn talk(shared: Rc<Shared>, stream: TcpStream, seat: Seat) {
     let (read, write) = stream.into_split();
     let (answers, waiting) = mpsc::channel(WAITING_MAX);
-    // When either side ends so does the other: the writer when all answers are out, the reader
-    // when an answer cannot be written.
+    // Each half ends the other through the channel: the writer stops after the last answer, and the
+    // reader stops when a write has failed.
     let reading = listen(&shared, read, seat.source, answers);
-    tokio::join!(reading, answer(write, waiting));
+    tokio::join!(reading, write_answers(write, waiting));
 }
 
 async fn listen(
@@ -90,7 +90,7 @@ async fn listen(
             read = next => matches!(read, Ok(Ok(()))),
             () = answers.closed() => false,
         };
-        // A container that is gone keeps no connection.
+        // Also close the connection if the container has been removed.
         if !is_whole || !shared.is_known(source) {
             return;
         }
@@ -105,7 +105,7 @@ async fn listen(
                 let (shared, answers) = (shared.clone(), answers.clone());
                 tokio::task::spawn_local(async move {
                     let answer = shared.forwarder.resolve(&shared, asked).await;
-                    // The connection may be gone by now.
+                    // The connection may have closed in the meantime.
                     let _ = answers.send(answer).await;
                 });
             }
@@ -122,11 +122,12 @@ async fn next_message(
     read.read_exact(packet).await.map(|_| ())
 }
 
-async fn answer(mut write: OwnedWriteHalf, mut waiting: mpsc::Receiver<Vec<u8>>) {
+async fn write_answers(mut write: OwnedWriteHalf, mut waiting: mpsc::Receiver<Vec<u8>>) {
     let mut framed = Vec::new();
     while let Some(first) = waiting.recv().await {
         framed.clear();
         frame(&mut framed, &first);
+        // Coalesce all queued answers into one write.
         while let Ok(next) = waiting.try_recv() {
             frame(&mut framed, &next);
         }
@@ -136,7 +137,7 @@ async fn answer(mut write: OwnedWriteHalf, mut waiting: mpsc::Receiver<Vec<u8>>)
     }
 }
 
-/// An answer with its length before it.
+/// Appends an answer with its two-byte length prefix.
 fn frame(framed: &mut Vec<u8>, answer: &[u8]) {
     let length = u16::try_from(answer.len()).unwrap_or(0);
     framed.extend_from_slice(&length.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Questions by UDP on one gateway: taken and answered together as far as they came together.
+//! Serves DNS over UDP on one gateway, in batches (`recvmmsg` and `sendmmsg`).
 
 use crate::shared::{Shared, Taken};
 use jaco_dns_core::Transport;
@@ -12,25 +12,26 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// A question is never longer; one that is gets a format error.
+/// Maximum length of a query. A longer one is cut off and gets FORMERR.
 const PACKET_MAX: usize = 4_096;
-/// Questions taken by one call, and answered before others on the thread get their turn.
+/// Maximum queries that are received and answered before the task yields.
 const BATCH: usize = 16;
-/// After an error that is not about one packet.
+/// Delay after a socket error that does not concern a single packet.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers until it is aborted.
+/// Answers queries until the task is aborted.
 pub(crate) async fn serve(shared: Rc<Shared>, socket: UdpSocket) {
     let socket = Rc::new(socket);
     let mut batch = Batch::default();
     loop {
         let taken = match socket.readable().await {
-            Ok(()) => batch.take(&socket),
+            Ok(()) => batch.receive(&socket),
             Err(error) => Err(error),
         };
         match taken {
             Ok(()) => {
                 batch.answer(&shared, &socket);
+                // A busy bridge must not starve the other tasks of this thread.
                 tokio::task::yield_now().await;
             }
             Err(error) => {
@@ -41,13 +42,13 @@ pub(crate) async fn serve(shared: Rc<Shared>, socket: UdpSocket) {
     }
 }
 
-/// Questions that came together, and their answers.
+/// Reusable buffers for one batch of queries and their answers.
 struct Batch {
     packets: Vec<[u8; PACKET_MAX]>,
-    /// Length and sender of each packet that was taken.
+    /// Length and sender of each received packet.
     taken: Vec<(usize, SocketAddrV4)>,
     answers: Vec<Vec<u8>>,
-    /// For whom each answer is.
+    /// Destination of each answer.
     askers: Vec<Option<SockaddrIn>>,
 }
 
@@ -63,31 +64,31 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// Takes what is there, up to a batch.
-    fn take(&mut self, socket: &UdpSocket) -> io::Result<()> {
+    /// Receives up to one batch without blocking.
+    fn receive(&mut self, socket: &UdpSocket) -> io::Result<()> {
         self.taken.clear();
         let Batch { packets, taken, .. } = self;
-        let received = socket.try_io(Interest::READABLE, || {
+        let result = socket.try_io(Interest::READABLE, || {
             let mut slices: Vec<_> = packets.iter_mut().map(|p| [IoSliceMut::new(p)]).collect();
             let mut headers = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             let messages = recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)?;
-            // One without a sender is passed over by its port of 0.
+            // A packet without a sender gets port 0 and is skipped later.
             let nobody = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
             taken.extend(messages.map(|message| {
                 (message.bytes, message.address.map_or(nobody, SocketAddrV4::from))
             }));
             Ok(())
         });
-        match received {
-            // An earlier answer did not arrive.
+        match result {
+            // An ICMP error for an earlier answer.
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             other => other,
         }
     }
 
-    /// Answers what was taken; what others have to be asked about is answered later.
+    /// Answers the received queries. Forwarded queries are answered later by their own tasks.
     fn answer(&mut self, shared: &Rc<Shared>, socket: &Rc<UdpSocket>) {
         self.askers.clear();
         for (packet, (length, peer)) in self.packets.iter().zip(&self.taken) {
@@ -101,7 +102,7 @@ impl Batch {
                     let (shared, socket) = (shared.clone(), Rc::downgrade(socket));
                     tokio::task::spawn_local(async move {
                         let answer = shared.forwarder.resolve(&shared, asked).await;
-                        // A question under way keeps no socket open.
+                        // The reference is weak, so that a pending query keeps no socket open.
                         if let Some(socket) = socket.upgrade() {
                             drop(socket.try_send_to(&answer, peer));
                         }
@@ -112,7 +113,7 @@ impl Batch {
         self.send(socket);
     }
 
-    /// A full buffer drops answers, as the network would; the containers ask again.
+    /// Sends the answers. If the send buffer is full, they are dropped and the clients retry.
     fn send(&self, socket: &UdpSocket) {
         let slices: Vec<_> = self.answers.iter().map(|answer| [IoSlice::new(answer)]).collect();
         let mut sent = 0;
@@ -123,14 +124,14 @@ impl Batch {
             match sendmmsg(fd, &mut headers, slices, askers, [], flags) {
                 Ok(results) => sent += results.count().max(1),
                 Err(Errno::EAGAIN) => return,
-                // About the first of them, or an earlier one that did not arrive.
+                // The error concerns the first message or an earlier one; skip the first.
                 Err(_) => sent += 1,
             }
         }
     }
 }
 
-/// The address of one that an answer can be sent to.
+/// Returns the IPv4 address of a sender, or `None` if it cannot be answered.
 pub(crate) fn container(peer: SocketAddr) -> Option<Ipv4Addr> {
     match peer.ip() {
         IpAddr::V4(address) if peer.port() != 0 => Some(address),

@@ -1,7 +1,7 @@
-//! Who is asked about names of the world outside, unless a service names its own.
+//! The node's upstream resolvers: configuration, reloading of resolv.conf, and loop detection.
 
 use crate::exchange;
-use jaco_dns_core::{Query, Zones, usable};
+use jaco_dns_core::{Query, Zones, check_upstream};
 use jaco_kit::{Clock, Seeds};
 use jaco_kit_core::{Mono, name_servers};
 use std::cell::{Cell, RefCell};
@@ -11,24 +11,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// Time between two looks at the file, made only when somebody asks.
+/// Minimum interval between checks of resolv.conf. Checks happen only on demand.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a question of the loop test may take to come back.
+/// Time within which a returning loop probe is recognised.
 const TEST_FOR: Duration = Duration::from_secs(5);
 
-/// The node's own choice: the configured list, else the host's file.
+/// The default upstream resolvers: the configured list, or else those in resolv.conf.
 pub(crate) struct Upstreams {
     configured: Arc<[SocketAddr]>,
     file: PathBuf,
     clock: Clock,
     looked_at: Cell<Option<Mono>>,
+    /// Modification time and length of the file when it was last read.
     seen: Cell<Option<(SystemTime, u64)>>,
     from_file: RefCell<Arc<[SocketAddr]>>,
-    /// Upstreams whose questions came back here.
+    /// Resolvers that sent a loop probe back to this responder.
     loops: RefCell<BTreeSet<SocketAddr>>,
-    /// Names under way in the loop test.
+    /// Outstanding loop probes.
     tests: RefCell<Vec<Test>>,
-    /// The list that was tested last.
+    /// The list that was last probed.
     tested: RefCell<Vec<SocketAddr>>,
     has_warned: Cell<bool>,
 }
@@ -55,7 +56,7 @@ impl Upstreams {
         }
     }
 
-    /// Those of a list that can be asked: no circles.
+    /// Returns the resolvers in `wanted`, or the default ones, without those that would loop.
     pub(crate) fn usable(
         &self,
         wanted: Option<&Arc<[SocketAddr]>>,
@@ -65,7 +66,7 @@ impl Upstreams {
         let list = wanted.cloned().unwrap_or_else(|| self.chosen());
         let loops = self.loops.borrow();
         let is_fine = |upstream: &&SocketAddr| {
-            usable(**upstream, zones, own).is_ok() && !loops.contains(upstream)
+            check_upstream(**upstream, zones, own).is_ok() && !loops.contains(upstream)
         };
         let fine: Arc<[SocketAddr]> = match list.iter().all(|upstream| is_fine(&upstream)) {
             true => list.clone(),
@@ -77,12 +78,12 @@ impl Upstreams {
         fine
     }
 
-    /// One warning while there is none left.
+    /// Logs one warning each time the list of usable resolvers becomes empty.
     fn warn(&self, list: &[SocketAddr], fine: &[SocketAddr]) {
         if self.has_warned.replace(fine.is_empty()) || !fine.is_empty() {
             return;
         }
-        tracing::warn!(found = ?list, "no upstream for names of the outside, they fail");
+        tracing::warn!(found = ?list, "no usable upstream resolver, external names do not resolve");
     }
 
     fn chosen(&self) -> Arc<[SocketAddr]> {
@@ -98,7 +99,7 @@ impl Upstreams {
         self.from_file.borrow().clone()
     }
 
-    /// Reads the file again if it changed. One that cannot be read leaves what was read before.
+    /// Reloads resolv.conf if it has changed. Keeps the previous list if it cannot be read.
     fn look(&self) {
         let Ok(facts) = std::fs::metadata(&self.file) else { return };
         let version = facts.modified().ok().map(|at| (at, facts.len()));
@@ -111,8 +112,8 @@ impl Upstreams {
         }
     }
 
-    /// Sends a name to each upstream that nobody else asks for, unless the list was tested
-    /// already. Who sees it here again closes a circle.
+    /// Sends a query for a random name to each resolver, unless this list was already probed. If
+    /// that name arrives here, the resolver forwards to this responder.
     pub(crate) async fn test(&self, zones: &Zones, own: &[SocketAddr]) {
         let chosen = self.chosen();
         if *self.tested.borrow() == *chosen {
@@ -129,12 +130,12 @@ impl Upstreams {
             let until = self.clock.mono().plus(TEST_FOR);
             self.tests.borrow_mut().push(Test { token, upstream, until });
             if let Err(error) = exchange::tell(upstream, &query).await {
-                tracing::debug!(%upstream, %error, "loop test not sent");
+                tracing::debug!(%upstream, %error, "cannot send a dns loop probe");
             }
         }
     }
 
-    /// Looks for a name of the test in a message that came in.
+    /// Marks a resolver as looping if `packet` contains the token of its probe.
     pub(crate) fn notice(&self, packet: &[u8]) {
         if self.tests.borrow().is_empty() {
             return;
@@ -142,17 +143,18 @@ impl Upstreams {
         let now = self.clock.mono();
         let mut tests = self.tests.borrow_mut();
         tests.retain(|test| now < test.until);
+        // The resolver may have randomised the letter case.
         let lower = packet.to_ascii_lowercase();
         let is_in = |token: &str| lower.windows(token.len()).any(|part| part == token.as_bytes());
         for test in tests.iter().filter(|test| is_in(&test.token)) {
             if self.loops.borrow_mut().insert(test.upstream) {
                 let upstream = test.upstream;
-                tracing::warn!(%upstream, "upstream sends its questions back here, not used");
+                tracing::warn!(%upstream, "upstream resolver forwards back to this node, not used");
             }
         }
     }
 
-    /// The node's choice as it was last read, and which of them are circles.
+    /// Returns the default resolvers as last read, each with true if it loops.
     pub(crate) fn known(&self) -> Vec<(SocketAddr, bool)> {
         let list = match self.configured.is_empty() {
             true => self.from_file.borrow().clone(),

@@ -1,4 +1,6 @@
-//! Who gets which answer: the table of the specification as one function.
+//! Name lookup: decides whether a query gets records, NODATA, NXDOMAIN or REFUSED, or is forwarded.
+//!
+//! Tested in `tests/dns/lookup.rs`.
 
 use crate::name::QueryName;
 use crate::view::{Records, Target, View};
@@ -6,70 +8,65 @@ use crate::zones::{Source, Zones};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
-/// Types of records that are treated by name; numbers of IANA's registry.
+/// Record types, numbered as in the IANA registry.
 pub mod kind {
-    /// An IPv4 address.
     pub const A: u16 = 1;
-    /// The start of a zone.
     pub const SOA: u16 = 6;
-    /// A name for an address.
     pub const PTR: u16 = 12;
-    /// What RFC 8482 §4.2 answers to ANY.
+    /// Used for the minimal answer to ANY (RFC 8482 §4.2).
     pub const HINFO: u16 = 13;
-    /// Where a service is.
     pub const SRV: u16 = 33;
     /// EDNS, RFC 6891.
     pub const OPT: u16 = 41;
-    /// Incremental transfer.
+    /// Incremental zone transfer.
     pub const IXFR: u16 = 251;
-    /// Transfer of a zone.
+    /// Full zone transfer.
     pub const AXFR: u16 = 252;
-    /// Everything.
     pub const ANY: u16 = 255;
 }
 
-/// What is asked: class IN is understood.
+/// The question section of a query. The class is always IN.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'q> {
-    /// The name, in lower case.
     pub name: &'q QueryName,
-    /// The type, as a number of IANA's registry.
+    /// The record type, see [`kind`].
     pub kind: u16,
 }
 
-/// What to say. Records are borrowed from the tables.
+/// The result of a lookup. Records are borrowed from the zones.
 #[derive(Debug)]
 pub enum Answer<'z> {
-    /// Nothing: the asker is no container of this node.
+    /// Send nothing: the client is not a container of this node.
     Dropped,
     /// A records.
     Addresses(&'z [Ipv4Addr]),
     /// SRV records with their addresses.
     Services(&'z [Target]),
-    /// A PTR record: a name in the form of a key.
+    /// A PTR record. The name is in wire format, without the root label.
     Pointer(&'z [u8]),
     /// The SOA record of the zone itself.
     Start,
-    /// HINFO in place of everything.
+    /// A single HINFO record in response to ANY (RFC 8482).
     Minimal,
-    /// The name exists without such a record: NOERROR, and SOA. `apex` is how many labels at the
-    /// end of the name make the zone.
+    /// The name exists but has no record of this type: NOERROR with an SOA record.
+    //~ NoData
     Empty {
-        /// Labels of the zone.
+        /// Number of trailing labels of the name that form the zone apex.
         apex: usize,
     },
-    /// The name does not exist: NXDOMAIN, and SOA.
+    /// The name does not exist: NXDOMAIN with an SOA record.
+    //~ NxDomain
     Missing {
-        /// Labels of the zone.
+        /// Number of trailing labels of the name that form the zone apex.
         apex: usize,
     },
-    /// Not to be had here: REFUSED.
+    /// REFUSED, for zone transfers and the root.
     Refused,
-    /// A name of the world outside.
+    /// An external name, to be resolved by an upstream resolver.
     Forward(&'z Source),
 }
 
-/// The answer to one question of the container that has the address `source`.
+/// Answers a question from the container at `source`.
 pub fn answer<'z>(zones: &'z Zones, source: Ipv4Addr, question: Question<'_>) -> Answer<'z> {
     let Some(source) = zones.source(source) else { return Answer::Dropped };
     let Question { name, kind } = question;
@@ -77,6 +74,7 @@ pub fn answer<'z>(zones: &'z Zones, source: Ipv4Addr, question: Question<'_>) ->
         return Answer::Refused;
     }
     let apex = apex(name);
+    // The view comes first, so that a service or alias shadows an external name.
     if let Some(records) = source.view.find(name.as_key()) {
         return of_records(records, kind, name, apex);
     }
@@ -102,13 +100,13 @@ fn of_records<'z>(records: &'z Records, kind: u16, name: &QueryName, apex: usize
     }
 }
 
-/// Whether a name that the view does not have is one that nobody else may be asked about.
+/// Returns true if a name that is missing from the view is internal and must not be forwarded.
 fn is_ours(zones: &Zones, view: &View, name: &QueryName) -> bool {
     let labels = name.labels();
     if labels == 1 || is_under_zone(name) || zones.closed.contains(name.tail(1)) {
         return true;
     }
-    // A port that a known service does not have. Its name is ours, whatever its last label is.
+    // An SRV name for an unknown port of a known service is internal, whatever its last label.
     let is_protocol = matches!(name.label(1), b"_tcp" | b"_udp");
     labels > 2
         && name.label(0).starts_with(b"_")
@@ -120,20 +118,21 @@ fn is_under_zone(name: &QueryName) -> bool {
     name.tail(2) == b"\x04jaco\x08internal"
 }
 
-/// How many labels at the end of a name of ours make its zone. Where the zone begins is of no
-/// concern to stub resolvers, but it must be at or above the name.
+/// Returns the number of trailing labels that form the zone apex of an internal name. Stub
+/// resolvers only require the apex to be at or above the name.
 fn apex(name: &QueryName) -> usize {
     if is_under_zone(name) { 2 } else { 1 }
 }
 
-/// The addresses that a reverse name stands for, and how many labels it has below them.
+/// A parsed name under `in-addr.arpa`.
 struct Reverse {
     range: Ipv4Net,
     octets: usize,
+    /// The name has more labels than the four octets.
     below: bool,
 }
 
-/// Reads `d.c.b.a.in-addr.arpa`, also with fewer or more labels.
+/// Parses `d.c.b.a.in-addr.arpa`, which may have fewer or more labels.
 fn reverse(name: &QueryName) -> Option<Reverse> {
     let labels = name.labels();
     if name.tail(2) != b"\x07in-addr\x04arpa" || labels == 2 {
@@ -148,7 +147,7 @@ fn reverse(name: &QueryName) -> Option<Reverse> {
     Some(Reverse { range, octets, below: labels > 6 })
 }
 
-/// A number from 0 to 255 as it is written in reverse names.
+/// Parses a decimal octet without sign or leading zeros.
 fn decimal(label: &[u8]) -> Option<u8> {
     let is_plain =
         label.iter().all(u8::is_ascii_digit) && (label.len() == 1 || label.first() != Some(&b'0'));
@@ -163,10 +162,11 @@ fn of_range<'z>(zones: &'z Zones, source: &'z Source, reverse: Reverse, kind: u1
     if !zones.pool.is_some_and(|pool| pool.contains(&range)) {
         return if kind == kind::ANY { Answer::Minimal } else { Answer::Forward(source) };
     }
-    // Names below `10.in-addr.arpa` may be others', so the zone begins at the second octet, or
-    // with the name itself.
+    // The pool need not cover all of `10.in-addr.arpa`, so the apex is at the second octet, or at
+    // the name itself if that is shorter.
     let apex = 2 + octets.min(2);
     if octets < 4 {
+        // An empty non-terminal: NXDOMAIN would deny every name below it (RFC 8020).
         return Answer::Empty { apex };
     }
     match source.view.reverse(range.addr()).filter(|_| !below) {

@@ -1,4 +1,6 @@
-//! The core: from the state and the suspects to tables and sockets.
+//! [`DnsCore`]: derives zones and listeners from the replicated state and the suspected nodes.
+//!
+//! Tested in `tests/dns/cluster.rs`.
 
 use crate::describe::Description;
 use crate::desired::{Extra, bridges, describe};
@@ -13,16 +15,16 @@ use jaco_state::State;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Decides what this node answers, and where.
+/// Decides which records this node serves and on which bridges it listens.
 #[derive(Debug)]
 pub struct DnsCore {
     me: NodeId,
     settings: Settings,
     state: Arc<State>,
     extra: Extra,
-    /// What the tables in use were made of.
+    /// The input from which the current zones were built.
     served: Option<Description>,
-    /// For SOA records; grows with each change.
+    /// The SOA serial; increases with each change.
     serial: u32,
     listeners: Listeners,
     ops: OpIds,
@@ -30,7 +32,7 @@ pub struct DnsCore {
 }
 
 impl DnsCore {
-    /// The core of a node that has seen no state yet.
+    /// Creates a core with an empty state.
     pub fn new(me: NodeId, settings: Settings) -> DnsCore {
         DnsCore {
             me,
@@ -45,7 +47,7 @@ impl DnsCore {
         }
     }
 
-    /// Gateways where nobody answers now: address, bridge, and why.
+    /// Returns the gateway, bridge and last error of each listener that is not open.
     pub fn closed(&self) -> impl Iterator<Item = (Ipv4Addr, &str, Option<&str>)> {
         self.listeners.closed()
     }
@@ -78,7 +80,7 @@ impl DnsCore {
         }
     }
 
-    /// New tables, if they would differ.
+    /// Rebuilds the zones if their input has changed.
     fn refresh(&mut self) -> Vec<Effect> {
         let description = describe(&self.state, &self.me, &self.extra, self.settings.ttl);
         if self.served.as_ref() == Some(&description) {

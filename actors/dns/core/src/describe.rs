@@ -1,7 +1,7 @@
-//! What the tables of names are made of, in the words of the domain.
+//! The input from which zones are built: services, containers and their networks.
 //!
-//! A [`Description`] is a plain value without addresses of memory or time, so two can be compared:
-//! equal descriptions make equal tables.
+//! A [`ZoneInput`] is a plain value. Equal inputs produce equal zones, so the core compares inputs
+//! to skip a rebuild.
 
 use ipnet::Ipv4Net;
 use jaco_model::DeploymentName;
@@ -10,12 +10,13 @@ use jaco_model::spec::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Everything that names are made of.
+/// All data needed to build the zones of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ ZoneInput
 pub struct Description {
-    /// All addresses of containers come from here. Their reverse names are never asked elsewhere.
+    /// The pool of container addresses. Reverse lookups within it are never forwarded.
     pub pool: Option<Ipv4Net>,
-    /// How long an answer may be kept, in seconds, 0 to 5.
+    /// TTL of answers in seconds, 0 to 5.
     pub ttl: u32,
     /// All deployments of the cluster.
     pub deployments: BTreeSet<DeploymentName>,
@@ -40,61 +41,51 @@ impl Default for Description {
 /// A service, with or without replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceEntry {
-    /// Its deployment.
     pub deployment: DeploymentName,
-    /// Its name.
     pub name: String,
-    /// Networks that its containers join, and their aliases there.
+    /// The networks of the service, with its aliases in each.
     pub networks: BTreeMap<Scope, Vec<String>>,
-    /// Ports with a name.
     pub ports: Vec<PortName>,
 }
 
-/// A port that has an SRV record.
+/// A named port, which gets an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PortName {
-    /// Its name.
     pub name: String,
-    /// Transport protocol.
     pub protocol: Protocol,
     /// Port in the container.
     pub port: u16,
 }
 
-/// A container of any node.
+/// A container on any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerEntry {
-    /// The replica whose container it is.
     pub replica: String,
-    /// The deployment.
     pub deployment: DeploymentName,
-    /// The service.
     pub service: String,
-    /// Its networks; the address once known, and further names there.
     pub networks: BTreeMap<Scope, Attachment>,
-    /// Ports with a name.
     pub ports: Vec<PortName>,
-    /// Whether its process runs on a node that is not down.
+    /// The process is running and its node is not down.
     pub is_running: bool,
-    /// Whether it also takes new connections.
+    /// The container is running and accepts new connections.
     pub is_ready: bool,
-    /// Whether it is on this node, and so may ask.
+    /// The container is on this node and may therefore send queries.
     pub is_local: bool,
-    /// Whether its addresses are those of another container, whose namespace it is in.
+    /// The container uses the network namespace, and so the addresses, of another container.
+    //~ shares_namespace
     pub is_lodger: bool,
-    /// It may change its routes, so it is told no slot address.
+    /// The container may change its routes, so its answers never contain slot addresses.
     pub manages_routes: bool,
-    /// Who answers its questions about other names; empty for the node's choice.
+    /// Upstream resolvers from the service's `dns:` key; empty to use those of the node.
     pub forwarders: Vec<SocketAddr>,
 }
 
-/// A container in one network.
+/// A container's attachment to one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attachment {
-    /// Its address there.
+    /// `None` until the address is known.
     pub address: Option<Ipv4Addr>,
-    /// The address of its slot there, to which the service's names resolve.
+    /// The address of the slot, to which the service's names resolve.
     pub slot_address: Option<Ipv4Addr>,
-    /// Further names there.
     pub aliases: Vec<String>,
 }

@@ -1,7 +1,7 @@
-//! From the replicated state to what names are made of.
+//! Derives the zone input and the bridges to listen on from the replicated state.
 //!
-//! Only what shares a network with a container of this node is described: a node of a large
-//! cluster makes no tables for deployments that it has nothing of.
+//! Only services and containers that share a network with a local container are included, so a node
+//! of a large cluster builds no records for unrelated deployments.
 
 use crate::describe::{Attachment, ContainerEntry, Description, PortName, ServiceEntry};
 use jaco_model::entity::{Block, Instance, InstanceState, NodeStatus, Scope};
@@ -11,16 +11,16 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// What the node knows besides the state.
+/// Facts that this node has in addition to the replicated state.
 #[derive(Debug, Default)]
 pub(crate) struct Extra {
-    /// Nodes taken for dead.
+    /// Nodes suspected to be down.
     pub(crate) suspects: BTreeSet<NodeId>,
-    /// Addresses of this node's containers by network key, before they are reported.
+    /// Addresses of local containers by network key, available before they reach the state.
     pub(crate) seated: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
-/// The bridges of a node by gateway address. One that has lost its last container is taken down.
+/// Returns the node's bridges by gateway address. Idle bridges are omitted: they are removed.
 pub(crate) fn bridges(state: &State, me: &NodeId) -> BTreeMap<Ipv4Addr, String> {
     let used = state.blocks_on(me).filter(|(_, block)| block.idle_since.is_none());
     let named = |(scope, block): (&Scope, &Block)| {
@@ -29,7 +29,7 @@ pub(crate) fn bridges(state: &State, me: &NodeId) -> BTreeMap<Ipv4Addr, String> 
     used.filter_map(named).collect()
 }
 
-/// What this node's containers may know.
+/// Collects the services and containers that are visible to this node's containers.
 pub(crate) fn describe(state: &State, me: &NodeId, extra: &Extra, ttl: u32) -> Description {
     let mut local = BTreeSet::new();
     for instance in state.instances_on(me) {
@@ -65,8 +65,8 @@ pub(crate) fn describe(state: &State, me: &NodeId, extra: &Extra, ttl: u32) -> D
     description
 }
 
-/// Lets a service without a ready replica resolve to its running ones: members of a cluster become
-/// healthy only after they have found each other.
+/// Lets a service without a ready replica resolve to its running replicas, because the replicas of
+/// a clustered application become healthy only after they have found each other.
 fn stand_in(containers: &mut [ContainerEntry]) {
     let service = |entry: &ContainerEntry| (entry.deployment.clone(), entry.service.clone());
     let served: BTreeSet<_> =
@@ -76,7 +76,7 @@ fn stand_in(containers: &mut [ContainerEntry]) {
     }
 }
 
-/// The service whose networks a service's containers are in.
+/// Returns the service that owns the network namespace of `service`.
 fn seat_of<'s>(spec: &'s DeploymentSpec, service: &'s ServiceSpec) -> &'s ServiceSpec {
     match &service.container.network_mode {
         NetworkMode::Service(other) => spec.services.get(other).unwrap_or(service),
@@ -88,7 +88,7 @@ fn scopes_of(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Scope> {
     spec.scopes_of(seat_of(spec, service))
 }
 
-/// Further names by network. A service in another's namespace has none of its own.
+/// Returns the aliases by network. A service that joins another's namespace has no aliases.
 fn aliases_of(spec: &DeploymentSpec, service: &ServiceSpec) -> BTreeMap<Scope, Vec<String>> {
     let scopes = scopes_of(spec, service).into_iter();
     let mut aliases: BTreeMap<Scope, Vec<String>> =
@@ -140,12 +140,14 @@ fn container_entry(
     };
     let mut networks: BTreeMap<_, _> = aliases_of(spec, service).into_iter().map(attach).collect();
     let reported = &holder.status.addresses;
+    // Local addresses come last and win, because the state may lag behind them.
     for (key, address) in reported.iter().chain(seated.into_iter().flatten()) {
         if let Some(attachment) = networks.get_mut(&spec.scope_of(key)) {
             attachment.address = address.parse().ok();
         }
     }
     let status = instance.status.state;
+    // A node keeps serving its own containers' records even if others consider it down.
     let is_up = is_local || is_alive(state, &instance.node, &extra.suspects);
     ContainerEntry {
         replica: instance.id.replica.to_string(),
@@ -162,20 +164,19 @@ fn container_entry(
     }
 }
 
-/// Whether a node answers, as far as this one knows. A node speaks for itself, so its own
-/// containers stay known to it whatever others think.
+/// Returns true if the node is neither declared down nor suspected.
 fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
     let is_up = state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down);
     is_up && !suspects.contains(node)
 }
 
-/// Whether a container asks nothing any more. Its address may have another owner.
+/// Returns true if the container has ended, so that its address may have been reused.
 fn has_ended(state: InstanceState) -> bool {
     use InstanceState::{Completed, Failed, Lost, Stopped};
     matches!(state, Completed | Failed | Lost | Stopped)
 }
 
-/// The addresses of `dns:`. What is none was refused when the file was applied.
+/// Parses the addresses of `dns:`. Invalid ones were already rejected by the apply.
 fn forwarders(dns: &[String]) -> Vec<SocketAddr> {
     let read = |text: &String| {
         let address = text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, 53));

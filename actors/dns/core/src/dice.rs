@@ -1,14 +1,13 @@
-//! The randomness of answers: which records, and in which order.
+//! Random selection and ordering of the records in an answer, for load balancing.
 //!
-//! Seeded from outside, so that a test sees the same order twice. It only spreads load; ids and
-//! letter case of queries to upstreams come from the kernel.
+//! The caller supplies the seed, so tests are reproducible. This RNG is not for security: ids and
+//! letter case of upstream queries come from the kernel's RNG.
 
-/// A small generator.
+/// A small seeded RNG (SplitMix64) that samples and shuffles records.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// A generator that starts at `seed`.
     pub const fn new(seed: u64) -> Dice {
         Dice(seed)
     }
@@ -17,13 +16,13 @@ impl Dice {
         jaco_kit_core::mix::draw(&mut self.0)
     }
 
-    /// A number below `bound`; 0 when `bound` is 0.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     fn below(&mut self, bound: usize) -> usize {
         let wide = u128::from(self.roll()) * bound as u128;
         (wide >> 64) as usize
     }
 
-    /// A random choice of at most `MOST` positions out of `count`, in random order.
+    /// Samples at most `MAX` distinct positions from `0..count`, in random order.
     pub(crate) fn pick<const MOST: usize>(&mut self, count: usize) -> Picked<MOST> {
         let len = count.min(MOST);
         let mut picked = Picked { positions: [0; MOST], len };
@@ -33,6 +32,7 @@ impl Dice {
             let taken = picked.positions[..filled].contains(&draw);
             picked.positions[filled] = if taken { last } else { draw };
         }
+        // Floyd's order is not uniform, so a Fisher-Yates shuffle follows.
         for end in (1..len).rev() {
             picked.positions.swap(end, self.below(end + 1));
         }
@@ -48,7 +48,6 @@ pub(crate) struct Picked<const MOST: usize> {
 }
 
 impl<const MOST: usize> Picked<MOST> {
-    /// The positions, in the order drawn.
     pub(crate) fn as_slice(&self) -> &[usize] {
         &self.positions[..self.len]
     }

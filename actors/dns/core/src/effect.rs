@@ -1,28 +1,27 @@
-//! Everything the dns core may ask of the outside.
+//! Effects of the DNS core.
 
 use crate::zones::Zones;
 use jaco_kit_core::OpId;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Orders to the responder.
+/// An instruction for the DNS driver.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Answer from these tables from now on.
+    /// Replace the zones that queries are answered from.
     Serve(Arc<Zones>),
-    /// Answer on a gateway, by UDP and TCP. When sockets are open there already and their bridge
-    /// is still the same interface, nothing is done.
+    /// Listen on a gateway over UDP and TCP. Does nothing if the sockets are already open and the
+    /// bridge is still the same interface.
     Listen {
-        /// Returns as `Listening`.
+        /// Returned in `Input::Listening`.
         op: OpId,
-        /// The bridge: only what comes through it is heard.
+        /// Only packets that arrive on this interface are received.
         bridge: String,
         /// The bridge's address.
         gateway: Ipv4Addr,
     },
-    /// Answer there no more.
+    /// Close the sockets of a gateway.
     Unlisten {
-        /// The bridge's address.
         gateway: Ipv4Addr,
     },
 }

@@ -1,4 +1,4 @@
-//! Everything that can happen to the dns core.
+//! Inputs of the DNS core.
 
 use jaco_kit_core::OpId;
 use jaco_model::{InstanceId, NodeId};
@@ -6,24 +6,23 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Facts and outcomes from outside.
+/// An event or operation result for the DNS core.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The replicated state has moved on.
     StateChanged(Arc<State>),
-    /// The nodes that liveness takes for dead, also without a leader who could say so in the
-    /// state. Their records go at once.
+    /// The nodes suspected to be down. Their records are removed immediately, even if there is no
+    /// leader to declare them down.
     Suspects(BTreeSet<NodeId>),
-    /// What this node knows of its own containers before the state does: the address of each by
-    /// network key. So a container may ask from its first moment. Replaces what was said before.
+    /// The addresses of local containers by network key; replaces the previous map. They arrive
+    /// ahead of the replicated state, so a container can send queries as soon as it starts.
+    //~ LocalAddresses
     Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
-    /// Interfaces of the host came or went: sockets may be bound to one that is gone.
+    /// Host interfaces were added or removed, so a socket may be bound to a deleted interface.
     LinksChanged,
-    /// Outcome of [`crate::Effect::Listen`].
+    /// Result of [`crate::Effect::Listen`].
     Listening {
-        /// Which order.
         op: OpId,
-        /// Whether the sockets are open; else why not, for people.
+        /// The error is a human-readable reason why the sockets could not be opened.
         result: Result<(), String>,
     },
 }

@@ -1,9 +1,10 @@
-//! Who gets which answer to which name.
+//! DNS for containers, as a pure core.
 //!
-//! Decides what the containers of this node may know and where they can ask: from the replicated
-//! state to tables of names, from the bytes of a question to the bytes of its answer, and which
-//! upstream is believed about names of the world outside. It opens no socket: the driver moves
-//! messages and asks [`respond`], and carries out the [`Effect`]s of [`DnsCore`].
+//! Builds zones from the replicated state, turns query bytes into answer bytes, and holds the
+//! forwarding policy for external names. It opens no sockets: the driver calls [`respond`] for each
+//! message and performs the [`Effect`]s of [`DnsCore`].
+//!
+//! Tested in `tests/dns/`.
 
 #![forbid(unsafe_code)]
 

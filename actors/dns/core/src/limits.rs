@@ -1,23 +1,22 @@
-//! How much one container may ask.
+//! Per-container limits on the query rate, forwarded queries and TCP connections.
 
 use crate::zones::Zones;
 use jaco_kit_core::Mono;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// Questions per second that one container may ask for long. One for each millisecond, which
-/// makes the arithmetic exact.
+/// Sustained query rate per container. One token per millisecond keeps the arithmetic exact.
 const PER_SECOND: u64 = 1_000;
-/// Questions that it may ask at once.
+/// Capacity of a token bucket.
 const BURST: u64 = 2 * PER_SECOND;
-/// Forwards in flight for one container.
+/// Maximum forwarded queries in flight per container.
 pub const FORWARDS_PER_SOURCE: usize = 256;
-/// Forwards in flight on this node.
+/// Maximum forwarded queries in flight per node.
 pub const FORWARDS_PER_NODE: usize = 4_096;
-/// TCP connections of one container.
+/// Maximum TCP connections per container.
 pub const CONNECTIONS_PER_SOURCE: usize = 32;
 
-/// A bucket of tokens for each container of this node.
+/// Token-bucket rate limiter with one bucket per local container address.
 #[derive(Debug, Default)]
 pub struct Rates {
     buckets: BTreeMap<Ipv4Addr, Bucket>,
@@ -30,7 +29,7 @@ struct Bucket {
 }
 
 impl Rates {
-    /// Takes one question of `source` into account; `false` when it asks too much.
+    /// Takes a token for one query. Returns false if `source` exceeds its rate.
     pub fn admit(&mut self, now: Mono, source: Ipv4Addr) -> bool {
         let full = Bucket { tokens: BURST, filled_at: now };
         let bucket = self.buckets.entry(source).or_insert(full);
@@ -44,13 +43,13 @@ impl Rates {
         true
     }
 
-    /// Forgets containers that are gone.
+    /// Drops the buckets of containers that no longer exist.
     pub fn retain(&mut self, zones: &Zones) {
         self.buckets.retain(|source, _| zones.source(*source).is_some());
     }
 }
 
-/// Things in flight, counted by container, with a limit for each and one for all.
+/// Concurrency limiter with a per-container and a per-node limit.
 #[derive(Debug)]
 pub struct InFlight {
     by_source: BTreeMap<Ipv4Addr, usize>,
@@ -60,12 +59,11 @@ pub struct InFlight {
 }
 
 impl InFlight {
-    /// Nothing in flight yet.
     pub fn new(per_source: usize, per_node: usize) -> InFlight {
         InFlight { by_source: BTreeMap::new(), total: 0, per_source, per_node }
     }
 
-    /// Counts one more; `false` when that would be too many.
+    /// Acquires a permit. Returns false if either limit is reached.
     pub fn begin(&mut self, source: Ipv4Addr) -> bool {
         let own = self.by_source.get(&source).copied().unwrap_or(0);
         if own >= self.per_source || self.total >= self.per_node {
@@ -76,7 +74,7 @@ impl InFlight {
         true
     }
 
-    /// Counts one less.
+    /// Releases a permit.
     pub fn end(&mut self, source: Ipv4Addr) {
         if let Some(own) = self.by_source.get_mut(&source) {
             *own -= 1;
@@ -103,7 +101,7 @@ mod tests {
         assert_eq!(admitted(100, 5_000), 100);
         assert_eq!(admitted(1_100, 5_000), 1_000);
         assert_eq!(admitted(1_100, 5_000), 0);
-        // A clock that stands or goes back gives nothing.
+        // A clock that stops or goes backwards adds no tokens.
         assert_eq!(admitted(1_000, 10), 0);
         assert_eq!(admitted(100_000, 5_000), 2_000);
     }

@@ -1,13 +1,13 @@
-//! One pair of sockets for each bridge of this node: wanted, ordered, open.
+//! State machine of the listeners: one UDP and one TCP socket per local bridge.
 //!
-//! | from | what happens | to |
+//! | from | event | to |
 //! |---|---|---|
-//! | - | a block of this node | ordered |
-//! | ordered | opened | open |
-//! | ordered | not opened | waiting |
-//! | waiting | the wait is over | ordered |
-//! | open | time to look, or links changed | ordered |
-//! | any | no block any more, or another bridge | -, and closed |
+//! | - | this node gets a block | opening |
+//! | opening | success | open |
+//! | opening | failure | waiting |
+//! | waiting | back-off elapsed | opening |
+//! | open | check due, or links changed | opening |
+//! | any | block removed, or bridge replaced | -, sockets closed |
 
 use crate::effect::Effect;
 use crate::settings::Settings;
@@ -15,7 +15,7 @@ use jaco_kit_core::{Backoff, Mono, OpId, OpIds};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// All bridges by gateway address.
+/// The listeners of all local bridges.
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     by_gateway: BTreeMap<Ipv4Addr, Listener>,
@@ -25,7 +25,7 @@ pub(crate) struct Listeners {
 struct Listener {
     bridge: String,
     phase: Phase,
-    /// Whether the last order was carried out.
+    /// The last `Listen` operation succeeded.
     is_open: bool,
     backoff: Backoff,
     fault: Option<String>,
@@ -39,7 +39,7 @@ enum Phase {
 }
 
 impl Listeners {
-    /// Listens on these and no others; returns what to close.
+    /// Sets the bridges to listen on. Returns the effects that close all other listeners.
     pub(crate) fn want(
         &mut self,
         now: Mono,
@@ -70,7 +70,7 @@ impl Listeners {
         effects
     }
 
-    /// Interfaces changed: look at all of them now.
+    /// Schedules an immediate check of all listeners, after host interfaces have changed.
     pub(crate) fn look(&mut self, now: Mono) {
         for listener in self.by_gateway.values_mut() {
             if !matches!(listener.phase, Phase::Ordered(_)) {
@@ -80,7 +80,7 @@ impl Listeners {
         }
     }
 
-    /// An order came back.
+    /// Handles the result of a `Listen` operation.
     pub(crate) fn heard(
         &mut self,
         now: Mono,
@@ -90,7 +90,7 @@ impl Listeners {
     ) {
         let ordered =
             |listener: &&mut Listener| matches!(listener.phase, Phase::Ordered(own) if own == op);
-        // The order of a bridge that is not wanted any more is answered too.
+        // Results also arrive for bridges that were removed in the meantime.
         let Some(listener) = self.by_gateway.values_mut().find(ordered) else { return };
         listener.is_open = result.is_ok();
         listener.fault = result.err();
@@ -102,7 +102,7 @@ impl Listeners {
         };
     }
 
-    /// Orders what is due.
+    /// Returns a `Listen` effect for each listener whose retry or check is due.
     pub(crate) fn order_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
         let mut effects = Vec::new();
         for (gateway, listener) in &mut self.by_gateway {
@@ -116,12 +116,11 @@ impl Listeners {
         effects
     }
 
-    /// When something is due next.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.by_gateway.values().filter_map(|listener| listener.phase.due()).min()
     }
 
-    /// Gateways where nobody answers now, and why.
+    /// Returns the gateway, bridge and last error of each listener that is not open.
     pub(crate) fn closed(&self) -> impl Iterator<Item = (Ipv4Addr, &str, Option<&str>)> {
         let closed = self.by_gateway.iter().filter(|(_, listener)| !listener.is_open);
         closed.map(|(gateway, l)| (*gateway, l.bridge.as_str(), l.fault.as_deref()))

@@ -1,32 +1,27 @@
-//! Questions as they come off the wire (RFC 1035 §4, RFC 6891).
+//! Parses DNS queries and resource records (RFC 1035 §4, RFC 6891).
 
 use crate::answer::kind;
 use crate::name::QueryName;
 
-/// Bytes of a header.
+/// Length of the message header in bytes.
 pub(crate) const HEADER: usize = 12;
-/// The class of the internet.
 pub(crate) const CLASS_IN: u16 = 1;
 
-/// Response codes; numbers of IANA's registry.
+/// Response codes, numbered as in the IANA registry.
 pub mod rcode {
-    /// No error.
     pub const NOERROR: u16 = 0;
-    /// The query cannot be read.
+    /// The query is malformed.
     pub const FORMERR: u16 = 1;
-    /// The server could not find out.
     pub const SERVFAIL: u16 = 2;
-    /// No such name.
     pub const NXDOMAIN: u16 = 3;
-    /// Not a kind of query that is known here.
+    /// The opcode is not supported.
     pub const NOTIMP: u16 = 4;
-    /// Not for you.
     pub const REFUSED: u16 = 5;
-    /// A version of EDNS that is not known here.
+    /// The EDNS version is not supported.
     pub const BADVERS: u16 = 16;
 }
 
-/// Bits of the header's second word.
+/// Masks for the flags field of the header.
 pub(crate) mod flag {
     pub(crate) const RESPONSE: u16 = 0x8000;
     pub(crate) const OPCODE: u16 = 0x7800;
@@ -38,45 +33,40 @@ pub(crate) mod flag {
     pub(crate) const RCODE: u16 = 0x000f;
 }
 
-/// A message that asks something.
+/// A parsed query from a client.
 #[derive(Clone, Debug)]
 pub struct Request<'p> {
-    /// Its id.
     pub id: u16,
-    /// The second word of its header.
     pub(crate) flags: u16,
-    /// The question as it was written, in its own letter case.
+    /// The raw question section, in its original letter case.
     pub(crate) question: &'p [u8],
-    /// Its name in lower case.
     pub name: QueryName,
-    /// Its type.
+    /// The record type.
     pub kind: u16,
-    /// Its class.
     pub(crate) class: u16,
-    /// What it says about itself beyond RFC 1035.
     pub(crate) edns: Option<Edns>,
 }
 
-/// What an OPT record of a query says.
+/// The fields of a query's OPT record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Edns {
     pub(crate) version: u8,
-    /// The largest UDP answer that the asker takes, in bytes.
+    /// The largest UDP answer that the client accepts, in bytes.
     pub(crate) udp_size: u16,
     pub(crate) dnssec_ok: bool,
 }
 
-/// A message that is no question to answer.
+/// The handling of a message that is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// Too short for a header, or an answer itself. Answering it could go on for ever.
+    /// The message is shorter than a header or is a response. Answering could start a packet loop.
     Silence,
-    /// To be answered by a header alone.
+    /// Answer with only a header that carries `rcode`.
     Refuse { id: u16, flags: u16, rcode: u16 },
 }
 
 impl<'p> Request<'p> {
-    /// Reads a whole message.
+    /// Parses a complete message.
     pub(crate) fn read(packet: &'p [u8]) -> Result<Request<'p>, Unreadable> {
         let (Some(id), Some(flags)) = (word(packet, 0), word(packet, 2)) else {
             return Err(Unreadable::Silence);
@@ -91,12 +81,13 @@ impl<'p> Request<'p> {
         Request::read_body(packet, id, flags).ok_or(refuse(rcode::FORMERR))
     }
 
-    /// Reads a question again that was read before; `None` for what is none.
+    /// Parses a message, or returns `None` if it is not a valid query.
     pub fn parse(packet: &'p [u8]) -> Option<Request<'p>> {
         Request::read(packet).ok()
     }
 
     fn read_body(packet: &'p [u8], id: u16, flags: u16) -> Option<Request<'p>> {
+        // QDCOUNT must be 1 (RFC 9619).
         if word(packet, 4)? != 1 {
             return None;
         }
@@ -106,6 +97,7 @@ impl<'p> Request<'p> {
         let class = word(packet, end - 2)?;
         let question = packet.get(HEADER..end)?;
         let mut records = Records::new(packet, end);
+        // Skip the answer and authority sections to reach the OPT record.
         for _ in 0..u32::from(word(packet, 6)?) + u32::from(word(packet, 8)?) {
             records.next()?;
         }
@@ -115,6 +107,7 @@ impl<'p> Request<'p> {
             if record.kind != kind::OPT {
                 continue;
             }
+            // RFC 6891 §6.1 allows one OPT record, owned by the root.
             if !record.is_of_root || edns.is_some() || !are_options(record.content) {
                 return None;
             }
@@ -136,7 +129,7 @@ impl<'p> Request<'p> {
     }
 }
 
-/// Whether the content of an OPT record is a list of options.
+/// Returns true if the RDATA of an OPT record is a well-formed list of options.
 fn are_options(mut content: &[u8]) -> bool {
     while !content.is_empty() {
         let Some(length) = word(content, 2) else { return false };
@@ -148,12 +141,12 @@ fn are_options(mut content: &[u8]) -> bool {
     true
 }
 
-/// One record of a message.
+/// A resource record within a message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Record<'p> {
-    /// Where it begins in the message.
+    /// Offset of the record in the message.
     pub(crate) start: usize,
-    /// Where its time to live is in the message.
+    /// Offset of the TTL in the message.
     pub(crate) ttl_at: usize,
     pub(crate) is_of_root: bool,
     pub(crate) kind: u16,
@@ -162,7 +155,7 @@ pub(crate) struct Record<'p> {
     pub(crate) content: &'p [u8],
 }
 
-/// Walks over the records of a message.
+/// A cursor over the records of a message.
 #[derive(Debug)]
 pub(crate) struct Records<'p> {
     packet: &'p [u8],
@@ -174,7 +167,7 @@ impl<'p> Records<'p> {
         Records { packet, at }
     }
 
-    /// The next record; `None` when the message ends before it does.
+    /// Returns the next record, or `None` if it is incomplete or malformed.
     pub(crate) fn next(&mut self) -> Option<Record<'p>> {
         let start = self.at;
         let name_end = skip_name(self.packet, start)?;
@@ -191,7 +184,7 @@ impl<'p> Records<'p> {
     }
 }
 
-/// Where a name that begins at `at` ends. A pointer ends a name and is not followed.
+/// Returns the end offset of the name at `at`. A compression pointer ends it and is not followed.
 pub(crate) fn skip_name(packet: &[u8], mut at: usize) -> Option<usize> {
     loop {
         match *packet.get(at)? {
@@ -203,7 +196,7 @@ pub(crate) fn skip_name(packet: &[u8], mut at: usize) -> Option<usize> {
     }
 }
 
-/// Two bytes as a number.
+/// Reads a big-endian `u16` at offset `at`.
 pub(crate) fn word(packet: &[u8], at: usize) -> Option<u16> {
     let bytes = packet.get(at..at.checked_add(2)?)?;
     Some(u16::from_be_bytes([bytes[0], bytes[1]]))

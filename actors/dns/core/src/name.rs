@@ -1,19 +1,19 @@
-//! Names as they are looked up: labels with their lengths, in lower case, without the root.
+//! Domain names as lookup keys: length-prefixed labels in lower case, without the root label.
 //!
-//! A text of dots would be ambiguous, since a label of a query may contain any byte. So keys are
-//! in the form of RFC 1035 §3.1: `web.shop` is `\x03web\x04shop`.
+//! Dotted text would be ambiguous, because a label may contain any byte. Keys therefore use the
+//! wire format of RFC 1035 §3.1: `web.shop` is `\x03web\x04shop`.
 
-/// Bytes of the longest name without the root's zero.
+/// Maximum length of a name in bytes, without the root label.
 const LONGEST: usize = 254;
-/// Bytes of the longest label.
+/// Maximum length of a label in bytes.
 const LABEL_MAX: usize = 63;
-/// More labels than any name can have.
+/// Upper bound on the number of labels in a name.
 const LABELS_MAX: usize = 128;
 
-/// A name of a table.
+/// An owned lookup key.
 pub(crate) type Key = Box<[u8]>;
 
-/// The key of a dotted text; `None` for what cannot be a name of DNS.
+/// Converts dotted text to a key, or returns `None` if it is not a valid domain name.
 pub(crate) fn key(text: &str) -> Option<Key> {
     let mut bytes = Vec::with_capacity(text.len() + 1);
     for label in text.split('.') {
@@ -31,14 +31,14 @@ pub(crate) fn key(text: &str) -> Option<Key> {
 pub struct QueryName {
     bytes: [u8; LONGEST],
     len: usize,
-    /// Where each label begins.
+    /// Offset of each label.
     starts: [u8; LABELS_MAX],
     labels: usize,
 }
 
 impl QueryName {
-    /// Reads a name from the start of `wire`. Returns it and how many bytes it took, the root's
-    /// zero included; `None` for a name that is too long, cut off or compressed.
+    /// Parses a name at the start of `wire` and returns it with its length, including the root
+    /// label. Returns `None` if the name is too long, incomplete or compressed.
     pub(crate) fn read(wire: &[u8]) -> Option<(QueryName, usize)> {
         let mut name =
             QueryName { bytes: [0; LONGEST], len: 0, starts: [0; LABELS_MAX], labels: 0 };
@@ -54,7 +54,7 @@ impl QueryName {
             let label = wire.get(name.len..end)?;
             let target = &mut name.bytes[name.len..end];
             target.copy_from_slice(label);
-            // The length is below 64 and no letter, so it stays as it is.
+            // The length byte is below 64 and so not a letter; it stays unchanged.
             target.make_ascii_lowercase();
             name.starts[name.labels] = name.len as u8;
             name.labels += 1;
@@ -64,7 +64,7 @@ impl QueryName {
         Some((name, taken))
     }
 
-    /// The name of a dotted text.
+    /// Parses dotted text.
     pub fn from_text(text: &str) -> Option<QueryName> {
         let text = text.strip_suffix('.').unwrap_or(text);
         let mut wire = if text.is_empty() { Vec::new() } else { key(text)?.into_vec() };
@@ -72,17 +72,16 @@ impl QueryName {
         QueryName::read(&wire).map(|(name, _)| name)
     }
 
-    /// The key to look up.
     pub(crate) fn as_key(&self) -> &[u8] {
         &self.bytes[..self.len]
     }
 
-    /// How many labels it has; 0 is the root.
+    /// Returns the number of labels; 0 for the root.
     pub(crate) fn labels(&self) -> usize {
         self.labels
     }
 
-    /// Where the last `count` labels begin, from the start of the name.
+    /// Returns the offset of the last `count` labels.
     pub(crate) fn tail_start(&self, count: usize) -> usize {
         match count.min(self.labels) {
             0 => self.len,
@@ -90,12 +89,12 @@ impl QueryName {
         }
     }
 
-    /// The last `count` labels as a key.
+    /// Returns the last `count` labels as a key.
     pub(crate) fn tail(&self, count: usize) -> &[u8] {
         &self.as_key()[self.tail_start(count)..]
     }
 
-    /// One label, counted from the left, without its length.
+    /// Returns label `at`, counted from the left, without its length byte; empty if out of range.
     pub(crate) fn label(&self, at: usize) -> &[u8] {
         if at >= self.labels {
             return &[];

@@ -1,4 +1,6 @@
-//! From the bytes of a question to the bytes of its answer.
+//! Turns a query packet into an answer packet: encoding, EDNS and truncation.
+//!
+//! Tested in `tests/dns/protocol.rs`.
 
 use crate::answer::{Answer, Question, answer, kind};
 use crate::dice::Dice;
@@ -7,34 +9,34 @@ use crate::view::Target;
 use crate::zones::{Source, Zones};
 use std::net::Ipv4Addr;
 
-/// Records in one answer, so that one without EDNS fits into 512 bytes.
+/// Maximum records per answer, chosen so that A records fit into 512 bytes without EDNS.
 pub(crate) const RECORDS_MAX: usize = 25;
-/// The largest UDP message sent, and said to be taken, in bytes.
+/// The largest UDP payload that is sent and advertised, in bytes.
 pub(crate) const EDNS_SIZE: u16 = 1_232;
-/// The largest UDP message to one who says nothing about it, in bytes.
+/// The largest UDP payload for a client without EDNS, in bytes.
 const PLAIN_SIZE: usize = 512;
-/// Seconds that the absence of a name or record may be remembered.
+/// TTL of NXDOMAIN and NODATA answers, in seconds.
 const NEGATIVE_TTL: u32 = 1;
-/// Where a name of the question is, as a compressed name.
+/// The bits that mark a compression pointer (RFC 1035 §4.1.4).
 const POINTER: u16 = 0xc000;
 
-/// How a question came.
+/// The transport of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// One datagram; the answer may have to be cut.
+    /// Large answers are truncated.
     Udp,
-    /// A stream, without its length prefix.
+    /// The caller handles the length prefix.
     Tcp,
 }
 
-/// What became of a question.
+/// The result of [`respond`].
 #[derive(Debug)]
 pub enum Response<'z> {
-    /// Nobody of this node asked, or nothing was asked: no answer.
+    /// Send nothing: the sender is not a local container, or the message is not a query.
     Silence,
-    /// The answer was written.
+    /// The answer is in the output buffer.
     Written,
-    /// Others are to be asked, by the container at this source.
+    /// Forward the query to an upstream resolver on behalf of this client.
     Forward(&'z Source),
 }
 
@@ -74,8 +76,9 @@ pub fn respond<'z>(
     Response::Written
 }
 
-/// The answer to a message from names of this cluster alone, in a buffer of its own: `None` for
-/// silence and for names that others would be asked about.
+/// Like [`respond`], but allocates the buffer. Returns `None` if the message would be ignored or
+/// forwarded.
+//~ respond_locally
 pub fn respond_alone(
     zones: &Zones,
     source: Ipv4Addr,
@@ -83,6 +86,7 @@ pub fn respond_alone(
     transport: Transport,
 ) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(PLAIN_SIZE);
+    // Seeding from the packet keeps this function deterministic.
     let mut dice =
         Dice::new(packet.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31) ^ u64::from(*byte)));
     match respond(zones, source, packet, transport, &mut dice, &mut out) {
@@ -92,7 +96,7 @@ pub fn respond_alone(
 }
 
 impl Request<'_> {
-    /// Why it gets no answer whatever its name is.
+    /// Returns an error rcode if the EDNS version or the class is not supported.
     fn refusal(&self) -> Option<u16> {
         match self.edns {
             Some(edns) if edns.version > 0 => Some(rcode::BADVERS),
@@ -101,7 +105,7 @@ impl Request<'_> {
         }
     }
 
-    /// Bytes that an answer may have.
+    /// Returns the maximum length of the answer in bytes.
     pub(crate) fn room(&self, transport: Transport) -> usize {
         let largest = usize::from(EDNS_SIZE);
         match (transport, self.edns) {
@@ -111,12 +115,12 @@ impl Request<'_> {
         }
     }
 
-    /// Whether it asks for answers by asking others.
+    /// Returns true if the RD bit is set.
     pub fn wants_recursion(&self) -> bool {
         self.flags & flag::RECURSION_DESIRED != 0
     }
 
-    /// An answer that only says what went wrong.
+    /// Writes an answer with `rcode` and no records.
     pub fn write_error(&self, rcode: u16, out: &mut Vec<u8>) {
         out.clear();
         let additional = u16::from(self.edns.is_some());
@@ -126,7 +130,7 @@ impl Request<'_> {
         self.write_edns(rcode, out);
     }
 
-    /// The OPT record of an answer, if the question had one.
+    /// Appends an OPT record if the query had one.
     pub(crate) fn write_edns(&self, rcode: u16, out: &mut Vec<u8>) {
         if let Some(edns) = self.edns {
             write_opt(out, rcode, edns);
@@ -134,8 +138,8 @@ impl Request<'_> {
     }
 }
 
-/// What of a question's flags comes back: recursion is offered, RD and CD are copied (RFC 4035
-/// §3.2.2), AD and the reserved bit are not.
+/// Derives the flags of an answer from those of the query: RA is set, RD and CD are copied (RFC
+/// 4035 §3.2.2), AD and the reserved bit are cleared.
 pub(crate) fn response_flags(flags: u16) -> u16 {
     let copied = flag::OPCODE | flag::RECURSION_DESIRED | flag::CHECKING_DISABLED;
     flags & copied | flag::RESPONSE | flag::RECURSION_AVAILABLE
@@ -149,7 +153,7 @@ pub(crate) fn write_header(out: &mut Vec<u8>, id: u16, flags: u16, counts: [u16;
     }
 }
 
-/// An OPT record without options. Of the flags only DO is known, and copied.
+/// Appends an OPT record without options. DO is the only flag that is copied.
 pub(crate) fn write_opt(out: &mut Vec<u8>, rcode: u16, edns: Edns) {
     out.push(0);
     out.extend_from_slice(&kind::OPT.to_be_bytes());
@@ -157,7 +161,7 @@ pub(crate) fn write_opt(out: &mut Vec<u8>, rcode: u16, edns: Edns) {
     out.extend_from_slice(&[(rcode >> 4) as u8, 0, u8::from(edns.dnssec_ok) << 7, 0, 0, 0]);
 }
 
-/// An answer under way.
+/// Encodes one authoritative answer.
 struct Writer<'a, 'p> {
     out: &'a mut Vec<u8>,
     request: &'a Request<'p>,
@@ -168,7 +172,7 @@ struct Writer<'a, 'p> {
 }
 
 impl Writer<'_, '_> {
-    /// Writes the answer, or only its beginning with the sign to ask by TCP.
+    /// Writes the answer. If it exceeds `max_len`, omits the records and sets TC.
     fn write(&mut self, answer: &Answer<'_>, room: usize) {
         let is_missing = matches!(answer, Answer::Missing { .. });
         let rcode = if is_missing { rcode::NXDOMAIN } else { rcode::NOERROR };
@@ -176,6 +180,7 @@ impl Writer<'_, '_> {
         write_header(self.out, self.request.id, flags, [1, 0, 0, 0]);
         self.out.extend_from_slice(self.request.question);
         let start = self.out.len();
+        // An OPT record without options takes 11 bytes.
         let opt = if self.request.edns.is_some() { 11 } else { 0 };
         let mut counts = self.sections(answer, room.saturating_sub(opt));
         if self.out.len() + opt > room {
@@ -191,7 +196,7 @@ impl Writer<'_, '_> {
         self.request.write_edns(rcode, self.out);
     }
 
-    /// Writes the records and counts them: answer, authority, additional.
+    /// Writes the records and returns the counts of the answer, authority and additional sections.
     fn sections(&mut self, answer: &Answer<'_>, room: usize) -> [u16; 3] {
         match answer {
             Answer::Addresses(addresses) => {
@@ -225,24 +230,26 @@ impl Writer<'_, '_> {
         }
     }
 
-    /// SRV records, and the addresses of their targets as far as there is room.
+    /// Writes SRV records, followed by as many A records of their targets as fit.
     fn services(&mut self, targets: &[Target], room: usize) -> [u16; 3] {
         let picked = self.dice.pick::<RECORDS_MAX>(targets.len());
         let mut names = [0; RECORDS_MAX];
         for (at, name_at) in picked.as_slice().iter().zip(&mut names) {
             let target = &targets[*at];
             self.record(&POINTER_TO_NAME, kind::SRV, self.zones.ttl);
+            // Priority 0, weight 1, port.
             let fixed = [0, 0, 0, 1, (target.port >> 8) as u8, target.port as u8];
             *name_at = self.out.len() + 2 + fixed.len();
-            // Not compressed: RFC 2782.
+            // RFC 2782 forbids compressing the target.
             self.content(&[&fixed, &target.name, &[0]]);
         }
         let mut additional = 0;
         for (at, name_at) in picked.as_slice().iter().zip(names) {
-            // A pointer reaches 16 KiB far; 25 records never get there.
+            // An A record with a compressed owner takes 16 bytes.
             if self.out.len() + 16 > room {
                 break;
             }
+            // A pointer can address 16 KiB, which 25 records never reach.
             let owner = (POINTER | name_at as u16).to_be_bytes();
             self.address(&owner, targets[*at].address);
             additional += 1;
@@ -258,7 +265,7 @@ impl Writer<'_, '_> {
     fn start_of_zone(&mut self, owner: &[u8], ttl: u32) {
         self.record(owner, kind::SOA, ttl);
         let mut numbers = [0; 20];
-        // Serial, refresh, retry, expire, and how long the absence of a name may be remembered.
+        // SERIAL, REFRESH, RETRY, EXPIRE and MINIMUM.
         let values = [self.zones.serial, 5, 5, 60, NEGATIVE_TTL];
         for (bytes, value) in numbers.chunks_exact_mut(4).zip(values) {
             bytes.copy_from_slice(&value.to_be_bytes());
@@ -284,5 +291,5 @@ impl Writer<'_, '_> {
     }
 }
 
-/// The name of the question, which begins right after the header.
+/// Compression pointer to the query name, which directly follows the header.
 const POINTER_TO_NAME: [u8; 2] = (POINTER | HEADER as u16).to_be_bytes();

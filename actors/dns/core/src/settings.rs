@@ -1,18 +1,18 @@
-//! How patient the core is with sockets, and how long answers last.
+//! Settings of the DNS core.
 
 use std::time::Duration;
 
-/// Periods and limits; the defaults are those of the product.
+/// The TTL of answers and the timers of listeners. The daemon uses the defaults.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// How long an answer may be kept, in seconds; at most 5.
+    /// TTL of answers in seconds; at most 5.
     pub ttl: u32,
-    /// The first wait after a socket could not be opened; doubles. Bridges come up moments after
-    /// the state asks for them.
+    /// Initial back-off after a socket failed to open; doubles each time. It is short because a
+    /// bridge is created just after it appears in the state.
     pub retry_first: Duration,
-    /// The longest wait.
+    /// Maximum back-off.
     pub retry_limit: Duration,
-    /// Time between two looks whether open sockets are still bound to a living bridge.
+    /// Interval between checks that open sockets are still bound to an existing bridge.
     pub look_every: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! The answer to a question in words, for people who ask why.
+//! Explains for `jaco why` how a name resolves for a container.
 
 use crate::answer::{Answer, Question, answer, kind};
 use crate::name::QueryName;
@@ -6,31 +6,36 @@ use crate::zones::Zones;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// What a container is told.
+/// The answer that a container would get, in an owned and readable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ Explanation
 pub enum Told {
-    /// The text is no name.
+    /// The text is not a valid domain name.
+    //~ InvalidName
     NoName,
-    /// Nothing: the asker is no container of this node.
+    /// No answer: the client is not a container of this node.
+    //~ UnknownClient
     Stranger,
-    /// Addresses.
+    /// A records.
     Addresses(Vec<Ipv4Addr>),
-    /// Ports and the names they are at.
+    /// Port and target of each SRV record.
     Services(Vec<(u16, String)>),
-    /// The name of an address.
+    /// The target of a PTR record.
     Pointer(String),
-    /// The name exists without such a record.
+    /// The name exists but has no record of this type.
+    //~ NoData
     Empty,
     /// The name does not exist.
+    //~ NxDomain
     Missing,
-    /// Not to be had here.
     Refused,
-    /// Others are asked: those of the container's service, or the node's choice.
+    /// The query is forwarded to these upstream resolvers, or to those of the node if `None`.
     Forward(Option<Arc<[SocketAddr]>>),
 }
 
-/// What the container at `source` is told about a name: its ports when it begins with `_`, its
-/// name when it is a reverse one, else its addresses.
+/// Looks up a name as the container at `source`: PTR for a reverse name, SRV if the name starts
+/// with `_`, otherwise A.
+//~ explain
 pub fn tell(zones: &Zones, source: Ipv4Addr, name: &str) -> Told {
     let Some(asked) = QueryName::from_text(name) else { return Told::NoName };
     let Some(asker) = zones.source(source) else { return Told::Stranger };
@@ -55,7 +60,7 @@ pub fn tell(zones: &Zones, source: Ipv4Addr, name: &str) -> Told {
     }
 }
 
-/// A key with dots between its labels.
+/// Formats a key as dotted text.
 fn text(mut key: &[u8]) -> String {
     let mut text = String::new();
     while let Some((length, rest)) = key.split_first() {

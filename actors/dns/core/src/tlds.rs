@@ -1,15 +1,15 @@
 //! Top-level domains of the public DNS.
 //!
-//! A deployment of such a name must not take `<anything>.<name>` away from the world. The list
-//! is that of IANA's root zone; one that is missing costs only the users of a deployment of that
-//! name, who can write `.jaco.internal`.
+//! A deployment that is named like a TLD must not shadow the public `<anything>.<name>`; its
+//! services are reachable under `.jaco.internal` instead. The list is that of IANA's root zone. A
+//! missing entry only affects clusters with a deployment of that name.
 
 use std::sync::LazyLock;
 
 /// In ASCII, lower case, sorted.
 static NAMES: LazyLock<Box<[&str]>> = LazyLock::new(|| include_str!("tlds.txt").lines().collect());
 
-/// Whether `label`, in lower case, is a top-level domain.
+/// Returns true if the lower-case `label` is a top-level domain.
 pub(crate) fn is_top_level(label: &str) -> bool {
     let is_country = label.len() == 2 && label.bytes().all(|byte| byte.is_ascii_lowercase());
     is_country || label == "arpa" || NAMES.binary_search(&label).is_ok()

@@ -1,4 +1,4 @@
-//! All that containers with the same networks may know.
+//! Builds the A, SRV and PTR records of a view: the names visible from one set of networks.
 
 use crate::describe::{ContainerEntry, PortName, ServiceEntry};
 use crate::name::{Key, key};
@@ -10,17 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// The zone under which every name of ours also exists.
+/// The suffix under which every internal name also exists.
 pub(crate) const ZONE: &str = "jaco.internal";
 
-/// Names and reverse names of one deployment's containers with one set of networks.
+/// The records visible to those containers of a deployment that have the same set of networks.
 #[derive(Debug)]
 pub(crate) struct View {
     names: BTreeMap<Key, Records>,
     pointers: BTreeMap<Ipv4Addr, Key>,
 }
 
-/// What a name has. A name without either exists all the same.
+/// The records of one name. A name without records still exists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Records {
     /// A records.
@@ -34,9 +34,8 @@ pub(crate) struct Records {
 pub struct Target {
     /// Port in the container.
     pub(crate) port: u16,
-    /// The replica's name, complete but for the root.
+    /// The replica's fully qualified name, as a key.
     pub(crate) name: Arc<[u8]>,
-    /// Its address.
     pub(crate) address: Ipv4Addr,
 }
 
@@ -58,26 +57,26 @@ impl View {
         View { names: names.finish(), pointers }
     }
 
-    /// What a name in lower case has; `None` when it does not exist here.
+    /// Returns the records of a key, or `None` if the name does not exist in this view.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Records> {
         self.names.get(name)
     }
 
-    /// The name that an address has.
+    /// Returns the PTR target of an address.
     pub(crate) fn reverse(&self, address: Ipv4Addr) -> Option<&[u8]> {
         self.pointers.get(&address).map(|name| &**name)
     }
 }
 
-/// Records of one name while they are gathered.
+/// The records of one name while the view is being built.
 #[derive(Default)]
 struct Gathered {
     addresses: BTreeSet<Ipv4Addr>,
     services: BTreeSet<Target>,
 }
 
-/// A view under construction. Names without a deployment in them belong to the own deployment
-/// first; those of deployments that share a network fill the gaps.
+/// A view under construction. An unqualified name resolves to the view's own deployment first, and
+/// otherwise to a deployment that shares a network.
 struct Names<'d> {
     deployment: &'d DeploymentName,
     own: BTreeMap<Key, Gathered>,
@@ -85,7 +84,7 @@ struct Names<'d> {
 }
 
 impl Names<'_> {
-    /// The names of a service exist, also without a replica.
+    /// Creates the names of a service, which exist even if it has no replica.
     fn declare(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>) {
         let shared = service.networks.iter().filter(|(scope, _)| scopes.contains(scope));
         let aliases: BTreeSet<&str> =
@@ -106,7 +105,7 @@ impl Names<'_> {
         pointers: &mut BTreeMap<Ipv4Addr, Key>,
     ) {
         let ContainerEntry { replica, deployment, service, .. } = container;
-        // The name of a replica exists as long as the replica.
+        // The name of a replica exists even while it has no address or does not run.
         self.add(replica, deployment, |_| {});
         let full_name = key(&format!("{replica}.{deployment}.{ZONE}"));
         for (scope, attachment) in &container.networks {
@@ -126,13 +125,15 @@ impl Names<'_> {
                 pointers.insert(address, name.clone());
             }
             if let Some(slot) = attachment.slot_address.filter(|_| !container.is_lodger) {
-                // Servers that look a caller up expect its name to lead back to the same address.
+                // Servers that use forward-confirmed reverse DNS need a PTR target that resolves
+                // back to the slot address.
                 let name = format!("{replica}.{service}.{deployment}.{ZONE}");
                 if let Some(name) = key(&name) {
                     self.own.entry(name.clone()).or_default().addresses.insert(slot);
                     pointers.insert(slot, name);
                 }
             }
+            // Unlike replica and `tasks.` names, service names resolve only to ready replicas.
             if !container.is_ready {
                 continue;
             }
@@ -152,7 +153,7 @@ impl Names<'_> {
         }
     }
 
-    /// Adds to every spelling of a name.
+    /// Applies `add` to every form of a name: with and without the deployment and the zone.
     fn add(&mut self, name: &str, deployment: &DeploymentName, add: impl Fn(&mut Gathered)) {
         let bare = match deployment == self.deployment {
             true => &mut self.own,
@@ -166,7 +167,7 @@ impl Names<'_> {
         let short = (!is_top_level(deployment.as_str())).then(|| format!("{name}.{deployment}"));
         for spelling in short.into_iter().chain([format!("{name}.{deployment}.{ZONE}")]) {
             if let Some(key) = key(&spelling) {
-                // A spelling with the deployment in it is the same for everybody.
+                // A name qualified by its deployment means the same in every view.
                 add(self.own.entry(key).or_default());
             }
         }
@@ -174,6 +175,7 @@ impl Names<'_> {
 
     fn finish(self) -> BTreeMap<Key, Records> {
         let mut all = self.guests;
+        // Own names replace equal names of other deployments.
         all.extend(self.own);
         let zone = key(ZONE).unwrap_or_default();
         let mut names: BTreeMap<Key, Records> = BTreeMap::new();
@@ -192,8 +194,7 @@ impl Names<'_> {
     }
 }
 
-/// Makes the names between `name` and the zone exist: a name that others lie under is there, if
-/// empty (RFC 8020 §2).
+/// Adds the empty non-terminals from `name` up to the zone apex (RFC 8020 §2).
 fn exist_above(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
     let mut above = name;
     while above.len() >= zone.len() {

@@ -1,10 +1,9 @@
-//! The tables that answers are read from, computed once per change of the state.
+//! The lookup tables, computed once per relevant change of the state.
 //!
-//! Each container that may ask belongs to one [`View`]: its deployment and its set of networks.
-//! Containers with the same networks share it, so there are about as many views as services. A
-//! view holds every name its containers may know, in every spelling, with the addresses in the
-//! networks of the view and no others. So no question can reach an address that its asker does
-//! not share a network with: such an address is not in the table.
+//! Each local container belongs to one [`View`], determined by its deployment and its set of
+//! networks, so there are about as many views as services. A view holds every form of every visible
+//! name, with only the addresses in the view's networks. This enforces isolation: an address in any
+//! other network is not in the table.
 
 use crate::describe::{ContainerEntry, Description};
 use crate::name::{Key, key};
@@ -17,34 +16,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// Who may ask, and what each may know. A value: made anew, never changed.
+/// The permitted clients and their views. Immutable; each change builds a new value.
 #[derive(Debug)]
 pub struct Zones {
     pub(crate) sources: BTreeMap<Ipv4Addr, Source>,
-    /// Deployments whose name, as the last label, is never asked elsewhere.
+    /// Deployment names. A query whose last label is one of them is never forwarded.
     pub(crate) closed: BTreeSet<Key>,
     pub(crate) pool: Option<Ipv4Net>,
     pub(crate) ttl: u32,
-    /// For SOA records.
+    /// The SOA serial.
     pub(crate) serial: u32,
 }
 
-/// A container of this node.
+/// A local container that may send queries.
 #[derive(Clone, Debug)]
 pub struct Source {
     pub(crate) view: Arc<View>,
     forwarders: Option<Arc<[SocketAddr]>>,
-    /// The container addresses that it is told in place of slot addresses.
+    /// Maps slot addresses to the container addresses that this client gets instead.
     direct: Arc<BTreeMap<Ipv4Addr, Ipv4Addr>>,
 }
 
 impl Source {
-    /// The address that this container is told for one of its view.
+    /// Returns the address to send to this client for an address in its view.
     pub(crate) fn sees(&self, address: Ipv4Addr) -> Ipv4Addr {
         self.direct.get(&address).copied().unwrap_or(address)
     }
 
-    /// Who answers its questions about other names, unless the node's choice does.
+    /// Returns the upstream resolvers of the client's service, or `None` to use those of the node.
     pub fn forwarders(&self) -> Option<&Arc<[SocketAddr]>> {
         self.forwarders.as_ref()
     }
@@ -57,12 +56,13 @@ impl Default for Zones {
 }
 
 impl Zones {
-    /// The tables for a description. `serial` goes into SOA records and should grow.
+    /// Builds the zones. `serial` is the SOA serial and should increase with each build.
     pub fn build(description: &Description, serial: u32) -> Zones {
         let mut views: BTreeMap<(&DeploymentName, BTreeSet<&Scope>), Arc<View>> = BTreeMap::new();
         let mut lists: BTreeMap<&[SocketAddr], Arc<[SocketAddr]>> = BTreeMap::new();
         let mut sources = BTreeMap::new();
         let by_scope = ByScope::of(description);
+        // A container in another's namespace sends its queries from the owner's addresses.
         let may_ask = |container: &&ContainerEntry| container.is_local && !container.is_lodger;
         for container in description.containers.iter().filter(may_ask) {
             let addresses = addresses(container);
@@ -93,24 +93,26 @@ impl Zones {
         Zones { sources, closed, pool: description.pool, ttl: description.ttl.min(5), serial }
     }
 
-    /// The container that has an address on this node.
+    /// Returns the local container that has `address`.
     pub fn source(&self, address: Ipv4Addr) -> Option<&Source> {
         self.sources.get(&address)
     }
 
-    /// Whether an address belongs to containers of the cluster.
+    /// Returns true if `address` is in the pool of container addresses.
     pub fn is_pool(&self, address: Ipv4Addr) -> bool {
         self.pool.is_some_and(|pool| pool.contains(&address))
     }
 
-    /// How many addresses may ask.
+    /// Returns the number of client addresses.
     pub fn sources_len(&self) -> usize {
         self.sources.len()
     }
 }
 
-/// The replicas of one service know each other by their own addresses: Kafka and ZooKeeper bind to
-/// what their name resolves to, and members must not reach one another under a third one's address.
+/// Returns the slot addresses that are replaced by container addresses for `client`.
+///
+/// Replicas of one service see each other's container addresses: Kafka and ZooKeeper bind to the
+/// address that their name resolves to, and must not reach one replica under another's address.
 fn direct_addresses(
     description: &Description,
     asker: &ContainerEntry,
@@ -122,7 +124,7 @@ fn direct_addresses(
         .containers
         .iter()
         .filter(|it| it.is_ready && (asker.manages_routes || is_sibling(it)));
-    // The asker comes last: it stands for its slot, also beside a predecessor.
+    // The client comes last, so that it wins its own slot even while a predecessor still runs.
     let attachments = others.chain([asker]).flat_map(|it| it.networks.values());
     attachments.filter_map(|it| it.slot_address.zip(it.address)).collect()
 }
@@ -131,7 +133,7 @@ fn addresses(container: &ContainerEntry) -> Vec<Ipv4Addr> {
     container.networks.values().filter_map(|attachment| attachment.address).collect()
 }
 
-/// Where in a description the services and containers of each network are.
+/// An index from each network to the positions of its services and containers in the input.
 struct ByScope<'d> {
     description: &'d Description,
     services: BTreeMap<&'d Scope, Vec<usize>>,

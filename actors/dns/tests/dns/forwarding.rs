@@ -1,4 +1,4 @@
-//! Names of the world outside.
+//! Tests of forwarding external names to upstream resolvers.
 
 use crate::world::{
     PORT, Upstream, World, address, address_for, ask, own, pause, question, read_framed, receive,
@@ -41,7 +41,7 @@ fn the_next_is_asked_when_one_cannot_say() {
         let (bad, good) = (Upstream::failing(130, code), Upstream::good(131));
         let world = World::new(&[bad.address, good.address]);
         assert_eq!(told(&ask(web(), "a.example A")), found(131));
-        // The one that failed is asked last for a while.
+        // The failed resolver is temporarily tried last.
         assert_eq!(told(&ask(web(), "b.example A")), found(131));
         assert_eq!((bad.asked(), good.asked()), (1, 2));
         let failing: Vec<bool> = world.handle.upstreams().iter().map(|up| up.is_failing).collect();
@@ -134,7 +134,7 @@ fn a_cut_answer_is_fetched_by_tcp() {
         move |m, _| vec![long(m)],
     );
     let _world = World::new(&[upstream.address]);
-    // Too long for this asker by UDP, so it comes by TCP.
+    // The answer exceeds this client's UDP limit, so the client retries over TCP.
     let cut = ask(web(), "big.example TXT");
     assert!(cut.metadata.truncation && !cut.answers.is_empty());
     let mut stream = stream(web());
@@ -153,10 +153,10 @@ fn an_upstream_that_changes_letters_is_asked_by_tcp() {
     let upstream =
         Upstream::new((own(130), 0), move |m, _| vec![lower(m)], move |m, _| vec![lower(m)]);
     let world = World::new(&[upstream.address]);
-    // So many letters that by chance they are not all small.
+    // Enough letters that the randomised case is unlikely to be all lower case.
     let name = "abcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyz.example A";
     assert_eq!(told(&ask(web(), name)), found(130));
-    // One that has no TCP either.
+    // This resolver does not support TCP either.
     let poor = Upstream::new((own(131), 0), move |m, _| vec![lower(m)], |_, _| Vec::new());
     world.handle.run(Effect::Serve(zones(&[poor.address])));
     assert_eq!(told(&ask(web(), name)), found(130));
@@ -211,7 +211,7 @@ fn one_container_has_256_questions_in_flight_and_others_go_on() {
     for id in 0..300 {
         socket.send(&question(id, &format!("n{id}.example A")).to_vec().unwrap()).unwrap();
     }
-    // What is too much fails at once, what is in flight when its time is over.
+    // Queries over the limit fail immediately; the others fail when they time out.
     let early: Vec<_> = (0..44).map(|_| receive(&socket)).collect();
     assert!(early.iter().all(|message| told(message) == FAILED && message.metadata.id >= 256));
     assert_eq!(world.handle.counts().crowded, 44);

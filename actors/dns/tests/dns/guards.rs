@@ -1,4 +1,4 @@
-//! Circles.
+//! Tests of the protection against forwarding loops.
 
 use crate::world::{PORT, Upstream, World, address, ask, own, pause, told, web};
 use hickory_proto::op::ResponseCode;
@@ -13,7 +13,7 @@ fn upstreams_that_are_circles_are_not_asked() {
     let world = World::new(&[circles[0], circles[1], circles[2], good.address]);
     assert_eq!(told(&ask(web(), "a.example A")).1.len(), 1);
     let failing = world.handle.upstreams().iter().any(|upstream| upstream.is_failing);
-    assert!(!failing, "a circle was asked");
+    assert!(!failing, "a looping resolver was queried");
     drop(world);
     let world = World::new(&circles);
     assert_eq!(told(&ask(web(), "a.example A")).0, ResponseCode::ServFail);
@@ -23,7 +23,7 @@ fn upstreams_that_are_circles_are_not_asked() {
 
 #[test]
 fn an_upstream_that_asks_us_back_is_found_out() {
-    // It passes every question on to the gateway, in the name of a container.
+    // This resolver relays every query to the gateway from a container's address.
     let relay = Upstream::new(
         (own(130), 0),
         |m, bytes| {

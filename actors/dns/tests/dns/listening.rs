@@ -1,4 +1,4 @@
-//! Sockets that open, stay and close.
+//! Tests of opening and closing listeners.
 
 use crate::world::{PORT, World, ask, own, pause, told, web};
 use hickory_proto::op::ResponseCode;
@@ -34,7 +34,7 @@ fn a_closed_gateway_is_free_for_others() {
     let world = World::new(&[]);
     assert_eq!(told(&ask(web(), "web A")).0, ResponseCode::NoError);
     world.handle.run(Effect::Unlisten { gateway: own(1) });
-    // The next order is carried out after it.
+    // Effects run in order, so this waits for the `Unlisten`.
     world.listen("lo", own(7)).unwrap();
     let udp = UdpSocket::bind((own(1), PORT)).unwrap();
     let tcp = TcpListener::bind((own(1), PORT)).unwrap();

@@ -1,4 +1,4 @@
-//! The responder on real sockets of the loopback interface, with upstreams of the tests' own.
+//! Tests of the responder on loopback sockets, with mock upstream resolvers.
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! Questions by UDP.
+//! Tests of queries over UDP.
 
 use crate::world::{World, ask, own, question, receive, socket, told, web, zones};
 use hickory_proto::op::ResponseCode;
@@ -19,7 +19,7 @@ fn containers_are_answered_and_strangers_are_not() {
         let answer = ask(source, "web AAAA");
         assert_eq!((told(&answer).0, answer.authorities.len()), (ResponseCode::NoError, 1));
     }
-    // Its question came first; had it an answer, it would be there.
+    // This query was sent first, so an answer would have arrived by now.
     stranger.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     assert!(stranger.recv(&mut [0; 512]).is_err());
     let counts = world.handle.counts();
@@ -84,7 +84,7 @@ fn noise_is_survived() {
         }
         socket.send(&noise).unwrap();
     }
-    // The noise may have filled the socket; then the kernel drops what comes after it.
+    // The garbage may have filled the receive buffer, so retry dropped queries.
     let other = crate::world::socket(own(3));
     other.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let packet = question(1, "web A").to_vec().unwrap();
@@ -103,7 +103,7 @@ fn who_asks_too_much_is_not_answered_and_others_are() {
     let socket = socket(web());
     let packet = question(1, "web A").to_vec().unwrap();
     let mut sent = 0_u64;
-    // More at once than one second and the burst allow, however slow this machine is.
+    // Send until the rate and the burst are exceeded, however slow the machine is.
     while world.handle.counts().excess == 0 {
         for _ in 0..500 {
             drop(socket.send(&packet));
@@ -112,7 +112,7 @@ fn who_asks_too_much_is_not_answered_and_others_are() {
         assert!(sent < 1_000_000, "{:?}", world.handle.counts());
     }
     assert!(world.handle.counts().answered >= 2_000);
-    // The flood may have filled the socket; then the kernel drops what comes after it.
+    // The flood may have filled the receive buffer, so retry dropped queries.
     let other = crate::world::socket(own(3));
     other.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let is_answered = (0..100).any(|_| {

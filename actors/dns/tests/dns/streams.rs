@@ -1,4 +1,4 @@
-//! Questions by TCP.
+//! Tests of queries over TCP.
 
 use crate::world::{
     Upstream, World, address, ask, own, pause, question, read_framed, stream, told, web,
@@ -18,7 +18,7 @@ fn many_questions_on_one_connection() {
     write_framed(&mut stream, &questions);
     let ids: BTreeSet<u16> = (0..200).map(|_| read_framed(&mut stream).metadata.id).collect();
     assert_eq!(ids.len(), 200);
-    // In pieces.
+    // Send a query one byte at a time.
     let message = question(1_000, "nope A").to_vec().unwrap();
     let framed = [&(message.len() as u16).to_be_bytes()[..], &message].concat();
     for byte in framed {
@@ -40,7 +40,7 @@ fn a_slow_answer_does_not_hold_up_the_next() {
     let _world = World::new(&[upstream.address]);
     let mut stream = stream(web());
     write_framed(&mut stream, &[question(1, "example.com A"), question(2, "web A")]);
-    // The client says that it asks no more; both answers still come.
+    // Both answers still arrive after the client half-closes.
     stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_framed(&mut stream).metadata.id, 2);
     let slow = read_framed(&mut stream);
@@ -63,7 +63,7 @@ fn a_container_has_32_connections_and_strangers_none() {
     write_framed(&mut other, &[question(1, "web A")]);
     assert_eq!(told(&read_framed(&mut other)).0, ResponseCode::NoError);
     drop(open);
-    // Places are given back; when, is up to the kernel.
+    // Permits are released asynchronously, once the responder sees the close.
     let again = (0..200).any(|_| {
         let mut stream = stream(web());
         let message = question(1, "web A").to_vec().unwrap();

@@ -1,6 +1,6 @@
-//! A responder with one gateway, containers that ask, and upstreams that do as they are told.
+//! Test fixture: a responder with one gateway, client sockets and scripted upstream resolvers.
 //!
-//! Each test process has a /24 of loopback addresses of its own, so that tests run side by side.
+//! Each test process uses its own /24 of loopback addresses, so that tests can run in parallel.
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
@@ -18,29 +18,28 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Where the responder of a test listens.
+/// The responder's port.
 pub(crate) const PORT: u16 = 10_053;
-/// Long enough for a machine that does much else.
+/// Long enough for a heavily loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// An address of this process.
+/// Returns an address in this process's /24.
 pub(crate) fn own(last: u8) -> Ipv4Addr {
     let pid = std::process::id();
     Ipv4Addr::new(127, 64 + (pid >> 8 & 127) as u8, pid as u8, last)
 }
 
-/// The container that asks.
+/// Returns the address of the default client container.
 pub(crate) fn web() -> Ipv4Addr {
     own(2)
 }
 
-/// Lets time pass for others.
 #[expect(clippy::disallowed_methods, reason = "threads of a test, no arbiter")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// A responder and what it delivered.
+/// A running responder and the inputs that it delivers.
 pub(crate) struct World {
     pub(crate) handle: DriverHandle,
     pub(crate) inputs: mpsc::Receiver<Input>,
@@ -83,7 +82,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
 }
 
 impl World {
-    /// A responder that listens and asks these upstreams.
+    /// Starts a responder that forwards to these resolvers.
     pub(crate) fn new(forwarders: &[SocketAddr]) -> World {
         let clock = Clock::new();
         World::with(Config { port: PORT, forwarders: forwarders.to_vec(), ..Config::new(clock) })
@@ -94,7 +93,7 @@ impl World {
         let handle = Driver::spawn(config, move |input| drop(sender.send(input))).unwrap();
         let world = World { handle, inputs };
         world.handle.run(Effect::Serve(zones(&[])));
-        // The thread of a world that was just dropped may be about to close its sockets.
+        // The thread of a world that was just dropped may not have closed its sockets yet.
         let taken = |result: &Result<(), String>| {
             result.as_ref().is_err_and(|why| why.contains("Address already in use"))
         };
@@ -110,7 +109,7 @@ impl World {
         world
     }
 
-    /// Orders to listen and waits for the outcome.
+    /// Performs a `Listen` and waits for the result.
     pub(crate) fn listen(&self, bridge: &str, gateway: Ipv4Addr) -> Result<(), String> {
         let op = OpId(u64::from(u32::from(gateway)));
         self.handle.run(Effect::Listen { op, bridge: bridge.to_owned(), gateway });
@@ -121,7 +120,7 @@ impl World {
     }
 }
 
-/// A socket of a container to the gateway.
+/// Connects a UDP socket from `source` to the gateway.
 pub(crate) fn socket(source: Ipv4Addr) -> UdpSocket {
     let socket = UdpSocket::bind((source, 0)).unwrap();
     socket.connect((own(1), PORT)).unwrap();
@@ -129,7 +128,7 @@ pub(crate) fn socket(source: Ipv4Addr) -> UdpSocket {
     socket
 }
 
-/// A connection of a container to the gateway.
+/// Opens a TCP connection from `source` to the gateway.
 pub(crate) fn stream(source: Ipv4Addr) -> TcpStream {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
@@ -139,7 +138,7 @@ pub(crate) fn stream(source: Ipv4Addr) -> TcpStream {
     stream
 }
 
-/// A question in the form `name TYPE`.
+/// Builds a query from `name TYPE`.
 pub(crate) fn question(id: u16, text: &str) -> Message {
     let (name, kind) = text.split_once(' ').unwrap();
     let mut message = Message::new(id, MessageType::Query, OpCode::Query);
@@ -150,7 +149,7 @@ pub(crate) fn question(id: u16, text: &str) -> Message {
     message
 }
 
-/// Asks once by UDP.
+/// Sends one query over UDP and returns the answer.
 pub(crate) fn ask(source: Ipv4Addr, text: &str) -> Message {
     let socket = socket(source);
     socket.send(&question(7, text).to_vec().unwrap()).unwrap();
@@ -181,7 +180,7 @@ pub(crate) fn read_framed(stream: &mut TcpStream) -> Message {
     Message::from_vec(&packet).unwrap()
 }
 
-/// The code and the sorted A records of an answer.
+/// Returns the rcode and the sorted A records of an answer.
 pub(crate) fn told(message: &Message) -> (ResponseCode, Vec<Ipv4Addr>) {
     let address = |record: &Record| match record.data {
         RData::A(address) => Some(address.0),
@@ -192,10 +191,10 @@ pub(crate) fn told(message: &Message) -> (ResponseCode, Vec<Ipv4Addr>) {
     (message.metadata.response_code, addresses)
 }
 
-/// What an upstream sends for a question, each a message of its own.
+/// Returns the messages that a mock resolver sends in reply to a query.
 pub(crate) type Script = dyn Fn(&Message, &[u8]) -> Vec<Vec<u8>> + Send + Sync;
 
-/// An upstream on the loopback interface, by UDP and TCP.
+/// A mock upstream resolver on loopback, over UDP and TCP.
 pub(crate) struct Upstream {
     pub(crate) address: SocketAddr,
     pub(crate) asked: Arc<AtomicU64>,
@@ -205,7 +204,7 @@ pub(crate) struct Upstream {
 }
 
 impl Upstream {
-    /// `by_udp` and `by_tcp` say what is sent back. Probes for circles are not counted.
+    /// Starts a resolver with one script per transport. Loop probes are not counted.
     pub(crate) fn new(
         address: (Ipv4Addr, u16),
         by_udp: impl Fn(&Message, &[u8]) -> Vec<Vec<u8>> + Send + Sync + 'static,
@@ -229,17 +228,17 @@ impl Upstream {
         Upstream { address, asked, asked_by_tcp, stop, threads }
     }
 
-    /// An upstream that answers each question by UDP with an address.
+    /// Starts a resolver that answers every UDP query with an address.
     pub(crate) fn good(last: u8) -> Upstream {
         Upstream::new((own(last), 0), move |m, _| vec![address(m, last)], |_, _| Vec::new())
     }
 
-    /// An upstream that says nothing.
+    /// Starts a resolver that never answers.
     pub(crate) fn silent(last: u8) -> Upstream {
         Upstream::new((own(last), 0), |_, _| Vec::new(), |_, _| Vec::new())
     }
 
-    /// An upstream that answers each question with a code.
+    /// Starts a resolver that answers every UDP query with `code`.
     pub(crate) fn failing(last: u8, code: ResponseCode) -> Upstream {
         let script =
             move |m: &Message, _: &[u8]| vec![response(m, |m| m.metadata.response_code = code)];
@@ -254,7 +253,7 @@ impl Upstream {
 impl Drop for Upstream {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
-        // Wakes the one that accepts.
+        // Wake the thread that is blocked in `accept`.
         drop(TcpStream::connect(self.address));
         for thread in self.threads.drain(..) {
             thread.join().unwrap();
@@ -301,7 +300,7 @@ fn serve_tcp(listener: &TcpListener, script: &Script, asked: &AtomicU64, stop: &
     }
 }
 
-/// An answer to a question.
+/// Builds an answer to `request`.
 pub(crate) fn response(asked: &Message, fill: impl FnOnce(&mut Message)) -> Vec<u8> {
     let mut message = asked.clone();
     message.metadata.message_type = MessageType::Response;
@@ -310,7 +309,7 @@ pub(crate) fn response(asked: &Message, fill: impl FnOnce(&mut Message)) -> Vec<
     message.to_vec().unwrap()
 }
 
-/// An answer with one address, good for a minute.
+/// Builds an answer with one A record and a TTL of one minute.
 pub(crate) fn address(asked: &Message, last: u8) -> Vec<u8> {
     address_for(asked, last, 60)
 }

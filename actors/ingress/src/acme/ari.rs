@@ -1,4 +1,4 @@
-//! When the authority wants a certificate renewed (RFC 9773).
+//! Fetches ACME Renewal Information (ARI, RFC 9773).
 
 use super::call::kind;
 use super::http::Conversation;
@@ -9,9 +9,11 @@ use rustls::pki_types::Der;
 use serde_json::Value;
 use x509_parser::extensions::ParsedExtension;
 
+/// Fetches the suggested renewal window for the leaf of `chain`.
+///
 /// # Errors
-/// When there is no answer, or one that says no.
-pub(super) async fn ask(
+/// Fails if the CA is unreachable or returns an error status.
+pub(super) async fn fetch(
     conversation: &Conversation,
     directory: &str,
     chain: &str,
@@ -27,11 +29,11 @@ pub(super) async fn ask(
         tracing::debug!(
             target: "ingress", status = seen.status,
             kind = problem.as_ref().map(kind).unwrap_or_default(),
-            "no advice about a renewal"
+            "renewal information request failed"
         );
         return Err(Error::Str("renewal information"));
     }
-    // What cannot be read is as if the authority gave no window.
+    // Treat a malformed body as a response without a window.
     let said: Value = serde_json::from_slice(&seen.body).unwrap_or_default();
     let moment = |name: &str| {
         let text = said.get("suggestedWindow")?.get(name)?.as_str()?;
@@ -45,7 +47,7 @@ pub(super) async fn ask(
     })
 }
 
-/// The id of a chain's leaf (RFC 9773 §4.1); `None` when it does not name its issuer's key.
+/// Returns the ARI id of the leaf (RFC 9773 §4.1); `None` without an authority key identifier.
 fn id_of(chain: &str) -> Option<String> {
     let (_, leaf) = x509_parser::pem::parse_x509_pem(chain.as_bytes()).ok()?;
     let leaf = leaf.parse_x509().ok()?;

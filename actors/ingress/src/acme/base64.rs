@@ -1,6 +1,6 @@
-//! Keys as people copy them: base64 (RFC 4648), with the letters of either alphabet.
+//! Lenient base64 decoding (RFC 4648) of user-supplied keys, in the standard or URL-safe alphabet.
 
-/// The bytes of a text with or without padding; `None` for what is no base64.
+/// Decodes text with or without padding. Returns `None` if it is not base64.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
     let body = text.trim_end_matches('=');
     let (mut bytes, mut held, mut bits) = (Vec::new(), 0_u32, 0);
@@ -20,7 +20,7 @@ pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
             bytes.push((held >> bits & 0xff) as u8);
         }
     }
-    // A last digit of its own holds no whole byte.
+    // A single trailing digit cannot encode a byte.
     (body.len() % 4 != 1).then_some(bytes)
 }
 

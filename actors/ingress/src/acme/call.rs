@@ -1,4 +1,4 @@
-//! One call: a conversation with the authority from its directory to the answer.
+//! The ACME requests (RFC 8555) for accounts, orders, challenges and finalization.
 
 use super::http::Conversation;
 use super::{ari, certificate, pending};
@@ -12,23 +12,22 @@ use jaco_model::spec::SecretText;
 use std::time::Duration;
 
 const URN: &str = "urn:ietf:params:acme:error:";
-/// Rounds of a request before it waits; the client itself tries three times in each.
+/// Number of failed rounds after which back-off starts. `instant_acme` tries three times per round.
 const NONCE_ROUNDS: u32 = 2;
-/// The first wait; the next are longer.
+/// Initial back-off after `badNonce`; doubles each round.
 const NONCE_WAIT: Duration = Duration::from_millis(250);
 
-/// What an answer lacks.
 fn odd(text: String) -> Error {
     Error::Other(text.into())
 }
 
-/// The last part of a problem's URN.
+/// Returns the last part of a problem type's URN.
 pub(super) fn kind(problem: &Problem) -> String {
     let urn = problem.r#type.as_deref().unwrap_or_default();
     urn.strip_prefix(URN).unwrap_or(urn).to_owned()
 }
 
-/// Repeats a request whose nonce is refused, after a few tries with waits between them.
+/// Repeats a request while it fails with `badNonce`. The driver's call timeout bounds the loop.
 pub(super) async fn patient<T>(
     mut request: impl AsyncFnMut() -> Result<T, Error>,
 ) -> Result<T, Error> {
@@ -46,18 +45,17 @@ pub(super) async fn patient<T>(
     }
 }
 
-/// `binding` is for accounts that are made.
+/// Performs a call to the CA. `binding` is used only for new accounts.
 pub(super) async fn run(
     conversation: Conversation,
     call: Call,
     binding: Option<&ExternalAccountKey>,
 ) -> Result<Answer, Error> {
-    let seen = conversation.clone();
-    let retry_after = || seen.seen().retry_after;
+    let retry_after = || conversation.seen().retry_after;
     match call {
         Call::NewKey => certificate::new_key().map(Answer::Key).map_err(odd),
         Call::Clock { directory } => conversation.get(&directory).await.map(|_| Answer::Told),
-        Call::RenewalInfo { directory, chain } => ari::ask(&conversation, &directory, &chain).await,
+        Call::RenewalInfo { directory, chain } => ari::fetch(&conversation, &directory, &chain).await,
         Call::NewAccount { directory, contact } => {
             new_account(&conversation, &directory, &contact, binding).await
         }
@@ -91,6 +89,7 @@ pub(super) async fn run(
         }
         Call::Finalize { account, order, domain, key } => {
             let mut order = open(&conversation, &account, &order).await?;
+            // An earlier attempt may already have submitted the CSR.
             if order.state().status == OrderStatus::Ready {
                 let request = certificate::request(&domain, &key).map_err(odd)?;
                 patient(async || order.finalize_csr(&request).await).await?;
@@ -109,11 +108,12 @@ pub(super) async fn run(
                 _ => Ok(waiting(retry_after())),
             }
         }
+        // The driver handles these calls itself.
         Call::Preflight { .. }
         | Call::CheckName { .. }
         | Call::Publish(_)
         | Call::Propagated(_)
-        | Call::Unpublish(_) => Err(Error::Str("authority")),
+        | Call::Unpublish(_) => Err(Error::Str("a call to the CA")),
     }
 }
 
@@ -182,7 +182,8 @@ async fn new_order(
     match patient(ask).await {
         Ok(order) => Ok(Answer::Order { url: order.url().to_owned() }),
         Err(error) => {
-            // The client drops an order that does not repeat what it replaces; there it is.
+            // `instant_acme` rejects a response that does not echo `replaces`, although the CA has
+            // created the order.
             let seen = conversation.seen();
             match (seen.status, seen.location) {
                 (201, Some(url)) => Ok(Answer::Order { url }),
@@ -192,7 +193,7 @@ async fn new_order(
     }
 }
 
-/// The challenge of an order's only name; with `tell` the authority may look from now on.
+/// Fetches the challenge for the order's only domain. With `set_ready`, also starts validation.
 async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<Answer, Error> {
     if order.state().status == OrderStatus::Invalid {
         return why(order).await;
@@ -205,7 +206,7 @@ async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<A
         None => Err(Error::Str("authorization")),
     })
     .await?;
-    // It is known by now: nothing is asked.
+    // The order has cached the authorisation, so this sends no request.
     let mut authorizations = order.authorizations();
     let authorization = authorizations.next().await;
     let mut authorization = authorization.ok_or(Error::Str("authorization"))??;
@@ -216,7 +217,7 @@ async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<A
     let name = if is_dns { "DNS-01" } else { "HTTP-01" };
     let challenge = authorization.challenge(by);
     let mut challenge =
-        challenge.ok_or_else(|| odd(format!("the authority offers no {name} challenge")))?;
+        challenge.ok_or_else(|| odd(format!("the CA offers no {name} challenge")))?;
     if !tell {
         let proof = challenge.key_authorization();
         let record = is_dns.then(|| proof.dns_value());
@@ -224,14 +225,14 @@ async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<A
         let (url, token) = (challenge.url.clone(), challenge.token.clone());
         return Ok(Answer::Challenge { url, token, key_authorisation, record });
     }
-    // A leader before may have told it already.
+    // A previous leader may already have started the validation.
     if challenge.status == ChallengeStatus::Pending {
         patient(async || challenge.set_ready().await).await?;
     }
     Ok(Answer::Told)
 }
 
-/// Why an order is invalid: the order's own error, or that of its challenge.
+/// Returns the reason why an order is invalid: the challenge's error, or else the order's.
 async fn why(order: &mut Order) -> Result<Answer, Error> {
     let invalid =
         |problem: &Problem| Answer::Invalid { kind: kind(problem), detail: problem.to_string() };
@@ -246,7 +247,7 @@ async fn why(order: &mut Order) -> Result<Answer, Error> {
         }
     }
     Ok(own.unwrap_or_else(|| {
-        let detail = "the authority does not say why".to_owned();
+        let detail = "the CA gave no reason".to_owned();
         Answer::Invalid { kind: String::new(), detail }
     }))
 }

@@ -1,4 +1,4 @@
-//! The thread that talks to authorities, to name servers and to providers of DNS.
+//! The thread that performs the ACME core's calls to CAs, name servers and DNS providers.
 
 use super::binding::AccountBinding;
 use super::call;
@@ -21,56 +21,55 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-/// The longest conversation.
+/// Timeout of one call, including all of its requests.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
-/// The longest look at a name.
+/// Timeout of one name check.
 const CHECK_LIMIT: Duration = Duration::from_secs(30);
-/// Milliseconds for which the names of an authority are remembered.
+/// Cache lifetime of a CA's CAA identities, in milliseconds.
 const IDENTITIES_KEPT: u64 = 86_400_000;
 
-/// What the driver is told at its start.
+/// Configuration of the ACME driver.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Root certificates (PEM) of a private authority; `None` takes those of the host.
+    /// PEM root certificates of a private CA; `None` uses the host's trust store.
     pub roots: Option<PathBuf>,
-    /// Whom to ask about names.
     pub resolvers: Resolvers,
-    /// Providers of DNS-01 by name, each with the content of the secret that it names.
+    /// DNS providers by name, each with the value of its secret.
     pub providers: BTreeMap<String, (DnsProvider, Option<SecretText>)>,
-    /// What new accounts are bound to, where the authority asks for it.
+    /// The external account binding for new accounts, if the CA requires one.
     pub binding: Option<AccountBinding>,
-    /// Times of signatures.
+    /// Supplies the timestamps of signatures.
     pub clock: Clock,
 }
 
 impl Config {
-    /// A public authority, the host's name servers, and no providers.
+    /// Returns the defaults: the host's trust store and resolvers, and no DNS providers.
     pub fn new(clock: Clock) -> Config {
         let resolvers = Resolvers::chosen(Vec::new());
         Config { roots: None, resolvers, providers: BTreeMap::new(), binding: None, clock }
     }
 }
 
-/// What calls share.
+/// The state that all calls share.
 #[derive(Debug)]
 struct Client {
     config: Config,
     publishers: BTreeMap<String, Result<Arc<Publisher>, DnsError>>,
-    /// Names of authorities in CAA records by directory, and when they were asked for.
+    /// Cached CAA identities by directory URL, with the time at which they were fetched.
     identities: Mutex<BTreeMap<String, (WallMs, Vec<String>)>>,
 }
 
-/// A handle of the thread; it ends when the handle is dropped.
+/// A handle to the ACME thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct AcmeDriver {
     calls: UnboundedSender<(OpId, WallMs, Call)>,
 }
 
 impl AcmeDriver {
-    /// Starts the thread. `deliver` gets the outcome of each call, once, in any order.
+    /// Starts the thread. `deliver` receives the result of each call once, in any order.
     ///
     /// # Errors
-    /// When the host has no thread or no sockets left.
+    /// Fails if the thread or its runtime cannot be created.
     pub fn spawn(
         config: Config,
         deliver: impl Fn(OpId, Result<Answer, CallFailure>) + Send + Sync + 'static,
@@ -85,7 +84,7 @@ impl AcmeDriver {
                 tokio::task::spawn_local(async move {
                     let limited = tokio::time::timeout(CALL_LIMIT, client.answer(at, call));
                     let result = limited.await.unwrap_or_else(|_| {
-                        Err(lost("there was no answer within a minute".to_owned()))
+                        Err(lost("the request timed out after one minute".to_owned()))
                     });
                     deliver(op, result);
                 });
@@ -97,10 +96,11 @@ impl AcmeDriver {
         Ok(AcmeDriver { calls })
     }
 
-    /// Begins a call, in cluster time `at`. Its outcome is delivered.
+    /// Starts a call at cluster time `at`. The result is passed to `deliver`.
+    //~ start_call
     pub fn ask(&self, op: OpId, at: WallMs, call: Call) {
         if self.calls.send((op, at, call)).is_err() {
-            tracing::error!(op = op.0, "certificate thread has ended");
+            tracing::error!(op = op.0, "acme thread has stopped");
         }
     }
 }
@@ -109,8 +109,7 @@ fn lost(detail: String) -> CallFailure {
     CallFailure::Transport { detail, retry_after: None }
 }
 
-/// What all providers get of the node.
-fn outside(config: &Config) -> Outside {
+fn publisher_context(config: &Config) -> Outside {
     Outside {
         resolvers: config.resolvers.clone(),
         roots: None,
@@ -125,7 +124,7 @@ fn undone(error: &DnsError) -> CallFailure {
 
 impl Client {
     fn new(config: Config) -> Client {
-        let outside = outside(&config);
+        let context = publisher_context(&config);
         let publisher =
             |(name, (provider, secret)): (&String, &(DnsProvider, Option<SecretText>))| {
                 let made = Publisher::new(provider, secret.as_ref(), &outside);
@@ -159,9 +158,9 @@ impl Client {
                     }
                     let account = account.as_deref();
                     let found = self.preflight(at, &directory, account, &domain, &challenge).await;
-                    found.map_or(NameCheck::Unknown, seen)
+                    found.map_or(NameCheck::Unknown, to_name_check)
                 };
-                // A failure would be logged, once a minute for each name.
+                // Report `Unknown`: a failure would be logged every minute for each domain.
                 let found = tokio::time::timeout(CHECK_LIMIT, found).await;
                 Ok(Answer::NameChecked(found.unwrap_or(NameCheck::Unknown)))
             }
@@ -185,7 +184,7 @@ impl Client {
                     _ => None,
                 };
                 let run = call::run(conversation.clone(), call, binding.as_ref()).await;
-                run.map_err(|error| failure(&error, conversation.seen()))
+                run.map_err(|error| classify_error(&error, conversation.seen()))
             }
         }
     }
@@ -198,11 +197,11 @@ impl Client {
     fn publisher(&self, record: &Record) -> Result<Arc<Publisher>, CallFailure> {
         let name = &record.provider;
         if let Some(own) = &record.own {
-            let made = Publisher::new(&own.0, own.1.as_ref(), &outside(&self.config));
+            let made = Publisher::new(&own.0, own.1.as_ref(), &publisher_context(&self.config));
             return made.map(Arc::new).map_err(|error| undone(&error));
         }
         let unknown =
-            || CallFailure::Provider { detail: format!("no DNS provider is called {name}") };
+            || CallFailure::Provider { detail: format!("unknown DNS provider {name}") };
         let made = self.publishers.get(name).ok_or_else(unknown)?;
         made.as_ref().map(Arc::clone).map_err(undone)
     }
@@ -216,6 +215,7 @@ impl Client {
         })
     }
 
+    /// The outer error means that the CA was unreachable; the inner one is the check's finding.
     async fn preflight(
         &self,
         at: WallMs,
@@ -224,7 +224,7 @@ impl Client {
         domain: &str,
         challenge: &Challenge,
     ) -> Result<Result<(), PreflightFailure>, CallFailure> {
-        // A name without an address costs the authority nothing.
+        // Check the address first, so that a domain without one causes no request to the CA.
         if *challenge == Challenge::Http
             && let Err(failure) = addresses(&self.config.resolvers, domain).await
         {
@@ -243,7 +243,7 @@ impl Client {
         Ok(permitted(&self.config.resolvers, domain, &wish).await)
     }
 
-    /// Names of an authority in CAA records; it is asked once a day.
+    /// Returns the CA's CAA identities, which are cached for a day.
     async fn identities(&self, at: WallMs, directory: &str) -> Result<Vec<String>, CallFailure> {
         let known = self.identities.lock().ok().and_then(|known| known.get(directory).cloned());
         let is_fresh = |asked: WallMs| at.0.saturating_sub(asked.0) < IDENTITIES_KEPT;
@@ -258,20 +258,19 @@ impl Client {
         Ok(names)
     }
 
-    /// Where a name leads now.
+    /// Resolves a domain and probes whether it points to this cluster.
     async fn reach(&self, domain: &str, probe: &ReachProbe) -> NameCheck {
         match addresses(&self.config.resolvers, domain).await {
             Ok(addresses) => {
-                let leads_here = leads_here(domain, &addresses, reach::PORT, probe).await;
+                let leads_here = leads_here(domain, &addresses, reachability::PORT, probe).await;
                 NameCheck::Clear { addresses, leads_here }
             }
-            Err(failure) => seen(Err(failure)),
+            Err(failure) => to_name_check(Err(failure)),
         }
     }
 }
 
-/// The finding of a preflight, for whoever looks again.
-fn seen(found: Result<(), PreflightFailure>) -> NameCheck {
+fn to_name_check(found: Result<(), PreflightFailure>) -> NameCheck {
     match found {
         Ok(()) => NameCheck::Clear { addresses: BTreeSet::new(), leads_here: false },
         Err(failure) if failure.cause.is_transient() => NameCheck::Unknown,
@@ -279,7 +278,7 @@ fn seen(found: Result<(), PreflightFailure>) -> NameCheck {
     }
 }
 
-fn failure(error: &Error, seen: Seen) -> CallFailure {
+fn classify_error(error: &Error, seen: Seen) -> CallFailure {
     if let Some(authority) = seen.clock {
         return CallFailure::Clock { authority };
     }
@@ -292,11 +291,11 @@ fn failure(error: &Error, seen: Seen) -> CallFailure {
         },
         Error::Unsupported(what) => CallFailure::Problem {
             kind: "unsupported".to_owned(),
-            detail: format!("the authority does not know {what}"),
+            detail: format!("the CA does not support {what}"),
             status: 400,
             retry_after: None,
         },
-        // An answer that is no problem document, of a proxy for instance.
+        // A 429 without a problem document, for example from a proxy.
         other if seen.status == 429 => CallFailure::Problem {
             kind: "rateLimited".to_owned(),
             detail: chain(other),

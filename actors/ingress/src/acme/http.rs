@@ -1,4 +1,4 @@
-//! HTTPS to the authority, with what of an answer the ACME client does not hand on.
+//! HTTPS client for the CA. It records the parts of a response that `instant_acme` does not expose.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -19,9 +19,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// What requests say who asks: authorities insist on it (RFC 8555 §6.1).
+/// The `User-Agent` value, which CAs require (RFC 8555 §6.1).
 pub(super) const CLIENT: &str = concat!("jaco/", env!("CARGO_PKG_VERSION"));
-/// Bytes of the largest answer.
+/// Maximum size of a response body in bytes.
 const BODY_MAX: usize = 1024 * 1024;
 
 pub(super) type Connections = Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>;
@@ -30,7 +30,7 @@ pub(super) fn connections(roots: Option<&Path>) -> Result<Connections, String> {
     Ok(Client::builder(TokioExecutor::new()).build(connector(roots)?))
 }
 
-/// What connects by TLS alone and trusts the host's roots, or the given ones alone.
+/// Builds an HTTPS-only connector that trusts only `roots`, or the host's trust store if `None`.
 pub(super) fn connector(roots: Option<&Path>) -> Result<HttpsConnector<HttpConnector>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = match roots {
@@ -64,7 +64,7 @@ fn read_roots(path: &Path) -> Result<RootCertStore, String> {
     }
 }
 
-/// An error with all its causes.
+/// Formats an error with all of its sources.
 pub(super) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -76,23 +76,21 @@ pub(super) fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// What the last answer of a conversation said, beside what the ACME client makes of it.
+/// The status, headers and body of a session's most recent response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
-    /// HTTP status.
     pub(super) status: u16,
-    /// `Retry-After` (RFC 9110 §10.2.3), as a time from the answer on.
+    /// `Retry-After` (RFC 9110 §10.2.3), relative to the time of the response.
     pub(super) retry_after: Option<Duration>,
-    /// `Location`.
     pub(super) location: Option<String>,
-    /// Where the next part of a list is (`Link`, RFC 8555 §7.1.2.1).
+    /// URL of the next page of a list (`Link`, RFC 8555 §7.1.2.1).
     pub(super) next: Option<String>,
     pub(super) body: Bytes,
-    /// The authority's clock, when it differs too much from cluster time.
+    /// The CA's time, if it differs too much from cluster time.
     pub(super) clock: Option<WallMs>,
 }
 
-/// One conversation. It ends at the first answer of an authority that lives in another time.
+/// The HTTP client for one call. A request fails if the response's `Date` shows clock skew.
 #[derive(Clone)]
 pub(super) struct Conversation {
     pub(super) connections: Connections,
@@ -110,7 +108,7 @@ impl Conversation {
         self.seen.lock().map_or_else(|_| Seen::default(), |seen| seen.clone())
     }
 
-    /// An unsigned question; the answer is in `seen`.
+    /// Sends an unsigned GET request.
     pub(super) async fn get(&self, url: &str) -> Result<Seen, Error> {
         let request = Request::get(url).header(USER_AGENT, CLIENT).body(BodyWrapper::default())?;
         self.request(request).await?;
@@ -129,10 +127,10 @@ impl HttpClient for Conversation {
             let answer = answer.await.map_err(|error| Error::Other(Box::new(error)))?;
             let (parts, body) = answer.into_parts();
             let body = Limited::new(body, BODY_MAX).collect().await.map_err(Error::Other)?;
-            let now = look(&parts.headers, parts.status.as_u16(), body.to_bytes(), at);
-            let (body, clock) = (now.body.clone(), now.clock);
+            let parsed = look(&parts.headers, parts.status.as_u16(), body.to_bytes(), at);
+            let (body, clock) = (parsed.body.clone(), parsed.clock);
             if let Ok(mut seen) = seen.lock() {
-                *seen = now;
+                *seen = parsed;
             }
             match clock {
                 Some(_) => Err(Error::Str("a clock that agrees with ours")),

@@ -1,4 +1,4 @@
-//! Questions to name servers, and their answers.
+//! A small DNS client for preflight checks, propagation checks and dynamic updates.
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -11,32 +11,31 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// The file of the host's own choice.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
-/// Port of name servers.
 pub(super) const PORT: u16 = 53;
-/// What a server says that does not know such questions.
+/// The rcode for an unsupported kind of query.
 pub(super) const NOT_IMPLEMENTED: &str = "NOTIMP";
-/// Datagrams that are sent before TCP is tried.
+/// Number of UDP attempts before falling back to TCP.
 const TRIES: u32 = 2;
-/// Wait for an answer to one of them.
+/// Timeout of one UDP attempt.
 const DATAGRAM_WAIT: Duration = Duration::from_secs(2);
-/// Wait for a whole exchange by TCP.
+/// Timeout of a whole TCP exchange.
 const STREAM_WAIT: Duration = Duration::from_secs(5);
-/// Bytes of the largest datagram that is asked for; passes every path unfragmented.
+/// The advertised EDNS size in bytes, which avoids IP fragmentation.
 const DATAGRAM_MAX: u16 = 1_232;
 
-/// Who is asked about names of the outside.
+/// The upstream resolvers for external names.
 #[derive(Clone, Debug)]
 pub enum Resolvers {
-    /// These, in this order.
+    /// A fixed list, tried in order.
     Listed(Vec<SocketAddr>),
-    /// Those of a file as resolv.conf(5), read at each question.
+    /// A file in resolv.conf(5) format, read for each query.
     File(PathBuf),
 }
 
 impl Resolvers {
-    /// The configured ones, or the host's where none are.
+    /// Uses the configured resolvers, or the host's if the list is empty.
+    //~ configured_or_system
     pub fn chosen(configured: Vec<SocketAddr>) -> Resolvers {
         match configured.is_empty() {
             true => Resolvers::File(PathBuf::from(RESOLV_CONF)),
@@ -44,24 +43,23 @@ impl Resolvers {
         }
     }
 
-    /// Who is asked now.
     pub(super) fn servers(&self) -> Vec<SocketAddr> {
         match self {
             Resolvers::Listed(servers) => servers.clone(),
-            // A file that is not there is as one without servers, which is an error of its own.
+            // An unreadable file counts as empty, which callers report as `NoServer`.
             Resolvers::File(path) => {
                 std::fs::read_to_string(path).map_or(Vec::new(), |text| name_servers(&text))
             }
         }
     }
 
-    /// The answer of the first server that has one.
+    /// Tries the resolvers in order and returns the first answer.
     pub(super) async fn ask(&self, name: &Name, kind: RecordType) -> Result<Message, LookupError> {
         let mut failure = LookupError::NoServer;
         for server in self.servers() {
             match ask(server, name, kind, true).await {
                 Ok(answer) => return Ok(answer),
-                // What a server says explains more than that another one is silent.
+                // An error rcode is more informative than another server's timeout.
                 Err(LookupError::Silent { .. })
                     if matches!(failure, LookupError::Refused { .. }) => {}
                 Err(error) => failure = error,
@@ -70,11 +68,11 @@ impl Resolvers {
         Err(failure)
     }
 
-    /// All addresses of a host, IPv4 and IPv6: authorities choose among them. Empty when it has
-    /// none.
+    /// Returns all IPv4 and IPv6 addresses of a host, because a CA may use any of them. The set is
+    /// empty if the host has none.
     ///
     /// # Errors
-    /// When nobody says.
+    /// Fails if no address was found and a lookup failed.
     pub async fn resolve(&self, host: &str) -> Result<BTreeSet<IpAddr>, LookupError> {
         let host = name(host)?;
         let asked = tokio::join!(self.ask(&host, RecordType::A), self.ask(&host, RecordType::AAAA));
@@ -84,7 +82,7 @@ impl Resolvers {
         if found.is_empty() { four.and(six).map(|_| found) } else { Ok(found) }
     }
 
-    /// Addresses to reach a host at: those of IPv4, or where it has none those of IPv6.
+    /// Returns the addresses to connect to: IPv4, or IPv6 if there are none.
     pub(super) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
         let four = self.ask(host, RecordType::A).await.map(|answer| addresses_in(&answer));
         match four {
@@ -107,38 +105,32 @@ fn addresses_in(answer: &Message) -> Vec<IpAddr> {
     answer.answers.iter().filter_map(|record| address(&record.data)).collect()
 }
 
-/// Why there is no answer. That a name does not exist is one.
+/// A failed lookup. NXDOMAIN is an answer and not an error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
-    /// Nobody to ask.
-    #[error("there is no name server to ask, neither in dns.forwarders nor in /etc/resolv.conf")]
+    #[error("no name server is configured in dns.forwarders or /etc/resolv.conf")]
     NoServer,
-    /// No answer, or none that can be read.
+    /// The server sent no valid answer.
     #[error("name server {server} does not answer: {detail}")]
     Silent {
-        /// Who.
         server: SocketAddr,
-        /// What happened.
         detail: String,
     },
-    /// The server could not or would not say.
+    /// The server answered with an error rcode.
     #[error("name server {server} answers {code} when asked for {kind} of {name}")]
     Refused {
-        /// Who.
         server: SocketAddr,
-        /// Asked about.
         name: String,
-        /// Type of record that was asked for.
+        /// The queried record type.
         kind: String,
         /// Such as `SERVFAIL`.
         code: String,
     },
-    /// No name of DNS.
-    #[error("{0:?} is not a name")]
+    #[error("{0:?} is not a valid domain name")]
     NotAName(String),
 }
 
-/// A dotted text as a name.
+/// Parses a fully qualified name and converts it to lower case.
 pub(super) fn name(text: &str) -> Result<Name, LookupError> {
     let name = Name::from_ascii(text).map_err(|_| LookupError::NotAName(text.to_owned()));
     name.map(|mut name| {
@@ -147,12 +139,12 @@ pub(super) fn name(text: &str) -> Result<Name, LookupError> {
     })
 }
 
-/// A name as people write it: without the last dot.
+/// Formats a name without the trailing dot.
 pub(super) fn text(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_owned()
 }
 
-/// The usual name of a response code.
+/// Returns the mnemonic of an rcode.
 pub(super) fn code(code: ResponseCode) -> String {
     match code {
         ResponseCode::FormErr => "FORMERR",
@@ -167,7 +159,7 @@ pub(super) fn code(code: ResponseCode) -> String {
     .to_owned()
 }
 
-/// Asks one server. With `recursive` it may ask others in turn.
+/// Queries one server. `recursive` sets the RD bit.
 pub(super) async fn ask(
     server: SocketAddr,
     name: &Name,
@@ -188,7 +180,7 @@ pub(super) async fn ask(
     match answer.metadata.response_code {
         ResponseCode::NoError | ResponseCode::NXDomain if is_ours => Ok(answer),
         ResponseCode::NoError | ResponseCode::NXDomain => {
-            Err(silent("it answers another question".to_owned()))
+            Err(silent("the answer does not match the query".to_owned()))
         }
         other => Err(LookupError::Refused {
             server,
@@ -199,20 +191,20 @@ pub(super) async fn ask(
     }
 }
 
-/// Sends a message and takes what answers it: by UDP, and by TCP where that is cut off or silent.
+/// Sends a message over UDP and returns the answer. Falls back to TCP on truncation or timeout.
 pub(super) async fn exchange(server: SocketAddr, packet: &[u8]) -> Result<Vec<u8>, String> {
     for _ in 0..TRIES {
         match timeout(DATAGRAM_WAIT, by_datagram(server, packet)).await {
             Ok(Ok(answer)) if is_truncated(&answer) => break,
             Ok(Ok(answer)) => return Ok(answer),
-            // A port where nobody listens says so at once.
+            // For example ICMP port unreachable, where a retry does not help.
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => {}
         }
     }
     match timeout(STREAM_WAIT, by_stream(server, packet)).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err("no answer in time".to_owned()),
+        Err(_) => Err("timed out".to_owned()),
     }
 }
 
@@ -221,7 +213,7 @@ async fn by_datagram(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    // A socket of its own takes a random port, and the kernel drops what others send there.
+    // A new connected socket gets a random port, and the kernel drops packets from other senders.
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
     socket.send(packet).await?;
@@ -249,7 +241,7 @@ async fn by_stream(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u8>
     }
 }
 
-/// Whether the header is that of an answer to this message.
+/// Returns true if `answer` has the id of `packet` and the QR bit.
 fn is_answer(packet: &[u8], answer: &[u8]) -> bool {
     answer.len() >= 12 && answer[..2] == packet[..2] && answer[2] & 0x80 != 0
 }
@@ -258,7 +250,7 @@ fn is_truncated(answer: &[u8]) -> bool {
     answer[2] & 0x02 != 0
 }
 
-/// An update of a zone, without anything in it yet.
+/// Creates an empty UPDATE message for a zone.
 pub(super) fn update(zone: &Name) -> Message {
     let mut message = Message::new(Message::query().id, MessageType::Query, OpCode::Update);
     message.add_query(Query::query(zone.clone(), RecordType::SOA));

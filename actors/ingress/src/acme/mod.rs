@@ -1,4 +1,4 @@
-//! The ACME client: carries out the calls of `jaco_ingress_core::acme`.
+//! The ACME client, which performs the calls of `jaco_ingress_core::acme`.
 
 mod ari;
 mod base64;

@@ -1,20 +1,20 @@
-//! Looks for an order that was made but whose URL was never written down: the leader that asked for
-//! it died. Authorities that keep a list of an account's orders (RFC 8555 §7.1.2.1) tell.
+//! Recovers an order whose URL was never stored, for example because the leader crashed. This needs
+//! a CA that lists an account's orders (RFC 8555 §7.1.2.1).
 
 use super::call::patient;
 use super::http::Conversation;
 use instant_acme::{Account, Error};
 use serde_json::Value;
 
-/// Parts of the list that are looked through.
+/// Maximum number of list pages to fetch.
 const PAGES: usize = 10;
-/// Orders that are looked at; the newest come first or last.
+/// Maximum number of orders to inspect. A CA may list the newest first or last.
 const ORDERS: usize = 40;
 
-/// An order of just this name that may still be used.
+/// Returns the URL of a pending or ready order for exactly this domain.
 ///
 /// # Errors
-/// When the authority does not answer. That it keeps no list is none.
+/// Fails if the CA does not respond. A missing list of orders is not an error.
 pub(super) async fn find(
     conversation: &Conversation,
     account: &Account,
@@ -51,13 +51,13 @@ fn is_usable(order: &Value, domain: &str) -> bool {
     is_ours && matches!(status, "pending" | "ready")
 }
 
-/// What is at a URL, asked in the account's name. The client reads orders alone: what else comes is
-/// taken from the answer. `None` when the authority does not have it.
+/// Fetches JSON with a signed POST-as-GET request. Returns `None` if the CA does not serve it.
 async fn fetch(
     conversation: &Conversation,
     account: &Account,
     url: &str,
 ) -> Result<Option<Value>, Error> {
+    // `instant_acme` can only fetch orders, so ignore its parse error and use the recorded body.
     match patient(async || account.order(url.to_owned()).await).await {
         Ok(_) | Err(Error::Json(_)) => {}
         Err(Error::Api(_)) if (400..500).contains(&conversation.seen().status) => return Ok(None),

@@ -1,5 +1,5 @@
-//! A look at a domain before an order is made for it: what the authority would refuse or never
-//! find is told at once, in words of ours.
+//! Checks a domain's address and CAA records before an order, so that users get a clear error
+//! immediately.
 
 use super::http::{CLIENT, chain, connector};
 use super::lookup::{self, LookupError, Resolvers};
@@ -19,16 +19,15 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for a directory.
 const DIRECTORY_WAIT: Duration = Duration::from_secs(30);
-/// Bytes of the largest directory.
+/// Maximum size of the directory document in bytes.
 const DIRECTORY_MAX: usize = 64 * 1024;
 
-/// Looks whether an order for a domain could succeed: it leads somewhere, and its CAA records
-/// (RFC 8659) permit what is wished. A wildcard and whoever is proven by DNS needs no address.
+/// Checks that a domain resolves and that its CAA records (RFC 8659) permit the request. Wildcards
+/// and other DNS-01 domains need no address.
 ///
 /// # Errors
-/// What stands in the way.
+/// Returns the problem that would make an order fail.
 pub async fn preflight(
     resolvers: &Resolvers,
     domain: &str,
@@ -40,7 +39,7 @@ pub async fn preflight(
     permitted(resolvers, domain, wish).await
 }
 
-/// Addresses of a domain, at least one.
+/// Resolves a domain to at least one address.
 ///
 /// # Errors
 /// `NoAddress` or `AddressUnknown`.
@@ -60,7 +59,7 @@ pub(super) async fn addresses(
     Ok(found)
 }
 
-/// Whether CAA records permit what is wished.
+/// Checks the request against the closest CAA record set.
 pub(super) async fn permitted(
     resolvers: &Resolvers,
     domain: &str,
@@ -75,7 +74,7 @@ pub(super) async fn permitted(
         };
         let records = records.map_err(|error| {
             let detail =
-                format!("CAA records cannot be looked up, so no authority issues: {error}");
+                format!("CAA records cannot be looked up, so no CA will issue: {error}");
             fail(PreflightCause::CaaUnknown, detail)
         })?;
         if !records.is_empty() {
@@ -99,16 +98,14 @@ async fn caa(resolvers: &Resolvers, name: &Name) -> Result<Vec<CaaRecord>, Looku
     Ok(answer.answers.into_iter().filter_map(|one| record(one.data)).collect())
 }
 
-/// The names by which an authority goes in CAA records, as its directory tells them
-/// (`caaIdentities`, RFC 8555 §7.1.1). None when it tells none. `roots` as in
-/// [`super::Config::roots`].
+/// Fetches the CA's `caaIdentities` (RFC 8555 §7.1.1); empty if its directory lists none. `roots`
+/// is as in [`super::Config::roots`].
 ///
 /// # Errors
-/// When the directory cannot be read, for people.
+/// Returns a message if the directory cannot be fetched or parsed.
 pub async fn caa_identities(directory: &str, roots: Option<&Path>) -> Result<Vec<String>, String> {
     let connector = connector(roots)?;
     let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
-    // Authorities insist on a name of the client (RFC 8555 §6.1).
     let request = Request::get(directory).header(USER_AGENT, CLIENT).body(Empty::new());
     let request = request.map_err(|error| format!("{directory:?}: {error}"))?;
     let fetch = async {
@@ -121,10 +118,10 @@ pub async fn caa_identities(directory: &str, roots: Option<&Path>) -> Result<Vec
     };
     let body: Bytes = timeout(DIRECTORY_WAIT, fetch)
         .await
-        .unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        .unwrap_or_else(|_| Err("timed out".to_owned()))
         .map_err(|error| format!("the directory {directory} cannot be read: {error}"))?;
     let read = serde_json::from_slice::<serde_json::Value>(&body)
-        .map_err(|error| format!("the directory {directory} is no JSON: {error}"))?;
+        .map_err(|error| format!("the directory {directory} is not valid JSON: {error}"))?;
     let names = read.pointer("/meta/caaIdentities").and_then(serde_json::Value::as_array);
     let names = names.map_or(&[][..], Vec::as_slice).iter();
     Ok(names.filter_map(|name| name.as_str().map(str::to_owned)).collect())

@@ -1,4 +1,4 @@
-//! Whether requests for a name reach this cluster, asked as a certificate authority would ask.
+//! Probes whether a domain points to this cluster, over plain HTTP as a CA would.
 
 use super::http::CLIENT;
 use bytes::Bytes;
@@ -15,18 +15,18 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Where authorities ask (RFC 8555 §8.3).
+/// The port of HTTP-01 validation (RFC 8555 §8.3).
 pub(super) const PORT: u16 = 80;
-/// Longest wait for one address.
+/// Timeout per address.
 const WAIT: Duration = Duration::from_secs(3);
-/// Most addresses that are asked.
+/// Maximum number of addresses to probe.
 const ADDRESSES_MAX: usize = 8;
-/// Bytes of the largest answer.
+/// Maximum size of a response body in bytes.
 const BODY_MAX: usize = 1024;
 
-/// Whether each of the addresses answers with the cluster's proof, but for those that this host has
-/// no way to, such as IPv6 ones. A redirect is not followed: only a yes means something, and it is
-/// one less often than it could be.
+/// Returns true if every address responds with the cluster's proof. Addresses without a route from
+/// this host, such as IPv6 ones, are skipped. Redirects are not followed, so false is inconclusive.
+//~ points_to_cluster
 pub async fn leads_here(
     domain: &str,
     addresses: &BTreeSet<IpAddr>,
@@ -50,7 +50,7 @@ fn has_no_way(error: &(dyn Error + 'static)) -> bool {
     error.is_some_and(|error| error.kind() == io::ErrorKind::NetworkUnreachable)
 }
 
-/// The body of a good answer.
+/// Returns the response body, or `None` if the status is not 200.
 async fn ask(
     domain: &str,
     server: SocketAddr,
@@ -75,7 +75,7 @@ async fn ask(
     tokio::pin!(answer);
     tokio::select! {
         done = &mut answer => done,
-        // What was read last may still be the answer.
+        // The connection may have buffered the response before it closed.
         _ = &mut connection => answer.await,
     }
 }

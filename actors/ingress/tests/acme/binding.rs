@@ -1,4 +1,4 @@
-//! Accounts that an authority binds to a customer of its own (RFC 8555 §7.3.4).
+//! Tests of external account binding (RFC 8555 §7.3.4).
 
 use crate::pebble::Pebble;
 use crate::world::World;
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 const DOMAIN: &str = "shop.example.test";
 const KEY_ID: &str = "customer-7";
-/// 32 bytes, and others.
+/// Two different keys of 32 bytes.
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY";
 const OTHER_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA";
 
-/// An authority with one customer, and a world that shows this key.
+/// Starts a CA with one EAB key, and a world that presents `key`.
 fn start(key: Option<&str>) -> (Pebble, World) {
     let bindings = BTreeMap::from([(KEY_ID.to_owned(), KEY.to_owned())]);
     let pebble = Pebble::start_with(PebbleOptions { bindings, ..PebbleOptions::default() });

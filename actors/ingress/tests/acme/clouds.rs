@@ -1,4 +1,4 @@
-//! Records of challenges at Cloudflare and Route 53, against mocks of their documented APIs.
+//! Tests of the Cloudflare and Route 53 providers against mocks of their documented APIs.
 
 use crate::dns::wait;
 use crate::hooks::serve;
@@ -14,7 +14,7 @@ const TOKEN: &str = "letmein\n";
 const CREDENTIALS: &str = "[default]\naws_access_key_id = letmein\naws_secret_access_key = hush\n";
 
 type Answer = (&'static str, String);
-/// An API: from the values of [`NAME`], the head and the body of a request to the answer.
+/// A mock API. It gets the TXT values of [`NAME`] and the head and body of a request.
 type Api = fn(&mut Vec<String>, &str, &str) -> Answer;
 
 struct Mock {
@@ -145,7 +145,7 @@ fn record_set(name: &str, values: &[String]) -> String {
     )
 }
 
-/// Applies all changes or none. A set is deleted only as it is, and created only where none is.
+/// Applies a batch atomically. DELETE must match the set exactly; CREATE requires that none exists.
 fn change_sets(values: &mut Vec<String>, body: &str) -> Answer {
     let mut next = values.clone();
     for change in between(&body.replace('"', "&quot;"), "<Change>", "</Change>") {

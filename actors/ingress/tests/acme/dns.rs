@@ -1,4 +1,4 @@
-//! Records of challenges: at a real name server, by a program, by a web service.
+//! Tests of the RFC 2136 provider and the propagation check against a real name server.
 
 use crate::knot::{KEY, KEY_NAME, Knot, OTHER_KEY, ZONE};
 use jaco_ingress::acme::Resolvers;
@@ -44,7 +44,7 @@ fn a_signed_update_adds_and_removes_one_record_of_several() {
         let knot = Knot::start(algorithm.name());
         let publisher = publisher(&knot, &updates(knot.server(), algorithm), KEY);
         assert!(!is_everywhere(&publisher, NAME, "one"));
-        // A domain and its wildcard are proven at the same name, and a step may be done twice.
+        // A domain and its wildcard use the same record name, and a step may be repeated.
         for value in ["one", "two", "one"] {
             wait(publisher.publish(NAME, value)).unwrap_or_else(|e| panic!("{e}: {}", knot.log()));
         }
@@ -66,7 +66,7 @@ fn an_alias_is_followed_unless_told_otherwise() {
     assert!(is_everywhere(&following, alias, "one") && is_everywhere(&following, target, "one"));
     let literal = DnsProvider { follow_cname: false, ..provider };
     let literal = publisher(&knot, &literal, KEY);
-    // Knot adds nothing beside an alias and says that all is well.
+    // Knot ignores a record next to a CNAME and reports success.
     wait(literal.publish(alias, "two")).unwrap();
     assert!(!is_everywhere(&following, target, "two"));
 }
@@ -81,7 +81,7 @@ fn what_a_server_refuses_is_told() {
         error.to_string()
     };
     let wrong = refusal(&provider, OTHER_KEY, NAME);
-    assert!(wrong.contains("knows another key jaco: the signature is wrong"), "{wrong}");
+    assert!(wrong.contains("rejects the signature: wrong secret for key jaco"), "{wrong}");
     let stranger = DnsProvider::new(DnsMethod::Rfc2136 {
         server: knot.server().to_string(),
         zone: Some(ZONE.to_owned()),
@@ -93,7 +93,7 @@ fn what_a_server_refuses_is_told() {
     assert!(unknown.contains("does not know the key stranger"), "{unknown}");
     let literal = DnsProvider { follow_cname: false, ..provider };
     let elsewhere = refusal(&literal, KEY, "_acme-challenge.a.other.test");
-    assert!(elsewhere.contains("has no zone of _acme-challenge.a.other.test"), "{elsewhere}");
+    assert!(elsewhere.contains("has no zone for _acme-challenge.a.other.test"), "{elsewhere}");
     let stranger = DnsProvider { follow_cname: false, ..stranger };
     let odd = wait(publisher(&knot, &stranger, KEY).publish("_acme-challenge.x.org", "one"));
     assert!(matches!(odd, Err(DnsError::Settings(_))), "{odd:?}");

@@ -1,4 +1,4 @@
-//! What becomes of an order when the authority misbehaves (the table of reactions).
+//! Tests of orders against a mock CA with injected faults.
 
 use crate::authority::{Authority, Fault, Kind, http_date};
 use crate::world::World;
@@ -11,7 +11,7 @@ const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
-/// Orders are waited for with the precision of a busy machine.
+/// Timing tolerance for a busy machine.
 const SLACK: u64 = 20 * SECOND;
 
 fn problem(status: u16, kind: &'static str) -> Fault {
@@ -26,7 +26,7 @@ fn has_failed(state: &State) -> bool {
     state.certificates.get(DOMAIN).is_some_and(|known| known.failure.is_some())
 }
 
-/// The times between orders, from the first on.
+/// Returns the intervals between consecutive orders.
 fn gaps(world: &World) -> Vec<u64> {
     world.times("new-order").windows(2).map(|pair| pair[1] - pair[0]).collect()
 }
@@ -57,7 +57,7 @@ fn servers_that_are_busy_are_asked_ever_more_rarely() {
         let begin = world.now().wall.0;
         world.run(false);
         assert_eq!((authority.orders().len(), authority.n_issued()), (1, 1), "{kind:?}");
-        // 5, 10 and 20 seconds, if each of the three stopped a call.
+        // Back-offs of 5, 10 and 20 seconds, if each fault failed one call.
         let took = world.now().wall.0 - begin;
         assert!((35 * SECOND..2 * MINUTE).contains(&took), "{kind:?}: {took} ms");
     }
@@ -76,7 +76,7 @@ fn connections_that_break_anywhere_cost_no_second_order() {
 
 #[test]
 fn answers_that_are_lost_anywhere_cost_no_second_certificate() {
-    // Whether an order was made whose answer is lost, nobody can know.
+    // If a new-order response is lost, the client cannot tell whether the order exists.
     for kind in Kind::ALL.into_iter().filter(|kind| *kind != Kind::NewOrder) {
         let authority = Authority::start();
         authority.fail(kind, 1, Fault::ResetAfter);
@@ -113,7 +113,7 @@ fn an_authority_that_sets_a_limit_is_left_alone_until_then() {
         authority.fail(Kind::NewOrder, 1, limited(asked(authority.now())));
         let mut world = World::hurried(&authority, &[DOMAIN, "other.example.test"]);
         world.run(false);
-        // Both domains were on their way; then nothing is asked until the time has come.
+        // Both orders were already in flight. After them, no request is sent until the hold ends.
         let first = world.calls()[0].0.0;
         let is_early = |at: u64| (first + SLACK..first + wait - SLACK).contains(&at);
         let early: Vec<_> =
@@ -209,7 +209,7 @@ fn renewed(authority: &Authority, body: impl Fn(u64) -> String + Send + Sync + '
     world.now().wall.0 - begin
 }
 
-/// A window as the authority writes it, in days from `now`.
+/// Builds an ARI response with a window in days from `now`.
 fn window(now: u64, start: i64, end: i64) -> String {
     let at = |days: i64| {
         let millis = i64::try_from(now).unwrap() + days * i64::try_from(DAY).unwrap();
@@ -232,7 +232,7 @@ fn a_window_too_far_away_is_overruled_before_the_end() {
     let authority = Authority::start();
     let begin = authority.now();
     let wait = renewed(&authority, move |_| window(begin, 3_000, 3_010));
-    // 90 days: a twentieth is 4.5 of them.
+    // The latest renewal is 4.5 days (5 % of 90) before expiry.
     assert!((85 * DAY..88 * DAY).contains(&wait), "{} days", wait / DAY);
 }
 

@@ -1,4 +1,4 @@
-//! Records of challenges that a program or a web service of the user publishes.
+//! Tests of the exec and webhook DNS providers.
 
 use crate::dns::wait;
 use jaco_ingress::acme::Resolvers;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const NAME: &str = "_acme-challenge.shop.example.test";
 
-/// A program, which is a script here and gets its words as they are.
+/// Creates an exec provider that runs `text` as a shell script.
 pub(crate) fn script(dir: &Path, text: &str) -> DnsProvider {
     use std::os::unix::fs::PermissionsExt;
     let path = dir.join("hook");
@@ -29,7 +29,7 @@ pub(crate) fn script(dir: &Path, text: &str) -> DnsProvider {
     DnsProvider::new(DnsMethod::Exec { command })
 }
 
-/// What tells the test's name server about records.
+/// Creates an exec provider that updates the test's name server.
 pub(crate) fn teller(dir: &Path, names: &Names) -> DnsProvider {
     let management = names.management();
     script(
@@ -96,7 +96,7 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
     let pid = fs::read_to_string(pid).unwrap();
     let ends = || {
         let state = fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
-        // Killed; whoever adopted it may not have noticed yet.
+        // The killed process may still be a zombie.
         let is_gone = state.map_or(true, |state| state.contains(") Z "));
         Ok(is_gone.then_some(()))
     };
@@ -119,7 +119,7 @@ fn programs_without_a_path_are_refused() {
     assert!(error.contains("cannot be started"), "{error}");
 }
 
-/// A web service that answers each request with a status and hands on what it got.
+/// Starts a webhook that responds with `status` and sends each request to the returned channel.
 fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
     let (sender, receiver) = channel();
     let port = serve(dir, move |head, body| {
@@ -129,11 +129,11 @@ fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
     (port, receiver)
 }
 
-/// Serves HTTPS on the returned port, with the certificate `service.pem`. `answer` gets the head and
-/// the body of each request, and gives a status and a body.
+/// Serves HTTPS on the returned port, with the certificate `service.pem`. `respond` maps the head
+/// and body of a request to a status and a body.
 pub(crate) fn serve(
     dir: &Path,
-    answer: impl Fn(&str, &str) -> (&'static str, String) + Send + 'static,
+    respond: impl Fn(&str, &str) -> (&'static str, String) + Send + 'static,
 ) -> u16 {
     let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::new(["localhost".to_owned()]).unwrap();
@@ -165,7 +165,7 @@ pub(crate) fn serve(
                 .and_then(|rest| rest.split("\r\n").next().unwrap().parse().ok());
             let mut body = vec![0; length.unwrap_or(0)];
             drop(stream.read_exact(&mut body));
-            let (status, body) = answer(&head, &String::from_utf8_lossy(&body));
+            let (status, body) = respond(&head, &String::from_utf8_lossy(&body));
             let answer =
                 format!("Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
             drop(write!(stream.get_mut(), "HTTP/1.1 {status}\r\n{answer}"));
@@ -218,7 +218,7 @@ fn a_web_service_that_refuses_is_quoted() {
     let error = wait(publisher.publish(NAME, "one")).unwrap_err();
     assert!(matches!(error, DnsError::Refused(_)), "{error:?}");
     assert!(error.to_string().contains("403 Forbidden: no such"), "{error}");
-    // The host's own roots do not know it.
+    // The host's trust store does not contain the webhook's certificate.
     let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
     let error = wait(publisher.publish(NAME, "one")).unwrap_err();
     assert!(matches!(error, DnsError::Away(_)), "{error:?}");

@@ -1,4 +1,4 @@
-//! An authoritative name server, Knot DNS, with one zone that a key may change.
+//! Runs Knot DNS as an authoritative server with one zone that accepts TSIG-signed updates.
 
 use jaco_lab::{Program, loopback, until};
 use std::fs;
@@ -8,11 +8,11 @@ use std::time::Duration;
 
 pub(crate) const ZONE: &str = "example.test";
 pub(crate) const KEY_NAME: &str = "jaco.";
-/// 32 bytes, and others.
+/// Two different keys of 32 bytes.
 pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 pub(crate) const OTHER_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 const LIMIT: Duration = Duration::from_secs(30);
-/// What name servers that a zone names are asked at.
+/// NS records carry no port, so the server must use 53.
 const PORT: u16 = 53;
 
 pub(crate) struct Knot {
@@ -22,13 +22,13 @@ pub(crate) struct Knot {
 }
 
 impl Knot {
-    /// A primary server whose zone names nobody but itself.
+    /// Starts a server that is the only name server of its zone.
     pub(crate) fn start(algorithm: &str) -> Knot {
         let server = (loopback(), PORT).into();
         Knot::start_at(server, &[server], algorithm)
     }
 
-    /// A server at an address, of a zone with these servers.
+    /// Starts a server at `server` whose zone has NS records for `all`.
     pub(crate) fn start_at(server: SocketAddr, all: &[SocketAddr], algorithm: &str) -> Knot {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display();
@@ -73,7 +73,6 @@ impl Knot {
         self.server
     }
 
-    /// What it has said.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self._dir.path().join("log")).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Certificates from a real authority: Pebble on the loopback interface.
+//! Tests of the ACME core and driver together, against Pebble (a real CA) and mocks on loopback.
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 

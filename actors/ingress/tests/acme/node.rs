@@ -1,4 +1,4 @@
-//! The node of a world: what its state begins with, and how it answers challenges.
+//! The test node's initial commands and its HTTP-01 challenge server.
 
 use jaco_model::command::{ApplyDeployment, Command, InitCluster};
 use jaco_model::entity::{Documents, Node, NodeStatus, Origin};
@@ -12,10 +12,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-/// Providers of DNS-01 by name, with the contents of their secrets.
+/// DNS providers by name, with the values of their secrets.
 pub(crate) type Providers = BTreeMap<String, (DnsProvider, Option<SecretText>)>;
 
-/// The cluster of one node.
+/// Returns the command that creates a single-node cluster.
 pub(crate) fn init() -> Command {
     Command::InitCluster(Box::new(InitCluster {
         cluster_id: ClusterId::from("c0ffee"),
@@ -33,7 +33,7 @@ pub(crate) fn init() -> Command {
     }))
 }
 
-/// A deployment whose routes want certificates.
+/// Returns the command that applies a deployment whose routes need certificates.
 pub(crate) fn deployment(routes: &[(&str, Challenge)], own: &Providers) -> Command {
     let redirect =
         Redirect { to: "/".to_owned(), status: 308, keep_path: false, keep_query: false };
@@ -69,7 +69,7 @@ pub(crate) fn deployment(routes: &[(&str, Challenge)], own: &Providers) -> Comma
     }))
 }
 
-/// Answers challenges as a node does: by host and token of the state.
+/// Serves HTTP-01 challenges from the state by host and token, as a node does.
 pub(crate) fn serve(at: SocketAddr, state: Arc<Mutex<State>>, mute: Arc<Mutex<bool>>) {
     let listener = TcpListener::bind(at).unwrap();
     std::thread::spawn(move || {

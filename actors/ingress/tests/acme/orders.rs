@@ -1,5 +1,4 @@
-//! Orders that go through more than one node of one domain sees: wildcards, lost answers, nonces,
-//! renewals.
+//! Tests of orders against Pebble: wildcards, lost responses, bad nonces, ARI and preflight.
 
 use crate::dns::{is_everywhere, publisher, updates};
 use crate::hooks::teller;
@@ -15,7 +14,6 @@ use std::collections::BTreeMap;
 const DOMAIN: &str = "shop.example.test";
 const WILDCARD: &str = "*.shop.example.test";
 
-/// Wildcard and domain are proven under one name, each by a record of its own.
 #[test]
 fn a_wildcard_is_proven_by_a_record_whatever_leaders_do() {
     let pebble = Pebble::start_with(PebbleOptions::default());
@@ -27,11 +25,11 @@ fn a_wildcard_is_proven_by_a_record_whatever_leaders_do() {
     world.run(true);
     pebble.verify(&world.chain(WILDCARD), "any.shop.example.test");
     assert_eq!(world.n_orders(), 1, "orders asked for");
-    // The record goes after the certificate has come.
+    // The record is removed after issuance.
     world.run_until(true, |state| state.challenge_tokens.is_empty());
 }
 
-/// Pebble asks the zone's own server, where signed updates put and remove the records.
+/// Orders a domain and its wildcard through RFC 2136 updates. Pebble queries the same server.
 fn prove_by_updates(make: impl FnOnce(&Pebble, &[(&str, Challenge)], Providers) -> World) {
     let knot = Knot::start("hmac-sha256");
     let names = Some(knot.server());

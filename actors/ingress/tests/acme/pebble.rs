@@ -1,4 +1,4 @@
-//! Pebble on the loopback interface, and what its certificates are checked with.
+//! Runs Pebble on loopback and verifies the certificates that it issues.
 
 use jaco_lab::{PebbleOptions, loopback};
 use jaco_model::WallMs;
@@ -11,9 +11,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Where answers to HTTP-01 are looked for.
+/// The port on which Pebble validates HTTP-01.
 const HTTP_PORT: u16 = 5_002;
-/// Requests in a hundred that are refused for their nonce.
+/// Percentage of requests that fail with `badNonce`.
 const BAD_NONCES: u8 = 40;
 
 pub(crate) struct Pebble {
@@ -23,7 +23,7 @@ pub(crate) struct Pebble {
 }
 
 impl Pebble {
-    /// Many requests are refused for their nonce, and validations take their time.
+    /// Starts Pebble with frequent `badNonce` errors and delayed validation.
     pub(crate) fn start() -> Pebble {
         let options =
             PebbleOptions { bad_nonces: BAD_NONCES, sleep: 2, ..PebbleOptions::default() };
@@ -41,32 +41,31 @@ impl Pebble {
         self.inner.directory()
     }
 
-    /// The window in which Pebble wants a certificate renewed, in milliseconds since 1970.
+    /// Sets the ARI window of a certificate.
     pub(crate) fn advise(&self, chain: &str, start: WallMs, end: WallMs) {
         self.inner.advise(chain, &start.to_string(), &end.to_string()).unwrap();
     }
 
-    /// What it has said.
     pub(crate) fn log(&self) -> String {
         self.inner.log().unwrap()
     }
 
-    /// The name server that came with it.
+    /// Returns the name server that was started with Pebble.
     pub(crate) fn names(&self) -> &jaco_lab::Names {
         self.inner.names()
     }
 
-    /// Where a node answers HTTP-01.
+    /// Returns the address on which the node must serve HTTP-01.
     pub(crate) fn http(&self) -> SocketAddr {
         (self.address, HTTP_PORT).into()
     }
 
-    /// What the authority's own HTTPS chains to.
+    /// Returns the root certificate of Pebble's own HTTPS endpoint.
     pub(crate) fn roots(&self) -> PathBuf {
         self.inner.server_root()
     }
 
-    /// Checks a chain against the root that this Pebble made for what it issues.
+    /// Verifies a chain against Pebble's issuing root.
     pub(crate) fn verify(&self, chain: &str, domain: &str) {
         let pem = self.inner.issuing_root().unwrap();
         let mut roots = RootCertStore::empty();

@@ -1,4 +1,4 @@
-//! A look at a domain before an order is made.
+//! Tests of the address and CAA checks before an order.
 
 use crate::dns::wait;
 use crate::pebble::Pebble;
@@ -58,7 +58,7 @@ fn a_domain_must_lead_somewhere() {
     let world = World::new();
     let detail = world.refusal(DOMAIN, "http-01", PreflightCause::NoAddress);
     assert!(detail.contains("shop.example.test does not resolve"), "{detail}");
-    // By DNS it is proven without.
+    // DNS-01 needs no address.
     assert_eq!(world.look(DOMAIN, "dns-01"), Ok(()));
     let six = json!({ "host": format!("{DOMAIN}."), "addresses": ["2001:db8::1"] });
     world.names.tell("add-aaaa", &six).unwrap();
@@ -67,7 +67,7 @@ fn a_domain_must_lead_somewhere() {
     assert_eq!(world.look("other.test", "http-01"), Ok(()));
 }
 
-/// `jaco why` asks so.
+/// `jaco why` resolves names this way.
 #[test]
 fn a_name_that_only_the_forwarders_know_resolves() {
     let world = World::new();
@@ -116,7 +116,7 @@ fn servers_that_cannot_say_are_a_failure_of_their_own() {
     assert!(detail.contains("SERVFAIL"), "{detail}");
     let nobody = world.look_by(Vec::new(), DOMAIN, "http-01").unwrap_err();
     assert!(nobody.cause.is_transient() && nobody.detail.contains("no name server"), "{nobody}");
-    // The second of two is asked when the first is silent.
+    // The second resolver is used if the first does not answer.
     world.names.tell("clear-servfail", &json!({ "host": "example.test." })).unwrap();
     world.names.tell("clear-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
     let servers = vec![SocketAddr::new(loopback().into(), 53), world.names.server()];

@@ -1,5 +1,5 @@
-//! Renewals at a real authority whose certificates live for an hour. The test's time runs ahead of
-//! the authority's between orders, which is why the next certificate seems to be an older one.
+//! Tests of renewals against Pebble with one-hour certificates. The test's clock skips ahead of
+//! Pebble's between orders, so a renewed certificate appears older than it is.
 
 use crate::pebble::Pebble;
 use crate::world::World;
@@ -11,7 +11,7 @@ use jaco_model::entity::IssuedCertificate;
 
 const DOMAIN: &str = "shop.example.test";
 const MINUTE: u64 = 60_000;
-/// Every kind of call of a renewal by HTTP-01.
+/// Every kind of call in an HTTP-01 renewal.
 const CALLS: [&str; 7] = ["advice", "new-order", "challenge", "tell", "poll", "key", "finalize"];
 
 fn pebble(bad_nonces: u8) -> Pebble {
@@ -23,8 +23,7 @@ fn issued(world: &World) -> IssuedCertificate {
     world.state().certificates[DOMAIN].issued.clone().unwrap()
 }
 
-/// A world with a certificate of an hour that its authority wants renewed a quarter to half an hour
-/// after it came.
+/// Returns a world with a one-hour certificate whose ARI window is 15 to 30 minutes after issuance.
 fn with_certificate(pebble: &Pebble) -> (World, IssuedCertificate) {
     let mut world = World::new(pebble, &[DOMAIN]);
     world.skip_time();
@@ -45,7 +44,7 @@ fn renew(world: &mut World, first: &IssuedCertificate, leaders_die: bool) -> Iss
     issued(world)
 }
 
-/// What the orders were to replace.
+/// Returns the `replaces` field of each order.
 fn replaced(world: &World) -> Vec<Option<String>> {
     let begun = world.changes().iter().filter_map(|change| match change {
         AcmeChange::Begin { replaces, .. } => Some(replaces.clone()),
@@ -54,7 +53,7 @@ fn replaced(world: &World) -> Vec<Option<String>> {
     begun.collect()
 }
 
-/// The outcome of one more order that is to replace a certificate.
+/// Sends an extra order with `replaces`, bypassing the core.
 fn order_by_hand(world: &World, replaces: &str) -> Result<Answer, CallFailure> {
     let state = world.state();
     let account = state.acme_accounts.values().next().unwrap();
@@ -74,14 +73,14 @@ fn assert_renewed(pebble: &Pebble, world: &World, first: &IssuedCertificate) -> 
     assert_ne!(second.chain, first.chain);
     assert_ne!(second.key.reveal(), first.key.reveal(), "every certificate has a key of its own");
     let after = (second.issued_at.0 - first.issued_at.0) / MINUTE;
-    // A third of its life passes first, whatever the authority advises.
+    // A third of the lifetime must pass first, regardless of ARI.
     assert!((20..=31).contains(&after), "renewed after {after} minutes");
     assert_eq!(world.n_orders(), 2, "orders asked for");
     assert_eq!(world.audited(), ["certificate_issued", "certificate_renewed"]);
     let replaced = replaced(world);
     let [None, Some(id)] = replaced.as_slice() else { panic!("{replaced:?}") };
     let is_given_up = |change: &AcmeChange| matches!(change, AcmeChange::NotReplacing { .. });
-    assert!(!world.changes().iter().any(is_given_up), "Pebble takes what is replaced");
+    assert!(!world.changes().iter().any(is_given_up), "Pebble accepts `replaces`");
     let log = pebble.log();
     assert!(log.contains("is a replacement of"), "{log}");
     id.clone()
@@ -99,7 +98,7 @@ fn a_certificate_of_an_hour_is_renewed_in_time_and_replaced_once() {
     assert_eq!((kind.as_str(), *status), ("alreadyReplaced", 409));
 }
 
-/// After every step, and with every kind of answer under way.
+/// The leader crashes after every step and during every kind of call.
 #[test]
 fn leaders_that_die_anywhere_in_a_renewal_make_one_order() {
     let pebble = pebble(90);
@@ -113,7 +112,7 @@ fn leaders_that_die_anywhere_in_a_renewal_make_one_order() {
     world.run_idle();
 }
 
-/// A state from before the renewal, of a backup for instance, knows nothing of it.
+/// This happens after restoring a backup from before the renewal.
 #[test]
 fn a_certificate_that_was_replaced_already_is_renewed_without_saying_so() {
     let pebble = pebble(40);

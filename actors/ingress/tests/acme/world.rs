@@ -1,4 +1,4 @@
-//! One node: a state, the core, the driver, and the answers to challenges.
+//! Test fixture: one node with a state, the core, the driver and a challenge server.
 
 use crate::authority::Authority;
 use crate::node::{Providers, deployment, init, serve};
@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The longest run on a busy machine, with nine of ten requests refused for their nonce.
+/// Long enough for a busy machine on which 90 % of requests fail with `badNonce`.
 const LIMIT: Duration = Duration::from_secs(600);
 
 type Outcome = (u64, OpId, Result<Answer, CallFailure>);
@@ -30,25 +30,24 @@ pub(crate) struct World {
     config: Config,
     core: AcmeCore,
     driver: AcmeDriver,
-    /// Counts leaders; answers for an earlier one are lost with it.
+    /// Number of the current leader. Results for earlier leaders are dropped.
     leader: u64,
     sender: Sender<Outcome>,
     outcomes: Receiver<Outcome>,
-    /// URLs of all orders that the authority has told of.
+    /// URLs of all orders that the CA has returned.
     orders: BTreeSet<String>,
-    /// Kinds of calls whose next answer the leader does not live to hear.
+    /// Kinds of calls during which the leader crashes, once each.
     deaf_to: BTreeSet<&'static str>,
     most_live: usize,
     mute: Arc<Mutex<bool>>,
-    /// Milliseconds that waits have been cut by, where they are.
+    /// Milliseconds skipped so far; `None` if the world runs in real time.
     ahead: Option<Arc<AtomicU64>>,
-    /// Whether waits of a live order are not cut: its authority lives in real time.
+    /// Do not skip time during an order, because the CA runs in real time.
     is_patient: bool,
-    /// Calls whose outcome is not there yet.
     under_way: BTreeMap<OpId, &'static str>,
     /// Steps that were proposed.
     changes: Vec<AcmeChange>,
-    /// What the outside was asked, and when.
+    /// The time and kind of each call.
     calls: Vec<(WallMs, &'static str)>,
 }
 
@@ -58,7 +57,7 @@ impl World {
         World::with(pebble, &routes, BTreeMap::new())
     }
 
-    /// With ways to prove domains, and providers for those that need one.
+    /// Creates a world with a challenge type per domain and configured DNS providers.
     pub(crate) fn with(
         pebble: &Pebble,
         routes: &[(&str, Challenge)],
@@ -69,7 +68,7 @@ impl World {
         World::configured(pebble, config, routes)
     }
 
-    /// With all that a driver is told, but for whom to trust.
+    /// Creates a world with a custom driver configuration, except that it trusts Pebble's root.
     pub(crate) fn configured(
         pebble: &Pebble,
         config: Config,
@@ -81,21 +80,21 @@ impl World {
         world
     }
 
-    /// With providers that the deployment brings.
+    /// Creates a world whose deployment defines the DNS providers.
     pub(crate) fn owning(pebble: &Pebble, routes: &[(&str, Challenge)], own: &Providers) -> World {
         let resolvers = Resolvers::Listed(vec![pebble.names().server()]);
         let config = Config { roots: Some(pebble.roots()), resolvers, ..Config::new(Clock::new()) };
         World::at(pebble.directory(), config, routes, own)
     }
 
-    /// Waits take no time from now on, but for those of a live order. The authority's clock is left
-    /// behind and nobody is to notice.
+    /// Skips all further waits between orders. The skipped time is hidden from the clock skew
+    /// check.
     pub(crate) fn skip_time(&mut self) {
         self.ahead = Some(Arc::default());
         self.is_patient = true;
     }
 
-    /// With an authority that looks at nothing, and with waits that take no time.
+    /// Creates a world that uses the mock CA and skips all waits.
     pub(crate) fn hurried(authority: &Authority, domains: &[&str]) -> World {
         let routes: Vec<_> = domains.iter().map(|domain| (*domain, Challenge::Http)).collect();
         let config = Config {
@@ -165,7 +164,7 @@ impl World {
         self.run_until(leaders_die, is_done);
     }
 
-    /// Lets everything that is due be done once more.
+    /// Asserts that a new leader has nothing to do except ARI polls.
     pub(crate) fn run_idle(&mut self) {
         let mut effects = self.reborn();
         let is_question =
@@ -232,7 +231,7 @@ impl World {
         }
     }
 
-    /// Both clocks, with the waits that were cut.
+    /// Returns both clocks, including the skipped time.
     pub(crate) fn now(&self) -> Now {
         let ahead = self.ahead();
         let now = self.clock.now();
@@ -247,7 +246,7 @@ impl World {
         self.core.step(self.now(), input)
     }
 
-    /// A new leader that knows nothing but the state.
+    /// Replaces the core and the driver. Only the state survives.
     fn reborn(&mut self) -> Vec<Effect> {
         self.leader += 1;
         self.under_way.clear();
@@ -293,7 +292,7 @@ impl World {
         self.state.clone()
     }
 
-    /// What was written since is lost.
+    /// Rolls back to an earlier state.
     pub(crate) fn restore(&mut self, state: State) {
         self.state = state;
     }
@@ -302,22 +301,23 @@ impl World {
         self.orders.len()
     }
 
-    /// Leaders die just before they hear the next answers of these kinds, each once.
+    /// Crashes the leader just before the next result of each of these kinds of calls.
     pub(crate) fn is_deaf_to(&mut self, calls: &[&'static str]) {
         self.deaf_to.extend(calls);
     }
 
-    /// Kinds of answers that a leader is still to die of.
+    /// Returns the kinds of calls whose crash has not happened yet.
     pub(crate) fn deaf_to(&self) -> &BTreeSet<&'static str> {
         &self.deaf_to
     }
 
-    /// Steps that were proposed, from the first on.
+    /// Returns all proposed steps.
     pub(crate) fn changes(&self) -> &[AcmeChange] {
         &self.changes
     }
 
-    /// The outcome of a call that nobody has thought of.
+    /// Performs a call directly, bypassing the core.
+    //~ call_directly
     pub(crate) fn ask(&self, call: Call) -> Result<Answer, CallFailure> {
         let (sender, outcomes) = channel();
         let driver = driver(&self.config, 0, &sender);
@@ -329,12 +329,12 @@ impl World {
         self.most_live
     }
 
-    /// What the outside was asked, and when.
+    /// Returns the time and kind of each call.
     pub(crate) fn calls(&self) -> &[(WallMs, &'static str)] {
         &self.calls
     }
 
-    /// When something was asked.
+    /// Returns the times of the calls of one kind.
     pub(crate) fn times(&self, call: &str) -> Vec<u64> {
         let found = self.calls.iter().filter(|(_, name)| *name == call);
         found.map(|(at, _)| at.0).collect()
@@ -364,7 +364,7 @@ fn name(call: &Call) -> &'static str {
     }
 }
 
-/// How long records of each provider are waited for.
+/// Returns the propagation timeout of each provider.
 fn waits(config: &Config) -> BTreeMap<String, Duration> {
     let providers = config.providers.iter();
     providers.map(|(name, (provider, _))| (name.clone(), provider.propagation.std())).collect()

@@ -1,9 +1,10 @@
-//! [`LivenessCore`]: what each input moves, and what follows from it.
+//! [`LivenessCore`]: handles inputs, sends probes and reports changes.
 //!
-//! Each step first notes whether it comes too late, then ends the probes whose time is over, takes
-//! the input, sends what is due, and at last compares what routing and the state should know with
-//! what they know. There is always a probe to come while there is a peer, so that nothing else
-//! needs a timer; a node alone has none.
+//! Each step checks for a stall, expires overdue probes, handles the input, sends the probes that
+//! are due, and finally reports changed suspects and proposes liveness changes. While there is a
+//! peer, a probe is always scheduled, so no other timer is needed. A single node has no timer.
+//!
+//! Tested in `tests/liveness/single_core.rs` and by the scripts in `tests/testdata/`.
 
 use crate::judge::Judge;
 use crate::paths::Paths;
@@ -19,7 +20,8 @@ use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Knows who of the cluster is up. Only the leader's one declares it.
+/// Tracks which nodes are reachable. It runs on every node, but only the leader's core declares
+/// nodes down or up.
 #[derive(Debug)]
 pub struct LivenessCore {
     settings: Settings,
@@ -33,14 +35,14 @@ pub struct LivenessCore {
     paths: Paths,
     reports: Reports,
     stall: Stall,
-    /// The suspects that routing was told of.
+    /// The set from the last `Effect::Suspects`.
     shown: BTreeSet<NodeId>,
     proposals: Proposals,
     ops: OpIds,
 }
 
 impl LivenessCore {
-    /// A core that knows no members yet. `seed` spreads the probes; members need different ones.
+    /// Creates a core without members. `seed` staggers the probes and should differ between nodes.
     pub fn new(me: NodeId, settings: Settings, seed: u64) -> LivenessCore {
         LivenessCore {
             settings,
@@ -60,7 +62,8 @@ impl LivenessCore {
         }
     }
 
-    /// What this node says to a peer that probes it, as of the last step.
+    /// Returns this node's heartbeat as of the last step.
+    //~ heartbeat
     pub fn word(&self) -> Word {
         let stalled = self.stall.worst(self.now, &self.settings);
         Word {
@@ -75,7 +78,7 @@ impl LivenessCore {
         }
     }
 
-    /// What this node knows about each peer, as of the last step.
+    /// Returns the status of each peer as of the last step.
     pub fn view(&self) -> BTreeMap<NodeId, PeerView> {
         let peers = self.roster.peers().map(|member| {
             let node = &member.peer.node;
@@ -91,7 +94,7 @@ impl LivenessCore {
         peers.collect()
     }
 
-    /// Whether this node's own observations are not to be trusted now.
+    /// Returns true if this node's observations are unreliable, because it stalled or is cut off.
     pub fn is_impaired(&self) -> bool {
         let judge = self.judge(false);
         self.stall.is_recent(self.now, &self.settings)
@@ -114,7 +117,8 @@ impl LivenessCore {
         }
     }
 
-    /// What time alone has brought: a late start voids what was seen, an unanswered probe failed.
+    /// Advances time: discards observations after a stall, and fails the probes that timed out.
+    //~ advance_time
     fn begin(&mut self, now: Mono) {
         let late = self.stall.note(now, self.paths.deadline(), &self.settings);
         self.now = now;
@@ -126,6 +130,7 @@ impl LivenessCore {
         }
     }
 
+    //~ handle_input
     fn take(&mut self, input: Input) -> Vec<Effect> {
         match input {
             Input::Roster(peers) => self.enrol(peers),
@@ -146,6 +151,7 @@ impl LivenessCore {
                 if let Some(peer) = self.paths.settle(op) {
                     self.paths.succeeded(self.now, &peer, self.applied);
                     if word.pausing || word.leaving {
+                        // A peer that is about to stop must not count as recovering.
                         self.paths.soil(&peer);
                     }
                     self.hear(peer, word);
@@ -158,7 +164,7 @@ impl LivenessCore {
             }
             Input::Heard { from, word } => self.hear(from, word),
             Input::Proposed { op, result: _ } => {
-                // Whether it was accepted is seen in the state; either way it is not repeated at once.
+                // The state shows whether it was accepted. Either way, delay the next proposal.
                 self.proposals.end(self.now, op, &self.settings);
             }
         }
@@ -167,6 +173,7 @@ impl LivenessCore {
 
     fn enrol(&mut self, peers: Vec<Peer>) {
         for fallen in self.roster.replace(self.now, peers, &self.settings) {
+            // Only probes that succeed after the declaration count towards recovery.
             self.paths.soil(&fallen);
         }
         self.reports.retain(&self.roster);
@@ -186,7 +193,8 @@ impl LivenessCore {
         self.paths.retarget(self.now, targets, &self.settings);
     }
 
-    /// Tells everybody at once, since this node may be gone before the next probes are due.
+    /// Sends the heartbeat to all peers immediately, because this node may stop before its next
+    /// probes are due.
     fn announce(&mut self) -> Vec<Effect> {
         let word = self.word();
         let peers: Vec<NodeId> = self.roster.peers().map(|peer| peer.peer.node.clone()).collect();
@@ -203,7 +211,8 @@ impl LivenessCore {
         self.paths.failed(self.now, peer, excused, &self.settings);
     }
 
-    /// Sends what is due and tells what has changed.
+    /// Appends the probes that are due, a changed set of suspects and the leader's proposals.
+    //~ finish_step
     fn end(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
         let due = self.paths.send_due(self.now, &mut self.ops, &self.settings);
         if !due.is_empty() {
@@ -232,8 +241,8 @@ impl LivenessCore {
         effects
     }
 
-    /// What the leader should write now. Each change is numbered, so that one which something came
-    /// before has no effect.
+    /// Returns the changes that the leader should propose, as (node, up, epoch, evidence). The
+    /// epoch makes a stale proposal ineffective.
     fn decisions(&self, judge: Judge<'_>) -> Vec<(NodeId, bool, u64, Vec<NodeName>)> {
         let Some(since) = self.leading_since else { return Vec::new() };
         let mut decisions = Vec::new();
@@ -265,7 +274,7 @@ impl Core for LivenessCore {
         self.end(effects)
     }
 
-    /// The judgement looks at every peer, so it is made once for all answers that have come in.
+    /// Failure detection visits every peer, so it runs once for the whole batch of inputs.
     fn step_all(&mut self, now: Now, inputs: Vec<Input>) -> Vec<Effect> {
         self.begin(now.mono);
         let effects = inputs.into_iter().flat_map(|input| self.take(input)).collect();

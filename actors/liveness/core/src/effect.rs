@@ -1,4 +1,4 @@
-//! Everything the liveness core may ask of the outside.
+//! Effects of the liveness core.
 
 use crate::Word;
 use jaco_kit_core::OpId;
@@ -6,31 +6,29 @@ use jaco_model::NodeId;
 use jaco_model::command::Command;
 use std::collections::BTreeSet;
 
-/// Orders. `Probe` and `Propose` are each answered once with their `op`; after 400 ms the core no
-/// longer listens for the answer to a probe.
+/// An instruction for the shell. `Probe` and `Propose` each produce exactly one input with their
+/// `op`. The core ignores a probe's result after the timeout of 400 ms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Ask a peer whether it is there. Comes back as `Answered` or `Failed`.
+    /// Send a heartbeat to a peer. The result is `ProbeSucceeded` or `ProbeFailed`.
     Probe {
-        /// Returns with the outcome.
         op: OpId,
-        /// Whom to ask.
         peer: NodeId,
-        /// What to say.
+        //~ heartbeat
         word: Word,
     },
-    /// Peers that routing should avoid: this node cannot reach them, or most observers cannot.
-    /// Only when the set has changed.
+    /// The peers that routing should avoid, because this node or at least half of their observers
+    /// cannot reach them. Emitted only when the set changes.
     Suspects(BTreeSet<NodeId>),
-    /// Ask the default gateway or the configured witness. Comes back as `WitnessProbed` within a second.
+    /// Probe the default gateway or the configured witness. `WitnessProbed` follows within a
+    /// second.
     ProbeWitness,
-    /// This node leads a cluster of two and has no witness that answers, or that is over.
+    /// True while this node leads a two-node cluster without a reachable witness. Emitted on
+    /// change.
     WitnessMissing(bool),
-    /// Write a decision into the replicated state. Comes back as `Proposed`.
+    /// Propose to declare a node down or up. The result is `Proposed`.
     Propose {
-        /// Returns with the outcome.
         op: OpId,
-        /// What to write.
         command: Command,
     },
 }

@@ -1,67 +1,64 @@
-//! Everything that can happen to the liveness core.
+//! Inputs of the liveness core.
 
 use crate::Word;
 use jaco_kit_core::OpId;
 use jaco_model::{Fault, NodeId, NodeName};
 
-/// Facts from outside.
+/// An event or operation result for the liveness core.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The members as the replicated state has them, this node too. Without this node in it, it is
-    /// no member and watches nobody.
+    /// All members in the replicated state. If this node is not among them, it stops probing.
+    //~ Members
     Roster(Vec<Peer>),
-    /// This member became the leader, or no longer is.
+    /// This node gained or lost leadership.
     Leadership(bool),
-    /// The last index applied here.
+    /// The last log index applied on this node.
     Applied(u64),
-    /// This daemon ends soon and is back within 30 seconds. All observers are told at once.
+    /// This daemon is about to restart and will be back within 30 s. Notifies all peers at once.
     Pausing,
-    /// This host shuts down. All observers are told at once.
+    /// This host is shutting down. Notifies all peers at once.
     Leaving,
-    /// The outcome of [`crate::Effect::ProbeWitness`].
+    /// Result of [`crate::Effect::ProbeWitness`].
     WitnessProbed {
-        /// The witness answered.
         is_reached: bool,
     },
-    /// A probe was answered.
+    /// A peer replied to a probe with its heartbeat.
+    //~ ProbeSucceeded
     Answered {
-        /// The effect's id.
         op: OpId,
-        /// What the peer says.
+        //~ heartbeat
         word: Word,
     },
-    /// A probe failed before its time was over, such as by a refused connection.
+    /// A probe failed before its timeout, for example because the connection was refused.
+    //~ ProbeFailed
     Failed {
-        /// The effect's id.
         op: OpId,
     },
-    /// A peer probed this node. The answer to it is [`crate::LivenessCore::word`].
+    /// A peer probed this node. The caller replies with [`crate::LivenessCore::heartbeat`].
+    //~ ProbeReceived
     Heard {
-        /// Who, by its certificate.
+        /// The sender, authenticated by its certificate.
         from: NodeId,
-        /// What it says.
+        //~ heartbeat
         word: Word,
     },
-    /// A proposal was applied or refused.
+    /// A proposal was applied or rejected.
     Proposed {
-        /// The effect's id.
         op: OpId,
-        /// Why it was refused.
         result: Result<(), Fault>,
     },
 }
 
-/// One member as the replicated state has it.
+/// A cluster member as recorded in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Identity.
     pub node: NodeId,
-    /// Hostname, for evidence that people read.
+    /// The hostname, listed as evidence when a node is declared down or up.
     pub name: NodeName,
-    /// Whether it counts in raft votes.
+    /// The node is a raft voter.
     pub voter: bool,
-    /// Whether it is declared down.
+    /// The node is declared down.
     pub is_down: bool,
-    /// Number of its last change between up and down.
+    /// Number of the node's transitions between up and down.
     pub epoch: u64,
 }

@@ -1,4 +1,6 @@
-//! What the words of all observers together mean.
+//! Combines the reports of all observers to decide whether a node is suspect, down or up again.
+//!
+//! Tested in `tests/liveness/detection_times.rs` and `tests/liveness/single_core.rs`.
 
 use crate::Settings;
 use crate::paths::Paths;
@@ -10,7 +12,7 @@ use jaco_model::{NodeId, NodeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Everything that a judgement looks at.
+/// A read-only view of all observations at one instant.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Judge<'a> {
     pub(crate) now: Mono,
@@ -19,11 +21,11 @@ pub(crate) struct Judge<'a> {
     pub(crate) paths: &'a Paths,
     pub(crate) reports: &'a Reports,
     pub(crate) witness: &'a Witness,
-    /// Whether the own observations do not count.
+    /// This node's own observations are ignored.
     pub(crate) impaired: bool,
 }
 
-/// The observers of one node whose opinion counts now.
+/// The votes on one node, from those observers that are not impaired and have a fresh report.
 #[derive(Debug, Default)]
 struct Tally<'a> {
     counted: usize,
@@ -31,15 +33,15 @@ struct Tally<'a> {
 }
 
 impl Tally<'_> {
-    /// At least half of those heard, and more than one.
+    /// Returns true if at least two, and at least half, of the counted observers suspect the node.
     fn is_enough(&self) -> bool {
         self.suspecting.len() >= 2 && self.suspecting.len() * 2 >= self.counted
     }
 }
 
 impl<'a> Judge<'a> {
-    /// Peers that this node or most observers cannot reach. A path that fails here is avoided here
-    /// whatever the others say.
+    /// Returns the peers that this node or a quorum of observers cannot reach. A failing local path
+    /// is enough, regardless of other reports.
     pub(crate) fn suspects(&self) -> BTreeSet<NodeId> {
         let own: BTreeSet<&NodeId> = self.paths.suspects().collect();
         let named: BTreeSet<&NodeId> = self.reports.suspects().chain(own.iter().copied()).collect();
@@ -49,11 +51,12 @@ impl<'a> Judge<'a> {
         peers.filter(suspect).cloned().collect()
     }
 
-    /// Who agrees that a node is down, once that is certain enough to write it down.
+    /// Returns the agreeing observers if a node can be declared down.
     ///
-    /// Only the leader may ask, and its own path must fail too.
+    /// Call only on the leader, whose own probes of the node must fail too.
+    //~ confirm_down
     pub(crate) fn is_down(&self, of: &'a NodeId) -> Option<Vec<NodeName>> {
-        // Its own word needs no second opinion.
+        // A node that announces its own shutdown needs no confirmation.
         if self.is_heard(of) && self.reports.get(of)?.leaving {
             return Some(self.names([of]));
         }
@@ -63,6 +66,7 @@ impl<'a> Judge<'a> {
             return None;
         }
         if self.roster.len() == 2 {
+            // There is no second observer, so wait longer and consult the witness.
             let failing = path
                 .failing_since()
                 .filter(|since| self.now.since(*since) >= self.settings.confirm_alone_after);
@@ -74,7 +78,7 @@ impl<'a> Judge<'a> {
         agreed.then(|| self.names(tally.suspecting))
     }
 
-    /// Who saw that a node that was down is back for good.
+    /// Returns the evidence if a down node replies steadily and has caught up with the log.
     pub(crate) fn is_back(&self, member: &Member) -> Option<Vec<NodeName>> {
         let node = &member.peer.node;
         let clean = self.paths.get(node)?.clean()?;
@@ -86,14 +90,14 @@ impl<'a> Judge<'a> {
         (back && self.may_decide()).then(|| self.names([self.roster.me()]))
     }
 
-    /// Who saw that this node, the leader since then, is not down although the state says so.
+    /// Returns the evidence if this node is recorded as down but has been the leader long enough.
     pub(crate) fn am_back(&self, leading_since: Mono) -> Option<Vec<NodeName>> {
         self.roster.own().filter(|own| own.peer.is_down)?;
         let long = self.now.since(leading_since) >= self.settings.return_after;
         (long && self.may_decide()).then(|| self.names([self.roster.me()]))
     }
 
-    /// Whether a peer may be away without being down.
+    /// Returns true if a peer may miss probes, because it announced a restart or has just joined.
     pub(crate) fn is_excused(&self, peer: &NodeId) -> bool {
         let report = self.reports.get(peer);
         let pausing = report.is_some_and(|report| report.is_pausing(self.now, self.settings));
@@ -103,7 +107,8 @@ impl<'a> Judge<'a> {
         pausing || arriving
     }
 
-    /// A leader that was not awake, or does not hear most voters, may no longer be one.
+    /// Returns false if this node is impaired or lacks fresh heartbeats from a majority of voters,
+    /// because it may then have lost leadership.
     fn may_decide(&self) -> bool {
         let heard = |node: &NodeId| *node == *self.roster.me() || self.is_heard(node);
         !self.impaired && self.roster.is_majority(heard)
@@ -113,10 +118,11 @@ impl<'a> Judge<'a> {
         self.reports.get(node).is_some_and(|report| report.is_valid(self.now, self.settings))
     }
 
-    /// The observers of a node, and those of them that have suspected it for `at_least`.
+    /// Counts the observers of a node and collects those that have suspected it for `at_least`.
     fn tally(&self, of: &NodeId, at_least: Duration, as_leader: bool) -> Tally<'a> {
         let me = self.roster.me();
         let mut tally = Tally::default();
+        // The leader probes every node, so its vote counts even if it is not an assigned observer.
         let leader = (as_leader && !self.roster.observes(me, of)).then_some(me);
         for observer in self.roster.observers_of(of).chain(leader) {
             let since = if observer == me {

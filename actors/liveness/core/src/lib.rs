@@ -1,10 +1,14 @@
-//! Who of the cluster is up, as a pure core and without raft.
+//! Failure detection for nodes, as a pure core. Probes do not go through raft.
 //!
-//! Every node probes some others twice a second and tells them in a [`Word`] whom it cannot reach.
-//! [`LivenessCore`] turns that into two things: the set of peers that routing should avoid at once,
-//! on every node and also without a leader, and, on the leader alone, the command that declares a
-//! node down or up once more than one observer agrees. It deliberately moves no replica: that
-//! follows from the declared state, elsewhere.
+//! Every node probes some peers twice a second with a [`Heartbeat`], which lists the peers that it
+//! cannot reach. [`LivenessCore`] derives two results:
+//!
+//! - On every node, even without a leader: the peers that routing should avoid immediately.
+//! - On the leader: commands that declare a node down, once several observers agree, or up again.
+//!
+//! The core moves no replicas; the scheduler does that based on the declared state.
+//!
+//! Tested in `tests/liveness/`.
 
 #![forbid(unsafe_code)]
 

@@ -1,11 +1,12 @@
-//! The paths from this node to those it probes.
+//! Schedules probes and tracks the state of the path to each probed peer.
 //!
-//! | a path is | until | then |
+//! | from | event | to |
 //! |---|---|---|
 //! | good | a probe fails | failing |
-//! | failing | three fail in a row | suspect |
-//! | failing, suspect | a probe is answered | good |
-//! | any | this node was woken too late | good, or suspect from now on |
+//! | failing | three probes fail in a row | suspect |
+//! | failing, suspect | a probe succeeds | good |
+//! | failing | this node stalled | good |
+//! | suspect | this node stalled | suspect, with its timers restarted |
 
 use crate::Settings;
 use crate::roster::mix;
@@ -14,7 +15,7 @@ use jaco_model::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// All paths that are probed.
+/// The paths to all peers that this node probes.
 #[derive(Debug)]
 pub(crate) struct Paths {
     seed: u64,
@@ -24,6 +25,7 @@ pub(crate) struct Paths {
 /// The path to one peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
+    /// Offset of this peer's probes within the probe interval, in milliseconds.
     phase: u64,
     due: Mono,
     pending: Option<Pending>,
@@ -33,34 +35,32 @@ pub(crate) struct Path {
     clean: Option<Clean>,
 }
 
-/// A probe that waits for its answer.
+/// A probe in flight.
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     op: OpId,
     expires: Mono,
 }
 
-/// A run of answered probes.
+/// An unbroken sequence of successful probes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clean {
-    /// The first answer.
+    /// Time of the first success.
     pub(crate) since: Mono,
-    /// The index that was applied here by then.
+    /// This node's applied index at that time, which a recovering peer must reach.
     pub(crate) applied: u64,
 }
 
 impl Path {
-    /// Since when probes have failed without an answer between.
+    /// Returns the time of the first of the current consecutive failures.
     pub(crate) fn failing_since(&self) -> Option<Mono> {
         self.failing_since
     }
 
-    /// Since when the peer is suspect.
     pub(crate) fn suspect_since(&self) -> Option<Mono> {
         self.suspect_since
     }
 
-    /// The run of answered probes that goes on.
     pub(crate) fn clean(&self) -> Option<Clean> {
         self.clean
     }
@@ -73,12 +73,12 @@ impl Path {
 }
 
 impl Paths {
-    /// No paths yet; `seed` spreads the probes over the period.
+    /// Creates an empty set. `seed` staggers the probes over the interval.
     pub(crate) fn new(seed: u64) -> Paths {
         Paths { seed, of: BTreeMap::new() }
     }
 
-    /// Probes exactly these peers from now on. What is known of those that stay is kept.
+    /// Sets the peers to probe. Existing paths keep their state.
     pub(crate) fn retarget(&mut self, now: Mono, targets: BTreeSet<NodeId>, settings: &Settings) {
         self.of.retain(|peer, _| targets.contains(peer));
         for peer in targets {
@@ -95,7 +95,7 @@ impl Paths {
         }
     }
 
-    /// When something is to be done next.
+    /// Returns the time of the next probe or timeout.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let times = self.of.values().map(|path| {
             let expires = path.pending.map(|pending| pending.expires);
@@ -104,7 +104,7 @@ impl Paths {
         times.min()
     }
 
-    /// Peers whose answer has not come in time.
+    /// Removes the probes that timed out and returns their peers.
     pub(crate) fn expire(&mut self, now: Mono) -> Vec<NodeId> {
         let mut expired = Vec::new();
         for (peer, path) in &mut self.of {
@@ -115,7 +115,7 @@ impl Paths {
         expired
     }
 
-    /// Probes that are due; they count as sent.
+    /// Returns the probes that are due and marks them as sent.
     pub(crate) fn send_due(
         &mut self,
         now: Mono,
@@ -134,7 +134,7 @@ impl Paths {
         probes
     }
 
-    /// Ends a probe; `None` when its time was over or it no longer matters.
+    /// Completes a probe and returns its peer, or `None` if the probe expired or was discarded.
     pub(crate) fn settle(&mut self, op: OpId) -> Option<NodeId> {
         let (peer, path) = self
             .of
@@ -144,7 +144,7 @@ impl Paths {
         Some(peer.clone())
     }
 
-    /// A probe was answered in time.
+    /// Records a successful probe.
     pub(crate) fn succeeded(&mut self, now: Mono, peer: &NodeId, applied: u64) {
         if let Some(path) = self.of.get_mut(peer) {
             path.forgive();
@@ -152,7 +152,7 @@ impl Paths {
         }
     }
 
-    /// A probe failed. `excused` when the peer may be away.
+    /// Records a failed probe. During a peer's grace period, failures do not accumulate.
     pub(crate) fn failed(&mut self, now: Mono, peer: &NodeId, excused: bool, settings: &Settings) {
         let Some(path) = self.of.get_mut(peer) else { return };
         path.clean = None;
@@ -167,19 +167,19 @@ impl Paths {
         }
     }
 
-    /// Starts the run of answered probes over.
     pub(crate) fn soil(&mut self, peer: &NodeId) {
         if let Some(path) = self.of.get_mut(peer) {
             path.clean = None;
         }
     }
 
-    /// This node was not there: what it has seen until now says nothing about the peers.
+    /// Discards observations after a local stall, which may have caused the failures.
     pub(crate) fn void(&mut self, now: Mono) {
         for path in self.of.values_mut() {
             path.pending = None;
             path.clean = None;
             if path.suspect_since.is_some() {
+                // Keep routing away from the peer, but restart the wait for declaring it down.
                 path.failing_since = Some(now);
                 path.suspect_since = Some(now);
             } else {
@@ -188,14 +188,14 @@ impl Paths {
         }
     }
 
-    /// Whether there are two or more paths and all of them fail, so that the fault is likely here.
-    /// Peers that are excused do not count.
+    /// Returns true if there are at least two paths and all fail, which suggests a local fault.
+    /// Peers in a grace period are not counted.
     pub(crate) fn is_cut_off(
         &self,
         excused: impl Fn(&NodeId) -> bool,
         settings: &Settings,
     ) -> bool {
-        // The cheap test first: at rest nothing fails.
+        // Fast path: normally nothing fails.
         let failing = |path: &Path| path.failures >= settings.doubt_after;
         if !self.of.values().any(failing) {
             return false;
@@ -204,28 +204,26 @@ impl Paths {
         counted().count() >= 2 && counted().all(|(_, path)| failing(path))
     }
 
-    /// Returns whether the last probe of any peer failed.
+    /// Returns true if the last probe of any peer failed.
     pub(crate) fn any_fails(&self) -> bool {
         self.of.values().any(|path| path.failures > 0)
     }
 
-    /// Peers that this node itself suspects.
+    /// Returns the peers that are suspect by this node's own probes.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
         let suspect = self.of.iter().filter(|(_, path)| path.suspect_since.is_some());
         suspect.map(|(peer, _)| peer)
     }
 
-    /// One path.
     pub(crate) fn get(&self, peer: &NodeId) -> Option<&Path> {
         self.of.get(peer)
     }
 
-    /// Whether a peer is probed.
     pub(crate) fn contains(&self, peer: &NodeId) -> bool {
         self.of.contains_key(peer)
     }
 
-    /// Asserts what holds after every step.
+    /// Asserts the invariants that hold after every step.
     pub(crate) fn check(&self, settings: &Settings) {
         for (peer, path) in &self.of {
             let many = path.failures >= settings.suspect_after;
@@ -239,8 +237,8 @@ impl Paths {
     }
 }
 
-/// The next time of a peer after `now`: its phase in every period, so that probes neither drift
-/// nor gather, also after a stall.
+/// Returns the next probe time after `now`. A fixed phase keeps probes from drifting or bunching,
+/// even after a stall.
 fn next_due(now: Mono, phase: u64, settings: &Settings) -> Mono {
     let every = millis(settings.probe_every);
     let since = now.0.wrapping_add(every - phase) % every;

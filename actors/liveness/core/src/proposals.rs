@@ -1,26 +1,26 @@
-//! Decisions on their way into the state: never two about one node.
+//! Tracks the leader's liveness proposals, so that at most one per node is in flight.
 
 use crate::Settings;
 use jaco_kit_core::{Mono, OpId, OpIds};
 use jaco_model::NodeId;
 use std::collections::BTreeMap;
 
-/// What was proposed, and what may not be proposed yet.
+/// The proposals in flight, and the cooldown after each.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
     outstanding: BTreeMap<NodeId, OpId>,
-    /// A refused one is tried again later; after an accepted one the state has time to come.
+    /// End of each node's cooldown. It delays a retry, and lets an accepted change reach this core.
     resting: BTreeMap<NodeId, Mono>,
 }
 
 impl Proposals {
-    /// Whether something may be proposed about a node.
+    /// Returns true if the node has no proposal in flight and no cooldown.
     pub(crate) fn is_free(&self, now: Mono, node: &NodeId) -> bool {
         let resting = self.resting.get(node).is_some_and(|until| now < *until);
         !resting && !self.outstanding.contains_key(node)
     }
 
-    /// Begins a proposal about a node that is free.
+    /// Registers a proposal. `can_propose` must be true for the node.
     pub(crate) fn begin(&mut self, node: NodeId, ops: &mut OpIds) -> OpId {
         let op = ops.next_id();
         let before = self.outstanding.insert(node, op);
@@ -28,7 +28,7 @@ impl Proposals {
         op
     }
 
-    /// Ends a proposal; unknown ones are of an earlier time as leader.
+    /// Completes a proposal. An unknown `op` is from an earlier term and is ignored.
     pub(crate) fn end(&mut self, now: Mono, op: OpId, settings: &Settings) {
         let node = self.outstanding.iter().find(|(_, outstanding)| **outstanding == op);
         if let Some(node) = node.map(|(node, _)| node.clone()) {
@@ -38,13 +38,13 @@ impl Proposals {
         }
     }
 
-    /// Forgets everything: another leader decides now.
+    /// Drops all entries after a leadership change.
     pub(crate) fn clear(&mut self) {
         self.outstanding.clear();
         self.resting.clear();
     }
 
-    /// Whether nothing is on its way.
+    /// Returns true if no proposal is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.outstanding.is_empty()
     }

@@ -1,4 +1,4 @@
-//! What the others said last, and since when they have been saying it.
+//! Stores the latest heartbeat of each peer, and the start time of each suspicion in it.
 
 use crate::roster::Roster;
 use crate::{Settings, Word};
@@ -7,51 +7,52 @@ use jaco_model::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// An answer that was under way may be older than the announcement that overtook it.
+/// For this long after a restart announcement, a heartbeat without `pausing` may be an older one
+/// that was overtaken, and does not cancel the announcement.
 const OVERTAKEN: Duration = Duration::from_secs(1);
 
-/// The last word of each peer.
+/// The latest report of each peer.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     of: BTreeMap<NodeId, Report>,
 }
 
-/// The last word of one peer.
+/// The state derived from one peer's heartbeats.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
-    /// When it was heard.
+    //~ received_at
     pub(crate) heard: Mono,
-    /// Number of its last change between up and down that it knows of.
+    /// The peer's liveness epoch, according to its own state.
     pub(crate) epoch: u64,
-    /// Whether its observations count.
+    /// The peer's observations are unreliable.
     pub(crate) impaired: bool,
-    /// The last index it has applied.
     pub(crate) applied_index: u64,
-    /// Its host shuts down.
+    /// The peer's host is shutting down.
     pub(crate) leaving: bool,
     pausing_since: Option<Mono>,
     suspects: BTreeMap<NodeId, Mono>,
 }
 
 impl Report {
-    /// Since when the peer has suspected another without a break.
+    /// Returns the time since which this peer has continuously suspected `of`.
     pub(crate) fn suspects_since(&self, of: &NodeId) -> Option<Mono> {
         self.suspects.get(of).copied()
     }
 
-    /// Whether the word is young enough to say something about now.
+    /// Returns true if the heartbeat is recent enough to count.
     pub(crate) fn is_valid(&self, now: Mono, settings: &Settings) -> bool {
         now.since(self.heard) < settings.word_valid
     }
 
-    /// Whether the peer announced a restart that may still go on.
+    /// Returns true if the peer announced a restart and its grace period has not ended.
     pub(crate) fn is_pausing(&self, now: Mono, settings: &Settings) -> bool {
         self.pausing_since.is_some_and(|since| now.since(since) <= settings.pause_max)
     }
 }
 
 impl Reports {
-    /// Takes a word of a peer.
+    /// Records a peer's heartbeat. Heartbeats from non-members are ignored.
+    //~ record
     pub(crate) fn take(
         &mut self,
         now: Mono,
@@ -69,9 +70,10 @@ impl Reports {
             (true, since) => Some(since.unwrap_or(now)),
             (false, since) => since.filter(|since| now.since(*since) < OVERTAKEN),
         };
+        // After a gap in the heartbeats, a suspicion is no longer continuous and starts again.
         let unbroken = before.filter(|before| before.is_valid(now, settings));
         let since = |of: &NodeId| unbroken.and_then(|before| before.suspects_since(of));
-        // What an impaired observer suspects does not count, now or as the start of a suspicion.
+        // Drop an impaired observer's suspects, so that they do not start a suspicion timer.
         let named =
             word.suspects.into_iter().filter(|of| !word.impaired && roster.get(of).is_some());
         let suspects = named.map(|of| (since(&of).unwrap_or(now), of)).map(|(at, of)| (of, at));
@@ -87,7 +89,7 @@ impl Reports {
         self.of.insert(from, report);
     }
 
-    /// Forgets who is no longer a member.
+    /// Removes all data about nodes that are no longer members.
     pub(crate) fn retain(&mut self, roster: &Roster) {
         self.of.retain(|peer, _| roster.is_peer(peer));
         for report in self.of.values_mut() {
@@ -95,12 +97,11 @@ impl Reports {
         }
     }
 
-    /// The last word of one peer.
     pub(crate) fn get(&self, peer: &NodeId) -> Option<&Report> {
         self.of.get(peer)
     }
 
-    /// Everybody that anybody suspects.
+    /// Returns the suspects of all reports, with duplicates.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
         self.of.values().flat_map(|report| report.suspects.keys())
     }

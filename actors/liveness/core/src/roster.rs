@@ -1,4 +1,4 @@
-//! The members, who observes whom, and what changed with each new state.
+//! Tracks the members and assigns observers to each by rendezvous hashing.
 
 use crate::{Peer, Settings};
 use jaco_kit_core::{Mono, mix as spread};
@@ -6,22 +6,22 @@ use jaco_model::NodeId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The members of the cluster as the replicated state has them.
+/// The cluster members from the replicated state, and their observers.
 #[derive(Debug)]
 pub(crate) struct Roster {
     me: NodeId,
     members: BTreeMap<NodeId, Member>,
-    /// By observed peer. Every member computes the same from the same state.
+    /// The observers of each peer. All nodes compute the same sets from the same state.
     observers: BTreeMap<NodeId, BTreeSet<NodeId>>,
-    /// Peers that this node watches although its opinion of them does not count.
+    /// Peers that this node probes only to reach `targets_min`, without being their observer.
     extra: BTreeSet<NodeId>,
 }
 
-/// One member and what was noted about it.
+/// A cluster member and its join time.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) peer: Peer,
-    /// When it became a member, if this node was one before.
+    /// The time at which this node saw the member join; `None` if it was in the first list.
     pub(crate) arrived: Option<Mono>,
 }
 
@@ -31,7 +31,7 @@ impl Roster {
         Roster { me, members, observers, extra: BTreeSet::new() }
     }
 
-    /// Takes the members of a newer state; returns those that were declared down since.
+    /// Replaces the members and returns those that were declared down since the previous list.
     pub(crate) fn replace(
         &mut self,
         now: Mono,
@@ -41,7 +41,7 @@ impl Roster {
         let first = self.members.is_empty();
         let mut before = std::mem::take(&mut self.members);
         let mut fallen = Vec::new();
-        // Members that came, went, or became another kind of observer.
+        // Members that joined, left, or changed their voter or down status.
         let mut changed = BTreeSet::new();
         if peers.iter().any(|peer| peer.node == self.me) {
             for peer in peers {
@@ -72,10 +72,10 @@ impl Roster {
 
     /// Chooses the observers of each member.
     ///
-    /// Members that are down observe nobody: a return counts only once it is declared.
+    /// Voters are preferred. A member that is down observes no node until it is declared up.
     fn assign(&mut self, changed: &BTreeSet<NodeId>, settings: &Settings) {
         let observers = self.members.keys().filter(|of| **of != self.me).map(|of| {
-            // While its observers are as they were, only a changed member can outrank one.
+            // If none of the current observers changed, only a changed member can outrank one.
             let candidates: Vec<&Member> =
                 match self.observers.get(of).filter(|chosen| chosen.is_disjoint(changed)) {
                     Some(chosen) => {
@@ -91,6 +91,7 @@ impl Roster {
             (of.clone(), chosen.map(|peer| peer.node.clone()).collect())
         });
         self.observers = observers.collect();
+        // A node needs several targets to distinguish a peer's failure from its own isolation.
         let watched = self.observers.values().filter(|chosen| chosen.contains(&self.me)).count();
         let peers = self.members.values().map(|member| &member.peer);
         let peers = peers.filter(|peer| peer.node != self.me);
@@ -101,7 +102,7 @@ impl Roster {
         self.extra = unwatched.take(missing).map(|peer| peer.node.clone()).collect();
     }
 
-    /// Whom this node probes.
+    /// Returns the peers that this node probes. The leader probes all of them.
     pub(crate) fn targets(&self, leads: bool) -> BTreeSet<NodeId> {
         let peers = self.observers.keys();
         let wanted =
@@ -109,47 +110,43 @@ impl Roster {
         peers.filter(wanted).cloned().collect()
     }
 
-    /// Whether one member's opinion of another counts.
+    /// Returns true if `observer` is an assigned observer of `of`.
     pub(crate) fn observes(&self, observer: &NodeId, of: &NodeId) -> bool {
         self.observers.get(of).is_some_and(|chosen| chosen.contains(observer))
     }
 
-    /// Whose opinion of a peer counts.
     pub(crate) fn observers_of(&self, of: &NodeId) -> impl Iterator<Item = &NodeId> {
         self.observers.get(of).into_iter().flatten()
     }
 
-    /// This node as a member.
+    /// Returns this node's entry, or `None` if it is not a member.
     pub(crate) fn own(&self) -> Option<&Member> {
         self.members.get(&self.me)
     }
 
-    /// This node's id.
     pub(crate) fn me(&self) -> &NodeId {
         &self.me
     }
 
-    /// Any member.
     pub(crate) fn get(&self, node: &NodeId) -> Option<&Member> {
         self.members.get(node)
     }
 
-    /// All members but this node.
+    /// Returns all members except this node.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| member.peer.node != self.me)
     }
 
-    /// Whether a node is another member.
+    /// Returns true if `node` is a member other than this node.
     pub(crate) fn is_peer(&self, node: &NodeId) -> bool {
         *node != self.me && self.members.contains_key(node)
     }
 
-    /// Number of members.
     pub(crate) fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether those voters that `is_there` holds for can decide without the others.
+    /// Returns true if `is_reachable` holds for a majority of the voters.
     pub(crate) fn is_majority(&self, is_there: impl Fn(&NodeId) -> bool) -> bool {
         let voters = || self.members.values().filter(|member| member.peer.voter);
         let there = voters().filter(|member| is_there(&member.peer.node)).count();
@@ -157,14 +154,14 @@ impl Roster {
     }
 }
 
-/// Whether a member went down between two states, of which changes in between were not seen: up and
-/// down take turns.
+/// Returns true if a member went down between two states, even if it is up again. Transitions
+/// alternate, so the difference of the epochs tells.
 fn went_down(old: &Peer, new: &Peer) -> bool {
     let changes = new.epoch.saturating_sub(old.epoch);
     changes > u64::from(old.is_down)
 }
 
-/// Candidates to observe `of`, best first, by rendezvous hashing (Thaler, Ravishankar 1998).
+/// Ranks the candidate observers of `of`, best first, by rendezvous hashing.
 fn ranked<'p>(mut candidates: Vec<&'p Peer>, of: &NodeId) -> impl Iterator<Item = &'p Peer> {
     candidates.sort_by_cached_key(|peer| {
         Reverse((mix(&[peer.node.as_str(), of.as_str()], 0), &peer.node))
@@ -172,9 +169,9 @@ fn ranked<'p>(mut candidates: Vec<&'p Peer>, of: &NodeId) -> impl Iterator<Item 
     candidates.into_iter()
 }
 
-/// A hash of texts that is the same on every member and in every version.
+/// Returns a hash that must be the same on every node and in every version.
 ///
-/// FNV-1a over the texts, each ended by a zero byte, then the finish of SplitMix64.
+/// FNV-1a over the zero-terminated strings, followed by the SplitMix64 finaliser.
 pub(crate) fn mix(texts: &[&str], seed: u64) -> u64 {
     let bytes = texts.iter().flat_map(|text| text.bytes().chain([0]));
     spread::mix(spread::fnv(bytes, seed))

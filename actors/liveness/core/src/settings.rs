@@ -1,41 +1,41 @@
-//! How patient a node is with its peers.
+//! Intervals, timeouts and thresholds of failure detection.
 
 use std::time::Duration;
 
-/// Periods, limits and counts; the defaults are those of the product.
+/// Settings of the liveness core. The daemon uses the defaults.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Time between two probes of one peer; longer than `probe_timeout`.
     pub probe_every: Duration,
-    /// An answer that takes longer is none.
+    /// A probe without a reply within this time has failed.
     pub probe_timeout: Duration,
-    /// Failed probes in a row that make a peer suspect.
+    /// Consecutive failed probes after which a peer is suspect.
     pub suspect_after: u32,
-    /// Failed probes in a row of every peer that make the observer doubt itself.
+    /// Consecutive failed probes of every peer after which this node considers itself cut off.
     pub doubt_after: u32,
-    /// How long observers must suspect a peer without a break before it is declared down.
+    /// Duration of continuous suspicion after which a peer is declared down.
     pub confirm_after: Duration,
-    /// The same with only one observer, counted from the first failure: a cluster of two.
+    /// Replaces `confirm_after` in a two-node cluster; counted from the first failure.
     pub confirm_alone_after: Duration,
-    /// A word that is older says nothing about now.
+    /// Age after which a heartbeat is ignored.
     pub word_valid: Duration,
-    /// Being woken later than this makes an observer impaired.
+    /// A timer that fires later than this is a stall and makes the node impaired.
     pub late_after: Duration,
-    /// How long it then stays impaired.
+    /// Time for which a node stays impaired after a stall.
     pub impaired_for: Duration,
-    /// How long a peer that announced a restart is not suspected.
+    /// Grace period of a peer that announced a restart.
     pub pause_max: Duration,
-    /// How long a new member may take until its first answer.
+    /// Grace period of a new member until its first heartbeat.
     pub arrival_grace: Duration,
-    /// How long a node that was down must answer every probe before it is declared up.
+    /// Time for which a down node must reply to every probe before it is declared up.
     pub return_after: Duration,
     /// Time between the end of one proposal about a node and the next.
     pub retry_after: Duration,
-    /// Observers of each node.
+    /// Maximum number of observers per node.
     pub observers_max: usize,
-    /// Places among them that voters fill first.
+    /// Maximum number of voters among them. Voters are chosen first.
     pub observer_voters_max: usize,
-    /// Peers that every node probes at least, so that it can tell when it is cut off itself.
+    /// Minimum number of peers that each node probes, so that it can detect its own isolation.
     pub targets_min: usize,
 }
 

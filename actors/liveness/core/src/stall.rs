@@ -1,11 +1,11 @@
-//! Whether this process runs when it should. One that is woken late must not judge others: it was
-//! stopped or starved itself, and answers to it may have been in time.
+//! Detects stalls of this process from late timers. A process that was stopped or starved must not
+//! blame its peers, whose replies may have arrived in time.
 
 use crate::Settings;
 use jaco_kit_core::Mono;
 use std::time::Duration;
 
-/// The recent lateness of the own timer.
+/// The recent delays of this node's timer.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
     worst: Option<(Duration, Mono)>,
@@ -13,7 +13,7 @@ pub(crate) struct Stall {
 }
 
 impl Stall {
-    /// Notes by how much a deadline was missed; `true` when that is too much.
+    /// Records by how much a deadline was missed. Returns true if that counts as a stall.
     pub(crate) fn note(&mut self, now: Mono, deadline: Option<Mono>, settings: &Settings) -> bool {
         let late = deadline.map_or(Duration::ZERO, |deadline| now.since(deadline));
         if late > Duration::ZERO && late >= self.worst(now, settings) {
@@ -26,12 +26,12 @@ impl Stall {
         too_late
     }
 
-    /// Whether a deadline was missed recently.
+    /// Returns true if there was a stall within `impaired_for`.
     pub(crate) fn is_recent(&self, now: Mono, settings: &Settings) -> bool {
         self.late.is_some_and(|at| now.since(at) <= settings.impaired_for)
     }
 
-    /// The largest recent lateness.
+    /// Returns the largest recent timer delay.
     pub(crate) fn worst(&self, now: Mono, settings: &Settings) -> Duration {
         let recent = self.worst.filter(|(_, at)| now.since(*at) <= settings.impaired_for);
         recent.map_or(Duration::ZERO, |(worst, _)| worst)

@@ -1,16 +1,16 @@
-//! What a node knows about its peers, for status pages.
+//! The liveness of peers, for status pages.
 
 use jaco_kit_core::Mono;
 
 /// One peer as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerView {
-    /// Whether this node or most observers cannot reach it.
+    /// This node or a quorum of observers cannot reach the peer.
     pub suspect: bool,
-    /// When it last said anything, by this node's clock.
+    /// Time of the last heartbeat, by this node's clock.
     pub last_contact: Option<Mono>,
-    /// Whether it said that its own observations are not to be trusted.
+    /// The peer reported that its own observations are unreliable.
     pub impaired: bool,
-    /// The last index it said it has applied; 0 before its first word.
+    /// The applied index in the last heartbeat; 0 before the first one.
     pub applied_index: u64,
 }

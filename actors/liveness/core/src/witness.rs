@@ -1,20 +1,21 @@
-//! The second opinion in a cluster of two: a leader that reaches neither its peer nor the witness
-//! has lost its own network, and declares nobody down.
+//! The tie-breaker of a two-node cluster. A leader that reaches neither its peer nor the witness
+//! has lost its own network, and does not declare the peer down.
 //!
-//! A witness that does not answer in good times has no say. Many clouds' gateways never do.
+//! A witness that fails while the peer is reachable is ignored; many cloud gateways never reply.
 
 use crate::Effect;
 use jaco_kit_core::Mono;
 use std::time::Duration;
 
-/// The time between probes while all is well, and while the peer or the witness begins to fail.
+/// The normal probe interval.
 const AT_REST: Duration = Duration::from_secs(30);
+/// The probe interval once the peer or the witness starts to fail.
 const IN_DOUBT: Duration = Duration::from_secs(1);
 
-/// The time that an answer vouches for this node's network.
+/// Time for which a reply proves that this node's network works.
 const ANSWER_VALID: Duration = Duration::from_secs(3);
 
-/// Failures in a row, while the peer answers, after which the witness counts as missing.
+/// Consecutive failures, while the peer is reachable, after which the witness counts as missing.
 const MISSING_AFTER: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -30,11 +31,12 @@ impl Witness {
         if is_reached {
             (self.answered, self.failures) = (Some(now), 0);
         } else if !peer_fails {
+            // If the peer fails too, the fault may be local and is not held against the witness.
             self.failures = self.failures.saturating_add(1);
         }
     }
 
-    /// Probes when that is due, and reports a missing witness.
+    /// Emits a probe if one is due, and reports when the witness goes missing or returns.
     pub(crate) fn drive(&mut self, now: Mono, is_needed: bool, peer_fails: bool) -> Vec<Effect> {
         let mut effects = Vec::new();
         let in_doubt = self.failures < MISSING_AFTER && (peer_fails || self.failures > 0);
@@ -50,7 +52,7 @@ impl Witness {
         effects
     }
 
-    /// Returns whether a witness that usually answers is silent too.
+    /// Returns true if a witness that normally replies has stopped replying.
     pub(crate) fn objects(&self, now: Mono) -> bool {
         self.failures < MISSING_AFTER
             && self.answered.is_some_and(|at| now.since(at) > ANSWER_VALID)

@@ -1,98 +1,96 @@
-//! [`Word`]: what a node says with every probe and every answer to one.
+//! [`Heartbeat`]: the payload of every probe and every reply.
 //!
-//! The bytes are JSON. A reader skips fields it does not know and gives missing ones their zero, so
-//! the next version may add some; lengths are bounded, because a word comes from outside.
+//! The encoding is JSON. Unknown fields are skipped and missing ones get their default, so versions
+//! can add fields. Sizes are bounded, because heartbeats come from the network.
 
 use jaco_model::NodeId;
 use jaco_model::load::NodeLoad;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Longest encoded word in bytes.
+/// Maximum size of an encoded heartbeat in bytes.
 const BYTES_MAX: usize = 8 << 10;
 
-/// Most suspects in one word.
+/// Maximum number of suspects in one heartbeat.
 pub(crate) const SUSPECTS_MAX: usize = 64;
 
-/// What one node says about itself and whom it cannot reach.
+/// The sender's own status and the peers that it cannot reach.
+///
+/// `checkpoint`, `clock` and `load` are piggybacked for other components; liveness ignores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ Heartbeat
 pub struct Word {
-    /// Number of the speaker's last change between up and down that it has applied.
+    /// The sender's liveness epoch, according to its own state.
     pub epoch: u64,
-    /// The speaker's own observations are not to be trusted.
+    /// The sender's observations are unreliable.
     pub impaired: bool,
-    /// The speaker ends soon on purpose and comes back.
+    /// The sender is about to restart.
     pub pausing: bool,
-    /// Peers that failed the speaker's last probes; at most 64.
+    /// Peers that failed the sender's last probes; at most 64.
     pub suspects: BTreeSet<NodeId>,
-    /// The last index the speaker has applied.
+    /// The last log index that the sender has applied.
     pub applied_index: u64,
-    /// By how much the speaker's timer was late at worst in the last two seconds, in milliseconds.
+    /// The sender's largest timer delay in the last two seconds, in milliseconds.
     pub stalled_ms: u32,
-    /// The hash of the speaker's state at some index, which must be the listener's there. Carried,
-    /// not looked at, by liveness.
+    /// The sender's state hash, which must equal the receiver's at the same index.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
-    /// The speaker's wall clock. Carried, not looked at, by liveness.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockReading>,
-    /// The speaker's load, for a moment after each sample. Carried, not looked at, by liveness.
+    /// The sender's load; set only for a short time after each sample.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub load: Option<Box<NodeLoad>>,
-    /// The speaker's host shuts down, and its containers with it.
+    /// The sender's host is shutting down, including its containers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
 }
 
-/// The wall clock of a member, as it sends its word.
+/// A node's wall clock at the time of sending a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockReading {
     /// Milliseconds since 1970, UTC.
     pub wall_ms: u64,
-    /// It counts when cluster time is corrected.
+    /// The reading counts when cluster time is corrected.
     pub votes: bool,
 }
 
 /// The hash of a state at one index of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// Everything up to here was applied.
+    /// The last log index that the hash covers.
     pub index: u64,
     /// In hex.
     pub hash: String,
 }
 
-/// The bytes are not a word that this version accepts.
+/// An error while decoding a heartbeat.
 #[derive(Debug, thiserror::Error)]
 pub enum NotAWord {
-    /// Longer than any word may be.
-    #[error("a word of {0} bytes")]
+    #[error("heartbeat is too long: {0} bytes")]
     TooLong(usize),
-    /// More suspects than a word may name.
-    #[error("a word with {0} suspects")]
+    #[error("heartbeat has too many suspects: {0}")]
     TooManySuspects(usize),
-    /// Not the expected JSON.
-    #[error("malformed word")]
+    #[error("malformed heartbeat")]
     Malformed(#[source] serde_json::Error),
 }
 
 impl Word {
-    /// The word as bytes for a peer.
+    /// Encodes the heartbeat, dropping services from the load sample until it fits the size limit.
     pub fn encode(&self) -> Vec<u8> {
-        let bytes = serde_json::to_vec(self).expect("numbers, flags and texts are always JSON");
+        let bytes = serde_json::to_vec(self).expect("a heartbeat always serialises to JSON");
         let excess =
             self.load.as_ref().filter(|load| bytes.len() > BYTES_MAX && !load.services.is_empty());
         let Some(mut load) = excess.cloned() else { return bytes };
-        // The lightest services come last.
+        // The services with the least load are at the end.
         load.services.truncate(load.services.len() * 3 / 4);
         Word { load: Some(load), ..self.clone() }.encode()
     }
 
-    /// Reads what a peer sent.
+    /// Decodes a peer's heartbeat.
     ///
     /// # Errors
-    /// [`NotAWord`] when it is malformed or too large.
+    /// Fails if the heartbeat is malformed or too large.
     pub fn decode(bytes: &[u8]) -> Result<Word, NotAWord> {
         if bytes.len() > BYTES_MAX {
             return Err(NotAWord::TooLong(bytes.len()));

@@ -1,4 +1,4 @@
-//! Answers of upstreams, for as long as they may be kept.
+//! Cache of upstream replies, with serve-stale (RFC 8767).
 
 use crate::forward::reply::Reply;
 use crate::message::{Request, flag};
@@ -8,26 +8,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Answers kept at most.
 const ENTRIES_MAX: usize = 10_000;
-/// Bytes of all answers kept at most.
+/// Maximum total size of all entries.
 const BYTES_MAX: usize = 16 << 20;
-/// How long an answer is kept beyond its time, for when no upstream answers.
+/// Time past its TTL during which an entry is served if all upstream resolvers fail.
 const STALE_FOR: Duration = Duration::from_secs(600);
 
-/// What an answer belongs to. Lists of upstreams do not share answers: they may see different
-/// worlds.
+/// Identifies a cached reply. The key includes the upstream resolvers, because different resolvers
+/// may give different answers (split horizon).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CacheKey {
     name: Box<[u8]>,
     kind: u16,
-    /// Whether signatures were asked for, and whether unchecked.
+    /// The DO and CD bits of the query.
     dnssec: (bool, bool),
     upstreams: Arc<[SocketAddr]>,
 }
 
 impl CacheKey {
-    /// The key of a question to a list of upstreams.
     pub fn new(request: &Request<'_>, upstreams: &Arc<[SocketAddr]>) -> CacheKey {
         let dnssec_ok = request.edns.is_some_and(|edns| edns.dnssec_ok);
         CacheKey {
@@ -43,7 +41,7 @@ impl CacheKey {
     }
 }
 
-/// Answers by question.
+/// Upstream replies by question, bounded in number and size.
 #[derive(Debug, Default)]
 pub struct Cache {
     entries: BTreeMap<Arc<CacheKey>, Entry>,
@@ -59,19 +57,19 @@ struct Entry {
 }
 
 impl Cache {
-    /// An answer that is still good, and its age in seconds.
+    /// Returns an unexpired reply and its age in seconds.
     pub fn fresh(&self, now: Mono, key: &CacheKey) -> Option<(Arc<Reply>, u32)> {
         let entry = self.entries.get(key).filter(|entry| now < entry.fresh_until)?;
         Some((entry.reply.clone(), seconds(now.since(entry.heard_at))))
     }
 
-    /// An answer that was good lately, for when nobody else answers.
+    /// Returns a reply even if it has recently expired, for use when all upstream resolvers fail.
     pub fn stale(&self, now: Mono, key: &CacheKey) -> Option<Arc<Reply>> {
         let entry = self.entries.get(key)?;
         (now < entry.fresh_until.plus(STALE_FOR)).then(|| entry.reply.clone())
     }
 
-    /// Keeps an answer if it may be kept. The one that ends first makes room.
+    /// Stores a reply if it is cacheable. A full cache evicts the entries that expire first.
     pub fn keep(&mut self, now: Mono, key: CacheKey, reply: Arc<Reply>) {
         let Some(ttl) = reply.keep_for() else { return };
         let key = Arc::new(key);
@@ -86,12 +84,10 @@ impl Cache {
         }
     }
 
-    /// How many answers are kept.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none is kept.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Which upstream is asked next, and for how long.
+//! Failover between upstream resolvers: their order, health and timeouts.
 
 use jaco_kit_core::Mono;
 use std::collections::BTreeMap;
@@ -6,37 +6,36 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest time that one upstream is waited for.
+/// Timeout for one upstream resolver.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest time that a question takes in all.
+/// Timeout for all attempts together; below the 5 s default timeout of stub resolvers.
 const BUDGET: Duration = Duration::from_millis(4_500);
-/// How long an upstream that failed is asked after the others.
+/// Time during which a failed upstream resolver is tried last.
 const SHUNNED_FOR: Duration = Duration::from_secs(10);
 
-/// Which upstreams failed lately.
+/// The upstream resolvers whose last query failed, with the time of the failure.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     failed_at: BTreeMap<SocketAddr, Mono>,
 }
 
 impl Health {
-    /// An upstream did not answer, or said that it could not. `true` when that is news.
+    /// Records a timeout or error reply. Returns true if the resolver was healthy before.
     pub fn failed(&mut self, now: Mono, upstream: SocketAddr) -> bool {
         let before = self.failed_at.insert(upstream, now);
         before.is_none()
     }
 
-    /// An upstream answered. `true` when it had failed before.
+    /// Records a successful reply. Returns true if the resolver was failing before.
     pub fn answered(&mut self, upstream: SocketAddr) -> bool {
         self.failed_at.remove(&upstream).is_some()
     }
 
-    /// Upstreams whose last answer was a failure.
     pub fn failing(&self) -> impl Iterator<Item = SocketAddr> {
         self.failed_at.keys().copied()
     }
 
-    /// Forgets upstreams that are used no more.
+    /// Forgets resolvers that are no longer used.
     pub fn retain(&mut self, is_used: impl Fn(&SocketAddr) -> bool) {
         self.failed_at.retain(|upstream, _| is_used(upstream));
     }
@@ -46,7 +45,7 @@ impl Health {
     }
 }
 
-/// The upstreams for one question, in the order they are asked.
+/// The upstream resolvers to try for one query.
 #[derive(Debug)]
 pub struct Chain {
     order: Vec<SocketAddr>,
@@ -55,14 +54,15 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// The order as configured, with those that failed lately at the end.
+    /// Uses the configured order, but moves recently failed resolvers to the end.
     pub fn new(now: Mono, upstreams: &Arc<[SocketAddr]>, health: &Health) -> Chain {
         let mut order = upstreams.to_vec();
         order.sort_by_key(|upstream| health.is_shunned(now, upstream));
         Chain { order, next: 0, started: now }
     }
 
-    /// The next upstream and how long it may take; `None` when all were asked or time is over.
+    /// Returns the next resolver and its timeout, or `None` if no resolver or no time is left.
+    //~ next_attempt
     pub fn ask(&mut self, now: Mono) -> Option<(SocketAddr, Duration)> {
         let left = self.left(now)?;
         let upstream = *self.order.get(self.next)?;
@@ -70,7 +70,7 @@ impl Chain {
         Some((upstream, left.min(UPSTREAM_TIMEOUT)))
     }
 
-    /// How much of the whole time is left.
+    /// Returns the remainder of the total timeout.
     pub fn left(&self, now: Mono) -> Option<Duration> {
         BUDGET.checked_sub(now.since(self.started)).filter(|left| !left.is_zero())
     }

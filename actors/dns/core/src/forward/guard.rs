@@ -1,38 +1,39 @@
-//! Upstreams that would send a question round in a circle.
+//! Rejects upstream resolver addresses that would cause a forwarding loop.
 
 use crate::zones::Zones;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// Why an address is not used as an upstream.
+/// The reason why an address cannot be an upstream resolver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejected {
-    /// The resolver that the engine puts into containers, which asks us.
+    /// The engine's embedded resolver, which forwards to this responder.
     Engine,
     /// An address of a container or of a bridge.
     Pool,
-    /// Where this responder listens itself.
+    /// An address on which this responder listens.
     Own,
-    /// No address to send to.
+    /// An unspecified or multicast address, or port 0.
     Unusable,
 }
 
 impl Rejected {
-    /// The reason, for people.
+    /// Returns a human-readable reason.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Rejected::Engine => "it is the engine's own resolver, which asks this node",
-            Rejected::Pool => "it lies in the pool of container addresses",
-            Rejected::Own => "it is an address where this node answers itself",
-            Rejected::Unusable => "nothing can be sent there",
+            Rejected::Engine => "it is the engine's embedded resolver, which queries this node",
+            Rejected::Pool => "it is in the pool of container addresses",
+            Rejected::Own => "this node's DNS responder listens on it",
+            Rejected::Unusable => "it is not a valid destination address",
         }
     }
 }
 
-/// Whether `upstream` can be asked. `own` are the addresses where this responder listens.
+/// Checks that queries can be forwarded to `upstream`. `own` lists this responder's addresses.
 ///
 /// # Errors
-/// Why not.
+/// Returns the reason if the address would loop or is not a valid destination.
 pub fn usable(upstream: SocketAddr, zones: &Zones, own: &[SocketAddr]) -> Result<(), Rejected> {
+    // Unmap `::ffff:a.b.c.d`, which would otherwise pass the IPv4 checks.
     let ip = upstream.ip().to_canonical();
     let is_pool = matches!(ip, IpAddr::V4(address) if zones.is_pool(address));
     if ip == Ipv4Addr::new(127, 0, 0, 11) {

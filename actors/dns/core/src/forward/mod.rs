@@ -1,4 +1,6 @@
-//! Names of the world outside: whom to ask, what to believe, what to keep.
+//! Forwarding of external names: resolver selection, reply validation and caching.
+//!
+//! Tested in `tests/dns/forward.rs`.
 
 mod cache;
 mod chain;

@@ -1,10 +1,10 @@
-//! What an upstream is asked.
+//! Encodes queries to upstream resolvers.
 
 use crate::answer::kind;
 use crate::message::{Edns, HEADER, Request, flag};
 use crate::respond::{write_header, write_opt};
 
-/// A question to an upstream, and what its answer must repeat.
+/// An encoded upstream query. A reply must echo its id and question.
 #[derive(Clone, Debug)]
 pub struct Query {
     bytes: Vec<u8>,
@@ -12,8 +12,8 @@ pub struct Query {
 }
 
 impl Query {
-    /// The same question with an id and letter case of our own, which an answer must repeat: what
-    /// a stranger would have to guess. `case` has one bit for each letter, used again and again.
+    /// Copies the client's question with a new id and randomised letter case (DNS 0x20), both of
+    /// which a spoofed reply would have to guess. `case` supplies one bit per letter and repeats.
     pub fn new(request: &Request<'_>, id: u16, case: u128) -> Query {
         let mut bytes = Vec::with_capacity(HEADER + request.question.len() + 11);
         let checking = request.flags & flag::CHECKING_DISABLED;
@@ -22,7 +22,7 @@ impl Query {
         let question_end = bytes.len();
         let mut at = HEADER;
         let mut bit = 0;
-        // The question was read before, so its labels are whole.
+        // The question has already been parsed, so its labels are complete.
         while let Some(length) = bytes.get(at).map(|length| usize::from(*length)) {
             let Some(label) = bytes.get_mut(at + 1..at + 1 + length).filter(|_| length > 0) else {
                 break;
@@ -41,17 +41,17 @@ impl Query {
         Query { bytes, question_end }
     }
 
-    /// The same question in small letters, for an upstream that makes them small.
+    /// Returns the query in lower case, for resolvers that do not preserve letter case.
     #[must_use]
     pub fn lowered(&self) -> Query {
         let mut lowered = self.clone();
-        // The name; what follows it, four bytes of type and class, holds no letter of a name.
+        // Exclude the four bytes of type and class, which may look like letters.
         let name_end = self.question_end.saturating_sub(4).max(HEADER);
         lowered.bytes[HEADER..name_end].make_ascii_lowercase();
         lowered
     }
 
-    /// A question for the addresses of a name that must never come back here.
+    /// Builds the A query used for loop detection.
     pub fn probe(name: &str, id: u16) -> Option<Query> {
         let name = crate::name::key(name)?;
         let mut bytes = Vec::new();
@@ -64,7 +64,6 @@ impl Query {
         Some(Query { bytes, question_end })
     }
 
-    /// The message.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }

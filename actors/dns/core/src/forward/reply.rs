@@ -1,58 +1,57 @@
-//! What an upstream said, and what of it reaches the asker.
+//! Validates upstream replies and rewrites them for the client.
 
 use crate::answer::kind;
 use crate::forward::query::Query;
 use crate::message::{HEADER, Records, Request, flag, rcode, skip_name, word};
 use crate::respond::{Transport, response_flags, write_header};
 
-/// The longest time that an answer is kept, in seconds.
+/// Maximum time to cache a positive reply, in seconds.
 const TTL_MAX: u32 = 300;
-/// The longest time that the absence of a name or record is kept, in seconds.
+/// Maximum time to cache NXDOMAIN or NODATA, in seconds.
 const NEGATIVE_TTL_MAX: u32 = 60;
-/// What an answer says of its own age once it is older than it should be, in seconds.
+/// TTL of the records in a stale answer, in seconds.
 const STALE_TTL: u32 = 5;
 
-/// An answer that fits its question.
+/// An upstream reply that matches its query.
 #[derive(Clone, Debug)]
 pub struct Reply {
     /// The message up to the OPT record.
     bytes: Vec<u8>,
-    /// Counts of the records that are left.
+    /// Record counts of the answer, authority and additional sections in `bytes`.
     counts: [u16; 3],
-    /// The offsets of each record's time to live and of its end.
+    /// For each record, the offsets of its TTL and of its end.
     offsets: Vec<(usize, usize)>,
     rcode: u16,
     keep_for: Option<u32>,
 }
 
-/// Why an answer is none.
+/// The reason why a message is not accepted as the reply to a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
-    /// It belongs to another question, or comes from somebody who guessed. To be ignored.
+    /// The message belongs to another query or is spoofed. Ignore it.
     Foreign,
-    /// The question came back in other letters: the upstream does not keep them, or somebody
-    /// guessed. By TCP nobody can.
+    /// The question has different letter case: the resolver does not preserve it, or the reply is
+    /// spoofed. Retry over TCP, which rules out off-path spoofing.
     Case,
-    /// It was cut: the whole is to be had by TCP.
+    /// The TC bit is set. Retry over TCP.
     Truncated,
-    /// It cannot be read.
     Broken,
 }
 
-/// What an answer means for the search.
+/// The action to take after a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is the answer, also when it says that there is none.
+    /// Return the reply to the client. This includes NXDOMAIN and NODATA.
     Final,
-    /// This upstream cannot say; the next one may.
+    /// Try the next upstream resolver.
     Next,
 }
 
 impl Reply {
-    /// Reads an answer to `query`. By TCP its letter case may differ.
+    /// Parses a reply to `query`. Letter case is checked only over UDP.
     ///
     /// # Errors
-    /// Why it is none.
+    /// Fails if the message does not match the query, is truncated or is malformed.
     pub fn read(query: &Query, bytes: &[u8], transport: Transport) -> Result<Reply, Unfit> {
         let flags = word(bytes, 2).ok_or(Unfit::Foreign)?;
         let is_answer = flags & flag::RESPONSE != 0 && flags & flag::OPCODE == 0;
@@ -61,7 +60,7 @@ impl Reply {
         }
         let code = flags & flag::RCODE;
         if matches!(word(bytes, 4), Some(0)) && code != rcode::NOERROR && code != rcode::NXDOMAIN {
-            // Some refuse with a header alone.
+            // Some resolvers send errors without the question section.
             return Ok(Reply::failure(code));
         }
         let end = HEADER + query.question().len();
@@ -95,8 +94,9 @@ impl Reply {
             for _ in 0..word(bytes, 6 + 2 * section)? {
                 let record = records.next()?;
                 if record.kind == kind::OPT {
+                    // The top byte of the OPT TTL holds the upper bits of the extended rcode.
                     code |= (record.ttl >> 20) as u16 & 0xff0;
-                    // Pointers lead backwards, so what is before it stands without it.
+                    // Compression pointers point backwards, so the message can be cut here.
                     cut.get_or_insert(record.start);
                     continue;
                 }
@@ -107,6 +107,7 @@ impl Reply {
                 offsets.push((record.ttl_at, records.at));
                 shortest = shortest.min(record.ttl);
                 if section == 1 && record.kind == kind::SOA {
+                    // The negative TTL is the lower of the SOA's TTL and MINIMUM (RFC 2308 §5).
                     absence =
                         soa_minimum(bytes, record.ttl_at + 6).map(|least| least.min(record.ttl));
                 }
@@ -121,7 +122,6 @@ impl Reply {
         Some(Reply { bytes, counts, offsets, rcode: code, keep_for })
     }
 
-    /// Whether the search ends here.
     pub fn verdict(&self) -> Verdict {
         match self.rcode {
             rcode::NOERROR | rcode::NXDOMAIN => Verdict::Final,
@@ -129,18 +129,18 @@ impl Reply {
         }
     }
 
-    /// How long it may be kept, in seconds; `None` for not at all.
+    /// Returns the seconds for which the reply may be cached, or `None` if it is not cacheable.
     pub fn keep_for(&self) -> Option<u32> {
         self.keep_for.filter(|ttl| *ttl > 0)
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len() + size_of_val(self.offsets.as_slice())
     }
 
-    /// Writes it as the answer to `request`, `age` seconds after it was heard; `is_stale` when it
-    /// is older than it should be.
+    /// Writes the answer to `request`. TTLs are reduced by `age` seconds, or set to a short fixed
+    /// value if `is_stale`.
     pub fn write(
         &self,
         request: &Request<'_>,
@@ -150,6 +150,7 @@ impl Reply {
         out: &mut Vec<u8>,
     ) {
         out.clear();
+        // An OPT record without options takes 11 bytes.
         let opt = if request.edns.is_some() { 11 } else { 0 };
         let (kept, is_cut) = self.fitting(request.room(transport).saturating_sub(opt));
         let mut flags = response_flags(request.flags) | self.rcode & flag::RCODE;
@@ -161,6 +162,7 @@ impl Reply {
         out.extend_from_slice(request.question);
         let offsets = &self.offsets[..kept.into_iter().map(usize::from).sum()];
         if let Some((_, end)) = offsets.last() {
+            // Both questions have the same length, so offsets and compression pointers stay valid.
             let answered = HEADER + request.question.len();
             out.extend_from_slice(self.bytes.get(answered..*end).unwrap_or_default());
             for (at, _) in offsets {
@@ -174,8 +176,8 @@ impl Reply {
         request.write_edns(self.rcode, out);
     }
 
-    /// Counts the records of each section that are sent within `room` bytes, and tells whether
-    /// required ones are missing (RFC 2181 §9). Clients without TCP use the answers that fit.
+    /// Returns the number of records per section that fit into `max_len` bytes, and true if
+    /// required records were cut (RFC 2181 §9). Clients without TCP use the answers that fit.
     fn fitting(&self, room: usize) -> ([u16; 3], bool) {
         let [answers, authorities, _] = self.counts;
         match self.offsets.partition_point(|(_, end)| *end <= room) {
@@ -186,7 +188,7 @@ impl Reply {
     }
 }
 
-/// The last number of a SOA record whose content's length is at `length_at - 2`.
+/// Returns the MINIMUM field of the SOA record whose RDATA starts at `rdata_at`.
 fn soa_minimum(bytes: &[u8], content_at: usize) -> Option<u32> {
     let after_names = skip_name(bytes, skip_name(bytes, content_at)?)?;
     let number = bytes.get(after_names + 16..after_names + 20)?;

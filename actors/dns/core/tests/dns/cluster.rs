@@ -1,4 +1,4 @@
-//! The core over a real state: two nodes, two deployments, one of which shares a network.
+//! Tests the core against a real state: two nodes, and two deployments that share a network.
 
 use crate::world::ask;
 use jaco_dns_core::{DnsCore, Effect, Input, Settings, Zones};
@@ -43,7 +43,7 @@ fn policy() -> UpdatePolicy {
     }
 }
 
-/// A service on networks by key; the first alias is its own, in all of them.
+/// Builds a service that has `alias` in each of the given networks.
 fn service(name: &str, networks: &[&str], alias: Option<&str>) -> ServiceSpec {
     let attach = |key: &&str| NetworkAttachment {
         network: (*key).to_owned(),
@@ -79,12 +79,12 @@ fn service(name: &str, networks: &[&str], alias: Option<&str>) -> ServiceSpec {
     }
 }
 
-/// A state that grows by commands, and the core of node `n1` over it.
+/// A state that is built by commands, and the core of node `n1`.
 struct Cluster {
     state: State,
     core: DnsCore,
     zones: Arc<Zones>,
-    /// Orders that were not answered yet.
+    /// Pending `Listen` operations.
     listens: Vec<(OpId, String, Ipv4Addr)>,
     unlistened: Vec<Ipv4Addr>,
     now: u64,
@@ -230,7 +230,7 @@ impl Cluster {
         ask(&self.zones, source.parse().unwrap(), question)
     }
 
-    /// Answers the only order in flight.
+    /// Completes the only pending operation.
     fn answer(&mut self, result: Result<(), &str>) -> usize {
         let (op, ..) = self.listens.pop().unwrap();
         assert!(self.listens.is_empty());
@@ -238,7 +238,7 @@ impl Cluster {
     }
 }
 
-/// `webshop` with `web` and `db`, of which `web` runs on both nodes.
+/// Deploys `webshop` with the services `web` and `db`; `web` runs on both nodes.
 fn webshop() -> Cluster {
     let mut cluster = Cluster::new();
     let mut web = service("web", &["_default", "front"], Some("www"));
@@ -288,7 +288,7 @@ fn the_state_becomes_tables() {
             .ask(WEB, "_http._tcp.web SRV")
             .contains("0 1 80 webshop-web-1.webshop.jaco.internal.")
     );
-    // Not ready but the only one, without a replica, in another's namespace.
+    // `db` runs but has no ready replica; `lone` has no replica; `side` joins another namespace.
     assert_eq!(cluster.ask(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
     assert_eq!(cluster.ask(WEB, "tasks.db A"), "NOERROR | 10.81.0.131 ttl=5");
     assert!(cluster.ask(WEB, "lone A").starts_with("NOERROR | SOA"));
@@ -327,7 +327,7 @@ fn what_changes_nothing_makes_no_tables() {
     let mut cluster = webshop();
     assert_eq!(cluster.show(), 0);
     cluster.apply("ledger", &[("_default", None)], &[service("book", &["_default"], None)]);
-    // Its name is ours from now on, and nothing else.
+    // The only change is that the deployment's name becomes internal.
     assert_eq!(cluster.show(), 1);
     assert!(cluster.ask(WEB, "x.ledger A").starts_with("NXDOMAIN"));
     cluster.place("ledger-book-0", "n2");
@@ -355,7 +355,7 @@ fn the_dead_lose_their_records_with_or_without_a_leader() {
     cluster.command(down);
     cluster.show();
     assert_eq!(cluster.ask(WEB, "web A"), own);
-    // Up again, its containers are back when it says that they run.
+    // After the node is up again, its records return once it reports its containers as running.
     let up = Command::SetLiveness {
         node: NodeId::from("n2"),
         up: true,
@@ -366,7 +366,7 @@ fn the_dead_lose_their_records_with_or_without_a_leader() {
     cluster.report("webshop-web-1", InstanceState::Running, &[("_default", "10.81.0.130")]);
     cluster.show();
     assert!(cluster.ask(WEB, "web A").contains("10.81.0.130"));
-    // Whoever is suspected by others still answers its own containers.
+    // A suspected node still serves the records of its own containers.
     cluster.input(Input::Suspects([NodeId::from("n1")].into()));
     assert!(cluster.ask(WEB, "web A").contains("10.81.0.66"));
 }
@@ -393,7 +393,7 @@ fn an_address_goes_to_the_container_that_lives() {
     cluster.report("webshop-web-0", InstanceState::Failed, &[("_default", WEB)]);
     cluster.report("webshop-lone-0", InstanceState::Running, &[("front", WEB)]);
     cluster.show();
-    // It is on one network, so it sees what is there and no more.
+    // The new owner of the address is in one network and sees only that one.
     assert_eq!(cluster.ask(WEB, "web A"), "NOERROR | 10.81.0.194 ttl=5");
     assert!(cluster.ask(WEB, "db A").starts_with("NXDOMAIN"));
 }
@@ -446,13 +446,13 @@ fn a_socket_is_tried_again_and_looked_after() {
     cluster.wake_at(retry);
     cluster.answer(Ok(()));
     assert_eq!(cluster.core.closed().count(), 0);
-    // A look every five seconds, or when interfaces change.
+    // Listeners are checked every five seconds, and when interfaces change.
     assert_eq!(cluster.core.deadline(), Some(Mono(retry + 5_000)));
     assert_eq!(cluster.input(Input::LinksChanged), 1);
     cluster.answer(Ok(()));
     assert_eq!(cluster.wake_at(retry + 4_999), 0);
     assert_eq!(cluster.wake_at(retry + 5_000), 1);
-    // The order of a bridge that goes meanwhile is answered, and forgotten.
+    // The result for a bridge that was removed in the meantime is ignored.
     cluster.state = Cluster::new().state;
     assert_eq!(cluster.show(), 2);
     assert_eq!(cluster.unlistened.len(), 1);

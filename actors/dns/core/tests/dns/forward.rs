@@ -1,4 +1,4 @@
-//! What is asked of upstreams, believed, kept and handed on.
+//! Tests of upstream queries, reply validation, caching and reply rewriting.
 
 use crate::world::{question, tell};
 use hickory_proto::op::{Edns, Message, MessageType, ResponseCode};
@@ -32,7 +32,7 @@ fn name(text: &str) -> Name {
     Name::from_ascii(text).unwrap()
 }
 
-/// An answer of an upstream to `query`.
+/// Builds an upstream reply to `query`.
 fn answer(query: &Query, fill: impl FnOnce(&mut Message)) -> Vec<u8> {
     let mut message = Message::from_vec(query.as_bytes()).unwrap();
     message.metadata.message_type = MessageType::Response;
@@ -285,7 +285,7 @@ fn the_cache_is_bounded_and_drops_what_ends_first() {
     assert_eq!(cache.len(), 10_000);
     assert!(cache.stale(Mono(2), &key(&short)).is_none());
     assert!(cache.fresh(Mono(2), &key(&question("n9999.example.com A"))).is_some());
-    // The same question again takes no further room.
+    // Inserting the same key again adds no entry.
     cache.keep(Mono(2), key(&question("n9999.example.com A")), long);
     assert_eq!(cache.len(), 10_000);
 }

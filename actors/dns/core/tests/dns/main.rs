@@ -1,4 +1,4 @@
-//! What is answered, checked with another implementation of the protocol.
+//! Tests of the DNS core. Messages are checked with hickory, an independent implementation.
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! What holds for every cluster and every packet.
+//! Property tests over random clusters and packets.
 
 use crate::world::{WEB, ask, container, question, raw, scope, service, zones};
 use hickory_proto::op::Message;
@@ -14,7 +14,7 @@ const DEPLOYMENTS: [&str; 3] = ["webshop", "ledger", "infra"];
 const NETWORKS: [&str; 3] = ["default", "back", "front"];
 const SERVICES: [&str; 3] = ["web", "db", "gate"];
 
-/// Containers as (deployment, service, networks, readiness, whether local).
+/// Containers as (deployment, service, network bits, readiness, is local).
 type Drawn = Vec<(usize, usize, u8, u8, bool)>;
 
 fn build(drawn: &Drawn) -> Description {
@@ -93,7 +93,7 @@ proptest! {
                 let packet = question(&format!("{name} A")).to_vec().unwrap();
                 let bytes = match raw(&zones, source, &packet, Transport::Udp).unwrap() {
                     Ok(bytes) => bytes,
-                    // Two labels that mean nothing here may mean something to others.
+                    // An unknown name with two labels may be external.
                     Err(_) if name.starts_with("tasks.") && name.matches('.').count() == 1 => continue,
                     Err(forwarded) => panic!("{name} {forwarded}"),
                 };
@@ -148,7 +148,7 @@ proptest! {
     }
 }
 
-/// Noise, and questions with noise in them.
+/// Generates random bytes and corrupted queries.
 fn any_packet() -> impl Strategy<Value = Vec<u8>> {
     let noise = proptest::collection::vec(any::<u8>(), 0..80);
     let base = question("_http._tcp.web.webshop.jaco.internal SRV").to_vec().unwrap();

@@ -1,4 +1,4 @@
-//! RFC 8906 (BCP 231) and EDNS, byte for byte.
+//! Byte-level conformance tests for RFC 8906 (BCP 231) and EDNS.
 
 use crate::world::{WEB, container, description, question, raw, service, tell, zones};
 use hickory_proto::op::Message;
@@ -41,7 +41,7 @@ fn flags(reply: &[u8]) -> u16 {
     u16::from_be_bytes([reply[2], reply[3]])
 }
 
-/// The OPT record at the end of an answer: size, extended code, version, flags, options.
+/// Parses the trailing OPT record: UDP size, extended rcode, version, flags and RDATA length.
 fn last_opt(reply: &[u8]) -> (u16, u8, u8, u16, u16) {
     let opt = &reply[reply.len() - 11..];
     assert_eq!(opt[..3], [0, 0, 41]);
@@ -57,7 +57,7 @@ fn flags_come_back_as_they_should() {
     for (sent, back) in [
         (0, QR_AA_RA),
         (RD, QR_AA_RA | RD),
-        // Authentic data is never claimed, the reserved bit and AA, TC, RA of a query are not echoed.
+        // AD is never set. The query's reserved bit, AA, TC and RA are not echoed.
         (RD | 0x0020, QR_AA_RA | RD),
         (RD | 0x0040, QR_AA_RA | RD),
         (0x0680, QR_AA_RA),
@@ -75,7 +75,7 @@ fn flags_come_back_as_they_should() {
 fn edns_is_answered_with_edns() {
     let plain = reply(&packet(RD, &opt(4096, 0, 0, &[])));
     assert_eq!(last_opt(&plain), (1232, 0, 0, 0, 0));
-    // Unknown options and flags are ignored and do not come back; DO does.
+    // Unknown options and flags are ignored and not echoed; DO is echoed.
     let unknown = reply(&packet(RD, &opt(4096, 0, 0x7fff, b"\0\x64\0\x03abc\0\x0a\0\x0812345678")));
     assert_eq!((flags(&unknown) & 15, last_opt(&unknown)), (0, (1232, 0, 0, 0, 0)));
     let dnssec = reply(&packet(RD, &opt(512, 0, 0x8000, &[])));
@@ -196,7 +196,7 @@ fn a_long_answer_is_cut_by_udp_and_whole_by_tcp() {
     assert!(length > 512);
     assert_eq!((whole.answers.len(), whole.additionals.len()), (20, 20));
     assert!(!whole.metadata.truncation);
-    // More room by EDNS, but no more than is safe: the addresses are left out first.
+    // EDNS raises the limit, but only to 1,232 bytes. Additional records are dropped first.
     let mut edns = hickory_proto::op::Edns::new();
     edns.set_max_payload(4096);
     query.set_edns(edns);

@@ -1,4 +1,4 @@
-//! Every row of the table of the specification.
+//! Tests of the lookup rules for every kind of name.
 
 use crate::world::{DB, DEV, LEDGER, WEB, ask, container, description, service, zones};
 use jaco_dns_core::{Told, Zones, tell};
@@ -118,13 +118,13 @@ fn reverse_names() {
                 "NOERROR | webshop-web-1.webshop.jaco.internal. ttl=5".into(),
             ),
             ("66.1.80.10.IN-ADDR.ARPA A", empty("80.10.IN-ADDR.ARPA")),
-            // Not running, of another deployment, of nobody.
+            // Not running, in another deployment, and unassigned.
             ("68.1.80.10.in-addr.arpa PTR", missing("80.10.in-addr.arpa")),
             ("9.3.80.10.in-addr.arpa PTR", missing("80.10.in-addr.arpa")),
             ("1.2.95.10.in-addr.arpa PTR", missing("95.10.in-addr.arpa")),
             ("x.1.2.95.10.in-addr.arpa PTR", missing("95.10.in-addr.arpa")),
             ("80.10.in-addr.arpa NS", empty("80.10.in-addr.arpa")),
-            // Not ours alone, or not ours at all.
+            // Only partly inside the pool, outside it, or not a valid reverse name.
             ("10.in-addr.arpa NS", "forward".into()),
             ("1.0.96.10.in-addr.arpa PTR", "forward".into()),
             ("1.0.0.127.in-addr.arpa PTR", "forward".into()),
@@ -132,7 +132,7 @@ fn reverse_names() {
             ("x.in-addr.arpa PTR", "forward".into()),
         ],
     );
-    // An address of the deployment in a network that the asker is not in.
+    // An address of the deployment in a network that the client is not in.
     check(DB, &[("2.1.80.10.in-addr.arpa PTR", missing("80.10.in-addr.arpa"))]);
 }
 
@@ -179,17 +179,17 @@ fn names_that_do_not_exist() {
             ("nope.jaco.internal A", format!("NXDOMAIN | {SOA_ZONE}")),
             ("nope.webshop.jaco.internal A", format!("NXDOMAIN | {SOA_ZONE}")),
             ("nope.webshop A", missing("webshop")),
-            // Of other deployments, in every spelling.
+            // Names of other deployments, in every form.
             ("gate.ledger A", missing("ledger")),
             ("x.y.ledger A", missing("ledger")),
             ("gate.ledger.jaco.internal A", format!("NXDOMAIN | {SOA_ZONE}")),
             ("ledger-gate-0 A", missing("ledger-gate-0")),
             ("web.dev.jaco.internal A", format!("NXDOMAIN | {SOA_ZONE}")),
             ("x.idle-one A", missing("idle-one")),
-            // Of the own deployment, in a network that the asker is not in.
+            // Names of the same deployment in a network that the client is not in.
             ("gate A", missing("gate")),
             ("gate.webshop A", missing("webshop")),
-            // Of the world.
+            // External names.
             ("web.dev A", "forward".into()),
             ("example.com A", "forward".into()),
             ("web.example AAAA", "forward".into()),
@@ -206,7 +206,7 @@ fn a_shared_network_shows_its_own_names_alone() {
     check(
         LEDGER,
         &[
-            // The own deployment's service of that name goes first; the other has its full name.
+            // The client's own deployment wins the short name; the other needs a qualified one.
             ("gate A", addresses(&["10.80.3.9"])),
             ("gate.ledger A", addresses(&["10.80.3.9"])),
             ("gate.webshop A", addresses(&["10.80.5.9"])),
@@ -237,7 +237,7 @@ fn a_deployment_of_a_public_name_leaves_it_to_the_world() {
 #[test]
 fn strangers_get_nothing() {
     let zones = zones();
-    // A gateway, a container of another node, somebody else, and a container that is gone.
+    // A gateway, a container of another node, an external host and a stopped container.
     for source in ["10.80.1.1", "10.80.1.66", "192.0.2.1", "10.80.1.68"] {
         let source = source.parse().unwrap();
         for question in ["web A", "nope A", "example.com A", "web AXFR"] {

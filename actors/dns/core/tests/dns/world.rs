@@ -1,4 +1,4 @@
-//! A small cluster, and a way to ask as one of its containers.
+//! Test fixture: the zones of a small cluster, and helpers to query them as a container.
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 
 /// `webshop`, container `web` 0, on the networks `default` and `back`.
 pub(crate) const WEB: Ipv4Addr = Ipv4Addr::new(10, 80, 1, 2);
-/// `webshop`, container `db` 0, on `back` alone.
+/// `webshop`, container `db` 0, only on `back`.
 pub(crate) const DB: Ipv4Addr = Ipv4Addr::new(10, 80, 2, 3);
 /// `ledger`, a container with its own network and `webshop/front`, which is shared.
 pub(crate) const LEDGER: Ipv4Addr = Ipv4Addr::new(10, 80, 3, 2);
@@ -26,8 +26,7 @@ pub(crate) fn scope(text: &str) -> Scope {
     Scope::new(DeploymentName::new(deployment), network)
 }
 
-/// One container: `(replica, networks with addresses, how it is)`, where `how` holds `r` for
-/// ready, `u` for running and `l` for local.
+/// Builds a container. `flags` holds `r` for ready, `u` for running and `l` for local.
 pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> ContainerEntry {
     let (service, _) = replica.rsplit_once('-').unwrap();
     let (deployment, service) = service.split_once('-').unwrap();
@@ -120,7 +119,7 @@ pub(crate) fn zones() -> Zones {
     Zones::build(&description(), 77)
 }
 
-/// A question in the form `name TYPE`.
+/// Builds a query from `name TYPE`.
 pub(crate) fn question(text: &str) -> Message {
     let (name, kind) = text.split_once(' ').unwrap();
     let kind = match kind.strip_prefix("TYPE") {
@@ -135,7 +134,7 @@ pub(crate) fn question(text: &str) -> Message {
     message
 }
 
-/// The answer's bytes; `None` for silence, an error for what others are asked about.
+/// Returns the answer's bytes, `None` if the query is ignored, or an error if it is forwarded.
 pub(crate) fn raw(
     zones: &Zones,
     source: Ipv4Addr,
@@ -153,7 +152,7 @@ pub(crate) fn raw(
     }
 }
 
-/// Asks and tells the answer in one line: code, flags, records in order of their text.
+/// Sends a query and formats the answer as one line: rcode, flags and sorted records.
 pub(crate) fn ask(zones: &Zones, source: Ipv4Addr, text: &str) -> String {
     let packet = question(text).to_vec().unwrap();
     match raw(zones, source, &packet, Transport::Udp) {

@@ -1,4 +1,4 @@
-//! What an answer means for its subject.
+//! Handles the responses to calls and proposes the resulting state changes.
 
 use super::core::AcmeCore;
 use super::effect::{Answer, Call, CallFailure, Effect};
@@ -11,7 +11,7 @@ use jaco_model::spec::Challenge;
 use std::time::Duration;
 
 impl AcmeCore {
-    /// The outcome of a call; one that nobody waits for is dropped.
+    /// Handles the result of a call. A result for an unknown operation is ignored.
     pub(super) fn answered(
         &mut self,
         now: Now,
@@ -81,10 +81,12 @@ impl AcmeCore {
             return Vec::new();
         }
         let domain = domain.to_owned();
+        // The order has a URL once the CA has created it.
         let change = match (answer, live.url.clone()) {
             (Answer::Proven, None) => AcmeChange::Preflighted { domain },
             (Answer::Order { url }, None) => AcmeChange::Ordered { domain, url },
             (Answer::Challenge { url, token, key_authorisation, record }, Some(order)) => {
+                // A DNS-01 challenge is not served over HTTP, so it needs no key authorisation.
                 let key_authorisation =
                     record.as_ref().map_or(key_authorisation, |_| String::new());
                 AcmeChange::Challenge { domain, order, url, token, key_authorisation, record }
@@ -93,6 +95,7 @@ impl AcmeCore {
             (Answer::Proven, Some(_)) if live.state == OrderState::Validating => {
                 return vec![self.ask(now, subject.clone(), Call::NewKey)];
             }
+            // The CA already has a valid authorisation, so no challenge is needed.
             (Answer::Proven, Some(order)) => AcmeChange::Validating { domain, order },
             (Answer::Key(key), Some(order)) => AcmeChange::Finalizing { domain, order, key },
             (Answer::Certificate { chain, not_before, not_after }, Some(order)) => {
@@ -103,7 +106,8 @@ impl AcmeCore {
         vec![self.propose(now, subject.clone(), change)]
     }
 
-    /// Takes an answer about the record of a challenge that the authority was not told of yet.
+    /// Records that a DNS-01 record was published or has propagated. Returns false if the response
+    /// concerns another step.
     fn is_of_record(&mut self, subject: &Subject, live: &AcmeOrder, answer: &Answer) -> bool {
         let is_ready = live.state == OrderState::ChallengeReady;
         if !is_ready || live.challenge == Challenge::Http {
@@ -119,6 +123,7 @@ impl AcmeCore {
         true
     }
 
+    /// Schedules the next poll, or fails the order if its DNS-01 record did not propagate in time.
     fn waiting(
         &mut self,
         now: Now,
@@ -137,19 +142,10 @@ impl AcmeCore {
                 let name = jaco_model::name::challenge_name(&live.domain);
                 let limit = limit.as_secs();
                 let detail =
-                    format!("the record {name} is not to be seen {limit} s after: {detail}");
+                    format!("the record {name} is not visible after {limit} s: {detail}");
                 return vec![self.failed(now, live, "dns", detail, None)];
             }
         }
-        match asked {
-            Some(asked) if asked > times::PATIENCE => self.pause(now, live, asked, detail),
-            _ => {
-                self.rest(now, subject, times::poll);
-                let lane = self.lanes.entry(subject.clone()).or_default();
-                let until = asked.map(|asked| now.mono.plus(asked));
-                lane.rest_until = lane.rest_until.max(until);
-                Vec::new()
-            }
-        }
+        self.retry_later(now, live, asked, detail, times::poll)
     }
 }

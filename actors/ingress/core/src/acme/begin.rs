@@ -1,4 +1,6 @@
-//! Which domains an order is begun for, and when.
+//! Decides which domains get a new order, when, and at which CA and account.
+//!
+//! Tested in `tests/acme/limits.rs` and `tests/acme/renewal.rs`.
 
 use super::core::AcmeCore;
 use super::effect::Effect;
@@ -12,12 +14,12 @@ use jaco_model::command::AcmeChange;
 use jaco_model::entity::{CaKind, Certificate};
 use jaco_state::{AcmeWish, order_allowed_at};
 
-/// Most orders at a time.
+/// Maximum number of concurrent orders.
 const LIVE_MAX: usize = 10;
-/// Start of the URLs of accounts at [`Settings::PRODUCTION`].
+/// Prefix of the account URLs at [`Settings::PRODUCTION`].
 const PRODUCTION_ACCOUNTS: &str = "https://acme-v02.api.letsencrypt.org/acme/acct/";
 
-/// An order that may be begun.
+/// An order that is ready to start.
 struct Candidate {
     contact: String,
     directory: String,
@@ -28,7 +30,7 @@ struct Candidate {
 }
 
 impl AcmeCore {
-    /// Begins orders for domains, in their order, which spreads them evenly.
+    /// Starts orders for the domains that are due, in the given sequence, up to the limit.
     pub(super) fn begin(&mut self, now: Now, wanted: Vec<(String, AcmeWish)>) -> Vec<Effect> {
         let mut effects = Vec::new();
         let mut n_live = self.state.acme_orders.len() + self.n_beginning();
@@ -50,6 +52,7 @@ impl AcmeCore {
                         contact: candidate.contact,
                         kind: candidate.kind,
                         challenge: wish.challenge,
+                        // ARI renewals are exempt from the CA's rate limits.
                         counted: candidate.replaces.is_none(),
                         replaces: candidate.replaces,
                         preflight: candidate.is_new,
@@ -62,19 +65,20 @@ impl AcmeCore {
         effects
     }
 
+    /// Counts the orders that are proposed but not yet in the state.
     fn n_beginning(&self) -> usize {
         let begins = |change| matches!(change, Some(&AcmeChange::Begin { .. }));
         self.lanes.values().filter(|lane| begins(lane.change())).count()
     }
 
-    /// The order that a domain needs now, if any.
+    /// Returns the order that a domain needs now, or sets a timer if it needs one later.
     fn candidate(&mut self, now: Now, domain: &str, wish: &AcmeWish) -> Option<Candidate> {
         let wall = self.wall(now);
         let known = self.state.certificates.get(domain).cloned();
         let known = known.as_deref();
         let contact = self.contact(wish);
         let has_one = known.is_some_and(|known| known.issued.is_some());
-        let (directory, kind) = self.authority(domain);
+        let (directory, kind) = self.select_ca(domain);
         if self.is_suspect(&directory) || self.is_being_held(&directory, &contact) {
             return None;
         }
@@ -92,6 +96,7 @@ impl AcmeCore {
         };
         let allowed =
             replaces.is_none().then(|| order_allowed_at(&self.state, &account, domain, kind, wall));
+        // The renewal time, the back-off, any hold and the order budget must all allow it.
         let at = [due, retry, held, allowed].into_iter().flatten().max();
         if let Some(at) = at.filter(|at| *at > wall) {
             self.look_at_wall(now, at);
@@ -100,7 +105,7 @@ impl AcmeCore {
         Some(Candidate { contact, directory, kind, replaces, is_new: !has_one })
     }
 
-    /// When a certificate is renewed; `None` before the authority was asked for its advice.
+    /// Returns the renewal time, or `None` while waiting for the first ARI result.
     fn due(&mut self, now: Now, known: &Certificate) -> Option<WallMs> {
         let issued = known.issued.as_ref()?;
         let last = times::last_renewal(issued);
@@ -118,8 +123,8 @@ impl AcmeCore {
         Some(advice.window.as_ref().map_or_else(own, |window| advised(window.chosen_at)))
     }
 
-    /// The mail address that orders of a domain go by. With a binding, an account that exists or
-    /// is being made serves all who have none of their own.
+    /// Returns the contact address for a domain's orders. With an external account binding, a
+    /// contact without an account reuses an existing or pending account.
     pub(super) fn contact(&self, wish: &AcmeWish) -> String {
         let Settings { directory, contact, has_binding, .. } = &self.settings;
         let own = if wish.contact.is_empty() { contact } else { &wish.contact };
@@ -135,8 +140,9 @@ impl AcmeCore {
         known.min_by_key(|known| *known != own).unwrap_or(own).clone()
     }
 
-    /// Where the next order goes: a domain's first one is rehearsed where that is possible.
-    pub(super) fn authority(&self, domain: &str) -> (String, CaKind) {
+    /// Selects the CA for the next order. With Let's Encrypt, a domain's first order is a dry run
+    /// against the staging environment.
+    pub(super) fn select_ca(&self, domain: &str) -> (String, CaKind) {
         let is_known = self.state.certificates.get(domain).is_some_and(|it| skips_rehearsal(it));
         let settings = &self.settings;
         match settings.directory.as_str() {
@@ -149,15 +155,15 @@ impl AcmeCore {
     }
 }
 
-/// Whether a domain is past its rehearsal or can have none: a CAA record that names a production
-/// account (RFC 8657), which the preflight quotes, shuts the staging account out.
+/// Returns true if a domain has passed staging or cannot use it. A CAA record that names a
+/// production account (RFC 8657) excludes the staging account; the preflight error quotes it.
 fn skips_rehearsal(known: &Certificate) -> bool {
     let is_bound = known.failure.as_ref().is_some_and(|it| it.detail.contains(PRODUCTION_ACCOUNTS));
     known.issued.is_some() || known.staged_at.is_some() || is_bound
 }
 
-/// The certificate that the next order at an authority replaces. After an order was lost there is
-/// nothing to rely on.
+/// Returns the ARI id of the certificate that the next order at `directory` replaces. Returns
+/// `None` after a lost order, which may already have replaced it.
 fn replaced(known: &Certificate, directory: &str) -> Option<String> {
     let issued = known.issued.as_ref()?;
     let is_lost = known.failure.as_ref().is_some_and(|failure| failure.class == "order_lost");

@@ -1,59 +1,55 @@
-//! Whether the CAA records of a domain let an authority issue for it (RFC 8659, RFC 8657).
+//! Evaluates CAA records: may a CA issue for a domain (RFC 8659, RFC 8657)?
 //!
-//! Here is what the records mean. Who asks for them climbs from the domain towards the root and
-//! judges the first set that is not empty.
+//! The caller queries the names from [`caa_names`] in turn and passes the first non-empty record
+//! set to [`caa_permits`].
 
-/// One record.
+/// A CAA resource record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaaRecord {
-    /// Whoever does not know the tag must not issue.
+    /// A CA that does not understand the tag must not issue.
     pub critical: bool,
-    /// What it is about; letter case does not matter.
+    /// The property tag; case-insensitive.
     pub tag: String,
-    /// What it says.
     pub value: Vec<u8>,
 }
 
-/// What is to be issued.
+/// The intended issuance that CAA records are checked against.
 #[derive(Clone, Copy, Debug)]
 pub struct CaaWish<'a> {
-    /// For all names beneath one.
     pub is_wildcard: bool,
-    /// Names by which the authority goes in CAA records. Without any, only what forbids everybody
-    /// forbids it.
+    /// The CA's issuer domain names. If empty, a record that names any issuer is accepted.
     pub identities: &'a [String],
-    /// URL of the account that will order; `None` when there is none yet, and then a record that
-    /// binds to an account is taken for ours.
+    /// URL of the ordering account. If there is none yet, any `accounturi` is accepted.
     pub account: Option<&'a str>,
-    /// How the domain is proven, such as `dns-01`.
+    /// The validation method, such as `dns-01`.
     pub method: &'a str,
 }
 
-/// Tags that say nothing about whether a certificate of a host may be issued.
+/// Known tags that do not restrict TLS certificates.
 const OTHER_TAGS: [&str; 5] = ["iodef", "issuemail", "issuevmc", "contactemail", "contactphone"];
 
-/// The names to ask for CAA records, in their order: the domain, then each parent but the root.
+/// Returns the names to query for CAA records: the domain, then each parent except the root.
 pub fn caa_names(domain: &str) -> impl Iterator<Item = &str> {
     let first = domain.strip_prefix("*.").unwrap_or(domain);
     std::iter::successors(Some(first), |name| name.split_once('.').map(|(_, parent)| parent))
 }
 
-/// Judges the first set that was found.
+/// Checks a request against the relevant record set.
 ///
 /// # Errors
-/// Why it may not be issued, for people.
+/// Returns a human-readable reason if the records forbid issuance.
 pub fn caa_permits(records: &[CaaRecord], wish: &CaaWish<'_>) -> Result<(), String> {
     let is = |record: &CaaRecord, tag: &str| record.tag.eq_ignore_ascii_case(tag);
     let is_known = |record: &&CaaRecord| {
         ["issue", "issuewild"].iter().chain(&OTHER_TAGS).any(|tag| is(record, tag))
     };
-    // Servers give records in any order, and equal ones shall be one reason.
+    // The reason must not depend on the order of the records, because name checks compare it.
     let unknown = records.iter().filter(|record| record.critical && !is_known(record));
     if let Some(tag) = unknown.map(|record| &record.tag).min() {
-        return Err(format!("a critical record has the tag {tag:?}, which nobody knows here"));
+        return Err(format!("a critical record has the unknown tag {tag:?}"));
     }
     let of = |tag: &str| -> Vec<&CaaRecord> { records.iter().filter(|one| is(one, tag)).collect() };
-    // Of a wildcard only `issuewild` counts, wherever there is one.
+    // For a wildcard, `issuewild` records override `issue` records (RFC 8659 §4.3).
     let wild = if wish.is_wildcard { of("issuewild") } else { Vec::new() };
     let relevant = if wild.is_empty() { of("issue") } else { wild };
     let mut refusals = Vec::new();
@@ -69,7 +65,7 @@ pub fn caa_permits(records: &[CaaRecord], wish: &CaaWish<'_>) -> Result<(), Stri
 
 /// The value of an `issue` or `issuewild` record (RFC 8659 §4.2).
 struct Issuer {
-    /// Lower case; empty for nobody.
+    /// In lower case; empty if no CA may issue.
     name: String,
     parameters: Vec<(String, String)>,
 }
@@ -106,7 +102,7 @@ impl Issuer {
 
     fn admits(&self, wish: &CaaWish<'_>) -> Result<(), String> {
         if self.name.is_empty() {
-            return Err("nobody may issue".to_owned());
+            return Err("no CA may issue".to_owned());
         }
         let is_ours = wish.identities.iter().any(|own| own.eq_ignore_ascii_case(&self.name));
         if !is_ours && !wish.identities.is_empty() {
@@ -115,12 +111,12 @@ impl Issuer {
         }
         let accounts = self.values("accounturi");
         if let (Some(own), [first, rest @ ..]) = (wish.account, accounts.as_slice())
-            // Two of them cannot be met (RFC 8657 §3).
+            // A record with several `accounturi` parameters is unsatisfiable (RFC 8657 §3).
             && (*first != own || !rest.is_empty())
         {
             let accounts = accounts.join(" and ");
             return Err(format!(
-                "{} may issue for account {accounts} alone, not for {own}",
+                "{} may issue only for account {accounts}, not for {own}",
                 self.name
             ));
         }
@@ -128,7 +124,7 @@ impl Issuer {
         let is_method = methods.iter().all(|list| list.split(',').any(|one| one == wish.method));
         if !is_method {
             let (methods, method) = (methods.join(","), wish.method);
-            return Err(format!("{} may issue by {methods} alone, not by {method}", self.name));
+            return Err(format!("{} may issue only by {methods}, not by {method}", self.name));
         }
         Ok(())
     }
@@ -186,9 +182,9 @@ mod tests {
     fn what_forbids_and_why() {
         for (records, is_wildcard, part) in [
             (vec!["0 issue other.example"], false, "only other.example may issue, not ca.example"),
-            (vec!["0 issue ;"], false, "nobody may issue"),
-            (vec!["0 issue "], false, "nobody may issue"),
-            (vec!["0 issue ca.example", "0 issuewild ;"], true, "nobody"),
+            (vec!["0 issue ;"], false, "no CA may issue"),
+            (vec!["0 issue "], false, "no CA may issue"),
+            (vec!["0 issue ca.example", "0 issuewild ;"], true, "no CA"),
             (vec!["0 issuewild other.example", "0 issue ca.example"], true, "other.example"),
             (vec!["0 issue other.example"], true, "other.example"),
             (vec!["0 issue ca.example", "128 tbs unknown"], false, "\"tbs\""),
@@ -196,9 +192,9 @@ mod tests {
             (
                 vec!["0 issue ca.example;accounturi=https://ca.example/acct/7;accounturi=x"],
                 false,
-                "alone",
+                "only for account",
             ),
-            (vec!["0 issue ca.example;validationmethods=dns-01"], false, "by dns-01 alone"),
+            (vec!["0 issue ca.example;validationmethods=dns-01"], false, "only by dns-01"),
             (vec!["0 issue ca.example;validationmethods="], false, "not by http-01"),
             (vec!["0 issue ca.example policy=ev"], false, "cannot be read"),
             (vec!["0 issue ca.example; policy"], false, "cannot be read"),

@@ -1,5 +1,5 @@
-//! Clocks that disagree: an authority that lives in another time is not asked for anything, since
-//! certificates would be judged wrongly and asked for over and over.
+//! Suspends requests to a CA whose clock differs from cluster time. With a wrong clock, valid
+//! certificates could look expired and be reordered endlessly.
 
 use super::core::AcmeCore;
 use super::effect::{Call, Effect};
@@ -10,18 +10,18 @@ use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
 use std::time::Duration;
 
-/// Largest difference that is taken for slow answers and small drift.
+/// Tolerance for latency and clock drift, in milliseconds.
 const MOST: u64 = 600_000;
-/// Between two looks at a clock that was wrong.
+/// Interval between checks of a skewed clock.
 const LOOK_AGAIN: Duration = Duration::from_secs(600);
 
-/// Whether an authority's clock differs too much from cluster time.
+/// Returns true if a CA's clock differs too much from cluster time.
 pub fn is_skewed(cluster: WallMs, authority: WallMs) -> bool {
     cluster.0.abs_diff(authority.0) > MOST
 }
 
 impl AcmeCore {
-    /// Whether nothing may be asked of an authority because of its clock, or ours.
+    /// Returns true if clock skew against this CA is recorded or is being proposed.
     pub(super) fn is_suspect(&self, directory: &str) -> bool {
         let mut standings = self.state.acme_standings.values();
         let mut lanes = self.lanes.iter();
@@ -33,7 +33,7 @@ impl AcmeCore {
             })
     }
 
-    /// Looks again at the clocks that were wrong.
+    /// Rechecks the skewed clocks that are due.
     pub(super) fn look_at_clocks(&mut self, now: Now) -> Vec<Effect> {
         let known: Vec<_> = self.state.acme_standings.values().cloned().collect();
         let mut effects = Vec::new();

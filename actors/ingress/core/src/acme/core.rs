@@ -1,4 +1,6 @@
-//! The core: takes facts and outcomes in, keeps at most one thing under way per subject.
+//! [`AcmeCore`]: dispatches inputs and keeps at most one call or proposal in flight per subject.
+//!
+//! Tested in `tests/acme/main.rs`.
 
 use super::effect::{Call, Effect};
 use super::input::{Input, PeerProgress, Settings};
@@ -13,25 +15,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Wait before a proposal without an outcome, or a refused step, is tried again.
+/// Delay before retrying a proposal that was rejected or has an unknown result.
 const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
 
-/// Decides on the leader which certificates are ordered, and step by step how.
+/// Decides which certificates to order and drives each order. Acts only on the leader.
 #[derive(Debug)]
 pub struct AcmeCore {
     pub(super) settings: Settings,
     pub(super) state: Arc<State>,
+    /// The raft term while this node is the leader.
     pub(super) term: Option<u64>,
     pub(super) progress: BTreeMap<NodeId, PeerProgress>,
     pub(super) lanes: Lanes,
-    /// Names that are looked at because an order failed for them; `None` until this leader has begun.
+    /// Domains that are rechecked after a failed order; `None` until this leader's first pass.
     pub(super) names: Option<BTreeMap<String, NameWatch>>,
     pub(super) wake_at: Option<Mono>,
     ops: OpIds,
 }
 
 impl AcmeCore {
-    /// The core of a node that has seen no state yet.
+    /// Creates a core with an empty state.
     pub fn new(settings: Settings) -> AcmeCore {
         AcmeCore {
             ops: OpIds::of_epoch(settings.epoch),
@@ -45,12 +48,12 @@ impl AcmeCore {
         }
     }
 
-    /// Cluster time: never before that of the state.
+    /// Returns cluster time, which is never earlier than the time in the state.
     pub(super) fn wall(&self, now: Now) -> WallMs {
         WallMs(now.wall.0).max(self.state.cluster_time())
     }
 
-    /// Sends a step and holds the subject until the state shows it.
+    /// Proposes a change and blocks the subject until the change is applied.
     pub(super) fn propose(&mut self, now: Now, subject: Subject, change: AcmeChange) -> Effect {
         let op = self.ops.next_id();
         let due = is_acme_due(&self.state, self.wall(now));
@@ -66,14 +69,14 @@ impl AcmeCore {
         self.ops.next_id()
     }
 
-    /// Sends a call about a subject.
+    /// Starts a call and blocks the subject until the result arrives.
     pub(super) fn ask(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
         let (op, at) = (self.ops.next_id(), self.wall(now));
         self.lanes.entry(subject).or_default().waiting = Some(Waiting::Call(op));
         Effect::Ask { op, at, call }
     }
 
-    /// Frees the subjects whose step is in the state.
+    /// Clears the in-flight entries whose change has been applied.
     fn settle(&mut self, now: Now) {
         let due = is_acme_due(&self.state, self.wall(now));
         let (state, term) = (&self.state, self.term);
@@ -89,6 +92,7 @@ impl AcmeCore {
                 }
                 _ => false,
             };
+            // Only the leader that started an order can be sure that the CA has not seen it.
             let is_unsent = match change.as_ref() {
                 AcmeChange::Begin { .. } => is_ours,
                 AcmeChange::Preflighted { .. }
@@ -106,7 +110,7 @@ impl AcmeCore {
         match result {
             Ok(()) => {
                 match &mut lane.waiting {
-                    // It may change nothing, and then nothing would show that it is done.
+                    // A sweep may leave the state unchanged, so do not wait for a change.
                     Some(Waiting::Step { change, .. }) if **change == AcmeChange::Sweep => {
                         lane.waiting = None;
                         lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
@@ -120,6 +124,7 @@ impl AcmeCore {
                 lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
             }
             Err(_) => {
+                // The result is unknown. Keep the change, so that it is proposed again.
                 if let Some(Waiting::Step { op, .. }) = &mut lane.waiting {
                     *op = None;
                 }
@@ -128,7 +133,7 @@ impl AcmeCore {
         }
     }
 
-    /// Does nothing about a subject for a while.
+    /// Delays the subject's next step. `wait` maps the number of retries to the delay.
     pub(super) fn rest(&mut self, now: Now, subject: &Subject, wait: fn(u32) -> Duration) {
         let lane = self.lanes.entry(subject.clone()).or_default();
         let own = wait(lane.misses);
@@ -136,7 +141,8 @@ impl AcmeCore {
         lane.rest_until = Some(now.mono.plus(own));
     }
 
-    /// Whether nothing is under way about a subject; else looks again when its rest is over.
+    /// Returns true if the subject is neither in flight nor backing off. During a back-off, sets a
+    /// timer for its end.
     pub(super) fn is_free(&mut self, now: Now, subject: &Subject) -> bool {
         let Some(lane) = self.lanes.get(subject) else { return true };
         if lane.waiting.is_some() {
@@ -151,6 +157,7 @@ impl AcmeCore {
         }
     }
 
+    /// Requests a wake-up no later than `at`.
     pub(super) fn look_at(&mut self, at: Mono) {
         self.wake_at = Some(self.wake_at.map_or(at, |wake| wake.min(at)));
     }
@@ -161,7 +168,7 @@ impl AcmeCore {
     }
 }
 
-/// Whether the state said no, rather than nobody said anything.
+/// Returns true if the state machine rejected the command, as opposed to a timeout.
 fn is_refusal(fault: &Fault) -> bool {
     matches!(fault.code, ErrorCode::Conflict | ErrorCode::NotFound | ErrorCode::Forbidden)
 }
@@ -179,6 +186,7 @@ impl Core for AcmeCore {
             }
             Input::Leadership(term) => {
                 if self.term != term {
+                    // Another leader may have advanced the orders; resume from the state.
                     self.lanes.clear();
                     self.names = None;
                 }

@@ -1,4 +1,4 @@
-//! What the core asks of the outside, and what may come back.
+//! Effects of the ACME core, the calls that it makes, and their results.
 
 use super::preflight::NameCheck;
 use super::reach::ReachProbe;
@@ -8,257 +8,225 @@ use jaco_model::command::AcmeStep;
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
 use std::time::Duration;
 
-/// Orders to the shell.
+/// An instruction for the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Propose this step; comes back as `Proposed`.
+    /// Propose a step. The result is `Input::Proposed`.
     Propose {
-        /// Which order.
         op: OpId,
         /// To be wrapped into `Command::Acme`.
         step: AcmeStep,
     },
-    /// Ask an authority or a name server; comes back as `Answered`, once.
+    /// Call a CA, name server or DNS provider. The result is exactly one `Input::CallFinished`.
+    //~ Call
     Ask {
-        /// Which order.
         op: OpId,
-        /// Cluster time: an authority whose clock says something else is asked no further.
+        /// Cluster time. The call is aborted if the CA's clock differs too much from it.
         at: WallMs,
-        /// What to ask.
         call: Call,
     },
 }
 
-/// In whose name a request is signed.
+/// The account that signs a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountRef {
-    /// Directory of the authority.
+    /// Directory URL of the CA.
     pub directory: String,
-    /// From the state.
+    /// The serialised credentials, as stored in the state.
     pub credentials: SecretText,
 }
 
 /// The TXT record of a DNS-01 challenge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// By which provider.
+    /// Name of the DNS provider.
     pub provider: String,
-    /// That provider, where the domain's deployment brings it, and the content of its secret.
+    /// The provider and the value of its secret, if the domain's deployment defines the provider.
     pub own: Option<Box<(DnsProvider, Option<SecretText>)>>,
-    /// Full name, without a trailing dot.
+    /// The fully qualified name, without a trailing dot.
     pub name: String,
-    /// Its text.
     pub value: String,
 }
 
-/// One conversation. Each may be repeated without harm, but for `NewOrder`.
+/// One exchange with a CA, name server or DNS provider. All but `NewOrder` are safe to repeat.
+///
+/// `directory` is the CA's directory URL, and `order` is the URL of an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Make an account: `Answer::Account`.
+    /// Creates an account. Returns `Account`.
     NewAccount {
-        /// Directory of the authority.
         directory: String,
-        /// Mail address or empty.
+        /// An email address, or empty.
         contact: String,
     },
-    /// Whether the authority's clock agrees with ours: `Answer::Told`, or `CallFailure::Clock`.
+    /// Checks the CA's clock. Returns `Done` or fails with `CallFailure::Clock`.
     Clock {
-        /// Directory of the authority.
         directory: String,
     },
-    /// Whether the domain can be validated at all: `Answer::Proven` or `Answer::Invalid`.
+    /// Checks the domain's address and CAA records. Returns `Verified` or `Invalid`.
     Preflight {
-        /// Directory of the authority.
         directory: String,
-        /// URL of the account there: a CAA record may name it.
+        /// The account URL, which a CAA record may name.
         account: String,
-        /// Which name.
         domain: String,
-        /// How it will be checked.
         challenge: Challenge,
     },
-    /// See whether a name leads elsewhere than when an order failed for it: `Answer::NameChecked`,
-    /// whatever happens. The authority is asked for nothing but its names in CAA records, once a
-    /// day.
+    /// Rechecks a domain's DNS records after a failed order. Always returns `NameChecked`. The CA
+    /// is contacted only for its CAA identities, once a day.
     CheckName {
-        /// Directory of the authority.
         directory: String,
-        /// URL of the account there; `None` without one.
+        /// The account URL, if there is an account.
         account: Option<String>,
-        /// Which name.
         domain: String,
-        /// How it will be checked.
         challenge: Challenge,
-        /// With it, see where the name leads; without, do what a preflight does.
+        /// If set, probe whether the domain points to this cluster; otherwise run a preflight.
         probe: Option<ReachProbe>,
     },
-    /// Make an order: `Answer::Order`.
+    /// Creates an order. Returns `Order`.
     NewOrder {
-        /// In whose name.
         account: AccountRef,
-        /// URL of the account.
         account_url: String,
-        /// For which name.
         domain: String,
-        /// Id of the certificate that it replaces.
+        /// ARI id of the certificate that the order replaces.
         replaces: Option<String>,
-        /// An order may have been made already whose URL was lost: take that one up, where the
-        /// authority tells of it.
+        /// An order may already exist whose URL was lost. Reuse it if the CA lists it.
+        //~ find_existing
         look: bool,
     },
-    /// Look up the challenge: `Answer::Challenge` or `Answer::Proven`.
+    /// Fetches the challenge. Returns `Challenge`, or `Verified` if none is needed.
     Challenge {
-        /// In whose name.
         account: AccountRef,
-        /// URL of the order.
         order: String,
-        /// By DNS-01 rather than HTTP-01.
+        /// Use DNS-01 instead of HTTP-01.
         dns: bool,
     },
-    /// Publish a record that may be there already: `Answer::Told`.
+    /// Publishes a record, which may already exist. Returns `Done`.
     Publish(Record),
-    /// Whether every authoritative server has the record: `Answer::Proven` or `Answer::Waiting`.
+    /// Checks that all authoritative servers have the record. Returns `Verified` or `Waiting`.
     Propagated(Record),
-    /// Remove a record that may be gone already: `Answer::Told`.
+    /// Removes a record, which may already be gone. Returns `Done`.
     Unpublish(Record),
-    /// Tell that the challenge is answered from now on: `Answer::Told`.
+    /// Notifies the CA that the challenge is ready (RFC 8555 §7.5.1). Returns `Done`.
+    //~ StartValidation
     Tell {
-        /// In whose name.
         account: AccountRef,
-        /// URL of the order.
         order: String,
-        /// By DNS-01 rather than HTTP-01.
+        /// Use DNS-01 instead of HTTP-01.
         dns: bool,
     },
-    /// How far it is: `Answer::Waiting`, `Answer::Proven` or `Answer::Invalid`.
+    /// Polls the order's status. Returns `Waiting`, `Verified` or `Invalid`.
     Poll {
-        /// In whose name.
         account: AccountRef,
-        /// URL of the order.
         order: String,
     },
-    /// Make a key for a certificate, here: `Answer::Key`.
+    /// Generates the certificate's private key locally. Returns `Key`.
     NewKey,
-    /// Ask for the certificate of a key and fetch it: `Answer::Certificate`, `Answer::Waiting` or
-    /// `Answer::Invalid`.
+    /// Submits the CSR and downloads the chain. Returns `Certificate`, `Waiting` or `Invalid`.
     Finalize {
-        /// In whose name.
         account: AccountRef,
-        /// URL of the order.
         order: String,
-        /// For which name.
         domain: String,
         /// PKCS#8, PEM.
         key: SecretText,
     },
-    /// When a certificate should be renewed (RFC 9773): `Answer::Advice`.
+    /// Fetches ACME Renewal Information (ARI, RFC 9773). Returns `RenewalInfo`.
     RenewalInfo {
-        /// Directory of the authority.
         directory: String,
         /// PEM, leaf first.
         chain: String,
     },
 }
 
-/// What was answered.
+/// The result of a successful [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ CallResponse
 pub enum Answer {
-    /// The account.
     Account {
-        /// Its URL.
         url: String,
-        /// To be kept.
+        /// Must be stored, because they sign all later requests.
         credentials: SecretText,
     },
-    /// The order.
     Order {
-        /// Its URL.
         url: String,
     },
-    /// The challenge.
     Challenge {
-        /// Its URL.
         url: String,
-        /// Its token.
         token: String,
-        /// What to answer.
+        /// The response body for HTTP-01.
         key_authorisation: String,
-        /// What to publish instead, for DNS-01.
+        /// The TXT value for DNS-01.
         record: Option<String>,
     },
-    /// Where the name leads.
     NameChecked(NameCheck),
-    /// It is so.
+    /// The check or validation has passed.
+    //~ Verified
     Proven,
-    /// It was heard and done.
+    /// The action was performed.
+    //~ Done
     Told,
-    /// Not yet.
+    /// The result is pending; poll again.
     Waiting {
-        /// The authority's wish.
+        /// The CA's `Retry-After`.
         retry_after: Option<Duration>,
-        /// What is missing, for people; may be empty.
+        /// A human-readable reason; may be empty.
         detail: String,
     },
-    /// It is not so, and will not be by waiting: the order is dead.
+    /// The check or validation has failed permanently, which ends the order.
     Invalid {
-        /// Last part of the problem's URN; empty without one.
+        /// Last part of the problem type's URN; empty if there is none.
         kind: String,
-        /// Why, in the authority's words.
+        /// The reason, as given by the CA or the check.
         detail: String,
     },
     /// A key, PKCS#8 as PEM.
     Key(SecretText),
-    /// The certificate; it is of the order's name and key.
+    /// A certificate that was verified to match the order's domain and key.
     Certificate {
         /// PEM, leaf first.
         chain: String,
-        /// Valid from.
         not_before: WallMs,
-        /// Valid until.
         not_after: WallMs,
     },
-    /// When to renew, as the authority says it.
+    /// The CA's suggested renewal window.
+    //~ RenewalInfo
     Advice {
-        /// Id of the certificate (RFC 9773 §4.1); `None` where the authority gives no advice.
+        /// ARI id of the certificate (RFC 9773 §4.1); `None` if ARI is not available.
         id: Option<String>,
-        /// Begin and end of the window, as sent; `None` when they are not even times.
+        /// Start and end of the window, not validated; `None` if they cannot be parsed.
         window: Option<(WallMs, WallMs)>,
-        /// A page that says why.
+        /// URL of a page that explains the window.
         explanation: Option<String>,
-        /// When to ask again.
+        /// Delay until the next poll.
         retry_after: Option<Duration>,
     },
 }
 
-/// Why a call has no answer.
+/// The error of a failed [`Call`]. `detail` is always a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallFailure {
-    /// The authority refused (RFC 7807, RFC 8555 §6.7).
+    /// The CA returned a problem document (RFC 7807, RFC 8555 §6.7).
     Problem {
-        /// Last part of its URN, such as `rateLimited`.
+        /// Last part of the problem type's URN, such as `rateLimited`.
         kind: String,
-        /// For people.
         detail: String,
         /// HTTP status.
         status: u16,
-        /// The authority's wish.
+        /// The CA's `Retry-After`.
         retry_after: Option<Duration>,
     },
-    /// No answer, or one that makes no sense.
+    /// There was no response, or it was malformed.
     Transport {
-        /// For people.
         detail: String,
-        /// The authority's wish, with a status of 500 and above.
+        /// The `Retry-After` of an error response.
         retry_after: Option<Duration>,
     },
-    /// The authority's clock and cluster time differ by more than ten minutes; nothing was asked.
+    /// The CA's clock differs from cluster time by more than ten minutes; the call was aborted.
     Clock {
-        /// What the authority's clock says.
+        //~ ca_time
         authority: WallMs,
     },
-    /// Something of ours did not do it: a provider of DNS, a command, a key that is not there.
+    /// A failure outside the CA: a DNS provider, a hook command or a missing key.
     Provider {
-        /// For people.
         detail: String,
     },
 }

@@ -1,4 +1,6 @@
-//! What becomes of an order, an account or a record when a call brought nothing.
+//! Handles failed calls: classifies CA errors and rate limits, then retries or fails the order.
+//!
+//! Tested in `tests/acme/limits.rs`.
 
 use super::core::AcmeCore;
 use super::effect::{CallFailure, Effect};
@@ -10,14 +12,14 @@ use jaco_model::entity::{AcmeOrder, ClockSuspicion, OrderState};
 use jaco_state::{LimitScope, next_name_check};
 use std::time::Duration;
 
-/// An order is given up after that.
+/// An order that takes longer than this is abandoned.
 pub(super) const ORDER_LIMIT: Duration = Duration::from_secs(3600);
-/// Hold of an account whose authority names none.
+/// Delay after a rate limit that has no `Retry-After`.
 const HOLD: Duration = Duration::from_secs(3600);
-/// Shortest wait where somebody has to do something first.
+/// Minimum delay after an error that the operator must fix.
 const OPERATOR: Duration = Duration::from_secs(3600);
 
-/// What an authority refused, in parts.
+/// The fields of [`CallFailure::Problem`].
 struct Refusal {
     kind: String,
     detail: String,
@@ -44,6 +46,7 @@ impl AcmeCore {
         match subject {
             Subject::Domain(domain) => match self.state.acme_orders.get(domain).cloned() {
                 Some(live) => self.order_failed(now, subject, &live, failure),
+                // Without an order, the call was an ARI poll.
                 None => self.no_advice(now, domain, &failure).into_iter().collect(),
             },
             Subject::Account(directory, contact) => {
@@ -57,7 +60,7 @@ impl AcmeCore {
         }
     }
 
-    /// The authority and the contact that a subject has to do with.
+    /// Returns the directory URL and the contact that belong to a subject.
     fn place_of(&self, subject: &Subject) -> Option<(String, String)> {
         match subject {
             Subject::Account(directory, contact) | Subject::Clock(directory, contact) => {
@@ -85,8 +88,8 @@ impl AcmeCore {
                     true => times::transient(attempts),
                     false => times::ladder(attempts.saturating_add(1)),
                 };
-                let asked = retry_after.or((status == 429).then_some(HOLD));
-                (detail, times::longer(own, asked))
+                let retry_after = retry_after.or((status == 429).then_some(HOLD));
+                (detail, times::longer(own, retry_after))
             }
             CallFailure::Transport { detail, retry_after } => {
                 (detail, times::longer(times::transient(attempts), retry_after))
@@ -109,11 +112,11 @@ impl AcmeCore {
     ) -> Vec<Effect> {
         match failure {
             CallFailure::Problem { kind, detail, status, retry_after } => {
-                let refusal = Refusal { kind, detail, status, asked: retry_after };
+                let refusal = Refusal { kind, detail, status, retry_after };
                 self.refused(now, subject, live, refusal)
             }
             CallFailure::Transport { detail, retry_after } => {
-                self.no_answer(now, subject, live, retry_after, &detail)
+                self.retry_later(now, live, retry_after, &detail, times::transient)
             }
             CallFailure::Provider { detail } => {
                 let lane = self.lanes.entry(subject.clone()).or_default();
@@ -138,7 +141,7 @@ impl AcmeCore {
     ) -> Vec<Effect> {
         let Refusal { kind, detail, status, asked } = refusal;
         match kind.as_str() {
-            // With 503 it means that the authority is busy, and the order is still good.
+            // With status 503, `rateLimited` means that the CA is busy; the order stays valid.
             "rateLimited" if status < 500 => self.limited(now, live, detail, asked),
             _ if status == 429 => self.limited(now, live, detail, asked),
             "badNonce" => {
@@ -146,16 +149,16 @@ impl AcmeCore {
                 Vec::new()
             }
             _ if kind == "serverInternal" || status >= 500 => {
-                self.no_answer(now, subject, live, asked, &detail)
+                self.retry_later(now, live, asked, &detail, times::transient)
             }
             "accountDoesNotExist" => self.account_lost(now, live, detail, asked),
-            // Whatever it has against the order, it may like it better without this.
+            // The `replaces` field may be the cause of any rejection, so retry without it.
             _ if live.url.is_none() && live.replaces.is_some() => {
                 let change = AcmeChange::NotReplacing { domain: live.domain.clone() };
                 self.lanes.entry(subject.clone()).or_default().is_unsent = true;
                 vec![self.propose(now, subject.clone(), change)]
             }
-            // What a challenge is refused for: the authority has looked at once.
+            // Validation errors, from a CA that validates synchronously.
             "unauthorized" | "connection" | "dns" | "incorrectResponse" | "tls"
                 if live.url.is_some() =>
             {
@@ -174,26 +177,28 @@ impl AcmeCore {
         }
     }
 
-    /// Nobody answered, or only that something is wrong there.
-    fn no_answer(
+    /// Repeats an order's current step after `delay`, or after `retry_after` if that is longer.
+    pub(super) fn retry_later(
         &mut self,
         now: Now,
-        subject: &Subject,
         live: &AcmeOrder,
         asked: Option<Duration>,
         detail: &str,
+        delay: fn(u32) -> Duration,
     ) -> Vec<Effect> {
         if let Some(asked) = asked.filter(|asked| *asked > times::PATIENCE) {
             return self.pause(now, live, asked, detail);
         }
-        self.rest(now, subject, times::transient);
-        let lane = self.lanes.entry(subject.clone()).or_default();
+        let subject = Subject::Domain(live.domain.clone());
+        self.rest(now, &subject, delay);
+        let lane = self.lanes.entry(subject).or_default();
         lane.rest_until = lane.rest_until.max(asked.map(|asked| now.mono.plus(asked)));
         Vec::new()
     }
 
-    /// The authority wants to hear nothing of an order for so long that the next leader must know.
-    pub(super) fn pause(
+    /// Stores a long `Retry-After` in the state, so that the next leader also honours it. Fails the
+    /// order if the delay exceeds its timeout.
+    fn pause(
         &mut self,
         now: Now,
         live: &AcmeOrder,
@@ -202,7 +207,7 @@ impl AcmeCore {
     ) -> Vec<Effect> {
         let until = times::after(self.wall(now), times::longer(Duration::ZERO, Some(asked)));
         if until >= times::after(live.started_at, ORDER_LIMIT) {
-            let detail = format!("the authority asks to wait until {until}: {detail}");
+            let detail = format!("the CA asks to wait until {until}: {detail}");
             return vec![self.failed(now, live, "timeout", detail, Some(asked))];
         }
         let (domain, order) = (live.domain.clone(), live.url.clone());
@@ -210,6 +215,7 @@ impl AcmeCore {
         vec![self.propose(now, Subject::Domain(live.domain.clone()), change)]
     }
 
+    /// Fails the order and removes the account, so that the next order creates a new one.
     fn account_lost(
         &mut self,
         now: Now,
@@ -227,8 +233,8 @@ impl AcmeCore {
         effects
     }
 
-    /// Ends an order at a rate limit. Its failure holds the name or the registered domain; any
-    /// other limit holds the account.
+    /// Fails an order because of a rate limit. A limit on the name or the registered domain is
+    /// enforced through the stored failure; any other limit puts the whole account on hold.
     fn limited(
         &mut self,
         now: Now,
@@ -247,6 +253,7 @@ impl AcmeCore {
         vec![self.propose(now, account, hold), self.failed(now, live, "rate_limited", detail, wait)]
     }
 
+    /// Proposes to end an order as failed, with the time of the next attempt.
     pub(super) fn failed(
         &mut self,
         now: Now,
@@ -258,7 +265,7 @@ impl AcmeCore {
         let known = self.state.certificates.get(&live.domain);
         let before = known.and_then(|known| known.failure.as_ref());
         let retry_at = match class {
-            // The name is looked at each minute, from now on.
+            // From here on the domain is rechecked every minute.
             "preflight" => next_name_check(self.wall(now), self.wall(now)),
             _ => times::retry_at(self.wall(now), live.attempt, before, asked),
         };
@@ -272,12 +279,12 @@ impl AcmeCore {
         self.propose(now, Subject::Domain(live.domain.clone()), change)
     }
 
-    /// Whether an order may go on as far as its provider of DNS is concerned.
+    /// Returns an error message if the order still needs a DNS provider that is not defined.
     pub(super) fn lacks_provider(&self, live: &AcmeOrder) -> Option<String> {
         let jaco_model::spec::Challenge::Dns(name) = &live.challenge else { return None };
         let is_needed =
             !matches!(live.state, OrderState::Validating | OrderState::Finalizing { .. });
         let is_unknown = is_needed && self.propagation(name).is_none();
-        is_unknown.then(|| format!("no DNS provider is called {name}"))
+        is_unknown.then(|| format!("unknown DNS provider {name}"))
     }
 }

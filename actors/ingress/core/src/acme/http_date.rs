@@ -1,4 +1,4 @@
-//! Times in HTTP headers (RFC 9110 §5.6.7, §10.2.3).
+//! Parses HTTP dates and `Retry-After` (RFC 9110 §5.6.7, §10.2.3).
 
 use jaco_model::WallMs;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// Reads `Sun, 06 Nov 1994 08:49:37 GMT`. The obsolete forms, which nobody sends any more, and
-/// times before 1970 are not understood.
+/// Parses an IMF-fixdate such as `Sun, 06 Nov 1994 08:49:37 GMT`. The obsolete formats and dates
+/// before 1970 are not supported.
 pub fn http_date(text: &str) -> Option<WallMs> {
     let (_, rest) = text.trim().split_once(", ")?;
     let mut words = rest.split(' ');
@@ -24,12 +24,12 @@ pub fn http_date(text: &str) -> Option<WallMs> {
     Some(WallMs((((days * 24 + hour) * 60 + minute) * 60 + second) * 1000))
 }
 
-/// How long `Retry-After` asks to wait: seconds, or until a time, counted from the `Date` of the
-/// same answer, since the two clocks may differ.
+/// Parses `Retry-After` into a delay. An absolute time is measured from the `Date` of the same
+/// response, because the server's clock may differ from ours.
 pub fn retry_after(value: &str, date: Option<&str>) -> Option<Duration> {
     let value = value.trim();
     if !value.is_empty() && value.bytes().all(|digit| digit.is_ascii_digit()) {
-        // More seconds than fit are as good as the most that do.
+        // Saturate on overflow.
         return Some(Duration::from_secs(value.parse().unwrap_or(u64::from(u32::MAX))));
     }
     let (until, now) = (http_date(value)?, http_date(date?)?);

@@ -1,4 +1,4 @@
-//! Everything that can happen to the core of automatic certificates.
+//! Inputs and settings of the ACME core.
 
 use super::effect::{Answer, CallFailure};
 use jaco_kit_core::OpId;
@@ -8,66 +8,61 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Facts and outcomes from outside.
+/// An event or operation result for the ACME core.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The replicated state has moved on.
     StateChanged(Arc<State>),
-    /// The raft term in which this node leads; `None` when it does not.
+    /// The raft term in which this node is the leader; `None` if it is not.
     Leadership(Option<u64>),
-    /// How far the other members are. Replaces what was said before.
+    /// The replication progress of the peers; replaces the previous map.
     Progress(BTreeMap<NodeId, PeerProgress>),
-    /// Outcome of `Effect::Propose`.
+    /// Result of `Effect::Propose`.
     Proposed {
-        /// Which order.
         op: OpId,
-        /// Whether the state took it.
         result: Result<(), Fault>,
     },
-    /// Outcome of `Effect::Ask`.
+    /// Result of `Effect::Call`.
+    //~ CallFinished
     Answered {
-        /// Which order.
         op: OpId,
-        /// What was said.
         result: Result<Answer, CallFailure>,
     },
 }
 
-/// What is known of a member.
+/// The replication progress and liveness of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// The log index it has applied.
+    /// The last log index that the peer has applied.
     pub applied: u64,
-    /// Whether it is taken for alive.
     pub up: bool,
 }
 
-/// What the core is told at its start.
+/// Configuration of the ACME core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// This node.
     pub me: NodeId,
-    /// Whether certificates are ordered at all.
+    /// If false, no certificates are ordered.
     pub enabled: bool,
-    /// Directory of the authority.
+    /// Directory URL of the CA.
     pub directory: String,
-    /// Mail address where a deployment names none; may be empty.
+    /// Email address for deployments that set none; may be empty.
     pub contact: String,
-    /// Order for real at once.
+    /// Order from production without a dry run against staging.
     pub skip_staging: bool,
-    /// New accounts need an external account binding, whose key may be good for only one.
+    /// New accounts need an external account binding, whose key may be valid for only one account.
     pub has_binding: bool,
-    /// Providers of DNS-01 by name, with the longest wait until a record of theirs is seen.
+    /// The propagation timeout of each configured DNS provider, by name.
     pub providers: BTreeMap<String, Duration>,
-    /// Spreads renewals.
+    /// Seed for the jitter of renewal times.
     pub seed: u64,
-    /// Which core of this process it is: answers to an earlier one are none to this.
+    /// Distinguishes restarts of the core in one process, so that stale results are ignored.
     pub epoch: u32,
 }
 
 impl Settings {
-    /// Directory of Let's Encrypt.
+    /// Production directory of Let's Encrypt.
     pub const PRODUCTION: &'static str = "https://acme-v02.api.letsencrypt.org/directory";
-    /// Its directory for rehearsals.
+    /// Staging directory of Let's Encrypt.
     pub const STAGING: &'static str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 }

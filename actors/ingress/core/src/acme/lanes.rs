@@ -1,4 +1,4 @@
-//! What is under way: at most one call or proposal about each subject.
+//! The leader's in-memory state per subject: the one call or proposal in flight, and the back-off.
 
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::AcmeChange;
@@ -9,19 +9,21 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What something is about.
+/// The entity that a call or proposal concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
+    /// An account, by directory URL and contact.
     Account(String, String),
-    /// The clock of an authority, as one of our accounts there meets it.
+    /// The clock check of a CA, by directory URL and contact.
     Clock(String, String),
     Domain(String),
     /// A published record whose order has ended, by domain and token.
     Record(String, String),
+    /// The cleanup of expired ACME entries in the state.
     Sweep,
 }
 
-/// The part of the state that a subject's steps change.
+/// The part of the state that a subject's steps change. A step counts as applied once it differs.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum View {
     Account(Option<Arc<AcmeAccount>>, Option<AccountFailure>),
@@ -57,11 +59,11 @@ impl View {
     }
 }
 
-/// What a subject waits for.
+/// The operation that a subject is waiting for.
 #[derive(Debug, PartialEq)]
 pub(super) enum Waiting {
     Call(OpId),
-    /// Proposed again until the state shows it or refuses it.
+    /// A proposal, which is repeated until it is applied or rejected.
     Step {
         change: Box<AcmeChange>,
         op: Option<OpId>,
@@ -70,24 +72,25 @@ pub(super) enum Waiting {
     },
 }
 
+/// The progress of a subject's current step.
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) waiting: Option<Waiting>,
     pub(super) rest_until: Option<Mono>,
-    /// Requests of this step without an answer.
+    /// Number of retries or polls of this step.
     pub(super) misses: u32,
-    /// Since when the token or record is waited for elsewhere.
+    /// Start of the wait for the token or record to propagate.
     pub(super) gate_since: Option<Mono>,
-    /// The order was begun here, and nothing has been sent for it: the authority has none.
+    /// This leader started the order and has not sent it, so the CA cannot have it yet.
     pub(super) is_unsent: bool,
     /// The record was published by this leader.
     pub(super) is_published: bool,
-    /// All servers have it.
+    /// All authoritative servers have the record.
     pub(super) is_visible: bool,
 }
 
 impl Lane {
-    /// The step that is being written.
+    /// Returns the change that is being proposed.
     pub(super) fn change(&self) -> Option<&AcmeChange> {
         match &self.waiting {
             Some(Waiting::Step { change, .. }) => Some(change),
@@ -95,7 +98,7 @@ impl Lane {
         }
     }
 
-    /// The state shows what was waited for.
+    /// Resets the entry after its step has been applied.
     pub(super) fn settle(&mut self, is_unsent: bool) {
         *self = Lane { is_unsent, ..Lane::default() };
     }

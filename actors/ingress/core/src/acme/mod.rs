@@ -1,7 +1,9 @@
-//! Automatic certificates: what the leader asks of an authority, and when.
+//! Automatic certificates (ACME, RFC 8555): decides which requests the leader sends to a CA.
 //!
-//! Every step is written into the state before the next request is sent. What there is to do
-//! follows from the state alone, so a new leader goes on where the last one stopped.
+//! Every step is written to the replicated state before the next request is sent. The next step
+//! follows from the state alone, so a new leader resumes where the previous one stopped.
+//!
+//! Tested in `tests/acme/`.
 
 mod answer;
 mod begin;

@@ -1,17 +1,19 @@
-//! Names that an order failed for because of where they lead. They are looked at each minute and
-//! at each apply, which costs the authority nothing. Nothing is written while a look finds the same.
+//! Rechecks domains whose order failed because of their DNS records, to retry as soon as they
+//! change. A check runs every minute and after each apply. It uses none of the CA's rate limits,
+//! and nothing is written while its result stays the same.
 //!
-//! | last failure | a look finds | what follows |
+//! | last failure | result of the check | action |
 //! |---|---|---|
-//! | preflight | nothing in the way | an order |
-//! | preflight | another reason | an order: its preflight writes the reason down |
-//! | validation | the name leads here, and did not | an order |
-//! | validation | other addresses than before | an order |
-//! | any | the same, or nobody could say | none before the time that was written down, if any |
+//! | preflight | passes | new order |
+//! | preflight | fails for another reason | new order, whose preflight stores the reason |
+//! | validation | the domain newly points to this cluster | new order |
+//! | validation | the addresses have changed | new order |
+//! | any | unchanged or unknown | wait for the stored retry time, if any |
 //!
-//! Addresses count because the leader may not reach its own public one.
-//! Names that change back and forth would use up the limits of the authority, so that the first
-//! orders follow at once and later ones after a while.
+//! Addresses are compared because the leader may be unable to reach its own public address. A
+//! flapping domain would exhaust the CA's rate limits, so only the first retries are immediate.
+//!
+//! Tested in `tests/acme/name_checks.rs`.
 
 use super::core::AcmeCore;
 use super::effect::{Call, Effect};
@@ -27,29 +29,29 @@ use jaco_state::{AcmeWish, last_apply_at, next_name_check};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// Most looks at a time.
+/// Maximum number of concurrent checks.
 const CHECKS_MAX: usize = 20;
 
-/// The looks at a name since the last order for it failed.
+/// The results of checking one domain since its last order failed.
 #[derive(Debug)]
 pub(super) struct NameWatch {
     failure: CertificateFailure,
-    /// Since when this leader looks.
+    /// The time at which this leader started checking.
     since: WallMs,
     asked: Option<OpId>,
     checked_at: Option<WallMs>,
-    /// Addresses of the last look.
+    /// The addresses from the last check.
     last: BTreeSet<IpAddr>,
-    /// Addresses that two looks on end found. Names whose addresses change all the time have none.
+    /// The first addresses that two consecutive checks returned; `None` if they always change.
     settled: Option<BTreeSet<IpAddr>>,
-    /// A look found that the name does not lead here.
+    /// A check found that the domain does not point to this cluster.
     led_elsewhere: bool,
-    /// An order may succeed now.
+    /// Something has changed, so a new order may succeed.
     has_changed: bool,
 }
 
 impl NameWatch {
-    /// A failure under an earlier leader may be over since then: `is_inherited`.
+    /// `is_inherited` marks a failure under an earlier leader, whose cause may already be fixed.
     fn new(failure: &CertificateFailure, since: WallMs, is_inherited: bool) -> NameWatch {
         NameWatch {
             failure: failure.clone(),
@@ -95,7 +97,7 @@ impl NameWatch {
 }
 
 impl AcmeCore {
-    /// Looks at the names that are due for it.
+    /// Starts the checks that are due.
     pub(super) fn check_names(&mut self, now: Now, wanted: &[(String, AcmeWish)]) -> Vec<Effect> {
         let wall = self.wall(now);
         let is_inherited = self.names.is_none();
@@ -126,14 +128,14 @@ impl AcmeCore {
             }
         }
         self.names = Some(names);
-        // Answers make room for the others.
+        // The remaining checks start as results arrive.
         due.truncate(CHECKS_MAX.saturating_sub(n_asked));
         due.into_iter().map(|(domain, wish)| self.check_name(now, domain, wish)).collect()
     }
 
     fn check_name(&mut self, now: Now, domain: &str, wish: &AcmeWish) -> Effect {
         let (op, at) = (self.next_op(), self.wall(now));
-        let (directory, _) = self.authority(domain);
+        let (directory, _) = self.select_ca(domain);
         let account = (directory.clone(), self.contact(wish));
         let account = self.state.acme_accounts.get(&account).map(|account| account.url.clone());
         let mut probe = None;
@@ -142,10 +144,10 @@ impl AcmeCore {
             if !watch.is_preflight() {
                 let secret = ticket_secret(&self.state);
                 let once = format!("{domain} {} {}", at.0, op.0);
-                // Without a secret no node could answer, and the addresses say enough.
+                // Without a secret no node can produce the proof; the addresses must suffice.
                 let unanswered = || ReachProbe { path: "/".to_owned(), proof: String::new() };
-                let asked = secret.map(|secret| ReachProbe::new(&secret, &once));
-                probe = Some(asked.unwrap_or_else(unanswered));
+                let keyed = secret.map(|secret| ReachProbe::new(&secret, &once));
+                probe = Some(keyed.unwrap_or_else(unanswered));
             }
         }
         let (domain, challenge) = (domain.to_owned(), wish.challenge.clone());
@@ -153,7 +155,7 @@ impl AcmeCore {
         Effect::Ask { op, at, call }
     }
 
-    /// Takes what a look found; `false` when the answer is to something else.
+    /// Records the result of a check. Returns false if `op` is not a pending check.
     pub(super) fn name_checked(&mut self, op: OpId, found: Option<NameCheck>) -> bool {
         let mut all = self.names.iter_mut().flat_map(BTreeMap::values_mut);
         let Some(watch) = all.find(|watch| watch.asked == Some(op)) else { return false };
@@ -162,7 +164,7 @@ impl AcmeCore {
         true
     }
 
-    /// When a domain is tried again whose last order failed; `None` while its name is waited for.
+    /// Returns the retry time after a failed order, or `None` while waiting for a DNS change.
     pub(super) fn retry_at(&self, domain: &str, failure: &CertificateFailure) -> Option<WallMs> {
         let watch = self.names.as_ref().and_then(|names| names.get(domain));
         let Some(watch) = watch else { return Some(failure.retry_at) };
@@ -175,7 +177,7 @@ impl AcmeCore {
     }
 }
 
-/// Whether an order failed for what DNS says of the name, or for where that leads.
+/// Returns true if a change of the domain's DNS records could fix the failure.
 fn is_about_name(failure: &CertificateFailure, wish: &AcmeWish) -> bool {
     match failure.class.as_str() {
         "preflight" => true,

@@ -1,4 +1,4 @@
-//! What is to be done next, from the state and what is under way.
+//! The reconciliation pass: advances each order by one step and starts all other work that is due.
 
 use super::core::AcmeCore;
 use super::effect::{AccountRef, Call, Effect};
@@ -14,11 +14,11 @@ use jaco_state::{AcmeWish, Wildcards, acme_domains, is_acme_due, token_over_at};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node that is not alive is waited for.
+/// Maximum wait for a node that is down to apply an HTTP-01 token.
 const GATE_LIMIT: Duration = Duration::from_secs(10);
 
 impl AcmeCore {
-    /// Everything that can be done now; sets the time of the next look.
+    /// Returns all effects that are due and sets the next wake-up.
     pub(super) fn drive(&mut self, now: Now) -> Vec<Effect> {
         self.wake_at = None;
         if self.term.is_none() || !self.settings.enabled {
@@ -34,6 +34,7 @@ impl AcmeCore {
         effects.extend(self.remove_records(now));
         let seed = self.settings.seed;
         let mut wanted = self.wanted(now);
+        // Hash order keeps the limit on concurrent orders from favouring the start of the alphabet.
         wanted.sort_by_key(|(domain, _)| times::hash(domain, seed));
         let domains: Vec<String> = wanted.iter().map(|(domain, _)| domain.clone()).collect();
         effects.extend(self.poll_advice(now, &domains));
@@ -50,7 +51,7 @@ impl AcmeCore {
         effects
     }
 
-    /// Domains that need a certificate of their own.
+    /// Returns the domains that need a certificate and are not covered by a wildcard.
     fn wanted(&self, now: Now) -> Vec<(String, AcmeWish)> {
         let (wildcards, wall) = (Wildcards::of(&self.state), self.wall(now));
         let mut wanted = acme_domains(&self.state);
@@ -61,7 +62,7 @@ impl AcmeCore {
         wanted.into_iter().collect()
     }
 
-    /// Steps whose proposal had no outcome.
+    /// Repeats the proposals whose result is unknown.
     fn propose_again(&mut self, now: Now) -> Vec<Effect> {
         let mut again = Vec::new();
         let mut later = Vec::new();
@@ -79,7 +80,8 @@ impl AcmeCore {
         again.into_iter().map(|(subject, change)| self.propose(now, subject, change)).collect()
     }
 
-    /// An account; asks for one when there is none.
+    /// Returns the account. If there is none, the error holds the call that creates it, unless that
+    /// call is in flight or backing off.
     pub(super) fn account(
         &mut self,
         now: Now,
@@ -112,7 +114,7 @@ impl AcmeCore {
         }
         let limit = times::after(live.started_at, ORDER_LIMIT);
         if self.wall(now) >= limit {
-            let detail = "the order was not done within an hour".to_owned();
+            let detail = "the order did not complete within an hour".to_owned();
             return Some(self.failed(now, live, "timeout", detail, None));
         }
         self.look_at_wall(now, limit);
@@ -126,6 +128,7 @@ impl AcmeCore {
             Ok(account) => account,
             Err(effect) => return effect.map(|effect| *effect),
         };
+        // A hold only blocks new orders; those that the CA has accepted continue.
         let is_held = live.url.is_none()
             && (self.is_being_held(&live.directory, &live.contact)
                 || !self.is_time(now, account.held_until));
@@ -136,20 +139,22 @@ impl AcmeCore {
         Some(self.ask(now, subject, call))
     }
 
-    /// Whether a hold of an account is being written.
+    /// Returns true if a hold on the account is proposed but not yet applied.
     pub(super) fn is_being_held(&self, directory: &str, contact: &str) -> bool {
         let subject = Subject::Account(directory.to_owned(), contact.to_owned());
         let change = self.lanes.get(&subject).and_then(|lane| lane.change());
         matches!(change, Some(AcmeChange::Hold { .. }))
     }
 
+    /// Returns true if `at` is unset or has passed; otherwise sets a timer for it.
     fn is_time(&mut self, now: Now, at: Option<WallMs>) -> bool {
         let Some(at) = at.filter(|at| *at > self.wall(now)) else { return true };
         self.look_at_wall(now, at);
         false
     }
 
-    /// The next request about an order; `None` while others must do something first.
+    /// Returns the next call for an order, or `None` if the order must wait.
+    //~ next_call
     fn call(
         &mut self,
         now: Now,
@@ -166,6 +171,7 @@ impl AcmeCore {
         let account = AccountRef { directory, credentials: known.credentials.clone() };
         let Some(order) = live.url.clone() else {
             let lane = self.lanes.entry(subject.clone()).or_default();
+            // After an earlier attempt or a leader change, the CA may already have the order.
             let look = !std::mem::take(&mut lane.is_unsent);
             let (account_url, replaces) = (known.url.clone(), live.replaces.clone());
             return Some(Call::NewOrder { account, account_url, domain, replaces, look });
@@ -195,7 +201,8 @@ impl AcmeCore {
         })
     }
 
-    /// Whether every node that may be asked can answer the order's challenge.
+    /// Returns true once every live node has applied the HTTP-01 token. The CA's validation request
+    /// may reach any of them.
     fn is_everywhere(&mut self, now: Now, subject: &Subject, live: &AcmeOrder) -> bool {
         let key = (live.domain.clone(), live.token.clone().unwrap_or_default());
         let index = self.state.challenge_tokens.get(&key).map_or(u64::MAX, |token| token.index);

@@ -1,33 +1,32 @@
-//! Findings of a look at a name, before an order and after one that failed for the name.
+//! Results of the DNS checks that run before an order (preflight) and after a failed order.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-/// Why an order would fail at the authority, seen before it is asked.
+/// A problem that would make an order fail, found before the order is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreflightFailure {
-    /// What kind of thing it is.
     pub cause: PreflightCause,
-    /// For people.
+    /// A human-readable message.
     pub detail: String,
 }
 
-/// What stands in the way.
+/// The kind of a preflight failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PreflightCause {
-    /// The domain leads nowhere.
+    /// The domain has no A or AAAA record.
     NoAddress,
-    /// Its addresses cannot be looked up.
+    /// The address lookup failed.
     AddressUnknown,
-    /// CAA records do not let the authority issue.
+    /// CAA records forbid this CA to issue.
     CaaForbids,
-    /// CAA records cannot be looked up, which authorities take for a no.
+    /// The CAA lookup failed, in which case CAs do not issue.
     CaaUnknown,
 }
 
 impl PreflightCause {
-    /// The `reason` of `preflight_failed` in views (errors-and-states.md).
+    /// Returns the `reason` that the API shows for `preflight_failed`.
     pub fn reason(self) -> &'static str {
         match self {
             PreflightCause::NoAddress | PreflightCause::AddressUnknown => "dns",
@@ -35,7 +34,7 @@ impl PreflightCause {
         }
     }
 
-    /// Whether it may pass without anybody changing a record.
+    /// Returns true if the failure may clear without a change of DNS records.
     pub fn is_transient(self) -> bool {
         matches!(self, PreflightCause::AddressUnknown | PreflightCause::CaaUnknown)
     }
@@ -47,22 +46,23 @@ impl fmt::Display for PreflightFailure {
     }
 }
 
-/// Where a name leads, seen without the authority.
+/// The result of rechecking a domain after a failed order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NameCheck {
     /// An order would fail.
     Blocked {
-        /// For people, as in [`PreflightFailure`].
+        /// The same message as in [`PreflightFailure`].
         detail: String,
     },
-    /// Nothing stands in the way that can be seen from here.
+    /// This node found no problem.
     Clear {
-        /// Its addresses; empty when nobody asked.
+        /// Empty if the check was only a preflight.
         addresses: BTreeSet<IpAddr>,
-        /// Whether each address is known to lead to this cluster. That none does may mean nothing:
-        /// a node need not reach its own public address.
+        /// Every address is confirmed to reach this cluster. False is inconclusive, because a node
+        /// may be unable to reach its own public address.
+        //~ points_here
         leads_here: bool,
     },
-    /// Nobody could say.
+    /// The check failed or timed out.
     Unknown,
 }

@@ -1,25 +1,25 @@
-//! A proof that requests for a name reach this cluster: any node answers a question that only
-//! members can answer. Another server, also another cluster's, cannot.
+//! Challenge and response to prove that a domain points to this cluster. Any node responds to a
+//! nonce with a hash keyed by a cluster secret, which no other server or cluster can compute.
 
 use crate::table::TicketSecret;
 
-/// Requests for this path, with a nonce behind it, are answered with the proof.
+/// Requests for this prefix followed by a nonce get the proof as their response.
 const PATH: &str = "/.well-known/jaco/";
-/// Digits of a nonce; other paths are the services' own.
+/// Number of hex digits in a nonce. All other paths go to the services.
 const NONCE_LENGTH: usize = 32;
+/// BLAKE3 key derivation context; must be the same on all nodes.
 const PROOFS: &str = "jaco 2026 proof that a name leads to this cluster";
 
-/// A question, and the only right answer.
+/// A reachability request and its expected response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReachProbe {
-    /// Path to ask for.
     pub path: String,
-    /// Body of the answer.
+    /// The expected response body.
     pub proof: String,
 }
 
 impl ReachProbe {
-    /// A question that was not asked before: `once` is a different text each time.
+    /// Creates a probe with a fresh nonce. `unique` must differ on each call.
     pub(super) fn new(secret: &TicketSecret, once: &str) -> ReachProbe {
         let nonce = keyed(secret, once);
         let path = format!("{PATH}{nonce}");
@@ -27,7 +27,7 @@ impl ReachProbe {
     }
 }
 
-/// The answer to a request; `None` for all that do not ask for a proof.
+/// Returns the proof for a request path, or `None` if it is not a probe or there is no secret.
 pub fn reach_proof(secret: Option<&TicketSecret>, path: &str) -> Option<String> {
     let nonce = path.strip_prefix(PATH)?;
     let is_nonce = nonce.len() == NONCE_LENGTH && nonce.bytes().all(|b| b.is_ascii_hexdigit());

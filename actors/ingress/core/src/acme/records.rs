@@ -1,4 +1,6 @@
-//! Records of DNS-01: published and seen everywhere before the authority looks, removed after.
+//! Life cycle of DNS-01 TXT records: publish, wait for propagation, and remove after the order.
+//!
+//! Tested in `tests/acme/dns01.rs`.
 
 use super::core::AcmeCore;
 use super::effect::{Call, Effect, Record};
@@ -10,7 +12,7 @@ use jaco_state::own_provider;
 use std::time::Duration;
 
 impl AcmeCore {
-    /// The next call about the record of a challenge; `None` when the authority may look.
+    /// Returns the next call for the order's record, or `None` once validation can start.
     pub(super) fn record_call(&self, subject: &Subject, live: &AcmeOrder) -> Option<Call> {
         let key = (live.domain.clone(), live.token.clone().unwrap_or_default());
         let record = self.record(self.state.challenge_tokens.get(&key)?)?;
@@ -22,7 +24,7 @@ impl AcmeCore {
         }
     }
 
-    /// Whether the record is being removed for an order before: a token may come back.
+    /// Returns true if the same record is being removed for an earlier order. CAs may reuse tokens.
     pub(super) fn is_being_removed(&self, live: &AcmeOrder) -> bool {
         let token = live.token.clone().unwrap_or_default();
         let lane = self.lanes.get(&Subject::Record(live.domain.clone(), token));
@@ -36,7 +38,7 @@ impl AcmeCore {
         let mut effects = Vec::new();
         for token in ended {
             let Some(record) = self.record(&token) else { continue };
-            // What is not known now may be known to the next configuration.
+            // Keep the token: a later configuration may define the provider again.
             if self.propagation(&record.provider).is_none() {
                 continue;
             }
@@ -48,7 +50,8 @@ impl AcmeCore {
         effects
     }
 
-    /// How long a record of a provider is waited for; `None` when nobody knows the provider.
+    /// Returns the propagation timeout of a DNS provider, or `None` if it is not defined.
+    //~ propagation_timeout
     pub(super) fn propagation(&self, provider: &str) -> Option<Duration> {
         let own = own_provider(&self.state, provider).map(|(own, _)| own.propagation.std());
         own.or_else(|| self.settings.providers.get(provider).copied())

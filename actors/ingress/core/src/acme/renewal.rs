@@ -1,4 +1,6 @@
-//! Advice about renewals (RFC 9773): when it is asked for, and what is made of it.
+//! ACME Renewal Information (ARI, RFC 9773): polls the CA and picks a time in its window.
+//!
+//! Tested in `tests/acme/renewal.rs`.
 
 use super::core::AcmeCore;
 use super::effect::{Call, CallFailure, Effect};
@@ -10,27 +12,25 @@ use jaco_model::command::AcmeChange;
 use jaco_model::entity::{Certificate, IssuedCertificate, RenewalAdvice, RenewalWindow};
 use std::time::Duration;
 
-/// Most questions at a time.
+/// Maximum number of concurrent polls.
 const POLLS_MAX: usize = 4;
-/// Between two questions where the authority does not say (RFC 9773 §4.3.2).
+/// Poll interval if the CA sends no `Retry-After` (RFC 9773 §4.3.2).
 const POLL: Duration = Duration::from_secs(6 * 3600);
-/// Never asked more often.
 const POLL_LEAST: Duration = Duration::from_secs(60);
-/// After a question that brought nothing.
+/// Delay after a failed poll.
 const POLL_FAILED: Duration = Duration::from_secs(3600);
-/// Where the authority gives no advice at all.
+/// Poll interval if the CA does not support ARI.
 const POLL_NONE: Duration = Duration::from_secs(86_400);
-/// Over how long renewals are spread whose window is over.
+/// Milliseconds over which renewals are spread if their window is in the past.
 const SPREAD: u64 = 600_000;
 
-/// What is known about the renewal of the certificate that is served.
+/// Returns the stored ARI result if it belongs to the current certificate.
 pub(super) fn advice_of(known: &Certificate) -> Option<&RenewalAdvice> {
     let issued = known.issued.as_ref()?;
     known.ari.as_ref().filter(|advice| advice.of == issued.issued_at)
 }
 
-/// The instant at which a certificate is renewed whose authority suggests a window; `None` when the
-/// window makes no sense.
+/// Picks a random renewal time for a suggested window; `None` if the window is empty or reversed.
 fn choose(
     issued: &IssuedCertificate,
     (start, end): (WallMs, WallMs),
@@ -41,13 +41,13 @@ fn choose(
     if end > now {
         return Some(WallMs(start.0 + draw % length));
     }
-    // At once, but not all of them: a window in the past often is one of many.
+    // Renew soon, but with jitter: a window in the past often affects many certificates.
     let left = issued.not_after.0.saturating_sub(now.0) / 20;
     Some(WallMs(now.0.saturating_add(draw % SPREAD.min(left).max(1))))
 }
 
 impl AcmeCore {
-    /// Asks for advice about the certificates that are due for it.
+    /// Starts the ARI polls that are due.
     pub(super) fn poll_advice(&mut self, now: Now, wanted: &[String]) -> Vec<Effect> {
         let mut effects = Vec::new();
         let mut n_polls = self.n_polls();
@@ -86,7 +86,8 @@ impl AcmeCore {
         polls.count()
     }
 
-    /// The step that keeps what the authority said.
+    /// Proposes to store the result of a poll.
+    //~ on_renewal_info
     pub(super) fn advice(
         &mut self,
         now: Now,
@@ -100,7 +101,7 @@ impl AcmeCore {
         let issued = known.issued.as_ref()?;
         let before = advice_of(&known).and_then(|advice| advice.window.as_ref());
         let wall = self.wall(now);
-        // The instant is drawn once: drawn anew at each question it would come too early.
+        // Keep the time while the window is unchanged. Redrawing at each poll would bias it early.
         let kept = before.filter(|old| Some((old.start, old.end)) == window).cloned();
         let seed = mix::fnv(domain.bytes(), self.settings.seed);
         let made = || {
@@ -122,7 +123,7 @@ impl AcmeCore {
         Some(self.advise(now, domain, advice))
     }
 
-    /// The question brought nothing: what was known before stays.
+    /// Handles a failed poll: keeps the previous result and schedules the next poll.
     pub(super) fn no_advice(
         &mut self,
         now: Now,

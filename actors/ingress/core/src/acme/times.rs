@@ -1,4 +1,4 @@
-//! Waits: between tries, before renewals.
+//! Renewal times and retry back-off.
 
 use jaco_model::WallMs;
 use jaco_model::entity::{CertificateFailure, IssuedCertificate};
@@ -7,46 +7,45 @@ use std::time::Duration;
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
-/// Lifetime up to which a certificate is renewed at its half.
+/// Certificates up to this lifetime are renewed halfway through it.
 const SHORT_LIFE: u64 = 10 * DAY;
-/// Longest wait that an authority is believed.
+/// Upper bound on a CA's `Retry-After`.
 const WAIT_MAX: Duration = Duration::from_secs(7 * 86_400);
 
-/// The longest sleep: clocks may be set.
+/// Maximum sleep between passes, because the wall clock may jump.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(600);
-/// A wait that the authority asks for is written down when it is longer.
+/// A `Retry-After` above this is stored in the replicated state.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-/// Tries of a provider of DNS, in one order.
+/// Retries of a DNS provider call before the order fails.
 pub(super) const PROVIDER_TRIES: u32 = 5;
 
-/// Wait before request number `misses` + 1 of the same step.
+/// Returns the exponential back-off after a transient error: 5 s to 5 min.
 pub(super) fn transient(misses: u32) -> Duration {
     let own = Duration::from_secs(5).saturating_mul(2_u32.saturating_pow(misses.min(16)));
     own.min(Duration::from_secs(300))
 }
 
-/// Wait after nonces were refused several times on end: not a failure, only unlucky.
+/// Returns the short back-off after repeated `badNonce` errors, which do not count as failures.
 pub(super) fn nonce(misses: u32) -> Duration {
     Duration::from_secs(1 << misses.min(4))
 }
 
-/// Wait before it is asked again how far something is. Authorities need a second or a few; then it
-/// is not worth asking often.
+/// Returns the delay before the next poll. It starts short, as CAs usually take only seconds.
 pub(super) fn poll(misses: u32) -> Duration {
     Duration::from_millis(500 << misses.min(6))
 }
 
-/// Wait after failure number `attempt` of something that was refused.
+/// Returns the back-off after rejection number `attempt`: 15, 30, then 60 minutes.
 pub(super) fn ladder(attempt: u32) -> Duration {
     Duration::from_millis(((15 * MINUTE) << attempt.saturating_sub(1).min(2)).min(HOUR))
 }
 
-/// The authority's wish when it is longer than ours.
+/// Returns the longer of our own delay and the CA's capped `Retry-After`.
 pub(super) fn longer(own: Duration, asked: Option<Duration>) -> Duration {
     own.max(asked.unwrap_or_default().min(WAIT_MAX))
 }
 
-/// When a domain is tried again whose order has just failed.
+/// Returns the time of the next attempt for a domain whose order has just failed.
 pub(super) fn retry_at(
     now: WallMs,
     attempt: u32,
@@ -62,27 +61,28 @@ pub(super) fn retry_at(
     after(now, longer(own, asked))
 }
 
-/// Wait before a domain is tried again ahead of its time because its name leads elsewhere now.
-/// Authorities take about four failed validations of a name in an hour.
+/// Returns the delay of an early retry after a domain's DNS records have changed. CAs allow about
+/// four failed validations per name and hour.
 pub(super) fn early_retry(failure: &CertificateFailure) -> Duration {
     let free = if failure.class == "preflight" { 5 } else { 1 };
     Duration::from_millis(if failure.attempts <= free { 0 } else { 20 * MINUTE })
 }
 
-/// When a certificate is renewed whatever the authority advises: a twentieth of its life is left.
+/// Returns the latest renewal time regardless of ARI: when 5 % of the lifetime is left.
 pub(super) fn last_renewal(issued: &IssuedCertificate) -> WallMs {
     let life = issued.not_after.0.saturating_sub(issued.not_before.0);
     WallMs(issued.not_after.0.saturating_sub(life / 20))
 }
 
-/// Before that no advice is followed: an authority whose windows are always over would be asked for
-/// one certificate after the other.
+/// Returns the earliest renewal time that ARI may set. It prevents a renewal loop with a CA whose
+/// windows are always in the past.
 pub(super) fn first_renewal(issued: &IssuedCertificate) -> WallMs {
     let life = issued.not_after.0.saturating_sub(issued.not_before.0);
     WallMs(issued.issued_at.0.saturating_add((life / 3).min(6 * HOUR)))
 }
 
-/// When a certificate is renewed without the authority's advice.
+/// Returns the renewal time without ARI: when a third of the lifetime is left (half for short-lived
+/// certificates), with 5 % jitter.
 pub(super) fn renew_at(issued: &IssuedCertificate, draw: u64) -> WallMs {
     let life = issued.not_after.0.saturating_sub(issued.not_before.0);
     let left = if life <= SHORT_LIFE { life / 2 } else { life / 3 };
@@ -90,12 +90,12 @@ pub(super) fn renew_at(issued: &IssuedCertificate, draw: u64) -> WallMs {
     WallMs(issued.not_after.0.saturating_sub(jittered))
 }
 
-/// A later time.
+/// Returns `now + wait`, saturating.
 pub(super) fn after(now: WallMs, wait: Duration) -> WallMs {
     WallMs(now.0.saturating_add(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)))
 }
 
-/// A number that depends on nothing but a name and a seed.
+/// Returns a stable, seeded hash of a name (FNV).
 pub(super) fn hash(name: &str, seed: u64) -> u64 {
     jaco_kit_core::mix::fnv(name.bytes(), seed)
 }

@@ -1,4 +1,4 @@
-//! Wildcards: proven by records, which are seen everywhere before and gone after.
+//! Tests of DNS-01: records propagate before validation and are removed afterwards.
 
 use crate::moments;
 use crate::world::{HOUR, World, deployment};
@@ -30,7 +30,7 @@ proptest! {
         let mut calls = world.calls.iter().map(|(_, call)| call);
         let told = calls.position(|call| matches!(call, Call::Tell { .. }));
         let seen = world.calls.iter().position(|(_, call)| matches!(call, Call::Propagated(_)));
-        prop_assert!(seen < told, "told before the record was seen");
+        prop_assert!(seen < told, "validation started before the record had propagated");
     }
 }
 
@@ -46,7 +46,7 @@ fn a_record_that_nobody_sees_ends_the_order() {
     };
     world.run_for(HOUR);
     let n_told = count(&world, |call| matches!(call, Call::Tell { .. }));
-    assert_eq!((world.orders.len(), n_told), (2, 1), "only the second order was told");
+    assert_eq!((world.orders.len(), n_told), (2, 1), "only the second order was validated");
     assert_eq!(world.audited("certificate_failed"), 1);
     assert!(world.records.is_empty() && world.issued().is_some());
     let failed = world.state.audit().find(|event| event.kind == "certificate_failed").unwrap();
@@ -79,8 +79,8 @@ fn a_provider_that_nobody_knows_is_told_of_and_nothing_is_ordered() {
     assert!(failure.detail.contains("zone"), "{}", failure.detail);
 }
 
-/// A deployment's own provider goes before that of the configuration with the same name, and its
-/// secret goes with every call.
+/// A deployment's provider overrides a configured one of the same name, and every call carries its
+/// secret.
 #[test]
 fn a_provider_of_the_deployment_is_handed_on_with_its_secret() {
     let mut world = World::by_own_provider();
@@ -115,7 +115,7 @@ fn a_provider_of_another_deployment_is_nobody() {
     assert!(jaco_state::own_provider(&world.state, "shop/zone").is_none());
 }
 
-/// An authority gives the token of an order that failed out again: its record stays.
+/// If the CA reuses the token of a failed order, the record must stay.
 #[test]
 fn a_record_is_not_removed_under_an_order_that_needs_it() {
     let mut world = World::by_dns();

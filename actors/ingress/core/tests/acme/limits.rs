@@ -1,4 +1,4 @@
-//! What keeps the authority from being asked in vain, or too often.
+//! Tests of preflight, clock skew, back-off and rate limits, which avoid needless CA requests.
 
 use crate::world::{DAY, HOUR, Outcome, START, World, deployment};
 use jaco_ingress_core::acme::{
@@ -117,7 +117,7 @@ fn an_account_that_is_refused_is_in_the_state() {
     assert_eq!((row.state, row.last_error), ("issued", None));
 }
 
-/// Leaders come and go; the wish of the authority does not.
+/// Each `run_for` starts a new leader.
 #[test]
 fn a_wish_to_wait_outlives_leaders() {
     let mut world = World::new(DIRECTORY, &["n1"]);
@@ -164,7 +164,7 @@ fn fifty_domains_stay_inside_the_budget() {
     assert_eq!((world.orders.len(), n_issued(&world)), (50, 50));
 }
 
-/// An answer to a core that is no more is not taken for one to its successor.
+/// A restarted core ignores the results of its predecessor's calls.
 #[test]
 fn cores_do_not_share_the_names_of_their_calls() {
     let mut world = World::new(DIRECTORY, &["n1"]);
@@ -196,7 +196,7 @@ fn cores_do_not_share_the_names_of_their_calls() {
     }
 }
 
-/// The names that get a certificate while `a.example.com` waits after a refusal.
+/// Returns the domains that get a certificate while `a.example.com` backs off after a rejection.
 fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
     let routes =
         ["a.example.com", "b.example.com", "myexample.com"].map(|it| (it, Challenge::Http));

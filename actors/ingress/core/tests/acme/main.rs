@@ -1,4 +1,4 @@
-//! Orders of certificates with an authority that is a function, in time that is a number.
+//! Tests of the ACME core against a mock CA, in virtual time.
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
@@ -23,13 +23,13 @@ fn n_orders(world: &World) -> usize {
     world.orders.len()
 }
 
-/// Numbers of steps or calls at which something happens.
+/// Generates the indexes of steps or calls at which a fault is injected.
 fn moments() -> impl Strategy<Value = BTreeSet<usize>> {
     prop::collection::btree_set(0_usize..16, 0..12)
 }
 
 proptest! {
-    /// Leaders end after any steps and while any call is under way, outcomes of proposals are lost.
+    /// Leaders crash after any step or during any call, and proposal results get lost.
     #[test]
     fn any_leaders_make_one_order_and_one_certificate(
         deaths in moments(),
@@ -79,7 +79,7 @@ fn the_authority_is_told_when_every_living_node_can_answer() {
     world.progress(progress(0, false));
     world.run_for(9_000);
     assert_eq!(told(&world), None, "a dead node has ten seconds");
-    // Another leader begins to count anew.
+    // A new leader restarts the timeout.
     world.run_for(12_000);
     assert!(told(&world).is_some());
 }

@@ -1,4 +1,4 @@
-//! Names whose DNS record comes later than their route.
+//! Tests of domains whose DNS record is created after their route.
 
 use crate::world::{DAY, HOUR, START, World};
 use jaco_ingress_core::acme::{Answer, Call, NameCheck};
@@ -55,7 +55,7 @@ fn a_record_that_comes_after_days_is_found_within_a_minute() {
     assert!(world.issued().is_some());
 }
 
-/// The authority refuses while the name leads to the old server.
+/// Validation fails while the domain still points to the old server.
 #[test]
 fn a_name_that_is_moved_here_gets_its_certificate_within_two_minutes() {
     for is_reached in [true, false] {
@@ -65,12 +65,12 @@ fn a_name_that_is_moved_here_gets_its_certificate_within_two_minutes() {
         let issued = world.issued().expect("a certificate");
         let late = issued.issued_at.0 - START - world.moved_at;
         assert!(late <= MINUTE + 5_000, "{late} ms after the move");
-        // 27 in the first day, then every six hours, as without looks.
+        // 27 on the first day, then one every six hours, the same as without name checks.
         assert!(world.orders.len() <= 110, "{} orders", world.orders.len());
     }
 }
 
-/// A resolver of the house that knows names before the world does, or a firewall.
+/// This happens with split-horizon DNS or a firewall.
 #[test]
 fn a_name_that_leads_here_only_for_the_leader_is_not_ordered_more_often() {
     let mut world = World::new(DIRECTORY, &["n1"]);
@@ -86,7 +86,7 @@ fn a_name_that_leads_here_only_for_the_leader_is_not_ordered_more_often() {
     assert!(n_looks(&world) > 170);
 }
 
-/// A CDN gives other addresses each time; a second record leads to the old server.
+/// This happens with a CDN that rotates addresses, or a second record for the old server.
 #[test]
 fn names_that_change_all_the_time_do_not_use_up_the_limits() {
     let mut world = World::new(DIRECTORY, &["n1"]);
@@ -117,5 +117,5 @@ fn an_apply_that_changes_nothing_has_names_looked_at_at_once() {
     let looks = world.calls.iter().filter(|(_, call)| matches!(call, Call::CheckName { .. }));
     let (times, calls): (Vec<u64>, Vec<_>) = looks.cloned().unzip();
     assert!(times.contains(&at), "{times:?}");
-    assert_eq!(calls.len(), 21, "one at the begin, one each minute, and this one");
+    assert_eq!(calls.len(), 21, "one at the start, one each minute, and this one");
 }

@@ -1,4 +1,4 @@
-//! Renewals by the authority's advice.
+//! Tests of renewals that follow ARI (RFC 9773).
 
 use crate::world::{DAY, HOUR, START, World};
 use jaco_ingress_core::acme::{Call, CallFailure};
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 const DIRECTORY: &str = "https://ca.example/dir";
 
-/// When the second order was asked for, and what it replaced.
+/// Returns the time of the second order and the id of the certificate that it replaced.
 fn renewal(world: &World) -> Option<(u64, Option<String>)> {
     let orders = world.calls.iter().filter_map(|(at, call)| match call {
         Call::NewOrder { replaces, .. } => Some((*at, replaces.clone())),
@@ -23,7 +23,7 @@ fn issued_at(world: &World) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever the window, the seed and the leaders: the instant is in the window, and stays.
+    /// For any window, seed and number of leaders, the chosen time is stable and in the window.
     #[test]
     fn a_renewal_is_in_its_window(
         start in 7_u64..60 * 24,
@@ -54,13 +54,13 @@ proptest! {
 fn windows_that_make_no_sense_are_not_followed() {
     let day = i64::try_from(DAY).unwrap();
     for (window, low, high) in [
-        // In the past: soon, but not over and over.
+        // In the past: renew soon, but not in a loop.
         ((-9 * day, -8 * day), 6 * HOUR, 6 * HOUR + HOUR / 6),
         ((0, 1), 6 * HOUR, 6 * HOUR + HOUR / 6),
-        // The wrong way round, or empty: the rule without advice.
+        // Reversed or empty: use the default renewal time.
         ((20 * day, 10 * day), 58 * DAY, 62 * DAY),
         ((20 * day, 20 * day), 58 * DAY, 62 * DAY),
-        // After the end, or a long time later: a twentieth before the end.
+        // After expiry: renew when 5 % of the lifetime is left.
         ((100 * day, 110 * day), 85 * DAY, 86 * DAY),
         ((100_000 * day, i64::MAX), 85 * DAY, 86 * DAY),
     ] {
@@ -97,7 +97,7 @@ fn the_authority_is_asked_as_often_as_it_says() {
     world.run_for(20 * HOUR + HOUR / 2);
     assert_eq!(polls(&world), 11);
     world.run_for(62 * DAY);
-    assert_eq!(world.audited("certificate_renewed"), 1, "the rule without advice stays");
+    assert_eq!(world.audited("certificate_renewed"), 1, "the default renewal time applies");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_window_that_moves_is_followed() {
     assert_eq!(world.orders.len(), 1);
     world.window = Some((5 * day, 6 * day));
     world.run_for(7 * HOUR);
-    assert_eq!(world.orders.len(), 2, "revoked, as it were");
+    assert_eq!(world.orders.len(), 2, "renewed early, as after a revocation");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Names under a wildcard: its certificate serves them, and they get none of their own in vain.
+//! Tests of domains covered by a wildcard certificate, which get their own only when needed.
 
 use crate::world::{DAY, HOUR, PROVIDER, START, WILDCARD, World};
 use jaco_ingress_core::acme::{Call, CallFailure};
@@ -83,7 +83,7 @@ fn names_do_not_wait_for_a_wildcard_that_cannot_be_had() {
     assert!(world.state.certificates[NAME].issued.is_some());
 }
 
-/// A certificate from before the wildcard serves as long as it is the fresher one.
+/// A domain may still have its own certificate from before the wildcard was added.
 #[test]
 fn a_certificate_of_its_own_is_served_while_it_ends_later() {
     let mut world = world();

@@ -1,4 +1,4 @@
-//! A state, one leader after another, and an authority.
+//! Test fixture: a state, a sequence of leaders and a mock CA.
 
 use jaco_ingress_core::acme::{
     AcmeCore, Answer, Call, CallFailure, Effect, Input, NameCheck, PeerProgress, Settings,
@@ -24,7 +24,7 @@ pub(crate) const PROVIDER: &str = "zone";
 pub(crate) const HOUR: u64 = 3_600_000;
 pub(crate) const DAY: u64 = 24 * HOUR;
 pub(crate) const START: u64 = 1_767_225_600_000;
-/// What a request takes, in milliseconds.
+/// Duration of a call in milliseconds.
 const ROUND_TRIP: u64 = 100;
 
 pub(crate) type Outcome = Result<Answer, CallFailure>;
@@ -36,30 +36,31 @@ pub(crate) struct World {
     term: u64,
     progress: BTreeMap<NodeId, PeerProgress>,
     pub(crate) now: u64,
-    /// Requests with the time of each.
+    /// All calls with their times.
     pub(crate) calls: Vec<(u64, Call)>,
-    /// Numbers of steps after which the leader ends.
+    /// Indexes of the steps after which the leader crashes.
     pub(crate) deaths: BTreeSet<usize>,
-    /// Numbers of steps whose outcome is lost.
+    /// Indexes of the steps whose result is lost.
     pub(crate) lost: BTreeSet<usize>,
-    /// Numbers of calls whose answer the leader does not live to hear.
+    /// Indexes of the calls during which the leader crashes.
     pub(crate) unheard: BTreeSet<usize>,
     n_steps: usize,
-    /// Other answers than the usual ones, by the number of orders before.
+    /// Overrides the mock CA's response, given the call and the number of orders so far.
+    //~ override_response
     pub(crate) answer: fn(&Call, usize) -> Option<Outcome>,
-    /// What the authority has of orders: domain and whether it was finalized.
+    /// The CA's orders: the domain, and true once finalized.
     pub(crate) orders: Vec<(String, bool)>,
-    /// What stands in the zone.
+    /// The published TXT records.
     pub(crate) records: BTreeSet<(String, String)>,
-    /// The window of every certificate, in time since it was issued.
+    /// The ARI window of every certificate, in milliseconds since issuance.
     pub(crate) window: Option<(i64, i64)>,
-    /// How long certificates live.
+    /// Certificate lifetime in milliseconds.
     pub(crate) life: u64,
-    /// When the user applies again, with nothing changed.
+    /// The time of a repeated apply that changes nothing.
     pub(crate) applies_at: Option<u64>,
-    /// Until when names lead to another server.
+    /// Domains point to another server until this time.
     pub(crate) moved_at: u64,
-    /// Whether the leader can see that names lead to the cluster.
+    /// The leader's reachability probes can reach the cluster.
     pub(crate) is_reached: bool,
 }
 
@@ -68,13 +69,13 @@ impl World {
         World::with(directory, nodes, &[(DOMAIN, Challenge::Http)])
     }
 
-    /// One domain that is proven by a record.
+    /// Creates a world with one wildcard domain that uses DNS-01.
     pub(crate) fn by_dns() -> World {
         let challenge = Challenge::Dns(PROVIDER.to_owned());
         World::with("https://ca.example/dir", &["n1"], &[(WILDCARD, challenge)])
     }
 
-    /// The same, with a provider that the deployment brings.
+    /// Like `with_dns01`, but the deployment defines the provider.
     pub(crate) fn by_own_provider() -> World {
         let mut world = World::by_dns();
         let challenge = Challenge::Dns(PROVIDER.to_owned());
@@ -133,7 +134,7 @@ impl World {
         self.progress = progress;
     }
 
-    /// Lets the leader work for a time; each run has a new one.
+    /// Starts a new leader and runs it for `millis`.
     pub(crate) fn run_for(&mut self, millis: u64) {
         let end = self.now + millis;
         let mut effects: VecDeque<Effect> = self.reborn().into();
@@ -262,7 +263,7 @@ impl World {
         }
     }
 
-    /// What no request may break.
+    /// Asserts that no order is sent during an account hold or clock skew.
     fn check(&self, call: &Call) {
         let Call::NewOrder { account, .. } = call else { return };
         let now = START + self.now;
@@ -305,7 +306,7 @@ impl World {
         };
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
         assert!(self.state.acme_orders.len() <= 10);
-        // Nodes that were put there without a command are not in the hash.
+        // Nodes that were inserted without a command are missing from the state hash.
         if self.state.nodes.len() <= 1 {
             self.state.check().unwrap();
         }
@@ -316,7 +317,7 @@ impl World {
         self.known()?.issued.as_ref()
     }
 
-    /// What is known of the first domain.
+    /// Returns the certificate entry of the first domain.
     pub(crate) fn known(&self) -> Option<&Certificate> {
         self.state.certificates.values().next().map(AsRef::as_ref)
     }

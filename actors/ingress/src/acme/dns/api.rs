@@ -1,4 +1,4 @@
-//! HTTPS to the API of a DNS provider, with errors that are free of its credentials.
+//! HTTPS client for the APIs of DNS providers. It redacts credentials from errors.
 
 use super::{DnsError, Outside};
 use crate::acme::http::{CLIENT, chain, connector};
@@ -15,11 +15,10 @@ use jaco_model::spec::SecretText;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for an answer.
 const LIMIT: Duration = Duration::from_secs(20);
-/// Bytes of the largest answer.
+/// Maximum size of a response body in bytes.
 const BODY_MAX: usize = 1024 * 1024;
-/// Characters of a refusal that are shown.
+/// Maximum length of an error message in characters.
 const REASON_MAX: usize = 500;
 
 #[derive(Debug)]
@@ -45,20 +44,20 @@ impl Api {
         self.origin.trim_start_matches("https://")
     }
 
-    /// Begins a request for a path with its query.
+    /// Starts building a request. `target` is the path and query.
     pub(super) fn request(&self, method: Method, target: &str) -> Builder {
         let url = format!("{}{target}", self.origin);
         Request::builder().method(method).uri(url).header(USER_AGENT, CLIENT)
     }
 
-    /// Returns the status and the body of the answer. Redirects are not followed.
+    /// Returns the status and the body of the response. Redirects are not followed.
     pub(super) async fn send(
         &self,
         request: Builder,
         body: String,
     ) -> Result<(StatusCode, String), DnsError> {
         let host = self.host();
-        let unusable = |error| DnsError::Settings(format!("{host} cannot be asked: {error}"));
+        let unusable = |error| DnsError::Settings(format!("invalid request to {host}: {error}"));
         let request = request.body(Full::from(body)).map_err(unusable)?;
         let exchange = async {
             let answer = self.client.request(request).await.map_err(|error| chain(&error))?;
@@ -68,17 +67,17 @@ impl Api {
             Ok((status, String::from_utf8_lossy(&body).into_owned()))
         };
         let answer =
-            timeout(LIMIT, exchange).await.unwrap_or_else(|_| Err("not in time".to_owned()));
-        answer.map_err(|detail| DnsError::Away(format!("{host} does not answer: {detail}")))
+            timeout(LIMIT, exchange).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+        answer.map_err(|detail| DnsError::Away(format!("{host} does not respond: {detail}")))
     }
 
-    /// The error for a refusal, whose reasons may quote the request.
+    /// Builds the error for a rejected request. Redacts secrets, which `reasons` may quote.
     pub(super) fn refusal<'a>(
         &self,
         status: StatusCode,
         reasons: impl Iterator<Item = &'a str>,
     ) -> DnsError {
-        let mut text = format!("{} answers {status}", self.host());
+        let mut text = format!("{} returned {status}", self.host());
         text.extend(reasons.flat_map(|reason| [": ", reason]));
         for secret in &self.secrets {
             text = text.replace(secret.reveal(), "***");
@@ -87,7 +86,7 @@ impl Api {
     }
 }
 
-/// The names that the zone of a record may have, the closest first.
+/// Returns the candidate zone names of a record, longest first.
 pub(super) fn zone_names(record: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(record), |name| Some(name.split_once('.')?.1))
         .filter(|name| name.contains('.'))

@@ -1,4 +1,4 @@
-//! Records at Cloudflare (API v4). Each value of a name is a record with an id of its own.
+//! DNS provider for Cloudflare (API v4). Each TXT value is a separate record with its own id.
 
 use super::api::{Api, encode, zone_names};
 use super::{Action, DnsError, Outside, TTL};
@@ -60,11 +60,11 @@ impl Cloudflare {
             }
         }
         Err(DnsError::Settings(format!(
-            "Cloudflare has no zone of {record} for this token; it needs Zone:Read and DNS:Edit"
+            "Cloudflare has no zone for {record} with this token; it needs Zone:Read and DNS:Edit"
         )))
     }
 
-    /// Returns the `result` of a call.
+    /// Sends a request and returns the `result` field of the response.
     async fn call(&self, method: Method, target: &str, body: String) -> Result<Value, DnsError> {
         let request = self
             .api

@@ -1,4 +1,4 @@
-//! A program of the node publishes: `COMMAND… present|cleanup FQDN VALUE`, through no shell.
+//! DNS provider that runs `COMMAND… present|cleanup FQDN VALUE` on the node, without a shell.
 
 use super::{Action, DnsError};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -8,11 +8,11 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// Longest run, as manifests.md §2.6 promises.
+/// Maximum run time of the command.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Wait for the end of its output once it has ended; others may have it open.
+/// Maximum wait for stderr to close after the command has exited.
 const OUTPUT_WAIT: Duration = Duration::from_secs(1);
-/// Bytes of its complaints that are kept: the last ones.
+/// Number of trailing bytes of stderr that are kept.
 const COMPLAINT_MAX: usize = 1_024;
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ impl Exec {
                 Ok(Exec { program, arguments, limit: LIMIT })
             }
             [program, ..] => {
-                Err(DnsError::Settings(format!("the program {program:?} is no absolute path")))
+                Err(DnsError::Settings(format!("the program {program:?} is not an absolute path")))
             }
             [] => Err(DnsError::Settings("the command is empty".to_owned())),
         }
@@ -50,7 +50,7 @@ impl Exec {
         let child = command.spawn();
         let mut child = child
             .map_err(|error| DnsError::Settings(format!("{program} cannot be started: {error}")))?;
-        // Ends all that it started, also when nobody waits for it any more.
+        // Kills the command's children too, also on timeout or cancellation.
         let group = Group(child.id());
         let mut complaint = Complaint::default();
         let ended = async {
@@ -62,7 +62,7 @@ impl Exec {
                 status = child.wait() => status,
             };
             drop(group);
-            // What it left behind may hold its output open.
+            // A child that left the process group may keep stderr open.
             let _ = timeout(OUTPUT_WAIT, reading).await;
             status
         };
@@ -75,7 +75,7 @@ impl Exec {
             Err(_) => {
                 let seconds = self.limit.as_secs();
                 let action = action.name();
-                let text = format!("{program} {action} has not ended in {seconds} s{complaint}");
+                let text = format!("{program} {action} timed out after {seconds} s{complaint}");
                 Err(DnsError::Away(text))
             }
         }
@@ -86,20 +86,20 @@ impl Exec {
     }
 }
 
-/// A process group that ends with its guard.
+/// Kills a process group on drop.
 struct Group(Option<u32>);
 
 impl Drop for Group {
     fn drop(&mut self) {
         let id = self.0.and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         if let Some(id) = id {
-            // It is gone already when all of it has ended.
+            // This fails harmlessly if all processes have already exited.
             let _ = kill_process_group(id, Signal::KILL);
         }
     }
 }
 
-/// The end of what a program complains about.
+/// The last bytes that the command wrote to stderr.
 #[derive(Default)]
 struct Complaint {
     tail: Vec<u8>,
@@ -115,7 +115,7 @@ impl Complaint {
         }
     }
 
-    /// As the end of an error's text; control characters would break the line.
+    /// Formats the output as a single-line suffix for an error message.
     fn text(&self) -> String {
         let text = String::from_utf8_lossy(&self.tail);
         let words: Vec<&str> = text.split(|c: char| c.is_whitespace() || c.is_control()).collect();

@@ -1,7 +1,7 @@
-//! Answers to DNS-01 challenges (RFC 8555 §8.4): published, looked for, removed.
+//! DNS providers, which publish, check and remove the TXT records of DNS-01 (RFC 8555 §8.4).
 //!
-//! A [`Publisher`] carries out what a [`DnsProvider`] describes. Its calls may be repeated, also by
-//! another node: publishing what is there and removing what is not does nothing.
+//! A [`Publisher`] implements a [`DnsProvider`]. Publishing and removing are idempotent, so any
+//! node may repeat them.
 
 mod api;
 mod cloudflare;
@@ -23,57 +23,56 @@ use route53::Route53;
 use std::path::PathBuf;
 use webhook::Webhook;
 
-/// Seconds that others may keep a record of ours.
+/// TTL of challenge records in seconds.
 const TTL: u32 = 60;
 
-/// What publishers need of the node.
+/// Node-wide settings that all publishers use.
 #[derive(Clone, Debug)]
 pub struct Outside {
-    /// Whom to ask where a provider names nobody.
+    /// The resolvers for providers that configure none.
     pub resolvers: Resolvers,
-    /// Root certificates (PEM) of webhooks and APIs; `None` takes those of the host.
+    /// PEM root certificates for webhooks and APIs; `None` uses the host's trust store.
     pub roots: Option<PathBuf>,
-    /// A stand-in for the APIs of Cloudflare and Route 53, as `https://HOST:PORT`.
+    /// Overrides the API endpoint of Cloudflare and Route 53, as `https://HOST:PORT`.
     pub api_origin: Option<String>,
-    /// Times of signatures.
+    /// Supplies the timestamps of signatures.
     pub clock: Clock,
 }
 
-/// Why something was not done.
+/// An error from a DNS provider.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DnsError {
-    /// The provider's settings cannot work; a repetition does not help.
+    /// The provider's configuration is invalid; retrying does not help.
     #[error("{0}")]
     Settings(String),
-    /// Names could not be looked up.
     #[error(transparent)]
     Lookup(#[from] LookupError),
-    /// The provider does not answer, or not in time.
+    /// The provider is unreachable or timed out.
     #[error("{0}")]
     Away(String),
-    /// The provider says no.
+    /// The provider rejected the change.
     #[error("{0}")]
     Refused(String),
 }
 
-/// Whether a record is where the authority will look.
+/// The propagation status of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Visibility {
-    /// All authoritative servers show it.
+    /// All authoritative servers have the record.
     Everywhere,
-    /// At least one does not.
+    /// At least one server lacks the record.
     NotYet {
-        /// Which, and what it says, for people.
+        /// Names the server and its result.
         detail: String,
     },
 }
 
-/// The name of the record for a domain, which may be a wildcard.
+/// Returns the name of the TXT record for a domain, which may be a wildcard.
 pub fn challenge_name(domain: &str) -> String {
     format!("_acme-challenge.{}", domain.strip_prefix("*.").unwrap_or(domain))
 }
 
-/// One provider, ready for use.
+/// The client for one configured DNS provider.
 #[derive(Debug)]
 pub struct Publisher {
     method: Method,
@@ -106,7 +105,7 @@ impl Action {
 }
 
 impl Publisher {
-    /// Takes a provider and the content of the secret that it names.
+    /// Creates a publisher from a provider and the value of its secret.
     ///
     /// # Errors
     /// `DnsError::Settings` when the provider or its secret cannot be used.
@@ -120,11 +119,11 @@ impl Publisher {
             false => Resolvers::Listed(provider.resolvers.clone()),
         };
         let content = |name| {
-            secret.ok_or_else(|| DnsError::Settings(format!("the secret {name} is not there")))
+            secret.ok_or_else(|| DnsError::Settings(format!("the secret {name} is missing")))
         };
         let method = match &provider.method {
             DnsMethod::Rfc2136 { server, zone, key_name, algorithm, .. } => {
-                let missing = || DnsError::Settings(format!("the key {key_name} is not there"));
+                let missing = || DnsError::Settings(format!("the key {key_name} is missing"));
                 let secret = secret.ok_or_else(missing)?;
                 let zone = zone.as_deref().map(lookup::name).transpose()?;
                 let key = rfc2136::signer(key_name, *algorithm, secret)?;
@@ -147,10 +146,10 @@ impl Publisher {
         Ok(Publisher { method, resolvers, follow_cname: provider.follow_cname })
     }
 
-    /// Adds a TXT record with this value, beside others of the name.
+    /// Adds a TXT record and keeps the name's other records.
     ///
     /// # Errors
-    /// When it could not be added; it may be there all the same.
+    /// Fails if the provider does not confirm the change, which may still have been made.
     pub async fn publish(&self, name: &str, value: &str) -> Result<(), DnsError> {
         self.change(Action::Present, name, value).await
     }
@@ -158,18 +157,18 @@ impl Publisher {
     /// Removes the TXT record with this value, and no other.
     ///
     /// # Errors
-    /// When it could not be removed; it may be gone all the same.
+    /// Fails if the provider does not confirm the change, which may still have been made.
     pub async fn remove(&self, name: &str, value: &str) -> Result<(), DnsError> {
         self.change(Action::Cleanup, name, value).await
     }
 
-    /// Asks every authoritative server of the zone, and the one that updates are sent to. Of a zone
-    /// for which no servers are found the resolvers are asked instead.
+    /// Checks the record on every authoritative server of the zone and on the RFC 2136 primary.
+    /// Falls back to the resolvers if no server is found.
     ///
     /// # Errors
-    /// When a name cannot be looked up at all.
+    /// Fails if the record's name or its servers cannot be looked up.
     pub async fn is_visible(&self, name: &str, value: &str) -> Result<Visibility, DnsError> {
-        let name = self.place(name).await?;
+        let name = self.record_name(name).await?;
         let mut servers = place::authoritative(&self.resolvers, &name).await?;
         if let Method::Rfc2136(updates) = &self.method {
             let primary = updates.server(&self.resolvers).await?;
@@ -190,7 +189,7 @@ impl Publisher {
                     continue;
                 }
                 Ok(_) => {
-                    format!("name server {server} does not show it at {}", lookup::text(&name))
+                    format!("name server {server} lacks the record at {}", lookup::text(&name))
                 }
                 Err(error) => error.to_string(),
             };
@@ -200,7 +199,7 @@ impl Publisher {
     }
 
     async fn change(&self, action: Action, name: &str, value: &str) -> Result<(), DnsError> {
-        let name = self.place(name).await?;
+        let name = self.record_name(name).await?;
         match &self.method {
             Method::Rfc2136(updates) => updates.change(action, &self.resolvers, &name, value).await,
             Method::Webhook(webhook) => webhook.call(action, &lookup::text(&name), value).await,
@@ -210,8 +209,8 @@ impl Publisher {
         }
     }
 
-    /// Where the record belongs.
-    async fn place(&self, name: &str) -> Result<Name, DnsError> {
+    /// Returns the name at which the record is published, following CNAMEs if configured.
+    async fn record_name(&self, name: &str) -> Result<Name, DnsError> {
         let name = lookup::name(name)?;
         match self.follow_cname {
             true => place::canonical(&self.resolvers, name).await,
@@ -220,7 +219,7 @@ impl Publisher {
     }
 }
 
-/// Whether a record has just this text, in one piece or several.
+/// Returns true if `data` is a TXT record whose concatenated strings equal `value`.
 fn is_text(data: &RData, value: &str) -> bool {
     matches!(data, RData::TXT(text) if text.txt_data.concat() == value.as_bytes())
 }

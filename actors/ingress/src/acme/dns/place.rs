@@ -1,4 +1,4 @@
-//! Where a record belongs: the end of aliases, its zone, the zone's servers.
+//! Follows CNAMEs and finds the zone and the authoritative servers of a record.
 
 use super::DnsError;
 use crate::acme::lookup::{self, LookupError, PORT, Resolvers};
@@ -6,10 +6,10 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::{Name, RData, RecordType};
 use std::net::SocketAddr;
 
-/// Aliases that are followed.
+/// Maximum length of a CNAME chain.
 const ALIASES_MAX: usize = 8;
 
-/// The name at the end of all aliases.
+/// Follows CNAMEs and returns the final name.
 pub(super) async fn canonical(resolvers: &Resolvers, name: Name) -> Result<Name, DnsError> {
     let mut at = name.clone();
     for _ in 0..ALIASES_MAX {
@@ -30,7 +30,7 @@ fn alias(answer: &Message, name: &Name) -> Option<Name> {
     })
 }
 
-/// The zone of a name, as one server tells it; `None` when that server has no zone of it.
+/// Queries `server` for the zone that contains `name`. Returns `None` if it serves no such zone.
 pub(super) async fn zone_at(server: SocketAddr, name: &Name) -> Result<Option<Name>, LookupError> {
     let mut at = name.clone();
     while !at.is_root() {
@@ -40,7 +40,7 @@ pub(super) async fn zone_at(server: SocketAddr, name: &Name) -> Result<Option<Na
                     return Ok(Some(zone));
                 }
             }
-            // Servers refuse what is in no zone of theirs.
+            // Servers answer REFUSED for names outside their zones.
             Err(LookupError::Refused { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -49,7 +49,7 @@ pub(super) async fn zone_at(server: SocketAddr, name: &Name) -> Result<Option<Na
     Ok(None)
 }
 
-/// The servers of a name's zone; empty when resolvers know no zone or no servers of it.
+/// Returns the authoritative servers for a name; empty if no zone or no server is found.
 pub(super) async fn authoritative(
     resolvers: &Resolvers,
     name: &Name,
@@ -59,7 +59,7 @@ pub(super) async fn authoritative(
     while !at.is_root() && zone.is_none() {
         zone = match resolvers.ask(&at, RecordType::SOA).await {
             Ok(answer) => start_of_zone(&answer, name),
-            // Small resolvers know few kinds of records.
+            // Minimal resolvers may not implement SOA queries.
             Err(LookupError::Refused { code, .. }) if code == lookup::NOT_IMPLEMENTED => None,
             Err(error) => return Err(error),
         };
@@ -80,8 +80,8 @@ pub(super) async fn authoritative(
     Ok(servers)
 }
 
-/// The owner of the SOA record that an answer has for a name, in whichever section. The root is no
-/// zone of anybody's.
+/// Returns the owner of an SOA record above `name` from the answer or authority section. The root
+/// zone is ignored.
 fn start_of_zone(answer: &Message, name: &Name) -> Option<Name> {
     let mut records = answer.answers.iter().chain(&answer.authorities);
     let found = records.find(|record| {

@@ -1,4 +1,4 @@
-//! Dynamic updates (RFC 2136), signed by a key that the server has too (RFC 8945).
+//! DNS provider for dynamic updates (RFC 2136), signed with TSIG (RFC 8945).
 
 use super::{Action, DnsError, TTL, place};
 use crate::acme::base64;
@@ -11,13 +11,13 @@ use jaco_kit::Clock;
 use jaco_model::spec::{SecretText, TsigAlgorithm};
 use std::net::{IpAddr, SocketAddr};
 
-/// Seconds by which both clocks may differ, as RFC 8945 §10 recommends.
+/// Permitted clock skew in seconds, as recommended by RFC 8945 §10.
 const FUDGE: u16 = 300;
 
 pub(super) struct Rfc2136 {
     /// Host or address, with an optional port.
     pub(super) server: String,
-    /// `None` is asked for.
+    /// If `None`, the server is queried for the zone.
     pub(super) zone: Option<Name>,
     pub(super) key: TSigner,
     pub(super) clock: Clock,
@@ -30,7 +30,7 @@ impl std::fmt::Debug for Rfc2136 {
     }
 }
 
-/// The key of a base64 text.
+/// Creates a TSIG signer from a base64 secret.
 pub(super) fn signer(
     key_name: &str,
     algorithm: TsigAlgorithm,
@@ -49,7 +49,7 @@ pub(super) fn signer(
 }
 
 impl Rfc2136 {
-    /// The address that updates are sent to.
+    /// Resolves the address that updates are sent to.
     pub(super) async fn server(&self, resolvers: &Resolvers) -> Result<SocketAddr, DnsError> {
         if let Ok(address) = self.server.parse::<SocketAddr>() {
             return Ok(address);
@@ -61,7 +61,7 @@ impl Rfc2136 {
             Some((host, port)) => (host, port.parse().ok()),
             None => (self.server.as_str(), Some(PORT)),
         };
-        let odd = || DnsError::Settings(format!("{:?} is no server", self.server));
+        let odd = || DnsError::Settings(format!("{:?} is not a valid server", self.server));
         let port = port.ok_or_else(odd)?;
         let addresses = resolvers.addresses(&lookup::name(host)?).await?;
         let first = addresses.first();
@@ -79,6 +79,7 @@ impl Rfc2136 {
         let server = self.server(resolvers).await?;
         let zone = self.zone(server, name).await?;
         let mut message = lookup::update(&zone);
+        // An UPDATE message uses the authority section as its update section.
         message.authorities.push(record(action, name, value));
         self.send(server, &zone, message).await
     }
@@ -92,7 +93,7 @@ impl Rfc2136 {
                 Err(DnsError::Settings(format!("{shown} is not in the zone {zone}")))
             }
             None => place::zone_at(server, name).await?.ok_or_else(|| {
-                DnsError::Refused(format!("name server {server} has no zone of {shown}"))
+                DnsError::Refused(format!("name server {server} has no zone for {shown}"))
             }),
         }
     }
@@ -111,6 +112,7 @@ impl Rfc2136 {
         };
         let bytes = lookup::exchange(server, &packet).await.map_err(away)?;
         let answer = Message::from_vec(&bytes).map_err(|error| away(error.to_string()))?;
+        // Check for errors first: BADKEY and BADSIG responses are unsigned.
         if let Some(refusal) = self.refusal(server, zone, &answer) {
             return Err(DnsError::Refused(refusal));
         }
@@ -119,10 +121,10 @@ impl Rfc2136 {
             return Ok(());
         }
         let key = lookup::text(self.key.signer_name());
-        Err(away(format!("what came is not signed by the key {key}")))
+        Err(away(format!("the response is not signed with the key {key}")))
     }
 
-    /// What a server that did not do it says.
+    /// Returns an error message if the server rejected the update.
     fn refusal(&self, server: SocketAddr, zone: &Name, answer: &Message) -> Option<String> {
         let key = lookup::text(self.key.signer_name());
         let zone = lookup::text(zone);
@@ -130,9 +132,9 @@ impl Rfc2136 {
         if let Some(error) = signature {
             let why = match error {
                 TsigError::BadKey => format!("does not know the key {key} with this algorithm"),
-                TsigError::BadSig => format!("knows another key {key}: the signature is wrong"),
+                TsigError::BadSig => format!("rejects the signature: wrong secret for key {key}"),
                 TsigError::BadTime => "has a clock that differs by more than 5 minutes".to_owned(),
-                other => format!("refuses the signature by the key {key}: {other:?}"),
+                other => format!("rejects the signature of the key {key}: {other:?}"),
             };
             return Some(format!("name server {server} {why}"));
         }
@@ -152,7 +154,7 @@ impl Rfc2136 {
     }
 }
 
-/// RFC 2136 §2.5.1 and §2.5.4: one record comes or goes, others of the name stay.
+/// Builds an update that adds or deletes one record and keeps the others (RFC 2136 §2.5.1, §2.5.4).
 fn record(action: Action, name: &Name, value: &str) -> Record {
     let text = RData::TXT(TXT::new(vec![value.to_owned()]));
     match action {

@@ -1,8 +1,8 @@
-//! Records at Amazon Route 53.
+//! DNS provider for Amazon Route 53.
 //!
-//! All values of a name are one record set, which a wildcard shares with its base domain. A change
-//! deletes the set as it was read and creates the new one in one batch. Route 53 refuses that batch
-//! if somebody else has written in between, so no value is ever lost.
+//! All values of a name form one record set, which a wildcard shares with its base domain. A change
+//! is a compare-and-swap: one batch deletes the set as it was read and creates the new set. Route
+//! 53 rejects the batch after a concurrent write, so no value is lost.
 
 use super::api::{Api, encode, zone_names};
 use super::sigv4::{AccessKey, Signable};
@@ -18,13 +18,13 @@ use tokio::time::sleep;
 
 const ORIGIN: &str = "https://route53.amazonaws.com";
 const VERSION: &str = "2013-04-01";
-/// Wait before each request: an account may send five a second.
+/// Delay before each request, because an account is limited to five requests per second.
 const PACE: Duration = Duration::from_millis(200);
-/// Most looks at a change that is still pending.
+/// Maximum number of polls of a pending change.
 const POLLS: u32 = 8;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Held during a change, so that orders neither collide nor exceed the pace together.
+/// Serialises changes, so that concurrent orders neither conflict nor exceed the rate limit.
 static TURN: Mutex<()> = Mutex::const_new(());
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl Route53 {
         };
         let sets = format!("/hostedzone/{}/rrset", encode(zone.trim_start_matches("/hostedzone/")));
         let listed = self.get(&format!("{sets}?maxitems=1&name={}&type=TXT", encode(name))).await?;
-        // The list begins at the name; without such a set it shows the next one.
+        // The listing starts at the name, and returns the following set if the name has none.
         let set = elements(&listed, "ResourceRecordSet")
             .find(|set| is_named(set, name) && element(set, "Type") == "TXT");
         let Some(batch) = batch(set, action, name, value) else { return Ok(()) };
@@ -92,11 +92,11 @@ impl Route53 {
             }
             return Ok(element(zone, "Id").to_owned());
         }
-        Err(DnsError::Settings(format!("Route 53 has no public zone of {record} for this key")))
+        Err(DnsError::Settings(format!("Route 53 has no public zone for {record} with this key")))
     }
 
-    /// Waits a while for a change to reach all locations: the name servers are anycast, and the
-    /// authority asks other ones than this node. The look at them follows in any case.
+    /// Waits, as a best effort, for a change to become `INSYNC`. The name servers are anycast, so
+    /// the propagation check that follows may reach other locations than the CA does.
     async fn await_sync(&self, change: &str) {
         for _ in 0..POLLS {
             if self.get(change).await.is_ok_and(|answer| element(&answer, "Status") == "INSYNC") {
@@ -130,7 +130,7 @@ impl Route53 {
     }
 }
 
-/// The request that adds a value to a set or removes it; `None` when there is nothing to do.
+/// Builds the change batch that adds or removes a value; `None` if there is nothing to do.
 fn batch(set: Option<&str>, action: Action, name: &str, value: &str) -> Option<String> {
     let value = format!("\"{value}\"");
     let (ours, mut values): (Vec<_>, Vec<_>) = elements(set.unwrap_or_default(), "Value")
@@ -159,8 +159,8 @@ fn is_named(xml: &str, name: &str) -> bool {
     element(xml, "Name").trim_end_matches('.') == name
 }
 
-/// The contents of all elements with a tag, still escaped. Below their root the answers of Route 53
-/// have no attributes, and no element holds one of its own kind.
+/// Returns the still escaped contents of all elements with `tag`. No XML parser is needed: Route 53
+/// uses no attributes below the root and does not nest elements with the same tag.
 fn elements<'a>(mut xml: &'a str, tag: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let (open, close) = (format!("<{tag}>"), format!("</{tag}>"));
     std::iter::from_fn(move || {
@@ -170,7 +170,7 @@ fn elements<'a>(mut xml: &'a str, tag: &str) -> impl Iterator<Item = &'a str> + 
     })
 }
 
-/// The first of [`elements`]; empty without any.
+/// Returns the first of [`elements`], or an empty string.
 fn element<'a>(xml: &'a str, tag: &str) -> &'a str {
     elements(xml, tag).next().unwrap_or_default()
 }

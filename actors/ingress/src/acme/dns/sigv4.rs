@@ -1,4 +1,4 @@
-//! Access keys of AWS, and their signatures of requests (Signature Version 4).
+//! AWS access keys and request signing (Signature Version 4).
 
 use super::DnsError;
 use jaco_model::WallMs;
@@ -26,7 +26,7 @@ pub(super) struct Signable<'a> {
 }
 
 impl AccessKey {
-    /// Reads lines of `name = value`: one profile of a `credentials` file, or an environment file.
+    /// Parses `name = value` lines: one profile of a `credentials` file, or an environment file.
     pub(super) fn read(text: &SecretText) -> Result<AccessKey, DnsError> {
         let value = |name: &str| {
             let pairs = text.reveal().lines().filter_map(|line| line.split_once('='));

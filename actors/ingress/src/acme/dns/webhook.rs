@@ -1,4 +1,4 @@
-//! A service of the user publishes: one POST for each change, any status of 2xx is success.
+//! DNS provider that sends one POST per change to a user's webhook. Any 2xx status is a success.
 
 use super::{Action, DnsError, TTL};
 use crate::acme::http::{CLIENT, chain, connector};
@@ -15,9 +15,8 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for an answer.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Bytes of an answer that are shown.
+/// Maximum size in bytes of a response body that is quoted in an error.
 const ANSWER_MAX: usize = 1_024;
 
 pub(super) struct Webhook {
@@ -38,7 +37,7 @@ impl Webhook {
         headers: Option<&SecretText>,
         roots: Option<&Path>,
     ) -> Result<Webhook, DnsError> {
-        let odd = || DnsError::Settings(format!("{url:?} is no https URL"));
+        let odd = || DnsError::Settings(format!("{url:?} is not an https URL"));
         let url: Uri = url.parse().map_err(|_| odd())?;
         if url.scheme_str() != Some("https") || url.host().is_none() {
             return Err(odd());
@@ -65,21 +64,21 @@ impl Webhook {
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(CLIENT));
         request.headers_mut().extend(self.headers.clone());
-        let away = |detail: String| DnsError::Away(format!("{url} does not answer: {detail}"));
+        let away = |detail: String| DnsError::Away(format!("{url} does not respond: {detail}"));
         let answer = timeout(LIMIT, self.client.request(request)).await;
-        let answer = answer.map_err(|_| away("not in time".to_owned()))?;
+        let answer = answer.map_err(|_| away("timed out".to_owned()))?;
         let answer = answer.map_err(|error| away(chain(&error)))?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());
         }
-        let said = timeout(LIMIT, said(answer)).await.unwrap_or_default();
-        Err(DnsError::Refused(format!("{url} answers {} with {status}{said}", action.name())))
+        let body = timeout(LIMIT, error_body(answer)).await.unwrap_or_default();
+        Err(DnsError::Refused(format!("{url} rejected {} with {status}{body}", action.name())))
     }
 }
 
-/// The start of an answer's body, as the end of an error's text.
-async fn said(answer: Response<hyper::body::Incoming>) -> String {
+/// Formats the response body as a suffix for an error message; empty if the body is too large.
+async fn error_body(answer: Response<hyper::body::Incoming>) -> String {
     let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
     let text = String::from_utf8_lossy(&body);
@@ -87,12 +86,12 @@ async fn said(answer: Response<hyper::body::Incoming>) -> String {
     if text.is_empty() { text } else { format!(": {text}") }
 }
 
-/// Headers of a text with one `Name: value` a line. Errors do not repeat what is secret.
+/// Parses one `Name: value` header per line. Errors do not quote the text, which is secret.
 fn read_headers(text: &str) -> Result<HeaderMap, DnsError> {
     let mut headers = HeaderMap::new();
     let lines = text.lines().map(str::trim).enumerate();
     for (index, line) in lines.filter(|(_, line)| !line.is_empty()) {
-        let odd = || DnsError::Settings(format!("line {} of the headers is no header", index + 1));
+        let odd = || DnsError::Settings(format!("header line {} is not `Name: value`", index + 1));
         let (name, value) = line.split_once(':').ok_or_else(odd)?;
         let name: HeaderName = name.trim().parse().map_err(|_| odd())?;
         let mut value: HeaderValue = value.trim().parse().map_err(|_| odd())?;
@@ -113,7 +112,7 @@ mod tests {
         assert_eq!(headers["x-key"], "1");
         assert!(!format!("{headers:?}").contains("x:y"));
         let error = read_headers("A: b\nsecret-without-colon").unwrap_err().to_string();
-        assert_eq!(error, "line 2 of the headers is no header");
+        assert_eq!(error, "header line 2 is not `Name: value`");
     }
 
     #[test]

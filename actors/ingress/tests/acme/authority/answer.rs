@@ -1,4 +1,4 @@
-//! What the authority knows and answers.
+//! The state and the request handlers of the mock CA.
 
 use super::pki::Pki;
 use super::{Fault, Kind, Shared};
@@ -12,7 +12,7 @@ const LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 
 pub(super) struct Request {
     pub(super) kind: Kind,
-    /// Last part of its path.
+    /// The last path segment.
     pub(super) number: u64,
     pub(super) is_head: bool,
     pub(super) host: String,
@@ -36,7 +36,7 @@ struct Order {
 
 type Advice = Arc<dyn Fn(u64) -> String + Send + Sync>;
 
-/// Everything that has happened.
+/// The mock CA's orders, request log and settings.
 #[derive(Default)]
 pub(super) struct Ledger {
     nonces: u64,
@@ -79,8 +79,8 @@ impl Answer {
     }
 }
 
-/// The right answer, or the wrong one that a fault asks for.
-pub(super) fn answer(
+/// Returns the normal response, or the one that an injected fault requires.
+pub(super) fn handle(
     request: &Request,
     fault: Option<&Fault>,
     pki: &Pki,
@@ -203,7 +203,7 @@ fn authorization(order: &Order, number: u64, base: &str) -> Answer {
     Answer::json(200, &body)
 }
 
-/// The client says that it is ready; it is believed.
+/// Accepts a challenge without validating it.
 fn told(order: &mut Order, number: u64, base: &str) -> Answer {
     if order.status == "pending" {
         order.status = "ready";
@@ -223,7 +223,7 @@ fn challenge(order: &Order, kind: &str, number: u64, base: &str) -> Value {
     challenge
 }
 
-/// Whether the name of an order is proven.
+/// Returns the status of the order's authorisation.
 fn proof(order: &Order) -> &'static str {
     match order.status {
         "pending" | "invalid" => order.status,
@@ -231,14 +231,14 @@ fn proof(order: &Order) -> &'static str {
     }
 }
 
-/// What a signed request says; an empty payload is `null`.
+/// Returns the payload of a JWS request; `null` if it is empty.
 fn payload(body: &[u8]) -> Value {
     let signed: Value = serde_json::from_slice(body).unwrap_or_default();
     let payload = from_base64(signed["payload"].as_str().unwrap_or_default());
     serde_json::from_slice(&payload).unwrap_or_default()
 }
 
-/// Base64 with the alphabet of URLs and without padding.
+/// Decodes unpadded base64url.
 fn from_base64(text: &str) -> Vec<u8> {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let (mut bytes, mut held, mut bits) = (Vec::new(), 0_u32, 0);

@@ -1,13 +1,13 @@
-//! An authority that misbehaves as it is told: ACME by hand over TLS sockets. It looks at no
-//! signature and at no challenge; what it proves is what the client makes of its answers.
+//! A mock ACME CA over TLS, with fault injection. It verifies neither signatures nor challenges,
+//! because it only tests how the client handles responses.
 
-mod answer;
+mod handlers;
 mod pki;
 mod wire;
 
 pub(crate) use wire::http_date;
 
-use answer::Ledger;
+use handlers::Ledger;
 use jaco_lab::{Names, loopback};
 use pki::Pki;
 use std::net::{SocketAddr, TcpListener};
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// What a request is about.
+/// The ACME endpoint of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Directory,
@@ -44,24 +44,24 @@ impl Kind {
     ];
 }
 
-/// What is done instead of a right answer.
+/// An injected fault.
 #[derive(Clone, Debug)]
 pub(crate) enum Fault {
     /// A problem document with this status, kind and headers.
     Problem(u16, &'static str, Vec<(&'static str, String)>),
-    /// A status with a body that is no JSON.
+    /// A status with a body that is not JSON.
     Plain(u16),
-    /// The connection is reset before the request is looked at.
+    /// The connection is reset before the request is handled.
     Reset,
-    /// The request is carried out and the connection reset then.
+    /// The connection is reset after the request is handled.
     ResetAfter,
-    /// The order is invalid from now on, for this reason.
+    /// The order becomes invalid for this reason.
     Invalid(&'static str),
-    /// The certificate is of another key.
+    /// The certificate is issued for another key.
     WrongKey,
 }
 
-/// A fault that happens to some requests of a kind.
+/// Injects a fault into the next `left` requests to an endpoint.
 #[derive(Clone, Debug)]
 struct Rule {
     kind: Kind,
@@ -69,7 +69,7 @@ struct Rule {
     fault: Fault,
 }
 
-/// What an authority and its test share.
+/// The state that the mock CA shares with its test.
 #[derive(Debug, Default)]
 struct Shared {
     rules: Mutex<Vec<Rule>>,
@@ -78,7 +78,7 @@ struct Shared {
     ahead: Arc<AtomicU64>,
 }
 
-/// A running authority. Its threads end with the process.
+/// A running mock CA. Its threads end with the process.
 #[derive(Debug)]
 pub(crate) struct Authority {
     shared: Arc<Shared>,
@@ -105,7 +105,7 @@ impl Authority {
         format!("https://localhost:{}/directory", self.address.port())
     }
 
-    /// A name server for which all names lead somewhere.
+    /// Returns a name server that resolves every name.
     pub(crate) fn names(&self) -> &Names {
         &self.names
     }
@@ -114,44 +114,42 @@ impl Authority {
         self.dir.path().join("root.pem")
     }
 
-    /// By how much the test's time is ahead of the machine's, to be shared with it.
+    /// Returns the shared offset of the test's clock from real time.
     pub(crate) fn ahead(&self) -> Arc<AtomicU64> {
         self.shared.ahead.clone()
     }
 
-    /// The next requests of a kind go wrong.
+    /// Injects a fault into the next `times` requests to an endpoint.
     pub(crate) fn fail(&self, kind: Kind, times: u32, fault: Fault) {
         self.shared.rules.lock().unwrap().push(Rule { kind, left: times, fault });
     }
 
-    /// Nothing goes wrong from now on.
     pub(crate) fn behave(&self) {
         self.shared.rules.lock().unwrap().clear();
     }
 
-    /// Orders that replace a certificate are refused: it was replaced already.
+    /// Rejects all orders that set `replaces` with `alreadyReplaced`.
     pub(crate) fn refuse_replacements(&self) {
         self.shared.ledger.lock().unwrap().refuses_replacements = true;
     }
 
-    /// What is said about when to renew (RFC 9773 §4.2): the body of each answer. Without it there
-    /// is no such resource.
+    /// Enables ARI (RFC 9773 §4.2). `body` maps the current time to the response body.
     pub(crate) fn advise(&self, body: impl Fn(u64) -> String + Send + Sync + 'static) {
         self.shared.ledger.lock().unwrap().advice = Some(Arc::new(body));
     }
 
-    /// How often something was asked.
+    /// Returns the number of requests to an endpoint.
     pub(crate) fn count(&self, kind: Kind) -> usize {
         let ledger = self.shared.ledger.lock().unwrap();
         ledger.requests.iter().filter(|seen| **seen == kind).count()
     }
 
-    /// The payloads of all requests for an order that were taken.
+    /// Returns the payloads of all accepted new-order requests.
     pub(crate) fn orders(&self) -> Vec<serde_json::Value> {
         self.shared.ledger.lock().unwrap().wishes.clone()
     }
 
-    /// How many certificates were handed out.
+    /// Returns the number of certificate downloads.
     pub(crate) fn n_issued(&self) -> usize {
         self.shared.ledger.lock().unwrap().n_issued
     }
@@ -167,7 +165,7 @@ impl Shared {
         jaco_kit::Clock::new().wall().0 + self.ahead.load(Ordering::SeqCst)
     }
 
-    /// The fault for a request, used up once.
+    /// Consumes the next injected fault for an endpoint.
     fn fault(&self, kind: Kind) -> Option<Fault> {
         let mut rules = self.rules.lock().unwrap();
         let rule = rules.iter_mut().find(|rule| rule.kind == kind && rule.left > 0)?;

@@ -1,4 +1,4 @@
-//! Certificates: of the authority's own server, and those it issues.
+//! The mock CA's root, its TLS server certificate, and certificate issuance.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, IsCa, Issuer, KeyPair,
@@ -39,7 +39,7 @@ impl Pki {
         Pki { issuer, root: root_pem, tls: Arc::new(tls) }
     }
 
-    /// A chain for a request, valid from `now` (milliseconds since 1970) for a while.
+    /// Issues a chain for a CSR, valid from `now` (milliseconds since 1970).
     pub(super) fn issue(&self, request: &[u8], now: u64, lifetime: Duration) -> String {
         let request = CertificateSigningRequestDer::from(request.to_vec());
         let mut request = CertificateSigningRequestParams::from_der(&request).unwrap();
@@ -48,7 +48,7 @@ impl Pki {
         format!("{}{}", leaf.pem(), self.root)
     }
 
-    /// A chain with the names of a request and another key.
+    /// Issues a chain with the names of a CSR but another key.
     pub(super) fn issue_for_another(&self, request: &[u8], now: u64, lifetime: Duration) -> String {
         let request = CertificateSigningRequestDer::from(request.to_vec());
         let mut params = CertificateSigningRequestParams::from_der(&request).unwrap().params;
@@ -59,7 +59,7 @@ impl Pki {
 }
 
 fn dates(params: &mut CertificateParams, now: u64, lifetime: Duration) {
-    // Advice about renewals is asked for by the key of the issuer and the serial number.
+    // The ARI id consists of the authority key identifier and the serial number.
     params.use_authority_key_identifier_extension = true;
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now);
     params.not_before = now.into();

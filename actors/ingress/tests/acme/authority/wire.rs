@@ -1,6 +1,6 @@
-//! Requests off the sockets, answers onto them.
+//! The HTTP/1.1 server of the mock CA.
 
-use super::answer::{Answer, Request, answer};
+use super::handlers::{Answer, Request, handle};
 use super::pki::Pki;
 use super::{Fault, Kind, Shared};
 use rustls::{ServerConnection, StreamOwned};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 type Stream = BufReader<StreamOwned<ServerConnection, TcpStream>>;
 
-/// A client that keeps silent does not keep its thread for ever.
+/// Ends the thread of an idle connection.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn serve(listener: TcpListener, pki: Arc<Pki>, shared: Arc<Shared>) {
@@ -28,7 +28,7 @@ pub(super) fn serve(listener: TcpListener, pki: Arc<Pki>, shared: Arc<Shared>) {
     });
 }
 
-/// One request and its answer; `None` when the connection is over.
+/// Serves one request. Returns `None` when the connection should close.
 fn converse(stream: &mut Stream, pki: &Pki, shared: &Shared) -> Option<()> {
     let request = read(stream)?;
     shared.ledger.lock().unwrap().requests.push(request.kind);
@@ -37,7 +37,7 @@ fn converse(stream: &mut Stream, pki: &Pki, shared: &Shared) -> Option<()> {
         Some(Fault::Reset) => return reset(stream),
         Some(Fault::Plain(status)) => Answer::plain(*status),
         Some(Fault::Problem(status, kind, headers)) => Answer::problem(*status, kind, headers),
-        _ => answer(&request, fault.as_ref(), pki, shared),
+        _ => handle(&request, fault.as_ref(), pki, shared),
     };
     if matches!(fault, Some(Fault::ResetAfter)) {
         return reset(stream);
@@ -102,9 +102,9 @@ fn read(stream: &mut Stream) -> Option<Request> {
     Some(Request { kind, number, is_head, host, body })
 }
 
-/// `Sun, 06 Nov 1994 08:49:37 GMT` for milliseconds since 1970.
+/// Formats milliseconds since 1970 as `Sun, 06 Nov 1994 08:49:37 GMT`.
 pub(crate) fn http_date(millis: u64) -> String {
-    // Its times know their calendar.
+    // Borrow rcgen's date type for the calendar arithmetic.
     let mut params = rcgen::CertificateParams::default();
     params.not_before = (std::time::UNIX_EPOCH + Duration::from_millis(millis)).into();
     let at = params.not_before;

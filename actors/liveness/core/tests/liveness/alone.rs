@@ -1,4 +1,4 @@
-//! One core by itself: answers that come too late or from nobody, who counts, and proposals.
+//! Tests of a single core: late and unknown replies, observer quorums and proposals.
 
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_liveness_core::{Effect, Input, LivenessCore, Peer, Settings, Word};
@@ -31,7 +31,7 @@ fn core(count: usize, voters: usize) -> LivenessCore {
     core
 }
 
-/// Wakes the core whenever it wants, up to a time, and answers no probe; what it ordered else.
+/// Runs the core until `until` without replying to probes. Returns all effects except probes.
 fn starve(core: &mut LivenessCore, until: u64) -> Vec<(u64, Effect)> {
     let mut orders = Vec::new();
     while let Some(deadline) = core.deadline().filter(|deadline| deadline.0 <= until) {
@@ -45,7 +45,7 @@ fn starve(core: &mut LivenessCore, until: u64) -> Vec<(u64, Effect)> {
     orders
 }
 
-/// The first probe and when it is sent.
+/// Returns the time, operation and peer of the first probe.
 fn first_probe(core: &mut LivenessCore) -> (u64, OpId, NodeId) {
     let deadline = core.deadline().unwrap();
     match core.wake(at(deadline.0)).first() {
@@ -58,7 +58,7 @@ fn contact(core: &LivenessCore, peer: &NodeId) -> Option<Mono> {
     core.view()[peer].last_contact
 }
 
-/// Wakes the core whenever it wants, up to a time, and lets each peer answer at once, or not.
+/// Runs the core until `until`; each peer replies at once or not at all. Returns the proposals.
 fn converse(
     core: &mut LivenessCore,
     until: u64,
@@ -85,8 +85,8 @@ fn converse(
     commands
 }
 
-/// Whether the leader of a cluster of eight declares the last member down when it cannot reach it,
-/// and so many others cannot, can, and do not count.
+/// Returns true if the leader of eight nodes declares the last one down. The leader cannot reach
+/// it; the arguments count the other observers that suspect it, reach it and are impaired.
 fn is_declared(suspecting: usize, clear: usize, impaired: usize) -> bool {
     let mut core = core(8, 7);
     core.step(at(0), Input::Leadership(true));
@@ -104,7 +104,7 @@ fn is_declared(suspecting: usize, clear: usize, impaired: usize) -> bool {
 
 #[test]
 fn half_of_those_that_count_must_agree() {
-    // The leader is one more that suspects.
+    // The leader is an additional suspecting observer.
     let cases = [
         ((6, 0, 0), true),
         ((3, 3, 0), true),
@@ -214,7 +214,7 @@ fn an_answered_proposal_is_not_repeated_before_the_state_had_time() {
             _ => None,
         })
         .collect();
-    let [(_, op)] = proposals[..] else { panic!("two are on their way: {orders:?}") };
+    let [(_, op)] = proposals[..] else { panic!("expected one proposal: {orders:?}") };
     core.step(at(60_000), Input::Proposed { op, result: Ok(()) });
     assert!(starve(&mut core, 60_999).is_empty());
     let again = starve(&mut core, 62_000);

@@ -1,12 +1,12 @@
-//! The times that are promised, for every place of the probes in their period.
+//! Tests of the guaranteed detection times, for random probe phases.
 
 use crate::world::World;
 use proptest::prelude::*;
 
-/// Milliseconds until a node is confirmed, at most.
+/// Maximum milliseconds until a dead node is declared down.
 const CONFIRMED: u64 = 5_000;
 
-/// The same when it led, with an election of two seconds.
+/// The same for the leader, including an election of two seconds.
 const LEADER_CONFIRMED: u64 = 6_000;
 
 fn world(count: usize, seed: u64) -> World {
@@ -21,7 +21,7 @@ fn counts() -> impl Strategy<Value = usize> {
     prop_oneof![20 => 3..=9_usize, 2 => 10..=12_usize, 1 => Just(25)]
 }
 
-/// How long it took until a node was declared down.
+/// Returns the time from `since` until a node was declared down.
 fn confirmed_after(world: &World, node: usize, since: u64) -> Option<u64> {
     let down = world.declared.iter().find(|declared| declared.node == node && !declared.up)?;
     Some(down.at - since)
@@ -192,7 +192,7 @@ fn at_rest_there_are_only_probes() {
         world.run(300_000);
         assert!(world.lines.is_empty(), "{:#?}", world.lines);
         let observed = count * (count - 1).min(8);
-        // The leader's view of those it does not observe, and what a node adds to doubt itself.
+        // Allow for the leader's probes of all nodes and the extra probes for `targets_min`.
         let most = (observed + 2 * count) * 600;
         let probes = usize::try_from(world.probes).unwrap();
         assert!((observed * 599..=most).contains(&probes), "{count}: {probes}");
@@ -206,7 +206,7 @@ fn a_node_alone_never_wakes() {
     assert_eq!((world.lines.len(), world.probes), (0, 0));
 }
 
-/// One hour, or as many as `JACO_TEST_HOURS` says.
+/// Simulates one hour, or `JACO_TEST_HOURS` hours.
 #[test]
 fn a_lossy_network_and_late_timers_raise_no_false_alarm() {
     let hours = std::env::var("JACO_TEST_HOURS").map_or(1, |hours| hours.parse().unwrap());

@@ -1,4 +1,4 @@
-//! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and what followed from them.
+//! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and the expected output.
 //! `UPDATE_GOLDEN=1` rewrites the outputs. Every message takes 1 ms.
 
 use crate::world::World;
@@ -25,7 +25,7 @@ fn scripts_end_as_written() {
     }
 }
 
-/// The script with the output of each block made anew.
+/// Runs a script and returns it with the actual output of each block.
 fn play(script: &str) -> String {
     let mut world = World::new(1, 1);
     let mut text = String::new();
@@ -87,7 +87,7 @@ fn index(node: &str) -> usize {
     usize::from(node.as_bytes()[0] - b'a')
 }
 
-/// A node that was a member all the time for the script becomes one for the cluster.
+/// Makes a node appear newly joined, by removing it from and adding it to each peer's members.
 fn join(world: &mut World, node: &str) {
     let gone: Vec<Peer> = world.raft.members.clone();
     let without: Vec<Peer> =

@@ -1,4 +1,4 @@
-//! Any input at all, in any order: nothing panics, and no timer is in the past.
+//! Feeds arbitrary inputs in any order, and checks that nothing panics and no timer is in the past.
 
 use crate::alone::{at, id, peers};
 use crate::network::Dice;

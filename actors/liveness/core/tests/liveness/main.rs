@@ -1,4 +1,4 @@
-//! The core in a cluster of its own in virtual time: golden scripts, bounds and random faults.
+//! Tests of the liveness core in a simulated cluster: golden scripts, timing and random faults.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

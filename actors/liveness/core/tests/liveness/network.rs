@@ -1,8 +1,8 @@
-//! Links between nodes: cut, one-way, lossy, slow. And the one source of chance.
+//! The simulated network, with cut, one-way, lossy and slow links, and the tests' RNG.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// SplitMix64 (Steele, Lea, Flood 2014).
+/// A seeded RNG (SplitMix64).
 #[derive(Clone, Debug)]
 pub(crate) struct Dice(pub(crate) u64);
 
@@ -20,14 +20,14 @@ impl Dice {
     }
 }
 
-/// Every direction of every link.
+/// The state of each link, per direction.
 #[derive(Debug)]
 pub(crate) struct Network {
     cut: BTreeSet<(usize, usize)>,
     loss: BTreeMap<(usize, usize), u64>,
-    /// Messages lost of a hundred, where no link says otherwise.
+    /// Loss in percent on links without their own setting.
     pub(crate) loss_everywhere: u64,
-    /// Longest time of one message, in milliseconds.
+    /// Maximum delay of a message in milliseconds.
     pub(crate) delay_max: u64,
 }
 
@@ -55,7 +55,7 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// How long a message takes; `None` when it never arrives.
+    /// Returns the delay of a message, or `None` if it is lost.
     pub(crate) fn delay(&self, dice: &mut Dice, from: usize, to: usize) -> Option<u64> {
         let loss = self.loss.get(&(from, to)).copied().unwrap_or(self.loss_everywhere);
         let lost = loss > 0 && dice.throw(100) < loss;

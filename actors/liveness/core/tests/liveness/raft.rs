@@ -1,25 +1,25 @@
-//! Raft in a few words: one leader at a time that reaches most voters, and a state with numbers.
+//! A minimal model of raft: one leader that reaches a majority of voters, and a versioned state.
 
 use crate::world::World;
 use jaco_liveness_core::{Input, Peer};
 use jaco_model::command::Command;
 use jaco_model::{ErrorCode, Fault, NodeId};
 
-/// How long a cluster is without a leader.
+/// Duration of an election in milliseconds.
 pub(crate) const ELECTION: u64 = 2_000;
 
-/// The replicated part.
+/// The replicated state and the current leader.
 #[derive(Debug)]
 pub(crate) struct Raft {
     pub(crate) members: Vec<Peer>,
     /// Index of the last change.
     pub(crate) version: u64,
     pub(crate) leader: Option<usize>,
-    /// Since when the leader is none.
+    /// The time since which there has been no leader with a majority.
     lost_since: Option<u64>,
-    /// Whether every proposal is refused.
+    /// Reject every proposal.
     pub(crate) refuses: bool,
-    /// Nodes that go on believing that they lead.
+    /// Deposed leaders are not notified and keep acting as leaders.
     pub(crate) stubborn: bool,
 }
 
@@ -47,7 +47,7 @@ impl Raft {
         self.members.iter().position(|peer| peer.node == *node).unwrap()
     }
 
-    /// Applies a command that a majority has.
+    /// Applies a committed command.
     pub(crate) fn apply(&mut self, now: u64, command: &Command) -> Result<Declared, Fault> {
         let Command::SetLiveness { node, up, epoch, evidence } = command else {
             panic!("{command:?}")
@@ -67,7 +67,7 @@ impl Raft {
 }
 
 impl World {
-    /// Whether two nodes are awake and reach each other.
+    /// Returns true if both nodes are running and reach each other.
     pub(crate) fn are_connected(&self, a: usize, b: usize) -> bool {
         let awake = |n: usize| self.nodes[n].core.is_some() && !self.nodes[n].paused;
         let linked = !self.network.is_cut(a, b) && !self.network.is_cut(b, a);
@@ -80,7 +80,7 @@ impl World {
         near * 2 > voters().count() && self.raft.members[node].voter
     }
 
-    /// Elections and replication; ten times a second.
+    /// Runs elections and replication; called ten times a second.
     pub(crate) fn raft_tick(&mut self) {
         if self.raft.leader.is_some_and(|leader| self.may_lead(leader)) {
             self.raft.lost_since = None;
@@ -98,7 +98,7 @@ impl World {
         }
     }
 
-    /// A leader that ends has forgotten it when it starts again.
+    /// Ends the leadership of a killed node.
     pub(crate) fn raft_lost(&mut self, node: usize) {
         if self.raft.leader == Some(node) {
             self.raft.leader = None;
@@ -135,7 +135,7 @@ impl World {
         self.deliver(node, Input::Roster(members));
     }
 
-    /// A proposal reaches the log, or does not.
+    /// Commits a proposal if `by` is the leader and reaches a majority.
     pub(crate) fn decide(&mut self, by: usize, command: &Command) -> Result<(), Fault> {
         if self.raft.refuses || self.raft.leader != Some(by) || !self.may_lead(by) {
             return Err(Fault::new(ErrorCode::NoLeader, "nobody decides"));

@@ -1,19 +1,19 @@
-//! Random faults around a healthy majority: none of its nodes is ever declared down, and once the
-//! faults end everybody is up again.
+//! Injects random faults outside a healthy majority. No healthy node may be declared down, and all
+//! nodes must be up again after the faults end.
 
 use crate::network::Dice;
 use crate::world::{World, voters};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-/// Members of a majority of voters whose links to each other are good; the leader is one.
+/// Picks the healthy nodes, which include a majority of the voters and the leader.
 fn healthy(count: usize, dice: &mut Dice) -> BTreeSet<usize> {
     let needed = voters(count) / 2 + 1;
     let spare = (needed..count).filter(|_| dice.throw(3) == 0);
     (0..needed).chain(spare.collect::<Vec<_>>()).collect()
 }
 
-/// One fault that leaves the healthy and the links between them alone.
+/// Injects one fault that spares the healthy nodes and the links between them.
 fn disturb(world: &mut World, healthy: &BTreeSet<usize>) {
     let count = world.nodes.len();
     let outside: Vec<usize> = (0..count).filter(|node| !healthy.contains(node)).collect();
@@ -47,7 +47,7 @@ fn disturb(world: &mut World, healthy: &BTreeSet<usize>) {
         }
         _ => {}
     }
-    // Any of the healthy may lead.
+    // Any healthy node may become the leader.
     if world.dice.throw(8) == 0 {
         let next = *healthy.iter().nth(world.dice.index(healthy.len())).unwrap();
         if world.may_lead(next) {
@@ -61,7 +61,7 @@ fn history(count: usize, seed: u64, steps: usize) -> (World, BTreeSet<usize>) {
     world.network.delay_max = 1 + world.dice.throw(40);
     let healthy = healthy(count, &mut world.dice);
     for node in &healthy {
-        // A busy machine; not yet one that must doubt itself.
+        // A busy machine, but below the stall threshold.
         world.nodes[*node].late = world.dice.throw(150);
     }
     for _ in 0..steps {
@@ -74,10 +74,10 @@ fn history(count: usize, seed: u64, steps: usize) -> (World, BTreeSet<usize>) {
     (world, healthy)
 }
 
-/// With every fault still there, one more that is not healthy dies.
+/// Kills an unhealthy node while the faults persist, and asserts that it is declared down.
 fn kill_one(world: &mut World, healthy: &BTreeSet<usize>) {
     world.network.loss_everywhere = 0;
-    // Whatever was announced is over by then.
+    // Let the grace period of any announced restart end.
     world.run(31_000);
     let mut outside = (0..world.nodes.len()).filter(|node| !healthy.contains(node));
     let Some(victim) = outside.next_back() else { return };
@@ -108,7 +108,7 @@ proptest! {
         let (mut world, healthy) = history(count, seed, 25);
         kill_one(&mut world, &healthy);
         mend(&mut world);
-        // Those that fell too often are held back, for half an hour at most.
+        // Allow up to half an hour for all nodes to be declared up.
         let limit = world.now + 1_830_000;
         while world.now < limit && world.raft.members.iter().any(|peer| peer.is_down) {
             world.run(20_000);

@@ -1,4 +1,4 @@
-//! N cores in virtual time: kills, pauses, late timers, and messages that take their time.
+//! Test fixture: several cores in virtual time, with kills, pauses, late timers and message delays.
 
 use crate::network::{Dice, Network};
 use crate::raft::{Declared, Raft};
@@ -8,33 +8,32 @@ use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When the world begins; not zero, so that differences with zero are seen.
+/// The start time. It is not zero, so that a time mistakenly measured from zero is noticed.
 pub(crate) const START: u64 = 1_000;
 
-/// How long the disks of a majority take.
+/// Commit latency in milliseconds.
 const COMMIT: u64 = 20;
 
-/// One host.
+/// A simulated node.
 #[derive(Debug)]
 pub(crate) struct Node {
     id: NodeId,
-    /// None while it is dead.
+    /// `None` while the node is dead.
     pub(crate) core: Option<LivenessCore>,
-    /// Which life; answers to an earlier one are lost.
+    /// Increases with each start. Events for an earlier incarnation are dropped.
     life: u64,
-    /// Stopped as by SIGSTOP: what arrives waits.
+    /// Stopped as by SIGSTOP; incoming events go to `backlog`.
     pub(crate) paused: bool,
     backlog: Vec<Event>,
-    /// Its core's deadline.
     deadline: Option<u64>,
-    /// How late its timer is, in milliseconds.
+    /// Delay of the node's timer in milliseconds.
     pub(crate) late: u64,
-    /// The state it has applied, which is still there when it starts again.
+    /// The applied state version, which survives a restart.
     pub(crate) version: u64,
     pub(crate) members: Vec<Peer>,
-    /// Whether a dead host still refuses connections.
+    /// While dead, the node refuses connections instead of dropping packets.
     refuses: bool,
-    /// What its core told routing last.
+    /// The set from the last `Effect::Suspects`.
     pub(crate) suspects: BTreeSet<usize>,
 }
 
@@ -54,21 +53,21 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) raft: Raft,
     pub(crate) dice: Dice,
-    /// What happened, for people.
+    /// A human-readable event log.
     pub(crate) lines: Vec<String>,
     pub(crate) declared: Vec<Declared>,
-    /// Every proposal, also those that came to nothing: when, by whom, about whom, up.
+    /// Every proposal, including failed ones, as (time, proposer, node, up).
     pub(crate) proposed: Vec<(u64, usize, usize, bool)>,
     pub(crate) probes: u64,
-    /// Whether probes are noted too.
+    /// Also log probes.
     pub(crate) chatty: bool,
-    /// The witness answers.
+    /// The witness is reachable.
     pub(crate) witness: bool,
     events: BTreeMap<(u64, u64), Event>,
     sequence: u64,
 }
 
-/// Voters of a cluster of so many nodes.
+/// Returns the number of voters for a cluster size.
 pub(crate) fn voters(nodes: usize) -> usize {
     match nodes {
         0..=2 => 1,
@@ -79,7 +78,7 @@ pub(crate) fn voters(nodes: usize) -> usize {
 }
 
 impl World {
-    /// Nodes `a`, `b`, …, of which `a` leads and the first are voters.
+    /// Creates the nodes `a`, `b`, …. The first ones are voters, and `a` is the leader.
     pub(crate) fn new(count: usize, seed: u64) -> World {
         let ids: Vec<NodeId> =
             (0..count).map(|n| NodeId::new(format!("{:032x}", n + 10))).collect();
@@ -141,7 +140,7 @@ impl World {
         self.events.insert((self.now + delay, self.sequence), event);
     }
 
-    /// Hands an input to a node; a dead one never gets it.
+    /// Queues an input for a node. It is dropped if the node is dead.
     pub(crate) fn deliver(&mut self, to: usize, input: Input) {
         let life = self.nodes[to].life;
         self.after(1, Event::Input { to, life, input });
@@ -160,7 +159,7 @@ impl World {
         self.deliver(node, Input::Roster(members));
     }
 
-    /// Ends a process; one that ends silently takes its host with it.
+    /// Kills a daemon. With `silently`, the host is gone too and probes time out.
     pub(crate) fn kill(&mut self, node: usize, silently: bool) {
         let host = &mut self.nodes[node];
         host.core = None;
@@ -174,7 +173,7 @@ impl World {
         self.nodes[node].paused = true;
     }
 
-    /// What came meanwhile and the timer are seen in either order.
+    /// Resumes a node. Its timer fires before or after the backlog, at random.
     pub(crate) fn resume(&mut self, node: usize) {
         self.nodes[node].paused = false;
         let backlog = std::mem::take(&mut self.nodes[node].backlog);
@@ -186,7 +185,7 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + millis;
         loop {
@@ -198,7 +197,7 @@ impl World {
             let wake = wakes.min();
             let at = event.into_iter().chain(wake.map(|(at, _)| at)).min();
             let Some(at) = at.filter(|at| *at <= end) else { break };
-            // Something may have been put off into the past by a pause.
+            // After a pause, a deadline may be in the past.
             self.now = self.now.max(at);
             if event == Some(at) {
                 let (_, event) = self.events.pop_first().unwrap();
