@@ -15,7 +15,7 @@ pub struct Counts {
     /// Forwarded queries that were answered with `SERVFAIL`.
     pub failed: u64,
     /// Failed queries that were not sent upstream because too many were in flight.
-    pub crowded: u64,
+    pub overloaded: u64,
     /// Messages that were not queries or did not come from a local container.
     pub ignored: u64,
     /// Queries dropped by the per-container rate limit.
@@ -42,7 +42,7 @@ pub(crate) struct Counters {
     pub(crate) forwarded: AtomicU64,
     pub(crate) from_cache: AtomicU64,
     pub(crate) failed: AtomicU64,
-    pub(crate) crowded: AtomicU64,
+    pub(crate) overloaded: AtomicU64,
     pub(crate) ignored: AtomicU64,
     //~ rate_limited
     pub(crate) excess: AtomicU64,
@@ -61,7 +61,7 @@ impl Counters {
             forwarded: read(&self.forwarded),
             from_cache: read(&self.from_cache),
             failed: read(&self.failed),
-            crowded: read(&self.crowded),
+            overloaded: read(&self.overloaded),
             ignored: read(&self.ignored),
             excess: read(&self.excess),
             connections_refused: read(&self.connections_refused),

@@ -2,7 +2,7 @@
 
 use crate::counters::{Counters, Counts, UpstreamView};
 use crate::forwarder::Forwarder;
-use crate::shared::Shared;
+use crate::handler::QueryHandler;
 use crate::upstreams::Upstreams;
 use crate::{sockets, tcp, udp};
 use arc_swap::ArcSwap;
@@ -50,7 +50,7 @@ pub struct Driver;
 /// A handle to the running responder. Dropping the last clone closes the sockets.
 #[derive(Clone)]
 pub struct DriverHandle {
-    orders: mpsc::UnboundedSender<Order>,
+    commands: mpsc::UnboundedSender<Command>,
     zones: Arc<ArcSwap<Zones>>,
     counters: Arc<Counters>,
     upstreams: Arc<ArcSwap<Vec<UpstreamView>>>,
@@ -71,7 +71,7 @@ type Deliver = Box<dyn Fn(Input) + Send>;
 
 /// An effect that must run on the responder's thread.
 #[derive(Debug)]
-enum Order {
+enum Command {
     Listen { op: jaco_kit_core::OpId, bridge: String, gateway: Ipv4Addr },
     Unlisten { gateway: Ipv4Addr },
 }
@@ -85,7 +85,7 @@ impl Driver {
         config: Config,
         deliver: impl Fn(Input) + Send + 'static,
     ) -> Result<DriverHandle, Error> {
-        let (orders, inbox) = mpsc::unbounded_channel();
+        let (commands, inbox) = mpsc::unbounded_channel();
         let zones: Arc<ArcSwap<Zones>> = Arc::default();
         let counters = Arc::new(Counters::default());
         let upstreams: Arc<ArcSwap<Vec<UpstreamView>>> = Arc::default();
@@ -98,25 +98,25 @@ impl Driver {
             let (zones, counters, view, listening) = parts;
             let Config { port, forwarders, resolv_conf, clock } = config;
             let forwarder = Forwarder::new(Upstreams::new(forwarders, resolv_conf, clock), view);
-            let shared = Shared::new(zones, clock, counters, forwarder, seed);
+            let handler = QueryHandler::new(zones, clock, counters, forwarder, seed);
             let (deliver, open) = (Box::new(deliver), BTreeMap::new());
-            let hands = Hands { shared, port, deliver, open, listening };
-            LocalSet::new().block_on(&runtime, hands.run(inbox));
+            let responder = Responder { handler, port, deliver, open, listening };
+            LocalSet::new().block_on(&runtime, responder.run(inbox));
         })?;
-        Ok(DriverHandle { orders, zones, counters, upstreams, listening })
+        Ok(DriverHandle { commands, zones, counters, upstreams, listening })
     }
 }
 
 impl DriverHandle {
     /// Performs an effect. New zones apply immediately; a `Listen` produces exactly one input.
     pub fn run(&self, effect: Effect) {
-        let order = match effect {
+        let command = match effect {
             Effect::Serve(zones) => return self.zones.store(zones),
-            Effect::Listen { op, bridge, gateway } => Order::Listen { op, bridge, gateway },
-            Effect::Unlisten { gateway } => Order::Unlisten { gateway },
+            Effect::Listen { op, bridge, gateway } => Command::Listen { op, bridge, gateway },
+            Effect::Unlisten { gateway } => Command::Unlisten { gateway },
         };
         // The thread runs as long as any handle exists.
-        let _ = self.orders.send(order);
+        let _ = self.commands.send(command);
     }
 
     pub fn counts(&self) -> Counts {
@@ -152,7 +152,7 @@ impl fmt::Debug for DriverHandle {
 }
 
 /// Sockets of one gateway; they close when dropped.
-struct Open {
+struct Listener {
     bridge: String,
     /// Index of the interface that the sockets are bound to.
     index: u32,
@@ -161,27 +161,27 @@ struct Open {
 }
 
 /// The state of the responder's thread.
-struct Hands {
-    shared: Rc<Shared>,
+struct Responder {
+    handler: Rc<QueryHandler>,
     port: u16,
     deliver: Deliver,
-    open: BTreeMap<Ipv4Addr, Open>,
+    open: BTreeMap<Ipv4Addr, Listener>,
     listening: Listening,
 }
 
-impl Hands {
-    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Order>) {
-        while let Some(order) = inbox.recv().await {
-            match order {
-                Order::Listen { op, bridge, gateway } => {
+impl Responder {
+    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+        while let Some(command) = inbox.recv().await {
+            match command {
+                Command::Listen { op, bridge, gateway } => {
                     let result = self.listen(&bridge, gateway).await;
                     let kind = result.as_ref().err().map(io::Error::kind);
-                    self.show_taken(gateway, kind == Some(io::ErrorKind::AddrInUse));
+                    self.set_port_taken(gateway, kind == Some(io::ErrorKind::AddrInUse));
                     let result = result.map_err(|error| error.to_string());
                     (self.deliver)(Input::Listening { op, result });
                 }
-                Order::Unlisten { gateway } => {
-                    self.show_taken(gateway, false);
+                Command::Unlisten { gateway } => {
+                    self.set_port_taken(gateway, false);
                     self.close(gateway).await;
                 }
             }
@@ -193,7 +193,7 @@ impl Hands {
         if let Some(open) = self.open.get(&gateway) {
             let is_same = open.bridge == bridge && index.as_ref().is_ok_and(|at| *at == open.index);
             if is_same {
-                self.test();
+                self.probe_for_loops();
                 return Ok(());
             }
             // The bridge was removed or recreated, so the old sockets receive nothing.
@@ -203,33 +203,33 @@ impl Hands {
         let sockets = sockets::open(bridge, gateway, self.port)?;
         let address = sockets.udp.local_addr()?;
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(udp::serve(self.shared.clone(), sockets.udp));
-        tasks.spawn_local(tcp::serve(self.shared.clone(), sockets.tcp));
+        tasks.spawn_local(udp::serve(self.handler.clone(), sockets.udp));
+        tasks.spawn_local(tcp::serve(self.handler.clone(), sockets.tcp));
         let bridge = bridge.to_owned();
         tracing::debug!(%gateway, bridge, "dns responder listens on a bridge");
-        self.open.insert(gateway, Open { bridge, index, address, tasks });
-        self.shared.forwarder.listens(address, true);
-        self.show();
-        self.test();
+        self.open.insert(gateway, Listener { bridge, index, address, tasks });
+        self.handler.forwarder.set_listening(address, true);
+        self.publish_status();
+        self.probe_for_loops();
         Ok(())
     }
 
     /// Starts loop detection, unless the current upstream resolvers were already probed.
-    fn test(&self) {
-        let shared = self.shared.clone();
-        tokio::task::spawn_local(async move { shared.forwarder.test(&shared).await });
+    fn probe_for_loops(&self) {
+        let handler = self.handler.clone();
+        tokio::task::spawn_local(async move { handler.forwarder.probe_for_loops(&handler).await });
     }
 
     /// Closes a gateway's sockets and waits for that, so that the address can be bound again.
     async fn close(&mut self, gateway: Ipv4Addr) {
         if let Some(mut open) = self.open.remove(&gateway) {
             open.tasks.shutdown().await;
-            self.shared.forwarder.listens(open.address, false);
-            self.show();
+            self.handler.forwarder.set_listening(open.address, false);
+            self.publish_status();
         }
     }
 
-    fn show_taken(&self, gateway: Ipv4Addr, is_taken: bool) {
+    fn set_port_taken(&self, gateway: Ipv4Addr, is_taken: bool) {
         let mut taken = BTreeSet::clone(&self.listening.taken.load());
         taken.remove(&gateway);
         taken.extend(is_taken.then_some(gateway));
@@ -237,7 +237,7 @@ impl Hands {
     }
 
     /// Publishes the set of open gateways to the handles.
-    fn show(&self) {
+    fn publish_status(&self) {
         self.listening.open.store(Arc::new(self.open.keys().copied().collect()));
     }
 }

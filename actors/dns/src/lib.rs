@@ -8,12 +8,12 @@
 
 mod counters;
 mod driver;
-mod exchange;
 mod forwarder;
-mod shared;
+mod handler;
 mod sockets;
 mod tcp;
 mod udp;
+mod upstream_client;
 mod upstreams;
 
 pub use counters::{Counts, UpstreamView};

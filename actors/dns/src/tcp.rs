@@ -1,8 +1,8 @@
 //! Serves DNS over TCP on one gateway, with pipelining and out-of-order answers (RFC 7766).
 
 use crate::counters::count;
-use crate::shared::{Shared, Taken};
-use crate::udp::container;
+use crate::handler::{Outcome, QueryHandler};
+use crate::udp::client_address;
 use jaco_dns_core::Transport;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
@@ -15,14 +15,14 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// Timeout for receiving a complete query, and for writing an answer.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum queued answers per connection. Reading stops while the queue is full.
-const WAITING_MAX: usize = 64;
+const QUEUE_MAX: usize = 64;
 /// Delay after an accept error.
-const PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the task is aborted, which also closes them.
-pub(crate) async fn serve(shared: Rc<Shared>, listener: TcpListener) {
+pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     loop {
         // Reap finished tasks, which the set would otherwise keep.
@@ -31,52 +31,52 @@ pub(crate) async fn serve(shared: Rc<Shared>, listener: TcpListener) {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a dns connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
                 continue;
             }
         };
-        let Some(source) = container(peer).filter(|source| shared.is_known(*source)) else {
-            count(&shared.counters.ignored);
+        let Some(source) = client_address(peer).filter(|source| handler.is_known(*source)) else {
+            count(&handler.counters.ignored);
             continue;
         };
-        let Some(seat) = Seat::take(&shared, source) else {
-            count(&shared.counters.connections_refused);
+        let Some(permit) = ConnectionPermit::acquire(&handler, source) else {
+            count(&handler.counters.connections_refused);
             continue;
         };
-        connections.spawn_local(talk(shared.clone(), stream, seat));
+        connections.spawn_local(serve_connection(handler.clone(), stream, permit));
     }
 }
 
 /// A permit for one TCP connection of a container; released on drop.
-struct Seat {
-    shared: Rc<Shared>,
+struct ConnectionPermit {
+    handler: Rc<QueryHandler>,
     source: Ipv4Addr,
 }
 
-impl Seat {
-    fn take(shared: &Rc<Shared>, source: Ipv4Addr) -> Option<Seat> {
-        let is_free = shared.connections.borrow_mut().begin(source);
-        is_free.then(|| Seat { shared: shared.clone(), source })
+impl ConnectionPermit {
+    fn acquire(handler: &Rc<QueryHandler>, source: Ipv4Addr) -> Option<ConnectionPermit> {
+        let is_free = handler.connections.borrow_mut().try_acquire(source);
+        is_free.then(|| ConnectionPermit { handler: handler.clone(), source })
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.shared.connections.borrow_mut().end(self.source);
+        self.handler.connections.borrow_mut().release(self.source);
     }
 }
 
-async fn talk(shared: Rc<Shared>, stream: TcpStream, seat: Seat) {
+async fn serve_connection(handler: Rc<QueryHandler>, stream: TcpStream, permit: ConnectionPermit) {
     let (read, write) = stream.into_split();
-    let (answers, waiting) = mpsc::channel(WAITING_MAX);
+    let (answers, waiting) = mpsc::channel(QUEUE_MAX);
     // Each half ends the other through the channel: the writer stops after the last answer, and the
     // reader stops when a write has failed.
-    let reading = listen(&shared, read, seat.source, answers);
+    let reading = read_queries(&handler, read, permit.source, answers);
     tokio::join!(reading, write_answers(write, waiting));
 }
 
-async fn listen(
-    shared: &Rc<Shared>,
+async fn read_queries(
+    handler: &Rc<QueryHandler>,
     read: OwnedReadHalf,
     source: Ipv4Addr,
     answers: mpsc::Sender<Vec<u8>>,
@@ -85,26 +85,26 @@ async fn listen(
     let mut packet = Vec::new();
     let mut out = Vec::new();
     loop {
-        let next = timeout(IDLE, next_message(&mut read, &mut packet));
-        let is_whole = tokio::select! {
+        let next = timeout(IDLE_TIMEOUT, next_message(&mut read, &mut packet));
+        let is_complete = tokio::select! {
             read = next => matches!(read, Ok(Ok(()))),
             () = answers.closed() => false,
         };
         // Also close the connection if the container has been removed.
-        if !is_whole || !shared.is_known(source) {
+        if !is_complete || !handler.is_known(source) {
             return;
         }
-        match shared.take(source, &packet, Transport::Tcp, &mut out) {
-            Taken::Silence => {}
-            Taken::Answered => {
+        match handler.take(source, &packet, Transport::Tcp, &mut out) {
+            Outcome::Ignore => {}
+            Outcome::Answered => {
                 if answers.send(std::mem::take(&mut out)).await.is_err() {
                     return;
                 }
             }
-            Taken::Forward(asked) => {
-                let (shared, answers) = (shared.clone(), answers.clone());
+            Outcome::Forward(forward) => {
+                let (handler, answers) = (handler.clone(), answers.clone());
                 tokio::task::spawn_local(async move {
-                    let answer = shared.forwarder.resolve(&shared, asked).await;
+                    let answer = handler.forwarder.resolve(&handler, forward).await;
                     // The connection may have closed in the meantime.
                     let _ = answers.send(answer).await;
                 });
@@ -131,7 +131,7 @@ async fn write_answers(mut write: OwnedWriteHalf, mut waiting: mpsc::Receiver<Ve
         while let Ok(next) = waiting.try_recv() {
             frame(&mut framed, &next);
         }
-        if !matches!(timeout(IDLE, write.write_all(&framed)).await, Ok(Ok(()))) {
+        if !matches!(timeout(IDLE_TIMEOUT, write.write_all(&framed)).await, Ok(Ok(()))) {
             return;
         }
     }

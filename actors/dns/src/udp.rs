@@ -1,6 +1,6 @@
 //! Serves DNS over UDP on one gateway, in batches (`recvmmsg` and `sendmmsg`).
 
-use crate::shared::{Shared, Taken};
+use crate::handler::{Outcome, QueryHandler};
 use jaco_dns_core::Transport;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
@@ -17,26 +17,26 @@ const PACKET_MAX: usize = 4_096;
 /// Maximum queries that are received and answered before the task yields.
 const BATCH: usize = 16;
 /// Delay after a socket error that does not concern a single packet.
-const PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Answers queries until the task is aborted.
-pub(crate) async fn serve(shared: Rc<Shared>, socket: UdpSocket) {
+pub(crate) async fn serve(handler: Rc<QueryHandler>, socket: UdpSocket) {
     let socket = Rc::new(socket);
     let mut batch = Batch::default();
     loop {
-        let taken = match socket.readable().await {
+        let result = match socket.readable().await {
             Ok(()) => batch.receive(&socket),
             Err(error) => Err(error),
         };
-        match taken {
+        match result {
             Ok(()) => {
-                batch.answer(&shared, &socket);
+                batch.answer(&handler, &socket);
                 // A busy bridge must not starve the other tasks of this thread.
                 tokio::task::yield_now().await;
             }
             Err(error) => {
                 tracing::debug!(%error, "dns socket failed");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
             }
         }
     }
@@ -46,19 +46,19 @@ pub(crate) async fn serve(shared: Rc<Shared>, socket: UdpSocket) {
 struct Batch {
     packets: Vec<[u8; PACKET_MAX]>,
     /// Length and sender of each received packet.
-    taken: Vec<(usize, SocketAddrV4)>,
+    received: Vec<(usize, SocketAddrV4)>,
     answers: Vec<Vec<u8>>,
     /// Destination of each answer.
-    askers: Vec<Option<SockaddrIn>>,
+    clients: Vec<Option<SockaddrIn>>,
 }
 
 impl Default for Batch {
     fn default() -> Batch {
         Batch {
             packets: vec![[0; PACKET_MAX]; BATCH],
-            taken: Vec::with_capacity(BATCH),
+            received: Vec::with_capacity(BATCH),
             answers: vec![Vec::new(); BATCH],
-            askers: Vec::with_capacity(BATCH),
+            clients: Vec::with_capacity(BATCH),
         }
     }
 }
@@ -66,17 +66,17 @@ impl Default for Batch {
 impl Batch {
     /// Receives up to one batch without blocking.
     fn receive(&mut self, socket: &UdpSocket) -> io::Result<()> {
-        self.taken.clear();
-        let Batch { packets, taken, .. } = self;
+        self.received.clear();
+        let Batch { packets, received, .. } = self;
         let result = socket.try_io(Interest::READABLE, || {
             let mut slices: Vec<_> = packets.iter_mut().map(|p| [IoSliceMut::new(p)]).collect();
             let mut headers = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             let messages = recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)?;
             // A packet without a sender gets port 0 and is skipped later.
-            let nobody = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
-            taken.extend(messages.map(|message| {
-                (message.bytes, message.address.map_or(nobody, SocketAddrV4::from))
+            let no_sender = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+            received.extend(messages.map(|message| {
+                (message.bytes, message.address.map_or(no_sender, SocketAddrV4::from))
             }));
             Ok(())
         });
@@ -89,19 +89,19 @@ impl Batch {
     }
 
     /// Answers the received queries. Forwarded queries are answered later by their own tasks.
-    fn answer(&mut self, shared: &Rc<Shared>, socket: &Rc<UdpSocket>) {
-        self.askers.clear();
-        for (packet, (length, peer)) in self.packets.iter().zip(&self.taken) {
-            let (peer, asker) = (SocketAddr::V4(*peer), SockaddrIn::from(*peer));
-            let Some(source) = container(peer) else { continue };
-            let out = &mut self.answers[self.askers.len()];
-            match shared.take(source, &packet[..*length], Transport::Udp, out) {
-                Taken::Silence => {}
-                Taken::Answered => self.askers.push(Some(asker)),
-                Taken::Forward(asked) => {
-                    let (shared, socket) = (shared.clone(), Rc::downgrade(socket));
+    fn answer(&mut self, handler: &Rc<QueryHandler>, socket: &Rc<UdpSocket>) {
+        self.clients.clear();
+        for (packet, (length, peer)) in self.packets.iter().zip(&self.received) {
+            let (peer, client) = (SocketAddr::V4(*peer), SockaddrIn::from(*peer));
+            let Some(source) = client_address(peer) else { continue };
+            let out = &mut self.answers[self.clients.len()];
+            match handler.take(source, &packet[..*length], Transport::Udp, out) {
+                Outcome::Ignore => {}
+                Outcome::Answered => self.clients.push(Some(client)),
+                Outcome::Forward(forward) => {
+                    let (handler, socket) = (handler.clone(), Rc::downgrade(socket));
                     tokio::task::spawn_local(async move {
-                        let answer = shared.forwarder.resolve(&shared, asked).await;
+                        let answer = handler.forwarder.resolve(&handler, forward).await;
                         // The reference is weak, so that a pending query keeps no socket open.
                         if let Some(socket) = socket.upgrade() {
                             drop(socket.try_send_to(&answer, peer));
@@ -117,11 +117,11 @@ impl Batch {
     fn send(&self, socket: &UdpSocket) {
         let slices: Vec<_> = self.answers.iter().map(|answer| [IoSlice::new(answer)]).collect();
         let mut sent = 0;
-        while sent < self.askers.len() {
-            let (slices, askers) = (&slices[sent..self.askers.len()], &self.askers[sent..]);
-            let mut headers = MultiHeaders::preallocate(askers.len(), None);
+        while sent < self.clients.len() {
+            let (slices, clients) = (&slices[sent..self.clients.len()], &self.clients[sent..]);
+            let mut headers = MultiHeaders::preallocate(clients.len(), None);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
-            match sendmmsg(fd, &mut headers, slices, askers, [], flags) {
+            match sendmmsg(fd, &mut headers, slices, clients, [], flags) {
                 Ok(results) => sent += results.count().max(1),
                 Err(Errno::EAGAIN) => return,
                 // The error concerns the first message or an earlier one; skip the first.
@@ -132,7 +132,7 @@ impl Batch {
 }
 
 /// Returns the IPv4 address of a sender, or `None` if it cannot be answered.
-pub(crate) fn container(peer: SocketAddr) -> Option<Ipv4Addr> {
+pub(crate) fn client_address(peer: SocketAddr) -> Option<Ipv4Addr> {
     match peer.ip() {
         IpAddr::V4(address) if peer.port() != 0 => Some(address),
         _ => None,

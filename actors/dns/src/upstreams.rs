@@ -1,6 +1,6 @@
 //! The node's upstream resolvers: configuration, reloading of resolv.conf, and loop detection.
 
-use crate::exchange;
+use crate::upstream_client;
 use jaco_dns_core::{Query, Zones, check_upstream};
 use jaco_kit::{Clock, Seeds};
 use jaco_kit_core::{Mono, name_servers};
@@ -12,29 +12,29 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// Minimum interval between checks of resolv.conf. Checks happen only on demand.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// Time within which a returning loop probe is recognised.
-const TEST_FOR: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The default upstream resolvers: the configured list, or else those in resolv.conf.
 pub(crate) struct Upstreams {
     configured: Arc<[SocketAddr]>,
     file: PathBuf,
     clock: Clock,
-    looked_at: Cell<Option<Mono>>,
+    checked_at: Cell<Option<Mono>>,
     /// Modification time and length of the file when it was last read.
-    seen: Cell<Option<(SystemTime, u64)>>,
+    file_version: Cell<Option<(SystemTime, u64)>>,
     from_file: RefCell<Arc<[SocketAddr]>>,
     /// Resolvers that sent a loop probe back to this responder.
     loops: RefCell<BTreeSet<SocketAddr>>,
     /// Outstanding loop probes.
-    tests: RefCell<Vec<Test>>,
+    probes: RefCell<Vec<LoopProbe>>,
     /// The list that was last probed.
-    tested: RefCell<Vec<SocketAddr>>,
+    probed: RefCell<Vec<SocketAddr>>,
     has_warned: Cell<bool>,
 }
 
-struct Test {
+struct LoopProbe {
     token: String,
     upstream: SocketAddr,
     until: Mono,
@@ -46,12 +46,12 @@ impl Upstreams {
             configured: configured.into(),
             file,
             clock,
-            looked_at: Cell::new(None),
-            seen: Cell::new(None),
+            checked_at: Cell::new(None),
+            file_version: Cell::new(None),
             from_file: RefCell::new(Arc::from([])),
             loops: RefCell::default(),
-            tests: RefCell::default(),
-            tested: RefCell::default(),
+            probes: RefCell::default(),
+            probed: RefCell::default(),
             has_warned: Cell::new(false),
         }
     }
@@ -63,63 +63,63 @@ impl Upstreams {
         zones: &Zones,
         own: &[SocketAddr],
     ) -> Arc<[SocketAddr]> {
-        let list = wanted.cloned().unwrap_or_else(|| self.chosen());
+        let list = wanted.cloned().unwrap_or_else(|| self.defaults());
         let loops = self.loops.borrow();
-        let is_fine = |upstream: &&SocketAddr| {
+        let is_usable = |upstream: &&SocketAddr| {
             check_upstream(**upstream, zones, own).is_ok() && !loops.contains(upstream)
         };
-        let fine: Arc<[SocketAddr]> = match list.iter().all(|upstream| is_fine(&upstream)) {
+        let usable: Arc<[SocketAddr]> = match list.iter().all(|upstream| is_usable(&upstream)) {
             true => list.clone(),
-            false => list.iter().filter(is_fine).copied().collect(),
+            false => list.iter().filter(is_usable).copied().collect(),
         };
         if wanted.is_none() {
-            self.warn(&list, &fine);
+            self.warn(&list, &usable);
         }
-        fine
+        usable
     }
 
     /// Logs one warning each time the list of usable resolvers becomes empty.
-    fn warn(&self, list: &[SocketAddr], fine: &[SocketAddr]) {
-        if self.has_warned.replace(fine.is_empty()) || !fine.is_empty() {
+    fn warn(&self, list: &[SocketAddr], usable: &[SocketAddr]) {
+        if self.has_warned.replace(usable.is_empty()) || !usable.is_empty() {
             return;
         }
         tracing::warn!(found = ?list, "no usable upstream resolver, external names do not resolve");
     }
 
-    fn chosen(&self) -> Arc<[SocketAddr]> {
+    fn defaults(&self) -> Arc<[SocketAddr]> {
         if !self.configured.is_empty() {
             return self.configured.clone();
         }
         let now = self.clock.mono();
-        let is_due = self.looked_at.get().is_none_or(|at| now.since(at) >= LOOK_EVERY);
+        let is_due = self.checked_at.get().is_none_or(|at| now.since(at) >= RELOAD_INTERVAL);
         if is_due {
-            self.looked_at.set(Some(now));
-            self.look();
+            self.checked_at.set(Some(now));
+            self.reload();
         }
         self.from_file.borrow().clone()
     }
 
     /// Reloads resolv.conf if it has changed. Keeps the previous list if it cannot be read.
-    fn look(&self) {
-        let Ok(facts) = std::fs::metadata(&self.file) else { return };
-        let version = facts.modified().ok().map(|at| (at, facts.len()));
-        if version.is_some() && self.seen.get() == version {
+    fn reload(&self) {
+        let Ok(metadata) = std::fs::metadata(&self.file) else { return };
+        let version = metadata.modified().ok().map(|at| (at, metadata.len()));
+        if version.is_some() && self.file_version.get() == version {
             return;
         }
         if let Ok(text) = std::fs::read_to_string(&self.file) {
-            self.seen.set(version);
+            self.file_version.set(version);
             *self.from_file.borrow_mut() = name_servers(&text).into();
         }
     }
 
     /// Sends a query for a random name to each resolver, unless this list was already probed. If
     /// that name arrives here, the resolver forwards to this responder.
-    pub(crate) async fn test(&self, zones: &Zones, own: &[SocketAddr]) {
-        let chosen = self.chosen();
-        if *self.tested.borrow() == *chosen {
+    pub(crate) async fn probe_for_loops(&self, zones: &Zones, own: &[SocketAddr]) {
+        let defaults = self.defaults();
+        if *self.probed.borrow() == *defaults {
             return;
         }
-        *self.tested.borrow_mut() = chosen.to_vec();
+        *self.probed.borrow_mut() = defaults.to_vec();
         self.loops.borrow_mut().clear();
         let list = self.usable(None, zones, own);
         for upstream in list.iter().copied() {
@@ -127,28 +127,28 @@ impl Upstreams {
             let token = format!("{random:032x}");
             let name = format!("{token}.loop.jaco.internal");
             let Some(query) = Query::probe(&name, random as u16) else { continue };
-            let until = self.clock.mono().plus(TEST_FOR);
-            self.tests.borrow_mut().push(Test { token, upstream, until });
-            if let Err(error) = exchange::tell(upstream, &query).await {
+            let until = self.clock.mono().plus(PROBE_TIMEOUT);
+            self.probes.borrow_mut().push(LoopProbe { token, upstream, until });
+            if let Err(error) = upstream_client::send_probe(upstream, &query).await {
                 tracing::debug!(%upstream, %error, "cannot send a dns loop probe");
             }
         }
     }
 
     /// Marks a resolver as looping if `packet` contains the token of its probe.
-    pub(crate) fn notice(&self, packet: &[u8]) {
-        if self.tests.borrow().is_empty() {
+    pub(crate) fn detect_loop(&self, packet: &[u8]) {
+        if self.probes.borrow().is_empty() {
             return;
         }
         let now = self.clock.mono();
-        let mut tests = self.tests.borrow_mut();
-        tests.retain(|test| now < test.until);
+        let mut probes = self.probes.borrow_mut();
+        probes.retain(|probe| now < probe.until);
         // The resolver may have randomised the letter case.
         let lower = packet.to_ascii_lowercase();
         let is_in = |token: &str| lower.windows(token.len()).any(|part| part == token.as_bytes());
-        for test in tests.iter().filter(|test| is_in(&test.token)) {
-            if self.loops.borrow_mut().insert(test.upstream) {
-                let upstream = test.upstream;
+        for probe in probes.iter().filter(|probe| is_in(&probe.token)) {
+            if self.loops.borrow_mut().insert(probe.upstream) {
+                let upstream = probe.upstream;
                 tracing::warn!(%upstream, "upstream resolver forwards back to this node, not used");
             }
         }

@@ -2,12 +2,12 @@
 //!
 //! Tested in `tests/dns/cluster.rs`.
 
-use crate::describe::Description;
-use crate::desired::{Extra, bridges, describe};
 use crate::effect::Effect;
+use crate::from_state::{LocalFacts, bridges, zone_input};
 use crate::input::Input;
 use crate::listeners::Listeners;
 use crate::settings::Settings;
+use crate::zone_input::Description;
 use crate::zones::Zones;
 use jaco_kit_core::{Core, Mono, Now, OpIds};
 use jaco_model::NodeId;
@@ -21,7 +21,7 @@ pub struct DnsCore {
     me: NodeId,
     settings: Settings,
     state: Arc<State>,
-    extra: Extra,
+    facts: LocalFacts,
     /// The input from which the current zones were built.
     served: Option<Description>,
     /// The SOA serial; increases with each change.
@@ -38,7 +38,7 @@ impl DnsCore {
             me,
             settings,
             state: Arc::new(State::default()),
-            extra: Extra::default(),
+            facts: LocalFacts::default(),
             served: None,
             serial: 0,
             listeners: Listeners::default(),
@@ -52,29 +52,29 @@ impl DnsCore {
         self.listeners.closed()
     }
 
-    fn take(&mut self, input: Input) -> Vec<Effect> {
+    fn handle_input(&mut self, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {
                 self.state = state;
                 let mut effects = self.refresh();
                 let wanted = bridges(&self.state, &self.me);
-                effects.extend(self.listeners.want(self.now, &wanted, &self.settings));
+                effects.extend(self.listeners.set_bridges(self.now, &wanted, &self.settings));
                 effects
             }
             Input::Suspects(suspects) => {
-                self.extra.suspects = suspects;
+                self.facts.suspects = suspects;
                 self.refresh()
             }
-            Input::Seated(seated) => {
-                self.extra.seated = seated;
+            Input::Seated(local_addresses) => {
+                self.facts.local_addresses = local_addresses;
                 self.refresh()
             }
             Input::LinksChanged => {
-                self.listeners.look(self.now);
+                self.listeners.recheck_all(self.now);
                 Vec::new()
             }
             Input::Listening { op, result } => {
-                self.listeners.heard(self.now, op, result, &self.settings);
+                self.listeners.on_result(self.now, op, result, &self.settings);
                 Vec::new()
             }
         }
@@ -82,13 +82,13 @@ impl DnsCore {
 
     /// Rebuilds the zones if their input has changed.
     fn refresh(&mut self) -> Vec<Effect> {
-        let description = describe(&self.state, &self.me, &self.extra, self.settings.ttl);
-        if self.served.as_ref() == Some(&description) {
+        let input = zone_input(&self.state, &self.me, &self.facts, self.settings.ttl);
+        if self.served.as_ref() == Some(&input) {
             return Vec::new();
         }
         self.serial = self.serial.wrapping_add(1).max(self.state.applied_index as u32);
-        let zones = Zones::build(&description, self.serial);
-        self.served = Some(description);
+        let zones = Zones::build(&input, self.serial);
+        self.served = Some(input);
         vec![Effect::Serve(Arc::new(zones))]
     }
 }
@@ -99,14 +99,14 @@ impl Core for DnsCore {
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.now = now.mono;
-        let mut effects = self.take(input);
-        effects.extend(self.listeners.order_due(self.now, &mut self.ops));
+        let mut effects = self.handle_input(input);
+        effects.extend(self.listeners.start_due(self.now, &mut self.ops));
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
         self.now = now.mono;
-        self.listeners.order_due(self.now, &mut self.ops)
+        self.listeners.start_due(self.now, &mut self.ops)
     }
 
     fn deadline(&self) -> Option<Mono> {

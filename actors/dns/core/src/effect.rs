@@ -21,7 +21,5 @@ pub enum Effect {
         gateway: Ipv4Addr,
     },
     /// Close the sockets of a gateway.
-    Unlisten {
-        gateway: Ipv4Addr,
-    },
+    Unlisten { gateway: Ipv4Addr },
 }

@@ -8,37 +8,42 @@
 
 #![forbid(unsafe_code)]
 
-mod answer;
 mod core;
-mod describe;
-mod desired;
-mod dice;
 mod effect;
+mod explain;
 mod forward;
+mod from_state;
 mod input;
-mod limits;
 mod listeners;
-mod message;
+mod lookup;
 mod name;
+mod parse;
+mod rate_limit;
 mod respond;
 mod settings;
-mod tell;
+mod shuffle;
 mod tlds;
 mod view;
+mod zone_input;
 mod zones;
 
 pub use crate::core::DnsCore;
-pub use answer::{Answer, Question, answer, kind};
-pub use describe::{Attachment, ContainerEntry, Description, PortName, ServiceEntry};
-pub use dice::Dice;
 pub use effect::Effect;
-pub use forward::{Cache, CacheKey, Chain, Health, Query, Rejected, Reply, Unfit, Verdict, usable};
+pub use explain::{Told, tell};
+pub use forward::{
+    Cache, CacheKey, Query, Reply, ReplyAction, ReplyError, UnusableUpstream, UpstreamHealth,
+    UpstreamOrder, check_upstream,
+};
 pub use input::Input;
-pub use limits::{CONNECTIONS_PER_SOURCE, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, InFlight, Rates};
-pub use message::{Request, rcode};
+pub use lookup::{Answer, Question, answer, kind};
 pub use name::QueryName;
+pub use parse::{Request, rcode};
+pub use rate_limit::{
+    CONNECTIONS_PER_SOURCE, ConcurrencyLimiter, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, RateLimiter,
+};
 pub use respond::{Response, Transport, respond, respond_alone};
 pub use settings::Settings;
-pub use tell::{Told, tell};
+pub use shuffle::RecordShuffler;
 pub use view::Target;
-pub use zones::{Source, Zones};
+pub use zone_input::{Attachment, ContainerEntry, Description, NamedPort, ServiceEntry};
+pub use zones::{Client, Zones};

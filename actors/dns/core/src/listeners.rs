@@ -28,19 +28,19 @@ struct Listener {
     /// The last `Listen` operation succeeded.
     is_open: bool,
     backoff: Backoff,
-    fault: Option<String>,
+    error: Option<String>,
 }
 
 #[derive(Debug)]
 enum Phase {
-    Ordered(OpId),
+    Opening(OpId),
     Waiting { until: Mono },
-    Open { look_at: Mono },
+    Open { check_at: Mono },
 }
 
 impl Listeners {
     /// Sets the bridges to listen on. Returns the effects that close all other listeners.
-    pub(crate) fn want(
+    pub(crate) fn set_bridges(
         &mut self,
         now: Mono,
         wanted: &BTreeMap<Ipv4Addr, String>,
@@ -64,16 +64,16 @@ impl Listeners {
                     settings.retry_limit,
                     u64::from(u32::from(*gateway)),
                 ),
-                fault: None,
+                error: None,
             });
         }
         effects
     }
 
     /// Schedules an immediate check of all listeners, after host interfaces have changed.
-    pub(crate) fn look(&mut self, now: Mono) {
+    pub(crate) fn recheck_all(&mut self, now: Mono) {
         for listener in self.by_gateway.values_mut() {
-            if !matches!(listener.phase, Phase::Ordered(_)) {
+            if !matches!(listener.phase, Phase::Opening(_)) {
                 listener.phase = Phase::Waiting { until: now };
                 listener.backoff.reset();
             }
@@ -81,34 +81,34 @@ impl Listeners {
     }
 
     /// Handles the result of a `Listen` operation.
-    pub(crate) fn heard(
+    pub(crate) fn on_result(
         &mut self,
         now: Mono,
         op: OpId,
         result: Result<(), String>,
         settings: &Settings,
     ) {
-        let ordered =
-            |listener: &&mut Listener| matches!(listener.phase, Phase::Ordered(own) if own == op);
+        let is_pending =
+            |listener: &&mut Listener| matches!(listener.phase, Phase::Opening(own) if own == op);
         // Results also arrive for bridges that were removed in the meantime.
-        let Some(listener) = self.by_gateway.values_mut().find(ordered) else { return };
+        let Some(listener) = self.by_gateway.values_mut().find(is_pending) else { return };
         listener.is_open = result.is_ok();
-        listener.fault = result.err();
+        listener.error = result.err();
         listener.phase = if listener.is_open {
             listener.backoff.reset();
-            Phase::Open { look_at: now.plus(settings.look_every) }
+            Phase::Open { check_at: now.plus(settings.check_interval) }
         } else {
             Phase::Waiting { until: now.plus(listener.backoff.next_delay()) }
         };
     }
 
     /// Returns a `Listen` effect for each listener whose retry or check is due.
-    pub(crate) fn order_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
+    pub(crate) fn start_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
         let mut effects = Vec::new();
         for (gateway, listener) in &mut self.by_gateway {
             if listener.phase.due().is_some_and(|at| at <= now) {
                 let op = ops.next_id();
-                listener.phase = Phase::Ordered(op);
+                listener.phase = Phase::Opening(op);
                 let bridge = listener.bridge.clone();
                 effects.push(Effect::Listen { op, bridge, gateway: *gateway });
             }
@@ -123,16 +123,16 @@ impl Listeners {
     /// Returns the gateway, bridge and last error of each listener that is not open.
     pub(crate) fn closed(&self) -> impl Iterator<Item = (Ipv4Addr, &str, Option<&str>)> {
         let closed = self.by_gateway.iter().filter(|(_, listener)| !listener.is_open);
-        closed.map(|(gateway, l)| (*gateway, l.bridge.as_str(), l.fault.as_deref()))
+        closed.map(|(gateway, l)| (*gateway, l.bridge.as_str(), l.error.as_deref()))
     }
 }
 
 impl Phase {
     fn due(&self) -> Option<Mono> {
         match self {
-            Phase::Ordered(_) => None,
+            Phase::Opening(_) => None,
             Phase::Waiting { until } => Some(*until),
-            Phase::Open { look_at } => Some(*look_at),
+            Phase::Open { check_at } => Some(*check_at),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! wire format of RFC 1035 §3.1: `web.shop` is `\x03web\x04shop`.
 
 /// Maximum length of a name in bytes, without the root label.
-const LONGEST: usize = 254;
+const NAME_MAX: usize = 254;
 /// Maximum length of a label in bytes.
 const LABEL_MAX: usize = 63;
 /// Upper bound on the number of labels in a name.
@@ -23,13 +23,13 @@ pub(crate) fn key(text: &str) -> Option<Key> {
         bytes.push(label.len() as u8);
         bytes.extend(label.bytes().map(|byte| byte.to_ascii_lowercase()));
     }
-    (bytes.len() <= LONGEST).then(|| bytes.into_boxed_slice())
+    (bytes.len() <= NAME_MAX).then(|| bytes.into_boxed_slice())
 }
 
 /// The name of a question, in lower case.
 #[derive(Clone)]
 pub struct QueryName {
-    bytes: [u8; LONGEST],
+    bytes: [u8; NAME_MAX],
     len: usize,
     /// Offset of each label.
     starts: [u8; LABELS_MAX],
@@ -41,14 +41,14 @@ impl QueryName {
     /// label. Returns `None` if the name is too long, incomplete or compressed.
     pub(crate) fn read(wire: &[u8]) -> Option<(QueryName, usize)> {
         let mut name =
-            QueryName { bytes: [0; LONGEST], len: 0, starts: [0; LABELS_MAX], labels: 0 };
+            QueryName { bytes: [0; NAME_MAX], len: 0, starts: [0; LABELS_MAX], labels: 0 };
         loop {
             let length = usize::from(*wire.get(name.len)?);
             if length == 0 {
                 break;
             }
             let end = name.len + 1 + length;
-            if length > LABEL_MAX || end > LONGEST {
+            if length > LABEL_MAX || end > NAME_MAX {
                 return None;
             }
             let label = wire.get(name.len..end)?;
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused() {
+    fn invalid_names_are_rejected() {
         let long_label = [&[64][..], &[b'a'; 64], &[0]].concat();
         let pointer = vec![0xc0, 12];
         let cut = b"\x03we".to_vec();

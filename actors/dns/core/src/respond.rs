@@ -2,11 +2,11 @@
 //!
 //! Tested in `tests/dns/protocol.rs`.
 
-use crate::answer::{Answer, Question, answer, kind};
-use crate::dice::Dice;
-use crate::message::{CLASS_IN, Edns, HEADER, Request, Unreadable, flag, rcode};
+use crate::lookup::{Answer, Question, answer, kind};
+use crate::parse::{CLASS_IN, Edns, HEADER_LEN, InvalidQuery, Request, flag, rcode};
+use crate::shuffle::RecordShuffler;
 use crate::view::Target;
-use crate::zones::{Source, Zones};
+use crate::zones::{Client, Zones};
 use std::net::Ipv4Addr;
 
 /// Maximum records per answer, chosen so that A records fit into 512 bytes without EDNS.
@@ -33,11 +33,11 @@ pub enum Transport {
 #[derive(Debug)]
 pub enum Response<'z> {
     /// Send nothing: the sender is not a local container, or the message is not a query.
-    Silence,
+    Ignore,
     /// The answer is in the output buffer.
     Written,
     /// Forward the query to an upstream resolver on behalf of this client.
-    Forward(&'z Source),
+    Forward(&'z Client),
 }
 
 /// Answers a message from the container at `source`; `out` is replaced by the answer.
@@ -46,31 +46,31 @@ pub fn respond<'z>(
     source: Ipv4Addr,
     packet: &[u8],
     transport: Transport,
-    dice: &mut Dice,
+    shuffler: &mut RecordShuffler,
     out: &mut Vec<u8>,
 ) -> Response<'z> {
     out.clear();
-    let Some(asker) = zones.source(source) else { return Response::Silence };
+    let Some(client) = zones.source(source) else { return Response::Ignore };
     let request = match Request::read(packet) {
         Ok(request) => request,
-        Err(Unreadable::Silence) => return Response::Silence,
-        Err(Unreadable::Refuse { id, flags, rcode }) => {
+        Err(InvalidQuery::Ignore) => return Response::Ignore,
+        Err(InvalidQuery::Reject { id, flags, rcode }) => {
             write_header(out, id, response_flags(flags) | rcode, [0; 4]);
             return Response::Written;
         }
     };
-    if let Some(rcode) = request.refusal() {
+    if let Some(rcode) = request.unsupported() {
         request.write_error(rcode, out);
         return Response::Written;
     }
     let question = Question { name: &request.name, kind: request.kind };
     match answer(zones, source, question) {
-        Answer::Dropped => return Response::Silence,
+        Answer::Dropped => return Response::Ignore,
         Answer::Forward(source) => return Response::Forward(source),
         Answer::Refused => request.write_error(rcode::REFUSED, out),
         found => {
-            let room = request.room(transport);
-            Writer { out, request: &request, zones, asker, dice }.write(&found, room);
+            let max_len = request.max_len(transport);
+            Writer { out, request: &request, zones, client, shuffler }.write(&found, max_len);
         }
     }
     Response::Written
@@ -87,17 +87,18 @@ pub fn respond_alone(
 ) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(PLAIN_SIZE);
     // Seeding from the packet keeps this function deterministic.
-    let mut dice =
-        Dice::new(packet.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31) ^ u64::from(*byte)));
-    match respond(zones, source, packet, transport, &mut dice, &mut out) {
+    let mut shuffler = RecordShuffler::new(
+        packet.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31) ^ u64::from(*byte)),
+    );
+    match respond(zones, source, packet, transport, &mut shuffler, &mut out) {
         Response::Written => Some(out),
-        Response::Silence | Response::Forward(_) => None,
+        Response::Ignore | Response::Forward(_) => None,
     }
 }
 
 impl Request<'_> {
     /// Returns an error rcode if the EDNS version or the class is not supported.
-    fn refusal(&self) -> Option<u16> {
+    fn unsupported(&self) -> Option<u16> {
         match self.edns {
             Some(edns) if edns.version > 0 => Some(rcode::BADVERS),
             _ if self.class != CLASS_IN => Some(rcode::REFUSED),
@@ -106,7 +107,7 @@ impl Request<'_> {
     }
 
     /// Returns the maximum length of the answer in bytes.
-    pub(crate) fn room(&self, transport: Transport) -> usize {
+    pub(crate) fn max_len(&self, transport: Transport) -> usize {
         let largest = usize::from(EDNS_SIZE);
         match (transport, self.edns) {
             (Transport::Tcp, _) => usize::from(u16::MAX),
@@ -167,13 +168,13 @@ struct Writer<'a, 'p> {
     request: &'a Request<'p>,
     zones: &'a Zones,
 
-    asker: &'a Source,
-    dice: &'a mut Dice,
+    client: &'a Client,
+    shuffler: &'a mut RecordShuffler,
 }
 
 impl Writer<'_, '_> {
     /// Writes the answer. If it exceeds `max_len`, omits the records and sets TC.
-    fn write(&mut self, answer: &Answer<'_>, room: usize) {
+    fn write(&mut self, answer: &Answer<'_>, max_len: usize) {
         let is_missing = matches!(answer, Answer::Missing { .. });
         let rcode = if is_missing { rcode::NXDOMAIN } else { rcode::NOERROR };
         let flags = response_flags(self.request.flags) | flag::AUTHORITATIVE | rcode;
@@ -182,8 +183,8 @@ impl Writer<'_, '_> {
         let start = self.out.len();
         // An OPT record without options takes 11 bytes.
         let opt = if self.request.edns.is_some() { 11 } else { 0 };
-        let mut counts = self.sections(answer, room.saturating_sub(opt));
-        if self.out.len() + opt > room {
+        let mut counts = self.sections(answer, max_len.saturating_sub(opt));
+        if self.out.len() + opt > max_len {
             self.out.truncate(start);
             counts = [0; 3];
             let flags = flags | flag::TRUNCATED;
@@ -197,33 +198,33 @@ impl Writer<'_, '_> {
     }
 
     /// Writes the records and returns the counts of the answer, authority and additional sections.
-    fn sections(&mut self, answer: &Answer<'_>, room: usize) -> [u16; 3] {
+    fn sections(&mut self, answer: &Answer<'_>, max_len: usize) -> [u16; 3] {
         match answer {
             Answer::Addresses(addresses) => {
-                let picked = self.dice.pick::<RECORDS_MAX>(addresses.len());
+                let picked = self.shuffler.pick::<RECORDS_MAX>(addresses.len());
                 for at in picked.as_slice() {
-                    self.address(&POINTER_TO_NAME, self.asker.sees(addresses[*at]));
+                    self.address(&POINTER_TO_NAME, self.client.visible_address(addresses[*at]));
                 }
                 [picked.as_slice().len() as u16, 0, 0]
             }
-            Answer::Services(targets) => self.services(targets, room),
+            Answer::Services(targets) => self.services(targets, max_len),
             Answer::Pointer(name) => {
                 self.record(&POINTER_TO_NAME, kind::PTR, self.zones.ttl);
-                self.content(&[name, &[0]]);
+                self.rdata(&[name, &[0]]);
                 [1, 0, 0]
             }
-            Answer::Start => {
-                self.start_of_zone(&POINTER_TO_NAME, self.zones.ttl);
+            Answer::Soa => {
+                self.soa(&POINTER_TO_NAME, self.zones.ttl);
                 [1, 0, 0]
             }
-            Answer::Minimal => {
+            Answer::MinimalAny => {
                 self.record(&POINTER_TO_NAME, kind::HINFO, self.zones.ttl);
-                self.content(&[b"\x07RFC8482", &[0]]);
+                self.rdata(&[b"\x07RFC8482", &[0]]);
                 [1, 0, 0]
             }
             Answer::Empty { apex } | Answer::Missing { apex } => {
-                let apex = HEADER + self.request.name.tail_start(*apex);
-                self.start_of_zone(&(POINTER | apex as u16).to_be_bytes(), NEGATIVE_TTL);
+                let apex = HEADER_LEN + self.request.name.tail_start(*apex);
+                self.soa(&(POINTER | apex as u16).to_be_bytes(), NEGATIVE_TTL);
                 [0, 1, 0]
             }
             Answer::Dropped | Answer::Refused | Answer::Forward(_) => [0; 3],
@@ -231,8 +232,8 @@ impl Writer<'_, '_> {
     }
 
     /// Writes SRV records, followed by as many A records of their targets as fit.
-    fn services(&mut self, targets: &[Target], room: usize) -> [u16; 3] {
-        let picked = self.dice.pick::<RECORDS_MAX>(targets.len());
+    fn services(&mut self, targets: &[Target], max_len: usize) -> [u16; 3] {
+        let picked = self.shuffler.pick::<RECORDS_MAX>(targets.len());
         let mut names = [0; RECORDS_MAX];
         for (at, name_at) in picked.as_slice().iter().zip(&mut names) {
             let target = &targets[*at];
@@ -241,12 +242,12 @@ impl Writer<'_, '_> {
             let fixed = [0, 0, 0, 1, (target.port >> 8) as u8, target.port as u8];
             *name_at = self.out.len() + 2 + fixed.len();
             // RFC 2782 forbids compressing the target.
-            self.content(&[&fixed, &target.name, &[0]]);
+            self.rdata(&[&fixed, &target.name, &[0]]);
         }
         let mut additional = 0;
         for (at, name_at) in picked.as_slice().iter().zip(names) {
             // An A record with a compressed owner takes 16 bytes.
-            if self.out.len() + 16 > room {
+            if self.out.len() + 16 > max_len {
                 break;
             }
             // A pointer can address 16 KiB, which 25 records never reach.
@@ -259,10 +260,10 @@ impl Writer<'_, '_> {
 
     fn address(&mut self, owner: &[u8], address: Ipv4Addr) {
         self.record(owner, kind::A, self.zones.ttl);
-        self.content(&[&address.octets()]);
+        self.rdata(&[&address.octets()]);
     }
 
-    fn start_of_zone(&mut self, owner: &[u8], ttl: u32) {
+    fn soa(&mut self, owner: &[u8], ttl: u32) {
         self.record(owner, kind::SOA, ttl);
         let mut numbers = [0; 20];
         // SERIAL, REFRESH, RETRY, EXPIRE and MINIMUM.
@@ -272,7 +273,7 @@ impl Writer<'_, '_> {
         }
         let server = b"\x02ns\x04jaco\x08internal\0";
         let mailbox = b"\x0ahostmaster\x04jaco\x08internal\0";
-        self.content(&[server, mailbox, &numbers]);
+        self.rdata(&[server, mailbox, &numbers]);
     }
 
     fn record(&mut self, owner: &[u8], kind: u16, ttl: u32) {
@@ -282,7 +283,7 @@ impl Writer<'_, '_> {
         self.out.extend_from_slice(&ttl.to_be_bytes());
     }
 
-    fn content(&mut self, parts: &[&[u8]]) {
+    fn rdata(&mut self, parts: &[&[u8]]) {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         self.out.extend_from_slice(&(length as u16).to_be_bytes());
         for part in parts {
@@ -292,4 +293,4 @@ impl Writer<'_, '_> {
 }
 
 /// Compression pointer to the query name, which directly follows the header.
-const POINTER_TO_NAME: [u8; 2] = (POINTER | HEADER as u16).to_be_bytes();
+const POINTER_TO_NAME: [u8; 2] = (POINTER | HEADER_LEN as u16).to_be_bytes();

@@ -13,7 +13,7 @@ pub struct Settings {
     /// Maximum back-off.
     pub retry_limit: Duration,
     /// Interval between checks that open sockets are still bound to an existing bridge.
-    pub look_every: Duration,
+    pub check_interval: Duration,
 }
 
 impl Default for Settings {
@@ -22,7 +22,7 @@ impl Default for Settings {
             ttl: 5,
             retry_first: Duration::from_millis(100),
             retry_limit: Duration::from_secs(5),
-            look_every: Duration::from_secs(5),
+            check_interval: Duration::from_secs(5),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Builds the A, SRV and PTR records of a view: the names visible from one set of networks.
 
-use crate::describe::{ContainerEntry, PortName, ServiceEntry};
 use crate::name::{Key, key};
 use crate::tlds::is_top_level;
+use crate::zone_input::{ContainerEntry, NamedPort, ServiceEntry};
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 use jaco_model::spec::Protocol;
@@ -46,13 +46,14 @@ impl View {
         services: impl Iterator<Item = &'d ServiceEntry>,
         containers: impl Iterator<Item = &'d ContainerEntry>,
     ) -> View {
-        let mut names = Names { deployment, own: BTreeMap::new(), guests: BTreeMap::new() };
+        let mut names =
+            ViewBuilder { deployment, own: BTreeMap::new(), other_deployments: BTreeMap::new() };
         for service in services {
-            names.declare(service, scopes);
+            names.add_service(service, scopes);
         }
         let mut pointers = BTreeMap::new();
         for container in containers {
-            names.enter(container, scopes, &mut pointers);
+            names.add_container(container, scopes, &mut pointers);
         }
         View { names: names.finish(), pointers }
     }
@@ -70,22 +71,22 @@ impl View {
 
 /// The records of one name while the view is being built.
 #[derive(Default)]
-struct Gathered {
+struct RecordsBuilder {
     addresses: BTreeSet<Ipv4Addr>,
     services: BTreeSet<Target>,
 }
 
 /// A view under construction. An unqualified name resolves to the view's own deployment first, and
 /// otherwise to a deployment that shares a network.
-struct Names<'d> {
+struct ViewBuilder<'d> {
     deployment: &'d DeploymentName,
-    own: BTreeMap<Key, Gathered>,
-    guests: BTreeMap<Key, Gathered>,
+    own: BTreeMap<Key, RecordsBuilder>,
+    other_deployments: BTreeMap<Key, RecordsBuilder>,
 }
 
-impl Names<'_> {
+impl ViewBuilder<'_> {
     /// Creates the names of a service, which exist even if it has no replica.
-    fn declare(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>) {
+    fn add_service(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>) {
         let shared = service.networks.iter().filter(|(scope, _)| scopes.contains(scope));
         let aliases: BTreeSet<&str> =
             shared.flat_map(|(_, names)| names).map(String::as_str).collect();
@@ -98,7 +99,7 @@ impl Names<'_> {
         self.add(&format!("tasks.{}", service.name), &service.deployment, |_| {});
     }
 
-    fn enter(
+    fn add_container(
         &mut self,
         container: &ContainerEntry,
         scopes: &BTreeSet<&Scope>,
@@ -154,10 +155,10 @@ impl Names<'_> {
     }
 
     /// Applies `add` to every form of a name: with and without the deployment and the zone.
-    fn add(&mut self, name: &str, deployment: &DeploymentName, add: impl Fn(&mut Gathered)) {
+    fn add(&mut self, name: &str, deployment: &DeploymentName, add: impl Fn(&mut RecordsBuilder)) {
         let bare = match deployment == self.deployment {
             true => &mut self.own,
-            false => &mut self.guests,
+            false => &mut self.other_deployments,
         };
         for spelling in [name.to_owned(), format!("{name}.{ZONE}")] {
             if let Some(key) = key(&spelling) {
@@ -174,28 +175,28 @@ impl Names<'_> {
     }
 
     fn finish(self) -> BTreeMap<Key, Records> {
-        let mut all = self.guests;
+        let mut all = self.other_deployments;
         // Own names replace equal names of other deployments.
         all.extend(self.own);
         let zone = key(ZONE).unwrap_or_default();
         let mut names: BTreeMap<Key, Records> = BTreeMap::new();
-        for (name, gathered) in all {
+        for (name, builder) in all {
             if name.ends_with(&zone) {
-                exist_above(&name, &zone, &mut names);
+                add_empty_non_terminals(&name, &zone, &mut names);
             }
             let records = Records {
-                addresses: gathered.addresses.into_iter().collect(),
-                services: gathered.services.into_iter().collect(),
+                addresses: builder.addresses.into_iter().collect(),
+                services: builder.services.into_iter().collect(),
             };
             names.insert(name, records);
         }
-        exist_above(&zone, &zone, &mut names);
+        add_empty_non_terminals(&zone, &zone, &mut names);
         names
     }
 }
 
 /// Adds the empty non-terminals from `name` up to the zone apex (RFC 8020 §2).
-fn exist_above(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
+fn add_empty_non_terminals(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
     let mut above = name;
     while above.len() >= zone.len() {
         if !names.contains_key(above) {
@@ -208,7 +209,7 @@ fn exist_above(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
     }
 }
 
-fn srv_name(port: &PortName, name: &str) -> String {
+fn srv_name(port: &NamedPort, name: &str) -> String {
     let protocol = match port.protocol {
         Protocol::Tcp => "tcp",
         Protocol::Udp => "udp",

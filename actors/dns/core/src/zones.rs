@@ -5,10 +5,10 @@
 //! name, with only the addresses in the view's networks. This enforces isolation: an address in any
 //! other network is not in the table.
 
-use crate::describe::{ContainerEntry, Description};
 use crate::name::{Key, key};
 use crate::tlds::is_top_level;
 use crate::view::View;
+use crate::zone_input::{ContainerEntry, Description};
 use ipnet::Ipv4Net;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
@@ -19,9 +19,9 @@ use std::sync::Arc;
 /// The permitted clients and their views. Immutable; each change builds a new value.
 #[derive(Debug)]
 pub struct Zones {
-    pub(crate) sources: BTreeMap<Ipv4Addr, Source>,
+    pub(crate) sources: BTreeMap<Ipv4Addr, Client>,
     /// Deployment names. A query whose last label is one of them is never forwarded.
-    pub(crate) closed: BTreeSet<Key>,
+    pub(crate) internal_suffixes: BTreeSet<Key>,
     pub(crate) pool: Option<Ipv4Net>,
     pub(crate) ttl: u32,
     /// The SOA serial.
@@ -30,16 +30,16 @@ pub struct Zones {
 
 /// A local container that may send queries.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct Client {
     pub(crate) view: Arc<View>,
     forwarders: Option<Arc<[SocketAddr]>>,
     /// Maps slot addresses to the container addresses that this client gets instead.
     direct: Arc<BTreeMap<Ipv4Addr, Ipv4Addr>>,
 }
 
-impl Source {
+impl Client {
     /// Returns the address to send to this client for an address in its view.
-    pub(crate) fn sees(&self, address: Ipv4Addr) -> Ipv4Addr {
+    pub(crate) fn visible_address(&self, address: Ipv4Addr) -> Ipv4Addr {
         self.direct.get(&address).copied().unwrap_or(address)
     }
 
@@ -57,14 +57,14 @@ impl Default for Zones {
 
 impl Zones {
     /// Builds the zones. `serial` is the SOA serial and should increase with each build.
-    pub fn build(description: &Description, serial: u32) -> Zones {
+    pub fn build(input: &Description, serial: u32) -> Zones {
         let mut views: BTreeMap<(&DeploymentName, BTreeSet<&Scope>), Arc<View>> = BTreeMap::new();
         let mut lists: BTreeMap<&[SocketAddr], Arc<[SocketAddr]>> = BTreeMap::new();
         let mut sources = BTreeMap::new();
-        let by_scope = ByScope::of(description);
+        let by_scope = ScopeIndex::of(input);
         // A container in another's namespace sends its queries from the owner's addresses.
-        let may_ask = |container: &&ContainerEntry| container.is_local && !container.is_lodger;
-        for container in description.containers.iter().filter(may_ask) {
+        let is_client = |container: &&ContainerEntry| container.is_local && !container.is_lodger;
+        for container in input.containers.iter().filter(is_client) {
             let addresses = addresses(container);
             if addresses.is_empty() {
                 continue;
@@ -77,9 +77,9 @@ impl Zones {
                 let list = lists.entry(&container.forwarders);
                 list.or_insert_with(|| Arc::from(container.forwarders.as_slice())).clone()
             });
-            let direct = Arc::new(direct_addresses(description, container));
+            let direct = Arc::new(direct_addresses(input, container));
             for address in addresses {
-                let source = Source {
+                let source = Client {
                     view: view.clone(),
                     forwarders: forwarders.clone(),
                     direct: direct.clone(),
@@ -87,14 +87,14 @@ impl Zones {
                 sources.insert(address, source);
             }
         }
-        let names = description.deployments.iter();
-        let closed = names.filter(|name| !is_top_level(name.as_str()));
-        let closed = closed.filter_map(|name| key(name.as_str())).collect();
-        Zones { sources, closed, pool: description.pool, ttl: description.ttl.min(5), serial }
+        let names = input.deployments.iter();
+        let internal_suffixes = names.filter(|name| !is_top_level(name.as_str()));
+        let internal_suffixes = internal_suffixes.filter_map(|name| key(name.as_str())).collect();
+        Zones { sources, internal_suffixes, pool: input.pool, ttl: input.ttl.min(5), serial }
     }
 
     /// Returns the local container that has `address`.
-    pub fn source(&self, address: Ipv4Addr) -> Option<&Source> {
+    pub fn source(&self, address: Ipv4Addr) -> Option<&Client> {
         self.sources.get(&address)
     }
 
@@ -113,19 +113,16 @@ impl Zones {
 ///
 /// Replicas of one service see each other's container addresses: Kafka and ZooKeeper bind to the
 /// address that their name resolves to, and must not reach one replica under another's address.
-fn direct_addresses(
-    description: &Description,
-    asker: &ContainerEntry,
-) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+fn direct_addresses(input: &Description, client: &ContainerEntry) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
     let is_sibling = |other: &ContainerEntry| {
-        other.service == asker.service && other.deployment == asker.deployment
+        other.service == client.service && other.deployment == client.deployment
     };
-    let others = description
+    let others = input
         .containers
         .iter()
-        .filter(|it| it.is_ready && (asker.manages_routes || is_sibling(it)));
+        .filter(|it| it.is_ready && (client.manages_routes || is_sibling(it)));
     // The client comes last, so that it wins its own slot even while a predecessor still runs.
-    let attachments = others.chain([asker]).flat_map(|it| it.networks.values());
+    let attachments = others.chain([client]).flat_map(|it| it.networks.values());
     attachments.filter_map(|it| it.slot_address.zip(it.address)).collect()
 }
 
@@ -134,27 +131,27 @@ fn addresses(container: &ContainerEntry) -> Vec<Ipv4Addr> {
 }
 
 /// An index from each network to the positions of its services and containers in the input.
-struct ByScope<'d> {
-    description: &'d Description,
+struct ScopeIndex<'d> {
+    input: &'d Description,
     services: BTreeMap<&'d Scope, Vec<usize>>,
     containers: BTreeMap<&'d Scope, Vec<usize>>,
 }
 
-impl<'d> ByScope<'d> {
-    fn of(description: &'d Description) -> ByScope<'d> {
+impl<'d> ScopeIndex<'d> {
+    fn of(input: &'d Description) -> ScopeIndex<'d> {
         let mut services: BTreeMap<&Scope, Vec<usize>> = BTreeMap::new();
-        for (at, service) in description.services.iter().enumerate() {
+        for (at, service) in input.services.iter().enumerate() {
             for scope in service.networks.keys() {
                 services.entry(scope).or_default().push(at);
             }
         }
         let mut containers: BTreeMap<&Scope, Vec<usize>> = BTreeMap::new();
-        for (at, container) in description.containers.iter().enumerate() {
+        for (at, container) in input.containers.iter().enumerate() {
             for scope in container.networks.keys() {
                 containers.entry(scope).or_default().push(at);
             }
         }
-        ByScope { description, services, containers }
+        ScopeIndex { input, services, containers }
     }
 
     fn view(&self, deployment: &DeploymentName, scopes: &BTreeSet<&Scope>) -> View {
@@ -166,8 +163,8 @@ impl<'d> ByScope<'d> {
         View::build(
             deployment,
             scopes,
-            services.map(|at| &self.description.services[at]),
-            containers.map(|at| &self.description.containers[at]),
+            services.map(|at| &self.input.services[at]),
+            containers.map(|at| &self.input.containers[at]),
         )
     }
 }

@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
 mod forwarding;
-mod guards;
 mod listening;
-mod questions;
-mod streams;
+mod loops;
+mod tcp;
+mod udp;
 mod world;

@@ -21,21 +21,21 @@ use std::time::Duration;
 /// The responder's port.
 pub(crate) const PORT: u16 = 10_053;
 /// Long enough for a heavily loaded machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns an address in this process's /24.
-pub(crate) fn own(last: u8) -> Ipv4Addr {
+pub(crate) fn local_ip(last: u8) -> Ipv4Addr {
     let pid = std::process::id();
     Ipv4Addr::new(127, 64 + (pid >> 8 & 127) as u8, pid as u8, last)
 }
 
 /// Returns the address of the default client container.
 pub(crate) fn web() -> Ipv4Addr {
-    own(2)
+    local_ip(2)
 }
 
 #[expect(clippy::disallowed_methods, reason = "threads of a test, no arbiter")]
-pub(crate) fn pause(time: Duration) {
+pub(crate) fn sleep(time: Duration) {
     std::thread::sleep(time);
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         service: "web".to_owned(),
         networks: [(
             scope.clone(),
-            Attachment { address: Some(own(2 + index)), ..Attachment::default() },
+            Attachment { address: Some(local_ip(2 + index)), ..Attachment::default() },
         )]
         .into(),
         ports: Vec::new(),
@@ -70,15 +70,15 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         networks: [(scope.clone(), Vec::new())].into(),
         ports: Vec::new(),
     };
-    let description = Description {
+    let zone_input = Description {
         // Upstreams of the tests are at 128 and above.
-        pool: Some(format!("{}/25", own(0)).parse().unwrap()),
+        pool: Some(format!("{}/25", local_ip(0)).parse().unwrap()),
         deployments: [DeploymentName::new("webshop")].into(),
         services: vec![service],
         containers: vec![container(0, true), container(1, true), container(2, false)],
         ..Description::default()
     };
-    Arc::new(Zones::build(&description, 1))
+    Arc::new(Zones::build(&zone_input, 1))
 }
 
 impl World {
@@ -97,13 +97,13 @@ impl World {
         let taken = |result: &Result<(), String>| {
             result.as_ref().is_err_and(|why| why.contains("Address already in use"))
         };
-        let mut listening = world.listen("lo", own(1));
+        let mut listening = world.listen("lo", local_ip(1));
         for _ in 0..1_000 {
             if !taken(&listening) {
                 break;
             }
             std::thread::park_timeout(Duration::from_millis(10));
-            listening = world.listen("lo", own(1));
+            listening = world.listen("lo", local_ip(1));
         }
         listening.unwrap();
         world
@@ -113,7 +113,7 @@ impl World {
     pub(crate) fn listen(&self, bridge: &str, gateway: Ipv4Addr) -> Result<(), String> {
         let op = OpId(u64::from(u32::from(gateway)));
         self.handle.run(Effect::Listen { op, bridge: bridge.to_owned(), gateway });
-        match self.inputs.recv_timeout(PATIENCE).unwrap() {
+        match self.inputs.recv_timeout(TIMEOUT).unwrap() {
             Input::Listening { op: answered, result } if answered == op => result,
             other => panic!("{other:?}"),
         }
@@ -123,8 +123,8 @@ impl World {
 /// Connects a UDP socket from `source` to the gateway.
 pub(crate) fn socket(source: Ipv4Addr) -> UdpSocket {
     let socket = UdpSocket::bind((source, 0)).unwrap();
-    socket.connect((own(1), PORT)).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.connect((local_ip(1), PORT)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket
 }
 
@@ -132,9 +132,9 @@ pub(crate) fn socket(source: Ipv4Addr) -> UdpSocket {
 pub(crate) fn stream(source: Ipv4Addr) -> TcpStream {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
-    socket.connect_timeout(&SocketAddr::from((own(1), PORT)).into(), PATIENCE).unwrap();
+    socket.connect_timeout(&SocketAddr::from((local_ip(1), PORT)).into(), TIMEOUT).unwrap();
     let stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn question(id: u16, text: &str) -> Message {
 }
 
 /// Sends one query over UDP and returns the answer.
-pub(crate) fn ask(source: Ipv4Addr, text: &str) -> Message {
+pub(crate) fn resolve(source: Ipv4Addr, text: &str) -> Message {
     let socket = socket(source);
     socket.send(&question(7, text).to_vec().unwrap()).unwrap();
     receive(&socket)
@@ -181,7 +181,7 @@ pub(crate) fn read_framed(stream: &mut TcpStream) -> Message {
 }
 
 /// Returns the rcode and the sorted A records of an answer.
-pub(crate) fn told(message: &Message) -> (ResponseCode, Vec<Ipv4Addr>) {
+pub(crate) fn summarize(message: &Message) -> (ResponseCode, Vec<Ipv4Addr>) {
     let address = |record: &Record| match record.data {
         RData::A(address) => Some(address.0),
         _ => None,
@@ -197,8 +197,8 @@ pub(crate) type Script = dyn Fn(&Message, &[u8]) -> Vec<Vec<u8>> + Send + Sync;
 /// A mock upstream resolver on loopback, over UDP and TCP.
 pub(crate) struct Upstream {
     pub(crate) address: SocketAddr,
-    pub(crate) asked: Arc<AtomicU64>,
-    pub(crate) asked_by_tcp: Arc<AtomicU64>,
+    pub(crate) udp_queries: Arc<AtomicU64>,
+    pub(crate) tcp_queries: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -214,39 +214,39 @@ impl Upstream {
         let address = listener.local_addr().unwrap();
         let udp = UdpSocket::bind(address).unwrap();
         let stop = Arc::new(AtomicBool::new(false));
-        let (asked, asked_by_tcp) = (Arc::default(), Arc::default());
+        let (udp_queries, tcp_queries) = (Arc::default(), Arc::default());
         let threads = vec![
             std::thread::spawn({
-                let (stop, asked) = (stop.clone(), Arc::clone(&asked));
-                move || serve_udp(&udp, &by_udp, &asked, &stop)
+                let (stop, counter) = (stop.clone(), Arc::clone(&udp_queries));
+                move || serve_udp(&udp, &by_udp, &counter, &stop)
             }),
             std::thread::spawn({
-                let (stop, asked) = (stop.clone(), Arc::clone(&asked_by_tcp));
-                move || serve_tcp(&listener, &by_tcp, &asked, &stop)
+                let (stop, counter) = (stop.clone(), Arc::clone(&tcp_queries));
+                move || serve_tcp(&listener, &by_tcp, &counter, &stop)
             }),
         ];
-        Upstream { address, asked, asked_by_tcp, stop, threads }
+        Upstream { address, udp_queries, tcp_queries, stop, threads }
     }
 
     /// Starts a resolver that answers every UDP query with an address.
     pub(crate) fn good(last: u8) -> Upstream {
-        Upstream::new((own(last), 0), move |m, _| vec![address(m, last)], |_, _| Vec::new())
+        Upstream::new((local_ip(last), 0), move |m, _| vec![address(m, last)], |_, _| Vec::new())
     }
 
     /// Starts a resolver that never answers.
     pub(crate) fn silent(last: u8) -> Upstream {
-        Upstream::new((own(last), 0), |_, _| Vec::new(), |_, _| Vec::new())
+        Upstream::new((local_ip(last), 0), |_, _| Vec::new(), |_, _| Vec::new())
     }
 
     /// Starts a resolver that answers every UDP query with `code`.
     pub(crate) fn failing(last: u8, code: ResponseCode) -> Upstream {
         let script =
             move |m: &Message, _: &[u8]| vec![response(m, |m| m.metadata.response_code = code)];
-        Upstream::new((own(last), 0), script, |_, _| Vec::new())
+        Upstream::new((local_ip(last), 0), script, |_, _| Vec::new())
     }
 
-    pub(crate) fn asked(&self) -> u64 {
-        self.asked.load(Ordering::SeqCst)
+    pub(crate) fn udp_queries(&self) -> u64 {
+        self.udp_queries.load(Ordering::SeqCst)
     }
 }
 
@@ -265,14 +265,14 @@ fn is_probe(message: &Message) -> bool {
     message.queries[0].name().to_string().contains(".loop.jaco.internal")
 }
 
-fn serve_udp(socket: &UdpSocket, script: &Script, asked: &AtomicU64, stop: &AtomicBool) {
+fn serve_udp(socket: &UdpSocket, script: &Script, counter: &AtomicU64, stop: &AtomicBool) {
     socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     let mut packet = [0; 4096];
     while !stop.load(Ordering::SeqCst) {
         let Ok((length, peer)) = socket.recv_from(&mut packet) else { continue };
         let message = Message::from_vec(&packet[..length]).unwrap();
         if !is_probe(&message) {
-            asked.fetch_add(1, Ordering::SeqCst);
+            counter.fetch_add(1, Ordering::SeqCst);
         }
         for reply in script(&message, &packet[..length]) {
             drop(socket.send_to(&reply, peer));
@@ -280,12 +280,12 @@ fn serve_udp(socket: &UdpSocket, script: &Script, asked: &AtomicU64, stop: &Atom
     }
 }
 
-fn serve_tcp(listener: &TcpListener, script: &Script, asked: &AtomicU64, stop: &AtomicBool) {
+fn serve_tcp(listener: &TcpListener, script: &Script, counter: &AtomicU64, stop: &AtomicBool) {
     while let Ok((mut stream, _)) = listener.accept() {
         if stop.load(Ordering::SeqCst) {
             return;
         }
-        asked.fetch_add(1, Ordering::SeqCst);
+        counter.fetch_add(1, Ordering::SeqCst);
         let mut length = [0; 2];
         if stream.read_exact(&mut length).is_err() {
             continue;
@@ -301,8 +301,8 @@ fn serve_tcp(listener: &TcpListener, script: &Script, asked: &AtomicU64, stop: &
 }
 
 /// Builds an answer to `request`.
-pub(crate) fn response(asked: &Message, fill: impl FnOnce(&mut Message)) -> Vec<u8> {
-    let mut message = asked.clone();
+pub(crate) fn response(request: &Message, fill: impl FnOnce(&mut Message)) -> Vec<u8> {
+    let mut message = request.clone();
     message.metadata.message_type = MessageType::Response;
     message.metadata.recursion_available = true;
     fill(&mut message);
@@ -310,12 +310,12 @@ pub(crate) fn response(asked: &Message, fill: impl FnOnce(&mut Message)) -> Vec<
 }
 
 /// Builds an answer with one A record and a TTL of one minute.
-pub(crate) fn address(asked: &Message, last: u8) -> Vec<u8> {
-    address_for(asked, last, 60)
+pub(crate) fn address(request: &Message, last: u8) -> Vec<u8> {
+    address_for(request, last, 60)
 }
 
-pub(crate) fn address_for(asked: &Message, last: u8, ttl: u32) -> Vec<u8> {
-    response(asked, |message| {
+pub(crate) fn address_for(request: &Message, last: u8, ttl: u32) -> Vec<u8> {
+    response(request, |message| {
         let name = message.queries[0].name().clone();
         message.add_answer(Record::from_rdata(name, ttl, RData::A(A::new(192, 0, 2, last))));
     })

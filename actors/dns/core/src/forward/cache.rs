@@ -1,7 +1,7 @@
 //! Cache of upstream replies, with serve-stale (RFC 8767).
 
 use crate::forward::reply::Reply;
-use crate::message::{Request, flag};
+use crate::parse::{Request, flag};
 use jaco_kit_core::Mono;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -45,14 +45,14 @@ impl CacheKey {
 #[derive(Debug, Default)]
 pub struct Cache {
     entries: BTreeMap<Arc<CacheKey>, Entry>,
-    by_end: BTreeSet<(Mono, Arc<CacheKey>)>,
+    by_expiry: BTreeSet<(Mono, Arc<CacheKey>)>,
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct Entry {
     reply: Arc<Reply>,
-    heard_at: Mono,
+    received_at: Mono,
     fresh_until: Mono,
 }
 
@@ -60,7 +60,7 @@ impl Cache {
     /// Returns an unexpired reply and its age in seconds.
     pub fn fresh(&self, now: Mono, key: &CacheKey) -> Option<(Arc<Reply>, u32)> {
         let entry = self.entries.get(key).filter(|entry| now < entry.fresh_until)?;
-        Some((entry.reply.clone(), seconds(now.since(entry.heard_at))))
+        Some((entry.reply.clone(), seconds(now.since(entry.received_at))))
     }
 
     /// Returns a reply even if it has recently expired, for use when all upstream resolvers fail.
@@ -70,16 +70,16 @@ impl Cache {
     }
 
     /// Stores a reply if it is cacheable. A full cache evicts the entries that expire first.
-    pub fn keep(&mut self, now: Mono, key: CacheKey, reply: Arc<Reply>) {
-        let Some(ttl) = reply.keep_for() else { return };
+    pub fn insert(&mut self, now: Mono, key: CacheKey, reply: Arc<Reply>) {
+        let Some(ttl) = reply.cache_ttl() else { return };
         let key = Arc::new(key);
         self.remove(&key);
         self.bytes += key.size() + reply.size();
         let fresh_until = now.plus(Duration::from_secs(u64::from(ttl)));
-        self.by_end.insert((fresh_until, key.clone()));
-        self.entries.insert(key, Entry { reply, heard_at: now, fresh_until });
+        self.by_expiry.insert((fresh_until, key.clone()));
+        self.entries.insert(key, Entry { reply, received_at: now, fresh_until });
         while self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX {
-            let Some((_, first)) = self.by_end.first().cloned() else { break };
+            let Some((_, first)) = self.by_expiry.first().cloned() else { break };
             self.remove(&first);
         }
     }
@@ -94,7 +94,7 @@ impl Cache {
 
     fn remove(&mut self, key: &Arc<CacheKey>) {
         if let Some(entry) = self.entries.remove(key) {
-            self.by_end.remove(&(entry.fresh_until, key.clone()));
+            self.by_expiry.remove(&(entry.fresh_until, key.clone()));
             self.bytes -= key.size() + entry.reply.size();
         }
     }

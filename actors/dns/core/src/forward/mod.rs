@@ -3,13 +3,13 @@
 //! Tested in `tests/dns/forward.rs`.
 
 mod cache;
-mod chain;
-mod guard;
+mod loop_guard;
 mod query;
 mod reply;
+mod upstream_order;
 
 pub use cache::{Cache, CacheKey};
-pub use chain::{Chain, Health};
-pub use guard::{Rejected, usable};
+pub use loop_guard::{UnusableUpstream, check_upstream};
 pub use query::Query;
-pub use reply::{Reply, Unfit, Verdict};
+pub use reply::{Reply, ReplyAction, ReplyError};
+pub use upstream_order::{UpstreamHealth, UpstreamOrder};

@@ -1,7 +1,7 @@
 //! Encodes queries to upstream resolvers.
 
-use crate::answer::kind;
-use crate::message::{Edns, HEADER, Request, flag};
+use crate::lookup::kind;
+use crate::parse::{Edns, HEADER_LEN, Request, flag};
 use crate::respond::{write_header, write_opt};
 
 /// An encoded upstream query. A reply must echo its id and question.
@@ -15,12 +15,12 @@ impl Query {
     /// Copies the client's question with a new id and randomised letter case (DNS 0x20), both of
     /// which a spoofed reply would have to guess. `case` supplies one bit per letter and repeats.
     pub fn new(request: &Request<'_>, id: u16, case: u128) -> Query {
-        let mut bytes = Vec::with_capacity(HEADER + request.question.len() + 11);
+        let mut bytes = Vec::with_capacity(HEADER_LEN + request.question.len() + 11);
         let checking = request.flags & flag::CHECKING_DISABLED;
         write_header(&mut bytes, id, flag::RECURSION_DESIRED | checking, [1, 0, 0, 1]);
         bytes.extend_from_slice(request.question);
         let question_end = bytes.len();
-        let mut at = HEADER;
+        let mut at = HEADER_LEN;
         let mut bit = 0;
         // The question has already been parsed, so its labels are complete.
         while let Some(length) = bytes.get(at).map(|length| usize::from(*length)) {
@@ -43,12 +43,12 @@ impl Query {
 
     /// Returns the query in lower case, for resolvers that do not preserve letter case.
     #[must_use]
-    pub fn lowered(&self) -> Query {
-        let mut lowered = self.clone();
+    pub fn to_lowercase_name(&self) -> Query {
+        let mut query = self.clone();
         // Exclude the four bytes of type and class, which may look like letters.
-        let name_end = self.question_end.saturating_sub(4).max(HEADER);
-        lowered.bytes[HEADER..name_end].make_ascii_lowercase();
-        lowered
+        let name_end = self.question_end.saturating_sub(4).max(HEADER_LEN);
+        query.bytes[HEADER_LEN..name_end].make_ascii_lowercase();
+        query
     }
 
     /// Builds the A query used for loop detection.
@@ -59,7 +59,7 @@ impl Query {
         bytes.extend_from_slice(&name);
         bytes.push(0);
         bytes.extend_from_slice(&kind::A.to_be_bytes());
-        bytes.extend_from_slice(&crate::message::CLASS_IN.to_be_bytes());
+        bytes.extend_from_slice(&crate::parse::CLASS_IN.to_be_bytes());
         let question_end = bytes.len();
         Some(Query { bytes, question_end })
     }
@@ -73,6 +73,6 @@ impl Query {
     }
 
     pub(crate) fn question(&self) -> &[u8] {
-        &self.bytes[HEADER..self.question_end]
+        &self.bytes[HEADER_LEN..self.question_end]
     }
 }

@@ -1,8 +1,8 @@
 //! Validates upstream replies and rewrites them for the client.
 
-use crate::answer::kind;
 use crate::forward::query::Query;
-use crate::message::{HEADER, Records, Request, flag, rcode, skip_name, word};
+use crate::lookup::kind;
+use crate::parse::{HEADER_LEN, RecordCursor, Request, flag, rcode, read_u16, skip_name};
 use crate::respond::{Transport, response_flags, write_header};
 
 /// Maximum time to cache a positive reply, in seconds.
@@ -22,25 +22,25 @@ pub struct Reply {
     /// For each record, the offsets of its TTL and of its end.
     offsets: Vec<(usize, usize)>,
     rcode: u16,
-    keep_for: Option<u32>,
+    cache_ttl: Option<u32>,
 }
 
 /// The reason why a message is not accepted as the reply to a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfit {
+pub enum ReplyError {
     /// The message belongs to another query or is spoofed. Ignore it.
-    Foreign,
+    Unrelated,
     /// The question has different letter case: the resolver does not preserve it, or the reply is
     /// spoofed. Retry over TCP, which rules out off-path spoofing.
-    Case,
+    CaseMismatch,
     /// The TC bit is set. Retry over TCP.
     Truncated,
-    Broken,
+    Malformed,
 }
 
 /// The action to take after a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ReplyAction {
     /// Return the reply to the client. This includes NXDOMAIN and NODATA.
     Final,
     /// Try the next upstream resolver.
@@ -52,46 +52,49 @@ impl Reply {
     ///
     /// # Errors
     /// Fails if the message does not match the query, is truncated or is malformed.
-    pub fn read(query: &Query, bytes: &[u8], transport: Transport) -> Result<Reply, Unfit> {
-        let flags = word(bytes, 2).ok_or(Unfit::Foreign)?;
+    pub fn read(query: &Query, bytes: &[u8], transport: Transport) -> Result<Reply, ReplyError> {
+        let flags = read_u16(bytes, 2).ok_or(ReplyError::Unrelated)?;
         let is_answer = flags & flag::RESPONSE != 0 && flags & flag::OPCODE == 0;
         if !bytes.starts_with(query.id()) || !is_answer {
-            return Err(Unfit::Foreign);
+            return Err(ReplyError::Unrelated);
         }
         let code = flags & flag::RCODE;
-        if matches!(word(bytes, 4), Some(0)) && code != rcode::NOERROR && code != rcode::NXDOMAIN {
+        if matches!(read_u16(bytes, 4), Some(0))
+            && code != rcode::NOERROR
+            && code != rcode::NXDOMAIN
+        {
             // Some resolvers send errors without the question section.
             return Ok(Reply::failure(code));
         }
-        let end = HEADER + query.question().len();
-        let question = bytes.get(HEADER..end).ok_or(Unfit::Foreign)?;
-        if word(bytes, 4) != Some(1) || !question.eq_ignore_ascii_case(query.question()) {
-            return Err(Unfit::Foreign);
+        let end = HEADER_LEN + query.question().len();
+        let question = bytes.get(HEADER_LEN..end).ok_or(ReplyError::Unrelated)?;
+        if read_u16(bytes, 4) != Some(1) || !question.eq_ignore_ascii_case(query.question()) {
+            return Err(ReplyError::Unrelated);
         }
         if transport == Transport::Udp {
             if question != query.question() {
-                return Err(Unfit::Case);
+                return Err(ReplyError::CaseMismatch);
             }
             if flags & flag::TRUNCATED != 0 {
-                return Err(Unfit::Truncated);
+                return Err(ReplyError::Truncated);
             }
         }
-        Reply::read_records(bytes, end, code).ok_or(Unfit::Broken)
+        Reply::read_records(bytes, end, code).ok_or(ReplyError::Malformed)
     }
 
     fn failure(rcode: u16) -> Reply {
-        Reply { bytes: Vec::new(), counts: [0; 3], offsets: Vec::new(), rcode, keep_for: None }
+        Reply { bytes: Vec::new(), counts: [0; 3], offsets: Vec::new(), rcode, cache_ttl: None }
     }
 
     fn read_records(bytes: &[u8], end: usize, mut code: u16) -> Option<Reply> {
-        let mut records = Records::new(bytes, end);
+        let mut records = RecordCursor::new(bytes, end);
         let mut counts = [0; 3];
         let mut offsets = Vec::new();
         let mut shortest = u32::MAX;
-        let mut absence = None;
+        let mut negative_ttl = None;
         let mut cut = None;
         for (section, kept) in counts.iter_mut().enumerate() {
-            for _ in 0..word(bytes, 6 + 2 * section)? {
+            for _ in 0..read_u16(bytes, 6 + 2 * section)? {
                 let record = records.next()?;
                 if record.kind == kind::OPT {
                     // The top byte of the OPT TTL holds the upper bits of the extended rcode.
@@ -108,30 +111,30 @@ impl Reply {
                 shortest = shortest.min(record.ttl);
                 if section == 1 && record.kind == kind::SOA {
                     // The negative TTL is the lower of the SOA's TTL and MINIMUM (RFC 2308 §5).
-                    absence =
+                    negative_ttl =
                         soa_minimum(bytes, record.ttl_at + 6).map(|least| least.min(record.ttl));
                 }
             }
         }
-        let keep_for = match code {
+        let cache_ttl = match code {
             rcode::NOERROR if counts[0] > 0 => Some(shortest.min(TTL_MAX)),
-            rcode::NOERROR | rcode::NXDOMAIN => absence.map(|ttl| ttl.min(NEGATIVE_TTL_MAX)),
+            rcode::NOERROR | rcode::NXDOMAIN => negative_ttl.map(|ttl| ttl.min(NEGATIVE_TTL_MAX)),
             _ => None,
         };
         let bytes = bytes.get(..cut.unwrap_or(records.at))?.to_vec();
-        Some(Reply { bytes, counts, offsets, rcode: code, keep_for })
+        Some(Reply { bytes, counts, offsets, rcode: code, cache_ttl })
     }
 
-    pub fn verdict(&self) -> Verdict {
+    pub fn action(&self) -> ReplyAction {
         match self.rcode {
-            rcode::NOERROR | rcode::NXDOMAIN => Verdict::Final,
-            _ => Verdict::Next,
+            rcode::NOERROR | rcode::NXDOMAIN => ReplyAction::Final,
+            _ => ReplyAction::Next,
         }
     }
 
     /// Returns the seconds for which the reply may be cached, or `None` if it is not cacheable.
-    pub fn keep_for(&self) -> Option<u32> {
-        self.keep_for.filter(|ttl| *ttl > 0)
+    pub fn cache_ttl(&self) -> Option<u32> {
+        self.cache_ttl.filter(|ttl| *ttl > 0)
     }
 
     /// Returns the approximate memory use in bytes.
@@ -152,9 +155,10 @@ impl Reply {
         out.clear();
         // An OPT record without options takes 11 bytes.
         let opt = if request.edns.is_some() { 11 } else { 0 };
-        let (kept, is_cut) = self.fitting(request.room(transport).saturating_sub(opt));
+        let (kept, is_truncated) =
+            self.records_that_fit(request.max_len(transport).saturating_sub(opt));
         let mut flags = response_flags(request.flags) | self.rcode & flag::RCODE;
-        if is_cut {
+        if is_truncated {
             flags |= flag::TRUNCATED;
         }
         let counts = [1, kept[0], kept[1], kept[2] + u16::from(request.edns.is_some())];
@@ -163,7 +167,7 @@ impl Reply {
         let offsets = &self.offsets[..kept.into_iter().map(usize::from).sum()];
         if let Some((_, end)) = offsets.last() {
             // Both questions have the same length, so offsets and compression pointers stay valid.
-            let answered = HEADER + request.question.len();
+            let answered = HEADER_LEN + request.question.len();
             out.extend_from_slice(self.bytes.get(answered..*end).unwrap_or_default());
             for (at, _) in offsets {
                 if let Some(bytes) = out.get_mut(*at..*at + 4) {
@@ -178,9 +182,9 @@ impl Reply {
 
     /// Returns the number of records per section that fit into `max_len` bytes, and true if
     /// required records were cut (RFC 2181 §9). Clients without TCP use the answers that fit.
-    fn fitting(&self, room: usize) -> ([u16; 3], bool) {
+    fn records_that_fit(&self, max_len: usize) -> ([u16; 3], bool) {
         let [answers, authorities, _] = self.counts;
-        match self.offsets.partition_point(|(_, end)| *end <= room) {
+        match self.offsets.partition_point(|(_, end)| *end <= max_len) {
             fit if fit == self.offsets.len() => (self.counts, false),
             fit if fit >= usize::from(answers + authorities) => ([answers, authorities, 0], false),
             fit => ([answers.min(fit as u16), 0, 0], true),
@@ -189,8 +193,8 @@ impl Reply {
 }
 
 /// Returns the MINIMUM field of the SOA record whose RDATA starts at `rdata_at`.
-fn soa_minimum(bytes: &[u8], content_at: usize) -> Option<u32> {
-    let after_names = skip_name(bytes, skip_name(bytes, content_at)?)?;
+fn soa_minimum(bytes: &[u8], rdata_at: usize) -> Option<u32> {
+    let after_names = skip_name(bytes, skip_name(bytes, rdata_at)?)?;
     let number = bytes.get(after_names + 16..after_names + 20)?;
     Some(u32::from_be_bytes([number[0], number[1], number[2], number[3]]))
 }

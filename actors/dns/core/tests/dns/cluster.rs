@@ -1,6 +1,6 @@
 //! Tests the core against a real state: two nodes, and two deployments that share a network.
 
-use crate::world::ask;
+use crate::world::resolve;
 use jaco_dns_core::{DnsCore, Effect, Input, Settings, Zones};
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Step};
@@ -203,7 +203,7 @@ impl Cluster {
         self.perform(effects)
     }
 
-    fn show(&mut self) -> usize {
+    fn deliver_state(&mut self) -> usize {
         self.input(Input::StateChanged(Arc::new(self.state.clone())))
     }
 
@@ -226,8 +226,8 @@ impl Cluster {
         count
     }
 
-    fn ask(&self, source: &str, question: &str) -> String {
-        ask(&self.zones, source.parse().unwrap(), question)
+    fn resolve(&self, source: &str, question: &str) -> String {
+        resolve(&self.zones, source.parse().unwrap(), question)
     }
 
     /// Completes the only pending operation.
@@ -268,40 +268,44 @@ fn webshop() -> Cluster {
         &[("_default", "10.81.0.130"), ("front", "10.81.0.194")],
     );
     cluster.report("webshop-db-0", InstanceState::Starting, &[("_default", "10.81.0.131")]);
-    cluster.show();
+    cluster.deliver_state();
     cluster
 }
 
 const WEB: &str = "10.81.0.2";
 
 #[test]
-fn the_state_becomes_tables() {
+fn zones_are_built_from_the_state() {
     let mut cluster = webshop();
     let all =
         "NOERROR | 10.81.0.130 ttl=5 | 10.81.0.194 ttl=5 | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5";
     for name in ["web A", "www A", "web.webshop A", "www.webshop.jaco.internal A"] {
-        assert_eq!(cluster.ask(WEB, name), all, "{name}");
+        assert_eq!(cluster.resolve(WEB, name), all, "{name}");
     }
-    assert_eq!(cluster.ask("10.81.0.66", "web A"), all, "both addresses are the same container");
+    assert_eq!(
+        cluster.resolve("10.81.0.66", "web A"),
+        all,
+        "both addresses are the same container"
+    );
     assert!(
         cluster
-            .ask(WEB, "_http._tcp.web SRV")
+            .resolve(WEB, "_http._tcp.web SRV")
             .contains("0 1 80 webshop-web-1.webshop.jaco.internal.")
     );
     // `db` runs but has no ready replica; `lone` has no replica; `side` joins another namespace.
-    assert_eq!(cluster.ask(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
-    assert_eq!(cluster.ask(WEB, "tasks.db A"), "NOERROR | 10.81.0.131 ttl=5");
-    assert!(cluster.ask(WEB, "lone A").starts_with("NOERROR | SOA"));
-    assert!(cluster.ask(WEB, "side A").starts_with("NOERROR | SOA"));
-    assert_eq!(cluster.ask("10.81.0.130", "web A"), "silence", "a container of another node");
+    assert_eq!(cluster.resolve(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
+    assert_eq!(cluster.resolve(WEB, "tasks.db A"), "NOERROR | 10.81.0.131 ttl=5");
+    assert!(cluster.resolve(WEB, "lone A").starts_with("NOERROR | SOA"));
+    assert!(cluster.resolve(WEB, "side A").starts_with("NOERROR | SOA"));
+    assert_eq!(cluster.resolve("10.81.0.130", "web A"), "silence", "a container of another node");
     cluster.report("webshop-db-0", InstanceState::Pending, &[("_default", "10.81.0.131")]);
-    assert_eq!(cluster.show(), 1);
-    assert!(cluster.ask(WEB, "db A").starts_with("NOERROR | SOA"));
+    assert_eq!(cluster.deliver_state(), 1);
+    assert!(cluster.resolve(WEB, "db A").starts_with("NOERROR | SOA"));
     for gone in [InstanceState::Degraded, InstanceState::Draining] {
         cluster.report("webshop-web-1", gone, &[("_default", "10.81.0.130")]);
-        cluster.show();
+        cluster.deliver_state();
         assert_eq!(
-            cluster.ask(WEB, "web A"),
+            cluster.resolve(WEB, "web A"),
             "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5",
             "{gone:?}"
         );
@@ -309,43 +313,43 @@ fn the_state_becomes_tables() {
 }
 
 #[test]
-fn a_lodger_has_the_addresses_of_its_host() {
+fn a_container_in_a_shared_namespace_has_the_owners_addresses() {
     let mut cluster = webshop();
     cluster.place("webshop-side-0", "n1");
     cluster.report("webshop-side-0", InstanceState::Running, &[]);
-    cluster.show();
-    assert_eq!(cluster.ask(WEB, "side A"), "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5");
-    let reverse = cluster.ask(WEB, "2.0.81.10.in-addr.arpa PTR");
+    cluster.deliver_state();
+    assert_eq!(cluster.resolve(WEB, "side A"), "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5");
+    let reverse = cluster.resolve(WEB, "2.0.81.10.in-addr.arpa PTR");
     assert_eq!(reverse, "NOERROR | webshop-web-0.webshop.jaco.internal. ttl=5");
     cluster.report("webshop-web-0", InstanceState::Failed, &[]);
-    cluster.show();
-    assert_eq!(cluster.ask(WEB, "web A"), "silence");
+    cluster.deliver_state();
+    assert_eq!(cluster.resolve(WEB, "web A"), "silence");
 }
 
 #[test]
-fn what_changes_nothing_makes_no_tables() {
+fn an_unrelated_change_does_not_rebuild_the_zones() {
     let mut cluster = webshop();
-    assert_eq!(cluster.show(), 0);
+    assert_eq!(cluster.deliver_state(), 0);
     cluster.apply("ledger", &[("_default", None)], &[service("book", &["_default"], None)]);
     // The only change is that the deployment's name becomes internal.
-    assert_eq!(cluster.show(), 1);
-    assert!(cluster.ask(WEB, "x.ledger A").starts_with("NXDOMAIN"));
+    assert_eq!(cluster.deliver_state(), 1);
+    assert!(cluster.resolve(WEB, "x.ledger A").starts_with("NXDOMAIN"));
     cluster.place("ledger-book-0", "n2");
     cluster.report("ledger-book-0", InstanceState::Running, &[("_default", "10.81.1.2")]);
-    assert_eq!(cluster.show(), 0);
-    assert!(cluster.ask(WEB, "book.ledger A").starts_with("NXDOMAIN"));
+    assert_eq!(cluster.deliver_state(), 0);
+    assert!(cluster.resolve(WEB, "book.ledger A").starts_with("NXDOMAIN"));
 }
 
 #[test]
-fn the_dead_lose_their_records_with_or_without_a_leader() {
+fn dead_nodes_lose_their_records_with_or_without_a_leader() {
     let mut cluster = webshop();
     let own = "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5";
     cluster.input(Input::Suspects([NodeId::from("n2")].into()));
-    assert_eq!(cluster.ask(WEB, "web A"), own);
-    assert!(cluster.ask(WEB, "tasks.db A").starts_with("NOERROR | SOA"));
-    assert!(cluster.ask(WEB, "130.0.81.10.in-addr.arpa PTR").starts_with("NXDOMAIN"));
+    assert_eq!(cluster.resolve(WEB, "web A"), own);
+    assert!(cluster.resolve(WEB, "tasks.db A").starts_with("NOERROR | SOA"));
+    assert!(cluster.resolve(WEB, "130.0.81.10.in-addr.arpa PTR").starts_with("NXDOMAIN"));
     cluster.input(Input::Suspects([].into()));
-    assert!(cluster.ask(WEB, "web A").contains("10.81.0.130"));
+    assert!(cluster.resolve(WEB, "web A").contains("10.81.0.130"));
     let down = Command::SetLiveness {
         node: NodeId::from("n2"),
         up: false,
@@ -353,8 +357,8 @@ fn the_dead_lose_their_records_with_or_without_a_leader() {
         evidence: vec![NodeName::from("n1")],
     };
     cluster.command(down);
-    cluster.show();
-    assert_eq!(cluster.ask(WEB, "web A"), own);
+    cluster.deliver_state();
+    assert_eq!(cluster.resolve(WEB, "web A"), own);
     // After the node is up again, its records return once it reports its containers as running.
     let up = Command::SetLiveness {
         node: NodeId::from("n2"),
@@ -364,56 +368,56 @@ fn the_dead_lose_their_records_with_or_without_a_leader() {
     };
     cluster.command(up);
     cluster.report("webshop-web-1", InstanceState::Running, &[("_default", "10.81.0.130")]);
-    cluster.show();
-    assert!(cluster.ask(WEB, "web A").contains("10.81.0.130"));
+    cluster.deliver_state();
+    assert!(cluster.resolve(WEB, "web A").contains("10.81.0.130"));
     // A suspected node still serves the records of its own containers.
     cluster.input(Input::Suspects([NodeId::from("n1")].into()));
-    assert!(cluster.ask(WEB, "web A").contains("10.81.0.66"));
+    assert!(cluster.resolve(WEB, "web A").contains("10.81.0.66"));
 }
 
 #[test]
-fn a_container_may_ask_before_its_report_is_written() {
+fn a_container_may_query_before_its_report_is_applied() {
     let mut cluster = webshop();
     cluster.place("webshop-web-2", "n1");
-    cluster.show();
-    assert_eq!(cluster.ask("10.81.0.3", "web A"), "silence");
-    let seats = BTreeMap::from([("_default".to_owned(), "10.81.0.3".to_owned())]);
+    cluster.deliver_state();
+    assert_eq!(cluster.resolve("10.81.0.3", "web A"), "silence");
+    let attachments = BTreeMap::from([("_default".to_owned(), "10.81.0.3".to_owned())]);
     let id: InstanceId = "webshop-web-2.g1".parse().unwrap();
-    cluster.input(Input::Seated([(id, seats)].into()));
-    assert!(cluster.ask("10.81.0.3", "web A").contains("10.81.0.130"));
-    assert!(!cluster.ask("10.81.0.3", "tasks.web A").contains("10.81.0.3 "), "it does not run");
+    cluster.input(Input::Seated([(id, attachments)].into()));
+    assert!(cluster.resolve("10.81.0.3", "web A").contains("10.81.0.130"));
+    assert!(!cluster.resolve("10.81.0.3", "tasks.web A").contains("10.81.0.3 "), "it does not run");
     cluster.input(Input::Seated(BTreeMap::new()));
-    assert_eq!(cluster.ask("10.81.0.3", "web A"), "silence");
+    assert_eq!(cluster.resolve("10.81.0.3", "web A"), "silence");
 }
 
 #[test]
-fn an_address_goes_to_the_container_that_lives() {
+fn a_reused_address_belongs_to_the_running_container() {
     let mut cluster = webshop();
     cluster.place("webshop-lone-0", "n1");
     cluster.report("webshop-web-0", InstanceState::Failed, &[("_default", WEB)]);
     cluster.report("webshop-lone-0", InstanceState::Running, &[("front", WEB)]);
-    cluster.show();
+    cluster.deliver_state();
     // The new owner of the address is in one network and sees only that one.
-    assert_eq!(cluster.ask(WEB, "web A"), "NOERROR | 10.81.0.194 ttl=5");
-    assert!(cluster.ask(WEB, "db A").starts_with("NXDOMAIN"));
+    assert_eq!(cluster.resolve(WEB, "web A"), "NOERROR | 10.81.0.194 ttl=5");
+    assert!(cluster.resolve(WEB, "db A").starts_with("NXDOMAIN"));
 }
 
 #[test]
-fn a_guest_sees_the_shared_network_alone() {
+fn another_deployment_sees_only_the_shared_network() {
     let mut cluster = webshop();
     let networks = [("_default", None), ("theirs", Some("webshop/front"))];
     cluster.apply("ledger", &networks, &[service("book", &["_default", "theirs"], None)]);
     cluster.place("ledger-book-0", "n1");
-    let seats = [("_default", "10.81.2.2"), ("theirs", "10.81.0.67")];
-    cluster.report("ledger-book-0", InstanceState::Running, &seats);
-    cluster.show();
+    let attachments = [("_default", "10.81.2.2"), ("theirs", "10.81.0.67")];
+    cluster.report("ledger-book-0", InstanceState::Running, &attachments);
+    cluster.deliver_state();
     assert_eq!(
-        cluster.ask("10.81.2.2", "web.webshop A"),
+        cluster.resolve("10.81.2.2", "web.webshop A"),
         "NOERROR | 10.81.0.194 ttl=5 | 10.81.0.66 ttl=5"
     );
-    assert!(cluster.ask("10.81.2.2", "db.webshop A").starts_with("NXDOMAIN"));
-    assert!(cluster.ask("10.81.0.67", "book A").contains("10.81.2.2"));
-    assert_eq!(cluster.ask(WEB, "book.ledger A"), "NOERROR | 10.81.0.67 ttl=5");
+    assert!(cluster.resolve("10.81.2.2", "db.webshop A").starts_with("NXDOMAIN"));
+    assert!(cluster.resolve("10.81.0.67", "book A").contains("10.81.2.2"));
+    assert_eq!(cluster.resolve(WEB, "book.ledger A"), "NOERROR | 10.81.0.67 ttl=5");
 }
 
 #[test]
@@ -433,11 +437,11 @@ fn every_bridge_of_this_node_is_listened_on() {
 }
 
 #[test]
-fn a_socket_is_tried_again_and_looked_after() {
+fn a_listener_is_retried_and_checked_periodically() {
     let mut cluster = Cluster::new();
     cluster.apply("webshop", &[("_default", None)], &[service("web", &["_default"], None)]);
     cluster.place("webshop-web-0", "n1");
-    cluster.show();
+    cluster.deliver_state();
     cluster.answer(Err("no such device"));
     let fault = cluster.core.closed().next().map(|(_, _, why)| why.map(str::to_owned));
     assert_eq!(fault, Some(Some("no such device".to_owned())));
@@ -454,7 +458,7 @@ fn a_socket_is_tried_again_and_looked_after() {
     assert_eq!(cluster.wake_at(retry + 5_000), 1);
     // The result for a bridge that was removed in the meantime is ignored.
     cluster.state = Cluster::new().state;
-    assert_eq!(cluster.show(), 2);
+    assert_eq!(cluster.deliver_state(), 2);
     assert_eq!(cluster.unlistened.len(), 1);
     assert_eq!(cluster.answer(Ok(())), 0);
     assert_eq!(cluster.core.deadline(), None, "nothing to do, so no timer");

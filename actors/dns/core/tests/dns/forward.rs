@@ -1,12 +1,12 @@
 //! Tests of upstream queries, reply validation, caching and reply rewriting.
 
-use crate::world::{question, tell};
+use crate::world::{format_answer, question};
 use hickory_proto::op::{Edns, Message, MessageType, ResponseCode};
 use hickory_proto::rr::rdata::{A, SOA, TXT};
 use hickory_proto::rr::{Name, RData, Record};
 use jaco_dns_core::{
-    Cache, CacheKey, Description, Dice, Query, Reply, Request, Response, Transport, Unfit, Verdict,
-    Zones, respond,
+    Cache, CacheKey, Description, Query, RecordShuffler, Reply, ReplyAction, ReplyError, Request,
+    Response, Transport, Zones, respond,
 };
 use jaco_kit_core::Mono;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ fn with_request<T>(message: &Message, then: impl FnOnce(&Request<'_>) -> T) -> T
     let mut out = Vec::new();
     let udp = Transport::Udp;
     let source = crate::world::WEB;
-    match respond(&zones, source, &packet, udp, &mut Dice::new(1), &mut out) {
+    match respond(&zones, source, &packet, udp, &mut RecordShuffler::new(1), &mut out) {
         Response::Forward(_) => then(&Request::parse(&packet).unwrap()),
         other => panic!("{other:?}"),
     }
@@ -54,10 +54,10 @@ fn soa(ttl: u32, minimum: u32) -> Record {
 
 #[test]
 fn a_query_has_a_case_and_an_id_of_its_own() {
-    let mut asked = question("Www.Example.com AAAA");
-    asked.metadata.checking_disabled = true;
-    asked.set_edns(Edns::new()).edns.as_mut().unwrap().set_dnssec_ok(true);
-    let query = query(&asked);
+    let mut client_query = question("Www.Example.com AAAA");
+    client_query.metadata.checking_disabled = true;
+    client_query.set_edns(Edns::new()).edns.as_mut().unwrap().set_dnssec_ok(true);
+    let query = query(&client_query);
     assert_eq!(&query.as_bytes()[12..29], b"\x03WwW\x07eXaMpLe\x03CoM\0");
     let sent = Message::from_vec(query.as_bytes()).unwrap();
     assert_eq!(sent.metadata.id, 0xbeef);
@@ -67,7 +67,7 @@ fn a_query_has_a_case_and_an_id_of_its_own() {
 }
 
 #[test]
-fn only_what_repeats_the_question_is_an_answer() {
+fn a_reply_must_echo_the_id_and_the_question() {
     let query = query(&question("www.example.com A"));
     let good = answer(&query, |m| {
         m.add_answer(a("www.example.com.", 60, 1));
@@ -79,45 +79,45 @@ fn only_what_repeats_the_question_is_an_answer() {
     };
     let read = |bytes: &[u8]| Reply::read(&query, bytes, Transport::Udp).map(|_| ());
     assert_eq!(read(&good), Ok(()));
-    assert_eq!(read(&change(0, 0)), Err(Unfit::Foreign), "another id");
-    assert_eq!(read(&change(2, 0)), Err(Unfit::Foreign), "no answer");
-    assert_eq!(read(&change(14, b'x')), Err(Unfit::Foreign), "another name");
-    assert_eq!(read(&change(30, 28)), Err(Unfit::Foreign), "another type");
-    assert_eq!(read(&change(13, good[13] ^ 0x20)), Err(Unfit::Case));
+    assert_eq!(read(&change(0, 0)), Err(ReplyError::Unrelated), "another id");
+    assert_eq!(read(&change(2, 0)), Err(ReplyError::Unrelated), "no answer");
+    assert_eq!(read(&change(14, b'x')), Err(ReplyError::Unrelated), "another name");
+    assert_eq!(read(&change(30, 28)), Err(ReplyError::Unrelated), "another type");
+    assert_eq!(read(&change(13, good[13] ^ 0x20)), Err(ReplyError::CaseMismatch));
     let wrong_case = change(13, good[13] ^ 0x20);
     assert!(Reply::read(&query, &wrong_case, Transport::Tcp).is_ok());
-    assert_eq!(read(&change(2, good[2] | 2)), Err(Unfit::Truncated));
-    assert_eq!(read(&good[..good.len() - 13]), Err(Unfit::Broken));
-    assert_eq!(read(&[]), Err(Unfit::Foreign));
+    assert_eq!(read(&change(2, good[2] | 2)), Err(ReplyError::Truncated));
+    assert_eq!(read(&good[..good.len() - 13]), Err(ReplyError::Malformed));
+    assert_eq!(read(&[]), Err(ReplyError::Unrelated));
 }
 
 #[test]
-fn some_codes_end_the_search_and_others_do_not() {
+fn only_noerror_and_nxdomain_are_final() {
     let query = query(&question("www.example.com A"));
-    for (code, verdict) in [
-        (ResponseCode::NoError, Verdict::Final),
-        (ResponseCode::NXDomain, Verdict::Final),
-        (ResponseCode::ServFail, Verdict::Next),
-        (ResponseCode::Refused, Verdict::Next),
-        (ResponseCode::NotImp, Verdict::Next),
-        (ResponseCode::FormErr, Verdict::Next),
-        (ResponseCode::BADVERS, Verdict::Next),
+    for (code, action) in [
+        (ResponseCode::NoError, ReplyAction::Final),
+        (ResponseCode::NXDomain, ReplyAction::Final),
+        (ResponseCode::ServFail, ReplyAction::Next),
+        (ResponseCode::Refused, ReplyAction::Next),
+        (ResponseCode::NotImp, ReplyAction::Next),
+        (ResponseCode::FormErr, ReplyAction::Next),
+        (ResponseCode::BADVERS, ReplyAction::Next),
     ] {
         let bytes = answer(&query, |m| m.metadata.response_code = code);
         let reply = Reply::read(&query, &bytes, Transport::Udp).unwrap();
-        assert_eq!(reply.verdict(), verdict, "{code}");
+        assert_eq!(reply.action(), action, "{code}");
     }
     let mut header = query.as_bytes()[..12].to_vec();
     header[2..].copy_from_slice(&[0x81, 0x85, 0, 0, 0, 0, 0, 0, 0, 0]);
     let refused = Reply::read(&query, &header, Transport::Udp).unwrap();
-    assert_eq!(refused.verdict(), Verdict::Next);
+    assert_eq!(refused.action(), ReplyAction::Next);
 }
 
 #[test]
-fn answers_are_kept_as_long_as_they_may_be() {
+fn the_cache_time_follows_the_ttls() {
     let query = query(&question("www.example.com A"));
     let kept = |fill: &dyn Fn(&mut Message)| {
-        Reply::read(&query, &answer(&query, |m| fill(m)), Transport::Udp).unwrap().keep_for()
+        Reply::read(&query, &answer(&query, |m| fill(m)), Transport::Udp).unwrap().cache_ttl()
     };
     let www = "www.example.com.";
     assert_eq!(
@@ -166,37 +166,40 @@ fn answers_are_kept_as_long_as_they_may_be() {
 }
 
 #[test]
-fn the_asker_gets_its_own_question_back() {
-    let asked = question("wWw.example.com A");
-    let query = query(&asked);
+fn the_client_gets_its_own_question_back() {
+    let client_query = question("wWw.example.com A");
+    let query = query(&client_query);
     let bytes = answer(&query, |m| {
         m.add_answer(a("www.example.com.", 60, 1)).add_additional(a("x.example.com.", 50, 2));
     });
     let reply = Reply::read(&query, &bytes, Transport::Udp).unwrap();
-    let write = |asked: &Message, age, is_stale| {
+    let write = |client_query: &Message, age, is_stale| {
         let mut out = Vec::new();
-        with_request(asked, |request| {
+        with_request(client_query, |request| {
             reply.write(request, Transport::Udp, age, is_stale, &mut out)
         });
         (out.clone(), Message::from_vec(&out).unwrap())
     };
-    let (bytes, message) = write(&asked, 10, false);
+    let (bytes, message) = write(&client_query, 10, false);
     assert_eq!(&bytes[12..29], b"\x03wWw\x07example\x03com\0");
-    assert_eq!(tell(&message), "NOERROR | 192.0.2.1 ttl=50 | x.example.com. 192.0.2.2 ttl=40");
+    assert_eq!(
+        format_answer(&message),
+        "NOERROR | 192.0.2.1 ttl=50 | x.example.com. 192.0.2.2 ttl=40"
+    );
     let flags = message.metadata;
     assert_eq!(flags.id, 4_711);
     assert!(flags.recursion_available && !flags.authoritative && !flags.authentic_data);
     assert!(message.edns.is_none(), "no OPT where none was");
-    assert!(tell(&write(&asked, 100, false).1).contains("192.0.2.1 ttl=0"));
-    assert!(tell(&write(&asked, 100, true).1).contains("192.0.2.1 ttl=5"));
-    let mut with_edns = asked.clone();
+    assert!(format_answer(&write(&client_query, 100, false).1).contains("192.0.2.1 ttl=0"));
+    assert!(format_answer(&write(&client_query, 100, true).1).contains("192.0.2.1 ttl=5"));
+    let mut with_edns = client_query.clone();
     with_edns.set_edns(Edns::new());
     let (_, message) = write(&with_edns, 0, false);
     assert!(message.edns.is_some() && message.answers.len() == 1);
 }
 
 #[test]
-fn a_long_answer_is_cut_for_those_who_take_less() {
+fn a_long_answer_is_truncated_to_the_clients_limit() {
     let query = query(&question("big.example.com TXT"));
     let bytes = answer(&query, |m| {
         for _ in 0..4 {
@@ -219,16 +222,16 @@ fn a_long_answer_is_cut_for_those_who_take_less() {
 
 #[test]
 fn additional_records_are_left_out_without_truncation() {
-    let asked = question("www.example.com A");
-    let query = query(&asked);
+    let client_query = question("www.example.com A");
+    let query = query(&client_query);
     let bytes = answer(&query, |m| {
         m.add_answer(a("www.example.com.", 60, 1));
         m.additionals.extend((0..40).map(|last| a("ns.example.com.", 60, last)));
     });
     let reply = Reply::read(&query, &bytes, Transport::Udp).unwrap();
     let mut out = Vec::new();
-    with_request(&asked, |request| reply.write(request, Transport::Udp, 0, false, &mut out));
-    assert_eq!(tell(&Message::from_vec(&out).unwrap()), "NOERROR | 192.0.2.1 ttl=60");
+    with_request(&client_query, |request| reply.write(request, Transport::Udp, 0, false, &mut out));
+    assert_eq!(format_answer(&Message::from_vec(&out).unwrap()), "NOERROR | 192.0.2.1 ttl=60");
 }
 
 fn list(text: &str) -> Arc<[SocketAddr]> {
@@ -237,24 +240,25 @@ fn list(text: &str) -> Arc<[SocketAddr]> {
 
 #[test]
 fn the_cache_keeps_fresh_and_stale_answers_apart() {
-    let asked = question("www.example.com A");
-    let query = query(&asked);
+    let client_query = question("www.example.com A");
+    let query = query(&client_query);
     let bytes = answer(&query, |m| {
         m.add_answer(a("www.example.com.", 60, 1));
     });
     let reply = Arc::new(Reply::read(&query, &bytes, Transport::Udp).unwrap());
-    let key =
-        |asked: &Message, upstreams| with_request(asked, |r| CacheKey::new(r, &list(upstreams)));
+    let key = |client_query: &Message, upstreams| {
+        with_request(client_query, |r| CacheKey::new(r, &list(upstreams)))
+    };
     let own = key(&question("WWW.example.com A"), "192.0.2.1:53");
     let mut cache = Cache::default();
-    cache.keep(Mono(1_000), key(&asked, "192.0.2.1:53"), reply.clone());
+    cache.insert(Mono(1_000), key(&client_query, "192.0.2.1:53"), reply.clone());
     assert_eq!(cache.fresh(Mono(11_999), &own).map(|(_, age)| age), Some(10));
     assert!(cache.fresh(Mono(61_000), &own).is_none());
     assert!(cache.stale(Mono(61_000), &own).is_some());
     assert!(cache.stale(Mono(661_000), &own).is_none());
     for other in [
         key(&question("www.example.com AAAA"), "192.0.2.1:53"),
-        key(&asked, "192.0.2.2:53"),
+        key(&client_query, "192.0.2.2:53"),
         key(&question("ww.example.com A"), "192.0.2.1:53"),
     ] {
         assert!(cache.fresh(Mono(2_000), &other).is_none());
@@ -262,10 +266,10 @@ fn the_cache_keeps_fresh_and_stale_answers_apart() {
 }
 
 #[test]
-fn the_cache_is_bounded_and_drops_what_ends_first() {
+fn a_full_cache_evicts_the_entry_that_expires_first() {
     let short = question("short.example.com A");
-    let read = |asked: &Message, ttl| {
-        let query = query(asked);
+    let read = |client_query: &Message, ttl| {
+        let query = query(client_query);
         let bytes = answer(&query, |m| {
             m.add_answer(Record::from_rdata(
                 m.queries[0].name().clone(),
@@ -275,23 +279,25 @@ fn the_cache_is_bounded_and_drops_what_ends_first() {
         });
         Arc::new(Reply::read(&query, &bytes, Transport::Udp).unwrap())
     };
-    let key = |asked: &Message| with_request(asked, |r| CacheKey::new(r, &list("192.0.2.1:53")));
+    let key = |client_query: &Message| {
+        with_request(client_query, |r| CacheKey::new(r, &list("192.0.2.1:53")))
+    };
     let mut cache = Cache::default();
-    cache.keep(Mono(0), key(&short), read(&short, 2));
+    cache.insert(Mono(0), key(&short), read(&short, 2));
     let long = read(&question("long.example.com A"), 200);
     for at in 0..10_000 {
-        cache.keep(Mono(1), key(&question(&format!("n{at}.example.com A"))), long.clone());
+        cache.insert(Mono(1), key(&question(&format!("n{at}.example.com A"))), long.clone());
     }
     assert_eq!(cache.len(), 10_000);
     assert!(cache.stale(Mono(2), &key(&short)).is_none());
     assert!(cache.fresh(Mono(2), &key(&question("n9999.example.com A"))).is_some());
     // Inserting the same key again adds no entry.
-    cache.keep(Mono(2), key(&question("n9999.example.com A")), long);
+    cache.insert(Mono(2), key(&question("n9999.example.com A")), long);
     assert_eq!(cache.len(), 10_000);
 }
 
 #[test]
-fn nothing_is_told_of_an_empty_cluster() {
+fn an_empty_cluster_answers_nothing() {
     let zones = Zones::build(&Description::default(), 1);
-    assert_eq!(crate::world::ask(&zones, crate::world::WEB, "web A"), "silence");
+    assert_eq!(crate::world::resolve(&zones, crate::world::WEB, "web A"), "silence");
 }

@@ -4,7 +4,7 @@
 
 mod cluster;
 mod forward;
+mod lookup;
 mod properties;
 mod protocol;
-mod table;
 mod world;

@@ -1,6 +1,6 @@
 //! Property tests over random clusters and packets.
 
-use crate::world::{WEB, ask, container, question, raw, scope, service, zones};
+use crate::world::{WEB, container, question, raw, resolve, scope, service, zones};
 use hickory_proto::op::Message;
 use hickory_proto::rr::RData;
 use jaco_dns_core::{Description, Query, Reply, Transport, Zones, respond_alone};
@@ -20,27 +20,27 @@ type Drawn = Vec<(usize, usize, u8, u8, bool)>;
 fn build(drawn: &Drawn) -> Description {
     let mut services = BTreeMap::new();
     let mut containers = Vec::new();
-    for (at, (deployment, name, networks, how, is_local)) in drawn.iter().enumerate() {
+    for (at, (deployment, name, networks, flags, is_local)) in drawn.iter().enumerate() {
         let (deployment, name) = (DEPLOYMENTS[*deployment], SERVICES[*name]);
-        let mut seats = Vec::new();
+        let mut attachments = Vec::new();
         for (bit, network) in NETWORKS.iter().enumerate() {
             if networks >> bit & 1 == 1 {
                 // The front network belongs to one deployment and is shared by all.
                 let owner = if *network == "front" { "webshop" } else { deployment };
-                seats.push((format!("{owner}/{network}"), format!("10.80.{bit}.{}", at + 2)));
+                attachments.push((format!("{owner}/{network}"), format!("10.80.{bit}.{}", at + 2)));
             }
         }
-        let how = format!(
+        let flags = format!(
             "{}{}",
-            ["", "u", "r"][usize::from(*how % 3)],
+            ["", "u", "r"][usize::from(*flags % 3)],
             if *is_local { "l" } else { "" }
         );
-        let seats: Vec<(&str, &str)> =
-            seats.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
+        let attachments: Vec<(&str, &str)> =
+            attachments.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
         let replica = format!("{deployment}-{name}-{at}");
-        containers.push(container(&replica, &seats, &how));
+        containers.push(container(&replica, &attachments, &flags));
         let key = format!("{deployment}/{name}");
-        let names: Vec<&str> = seats.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&str> = attachments.iter().map(|(name, _)| *name).collect();
         let entry = services.entry(key.clone()).or_insert_with(|| service(&key, &[]));
         entry.networks.extend(names.iter().map(|name| (scope(name), Vec::new())));
     }
@@ -77,18 +77,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn no_answer_has_an_address_of_a_network_that_the_asker_is_not_in(drawn in drawn()) {
-        let description = build(&drawn);
-        let zones = Zones::build(&description, 1);
+    fn answers_only_contain_addresses_of_the_clients_networks(drawn in drawn()) {
+        let zone_input = build(&drawn);
+        let zones = Zones::build(&zone_input, 1);
         let mut owners: BTreeMap<Ipv4Addr, (&Scope, bool)> = BTreeMap::new();
-        for container in &description.containers {
-            for (scope, seat) in &container.networks {
-                owners.insert(seat.address.unwrap(), (scope, container.is_running));
+        for container in &zone_input.containers {
+            for (scope, attachment) in &container.networks {
+                owners.insert(attachment.address.unwrap(), (scope, container.is_running));
             }
         }
-        for asker in description.containers.iter().filter(|container| container.is_local) {
-            let own: BTreeSet<&Scope> = asker.networks.keys().collect();
-            let Some(source) = asker.networks.values().find_map(|seat| seat.address) else { continue };
+        for client in zone_input.containers.iter().filter(|container| container.is_local) {
+            let own: BTreeSet<&Scope> = client.networks.keys().collect();
+            let Some(source) = client.networks.values().find_map(|it| it.address) else {
+                continue;
+            };
             for name in questions(drawn.len()) {
                 let packet = question(&format!("{name} A")).to_vec().unwrap();
                 let bytes = match raw(&zones, source, &packet, Transport::Udp).unwrap() {
@@ -109,26 +111,28 @@ proptest! {
     }
 
     #[test]
-    fn whoever_shares_no_network_does_not_exist(drawn in drawn()) {
-        let description = build(&drawn);
-        let zones = Zones::build(&description, 1);
-        for asker in description.containers.iter().filter(|container| container.is_local) {
-            let own: BTreeSet<&Scope> = asker.networks.keys().collect();
-            let Some(source) = asker.networks.values().find_map(|seat| seat.address) else { continue };
-            for service in &description.services {
+    fn a_service_without_a_shared_network_is_nxdomain(drawn in drawn()) {
+        let zone_input = build(&drawn);
+        let zones = Zones::build(&zone_input, 1);
+        for client in zone_input.containers.iter().filter(|container| container.is_local) {
+            let own: BTreeSet<&Scope> = client.networks.keys().collect();
+            let Some(source) = client.networks.values().find_map(|it| it.address) else {
+                continue;
+            };
+            for service in &zone_input.services {
                 let is_known = service.networks.keys().any(|scope| own.contains(scope));
                 let name = format!("{}.{}.jaco.internal", service.name, service.deployment);
-                let answer = ask(&zones, source, &format!("{name} A"));
+                let answer = resolve(&zones, source, &format!("{name} A"));
                 prop_assert_eq!(answer.starts_with("NOERROR"), is_known, "{} {}", name, answer);
             }
         }
     }
 
     #[test]
-    fn equal_descriptions_give_equal_answers(drawn in drawn(), packet in any_packet()) {
-        let description = build(&drawn);
+    fn equal_inputs_give_equal_answers(drawn in drawn(), packet in any_packet()) {
+        let zone_input = build(&drawn);
         let answers = |serial| {
-            let zones = Zones::build(&description, serial);
+            let zones = Zones::build(&zone_input, serial);
             respond_alone(&zones, Ipv4Addr::new(10, 80, 0, 2), &packet, Transport::Udp)
         };
         prop_assert_eq!(answers(5), answers(5));

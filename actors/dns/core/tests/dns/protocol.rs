@@ -1,6 +1,6 @@
 //! Byte-level conformance tests for RFC 8906 (BCP 231) and EDNS.
 
-use crate::world::{WEB, container, description, question, raw, service, tell, zones};
+use crate::world::{WEB, container, format_answer, question, raw, service, zone_input, zones};
 use hickory_proto::op::Message;
 use jaco_dns_core::{Transport, Zones};
 
@@ -83,7 +83,7 @@ fn edns_is_answered_with_edns() {
 }
 
 #[test]
-fn other_versions_of_edns_are_told_ours() {
+fn other_edns_versions_get_badvers() {
     for options in [&b""[..], b"\0\x64\0\0"] {
         let reply = reply(&packet(RD, &opt(4096, 100, 0x8000, options)));
         // BADVERS is 16: the upper bits are in the OPT record, and there is no answer.
@@ -94,7 +94,7 @@ fn other_versions_of_edns_are_told_ours() {
 }
 
 #[test]
-fn what_cannot_be_read_is_a_format_error() {
+fn malformed_queries_get_formerr() {
     let good = packet(RD, &[]);
     let with = |change: &dyn Fn(&mut Vec<u8>)| {
         let mut packet = good.clone();
@@ -169,30 +169,30 @@ fn answers_and_fragments_of_a_header_get_nothing() {
 }
 
 #[test]
-fn a_long_answer_is_cut_by_udp_and_whole_by_tcp() {
-    let mut description = description();
+fn a_long_answer_is_truncated_over_udp_and_complete_over_tcp() {
+    let mut zone_input = zone_input();
     let mut many = service("webshop/many", &["webshop/default"]);
-    many.ports.clone_from(&description.services[0].ports);
-    description.services.push(many);
+    many.ports.clone_from(&zone_input.services[0].ports);
+    zone_input.services.push(many);
     for at in 0..20 {
         let mut container = container(
             &format!("webshop-many-{at}"),
             &[("webshop/default", &format!("10.80.7.{}", at + 2))],
             "r",
         );
-        container.ports.clone_from(&description.services[0].ports);
-        description.containers.push(container);
+        container.ports.clone_from(&zone_input.services[0].ports);
+        zone_input.containers.push(container);
     }
-    let zones = Zones::build(&description, 1);
+    let zones = Zones::build(&zone_input, 1);
     let mut query = question("_http._tcp.many SRV");
-    let ask = |query: &Message, transport| {
+    let resolve = |query: &Message, transport| {
         let bytes = raw(&zones, WEB, &query.to_vec().unwrap(), transport).unwrap().unwrap();
         (bytes.len(), Message::from_vec(&bytes).unwrap())
     };
-    let (length, cut) = ask(&query, Transport::Udp);
+    let (length, cut) = resolve(&query, Transport::Udp);
     assert!(length < 512);
-    assert_eq!(tell(&cut), "NOERROR | TC");
-    let (length, whole) = ask(&query, Transport::Tcp);
+    assert_eq!(format_answer(&cut), "NOERROR | TC");
+    let (length, whole) = resolve(&query, Transport::Tcp);
     assert!(length > 512);
     assert_eq!((whole.answers.len(), whole.additionals.len()), (20, 20));
     assert!(!whole.metadata.truncation);
@@ -200,7 +200,7 @@ fn a_long_answer_is_cut_by_udp_and_whole_by_tcp() {
     let mut edns = hickory_proto::op::Edns::new();
     edns.set_max_payload(4096);
     query.set_edns(edns);
-    let (length, some) = ask(&query, Transport::Udp);
+    let (length, some) = resolve(&query, Transport::Udp);
     assert!(length <= 1232, "{length}");
     assert_eq!((some.metadata.truncation, some.answers.len()), (false, 20));
     assert!(some.additionals.len() < 20);

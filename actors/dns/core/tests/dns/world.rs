@@ -3,8 +3,8 @@
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use jaco_dns_core::{
-    Attachment, ContainerEntry, Description, Dice, PortName, Response, ServiceEntry, Transport,
-    Zones, respond,
+    Attachment, ContainerEntry, Description, NamedPort, RecordShuffler, Response, ServiceEntry,
+    Transport, Zones, respond,
 };
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
@@ -27,7 +27,7 @@ pub(crate) fn scope(text: &str) -> Scope {
 }
 
 /// Builds a container. `flags` holds `r` for ready, `u` for running and `l` for local.
-pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> ContainerEntry {
+pub(crate) fn container(replica: &str, networks: &[(&str, &str)], flags: &str) -> ContainerEntry {
     let (service, _) = replica.rsplit_once('-').unwrap();
     let (deployment, service) = service.split_once('-').unwrap();
     let attach = |(name, address): &(&str, &str)| {
@@ -40,9 +40,9 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> 
         service: service.to_owned(),
         networks: networks.iter().map(attach).collect(),
         ports: Vec::new(),
-        is_running: how.contains(['r', 'u']),
-        is_ready: how.contains('r'),
-        is_local: how.contains('l'),
+        is_running: flags.contains(['r', 'u']),
+        is_ready: flags.contains('r'),
+        is_local: flags.contains('l'),
         is_lodger: false,
         manages_routes: false,
         forwarders: Vec::new(),
@@ -59,11 +59,11 @@ pub(crate) fn service(name: &str, networks: &[&str]) -> ServiceEntry {
     }
 }
 
-fn port(name: &str, protocol: Protocol, port: u16) -> PortName {
-    PortName { name: name.to_owned(), protocol, port }
+fn port(name: &str, protocol: Protocol, port: u16) -> NamedPort {
+    NamedPort { name: name.to_owned(), protocol, port }
 }
 
-pub(crate) fn description() -> Description {
+pub(crate) fn zone_input() -> Description {
     let mut services = vec![
         service("webshop/web", &["webshop/default", "webshop/back"]),
         service("webshop/db", &["webshop/back"]),
@@ -116,7 +116,7 @@ pub(crate) fn description() -> Description {
 }
 
 pub(crate) fn zones() -> Zones {
-    Zones::build(&description(), 77)
+    Zones::build(&zone_input(), 77)
 }
 
 /// Builds a query from `name TYPE`.
@@ -142,8 +142,8 @@ pub(crate) fn raw(
     transport: Transport,
 ) -> Option<Result<Vec<u8>, String>> {
     let mut out = Vec::new();
-    match respond(zones, source, packet, transport, &mut Dice::new(1), &mut out) {
-        Response::Silence => None,
+    match respond(zones, source, packet, transport, &mut RecordShuffler::new(1), &mut out) {
+        Response::Ignore => None,
         Response::Written => Some(Ok(out)),
         Response::Forward(source) => Some(Err(match source.forwarders() {
             Some(list) => format!("forward {list:?}"),
@@ -153,16 +153,16 @@ pub(crate) fn raw(
 }
 
 /// Sends a query and formats the answer as one line: rcode, flags and sorted records.
-pub(crate) fn ask(zones: &Zones, source: Ipv4Addr, text: &str) -> String {
+pub(crate) fn resolve(zones: &Zones, source: Ipv4Addr, text: &str) -> String {
     let packet = question(text).to_vec().unwrap();
     match raw(zones, source, &packet, Transport::Udp) {
         None => "silence".to_owned(),
         Some(Err(forward)) => forward,
-        Some(Ok(bytes)) => tell(&Message::from_vec(&bytes).unwrap()),
+        Some(Ok(bytes)) => format_answer(&Message::from_vec(&bytes).unwrap()),
     }
 }
 
-pub(crate) fn tell(message: &Message) -> String {
+pub(crate) fn format_answer(message: &Message) -> String {
     let code = match message.metadata.response_code {
         ResponseCode::NoError => "NOERROR".to_owned(),
         ResponseCode::NXDomain => "NXDOMAIN".to_owned(),

@@ -3,7 +3,7 @@
 //! Only services and containers that share a network with a local container are included, so a node
 //! of a large cluster builds no records for unrelated deployments.
 
-use crate::describe::{Attachment, ContainerEntry, Description, PortName, ServiceEntry};
+use crate::zone_input::{Attachment, ContainerEntry, Description, NamedPort, ServiceEntry};
 use jaco_model::entity::{Block, Instance, InstanceState, NodeStatus, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
@@ -13,11 +13,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Facts that this node has in addition to the replicated state.
 #[derive(Debug, Default)]
-pub(crate) struct Extra {
+pub(crate) struct LocalFacts {
     /// Nodes suspected to be down.
     pub(crate) suspects: BTreeSet<NodeId>,
     /// Addresses of local containers by network key, available before they reach the state.
-    pub(crate) seated: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    pub(crate) local_addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
 /// Returns the node's bridges by gateway address. Idle bridges are omitted: they are removed.
@@ -30,44 +30,44 @@ pub(crate) fn bridges(state: &State, me: &NodeId) -> BTreeMap<Ipv4Addr, String> 
 }
 
 /// Collects the services and containers that are visible to this node's containers.
-pub(crate) fn describe(state: &State, me: &NodeId, extra: &Extra, ttl: u32) -> Description {
+pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u32) -> Description {
     let mut local = BTreeSet::new();
     for instance in state.instances_on(me) {
         if let Some((spec, service)) = state.specs_of(instance) {
             local.extend(scopes_of(spec, service));
         }
     }
-    let mut description = Description {
+    let mut input = Description {
         pool: Some(state.pool()),
         ttl,
         deployments: state.deployments.keys().cloned().collect(),
         ..Description::default()
     };
     if local.is_empty() {
-        return description;
+        return input;
     }
     for deployment in state.deployments.values() {
         let Some(record) = state.revision(&deployment.name, deployment.revision) else { continue };
         for service in record.spec.services.values() {
             let entry = service_entry(&record.spec, service);
             if entry.networks.keys().any(|scope| local.contains(scope)) {
-                description.services.push(entry);
+                input.services.push(entry);
             }
         }
     }
     for instance in state.instances.values() {
         let Some((spec, service)) = state.specs_of(instance) else { continue };
         if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
-            description.containers.push(container_entry(state, me, extra, instance, spec, service));
+            input.containers.push(container_entry(state, me, facts, instance, spec, service));
         }
     }
-    stand_in(&mut description.containers);
-    description
+    fall_back_to_running(&mut input.containers);
+    input
 }
 
 /// Lets a service without a ready replica resolve to its running replicas, because the replicas of
 /// a clustered application become healthy only after they have found each other.
-fn stand_in(containers: &mut [ContainerEntry]) {
+fn fall_back_to_running(containers: &mut [ContainerEntry]) {
     let service = |entry: &ContainerEntry| (entry.deployment.clone(), entry.service.clone());
     let served: BTreeSet<_> =
         containers.iter().filter(|entry| entry.is_ready).map(service).collect();
@@ -77,7 +77,7 @@ fn stand_in(containers: &mut [ContainerEntry]) {
 }
 
 /// Returns the service that owns the network namespace of `service`.
-fn seat_of<'s>(spec: &'s DeploymentSpec, service: &'s ServiceSpec) -> &'s ServiceSpec {
+fn namespace_owner<'s>(spec: &'s DeploymentSpec, service: &'s ServiceSpec) -> &'s ServiceSpec {
     match &service.container.network_mode {
         NetworkMode::Service(other) => spec.services.get(other).unwrap_or(service),
         _ => service,
@@ -85,7 +85,7 @@ fn seat_of<'s>(spec: &'s DeploymentSpec, service: &'s ServiceSpec) -> &'s Servic
 }
 
 fn scopes_of(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Scope> {
-    spec.scopes_of(seat_of(spec, service))
+    spec.scopes_of(namespace_owner(spec, service))
 }
 
 /// Returns the aliases by network. A service that joins another's namespace has no aliases.
@@ -101,10 +101,10 @@ fn aliases_of(spec: &DeploymentSpec, service: &ServiceSpec) -> BTreeMap<Scope, V
     aliases
 }
 
-fn ports_of(ports: &[PortSpec]) -> Vec<PortName> {
+fn ports_of(ports: &[PortSpec]) -> Vec<NamedPort> {
     let named = |port: &PortSpec| {
         let name = port.name.clone()?;
-        Some(PortName { name, protocol: port.protocol, port: port.target })
+        Some(NamedPort { name, protocol: port.protocol, port: port.target })
     };
     ports.iter().filter_map(named).collect()
 }
@@ -121,13 +121,13 @@ fn service_entry(spec: &DeploymentSpec, service: &ServiceSpec) -> ServiceEntry {
 fn container_entry(
     state: &State,
     me: &NodeId,
-    extra: &Extra,
+    facts: &LocalFacts,
     instance: &Instance,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
 ) -> ContainerEntry {
     let is_local = instance.node == *me;
-    let seated = extra.seated.get(&instance.id).filter(|_| is_local);
+    let local_addresses = facts.local_addresses.get(&instance.id).filter(|_| is_local);
 
     let host = match &service.container.network_mode {
         NetworkMode::Service(name) => state.host_of(instance, name),
@@ -141,14 +141,14 @@ fn container_entry(
     let mut networks: BTreeMap<_, _> = aliases_of(spec, service).into_iter().map(attach).collect();
     let reported = &holder.status.addresses;
     // Local addresses come last and win, because the state may lag behind them.
-    for (key, address) in reported.iter().chain(seated.into_iter().flatten()) {
+    for (key, address) in reported.iter().chain(local_addresses.into_iter().flatten()) {
         if let Some(attachment) = networks.get_mut(&spec.scope_of(key)) {
             attachment.address = address.parse().ok();
         }
     }
     let status = instance.status.state;
     // A node keeps serving its own containers' records even if others consider it down.
-    let is_up = is_local || is_alive(state, &instance.node, &extra.suspects);
+    let is_up = is_local || is_alive(state, &instance.node, &facts.suspects);
     ContainerEntry {
         replica: instance.id.replica.to_string(),
         deployment: instance.deployment.clone(),
@@ -157,7 +157,7 @@ fn container_entry(
         ports: ports_of(&service.ports),
         is_running: is_up && status.has_process(),
         is_ready: is_up && status.is_ready(),
-        is_local: is_local && (seated.is_some() || !has_ended(status)),
+        is_local: is_local && (local_addresses.is_some() || !has_ended(status)),
         is_lodger: matches!(service.container.network_mode, NetworkMode::Service(_)),
         manages_routes: is_local && spec.manages_routes(service),
         forwarders: forwarders(&service.container.dns),

@@ -1,8 +1,8 @@
 //! Tests of queries over TCP.
 
 use crate::world::{
-    Upstream, World, address, ask, own, pause, question, read_framed, stream, told, web,
-    write_framed,
+    Upstream, World, address, local_ip, question, read_framed, resolve, sleep, stream, summarize,
+    web, write_framed,
 };
 use hickory_proto::op::ResponseCode;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 #[test]
-fn many_questions_on_one_connection() {
+fn queries_can_be_pipelined() {
     let _world = World::new(&[]);
     let mut stream = stream(web());
     let questions: Vec<_> = (0..200).map(|id| question(id, "web A")).collect();
@@ -30,9 +30,9 @@ fn many_questions_on_one_connection() {
 #[test]
 fn a_slow_answer_does_not_hold_up_the_next() {
     let upstream = Upstream::new(
-        (own(130), 0),
+        (local_ip(130), 0),
         |m, _| {
-            pause(Duration::from_millis(400));
+            sleep(Duration::from_millis(400));
             vec![address(m, 130)]
         },
         |_, _| Vec::new(),
@@ -44,24 +44,24 @@ fn a_slow_answer_does_not_hold_up_the_next() {
     stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_framed(&mut stream).metadata.id, 2);
     let slow = read_framed(&mut stream);
-    assert_eq!((slow.metadata.id, told(&slow).1), (1, vec!["192.0.2.130".parse().unwrap()]));
+    assert_eq!((slow.metadata.id, summarize(&slow).1), (1, vec!["192.0.2.130".parse().unwrap()]));
     assert_eq!(stream.read(&mut [0; 1]).unwrap(), 0);
 }
 
 #[test]
-fn a_container_has_32_connections_and_strangers_none() {
+fn a_container_gets_32_connections_and_other_clients_none() {
     let world = World::new(&[]);
     let mut open: Vec<_> = (0..32).map(|_| stream(web())).collect();
     for stream in &mut open {
         write_framed(stream, &[question(1, "web A")]);
-        assert_eq!(told(&read_framed(stream)).0, ResponseCode::NoError);
+        assert_eq!(summarize(&read_framed(stream)).0, ResponseCode::NoError);
     }
     assert!(is_closed(stream(web())));
-    assert!(is_closed(stream(own(99))));
+    assert!(is_closed(stream(local_ip(99))));
     assert_eq!(world.handle.counts().connections_refused, 1);
-    let mut other = stream(own(3));
+    let mut other = stream(local_ip(3));
     write_framed(&mut other, &[question(1, "web A")]);
-    assert_eq!(told(&read_framed(&mut other)).0, ResponseCode::NoError);
+    assert_eq!(summarize(&read_framed(&mut other)).0, ResponseCode::NoError);
     drop(open);
     // Permits are released asynchronously, once the responder sees the close.
     let again = (0..200).any(|_| {
@@ -71,7 +71,7 @@ fn a_container_has_32_connections_and_strangers_none() {
         let answered =
             stream.write_all(&framed).is_ok() && stream.read(&mut [0; 2]).is_ok_and(|n| n > 0);
         if !answered {
-            pause(Duration::from_millis(50));
+            sleep(Duration::from_millis(50));
         }
         answered
     });
@@ -79,7 +79,7 @@ fn a_container_has_32_connections_and_strangers_none() {
 }
 
 #[test]
-fn a_silent_connection_is_closed() {
+fn an_idle_connection_is_closed() {
     let _world = World::new(&[]);
     let mut idle = stream(web());
     let mut half = stream(web());
@@ -87,7 +87,7 @@ fn a_silent_connection_is_closed() {
     idle.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
     assert!(idle.read(&mut [0; 1]).is_err(), "closed too early");
     assert!(is_closed(idle) && is_closed(half));
-    assert_eq!(told(&ask(web(), "web A")).0, ResponseCode::NoError);
+    assert_eq!(summarize(&resolve(web(), "web A")).0, ResponseCode::NoError);
 }
 
 fn is_closed(mut stream: std::net::TcpStream) -> bool {

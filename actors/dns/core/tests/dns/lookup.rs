@@ -1,6 +1,6 @@
 //! Tests of the lookup rules for every kind of name.
 
-use crate::world::{DB, DEV, LEDGER, WEB, ask, container, description, service, zones};
+use crate::world::{DB, DEV, LEDGER, WEB, container, resolve, service, zone_input, zones};
 use jaco_dns_core::{Told, Zones, tell};
 use std::net::Ipv4Addr;
 
@@ -9,7 +9,7 @@ const SOA_ZONE: &str = "SOA jaco.internal. serial=77 min=1 ttl=1";
 fn check(source: Ipv4Addr, rows: &[(&str, String)]) {
     let zones = zones();
     for (question, expected) in rows {
-        assert_eq!(ask(&zones, source, question), *expected, "{question}");
+        assert_eq!(resolve(&zones, source, question), *expected, "{question}");
     }
 }
 
@@ -202,7 +202,7 @@ fn names_that_do_not_exist() {
 }
 
 #[test]
-fn a_shared_network_shows_its_own_names_alone() {
+fn a_shared_network_exposes_only_its_own_names() {
     check(
         LEDGER,
         &[
@@ -222,7 +222,7 @@ fn a_shared_network_shows_its_own_names_alone() {
 }
 
 #[test]
-fn a_deployment_of_a_public_name_leaves_it_to_the_world() {
+fn a_deployment_named_like_a_tld_does_not_shadow_it() {
     check(
         DEV,
         &[
@@ -235,34 +235,34 @@ fn a_deployment_of_a_public_name_leaves_it_to_the_world() {
 }
 
 #[test]
-fn strangers_get_nothing() {
+fn unknown_clients_are_ignored() {
     let zones = zones();
     // A gateway, a container of another node, an external host and a stopped container.
     for source in ["10.80.1.1", "10.80.1.66", "192.0.2.1", "10.80.1.68"] {
         let source = source.parse().unwrap();
         for question in ["web A", "nope A", "example.com A", "web AXFR"] {
-            assert_eq!(ask(&zones, source, question), "silence", "{source}");
+            assert_eq!(resolve(&zones, source, question), "silence", "{source}");
         }
     }
 }
 
 #[test]
 fn at_most_25_addresses_are_given_each_about_equally_often() {
-    let mut description = description();
-    description.services.push(service("webshop/many", &["webshop/default"]));
+    let mut zone_input = zone_input();
+    zone_input.services.push(service("webshop/many", &["webshop/default"]));
     for at in 0..60 {
         let replica = format!("webshop-many-{at}");
         let address = format!("10.80.7.{}", at + 2);
-        description.containers.push(container(&replica, &[("webshop/default", &address)], "r"));
+        zone_input.containers.push(container(&replica, &[("webshop/default", &address)], "r"));
     }
-    let zones = Zones::build(&description, 1);
+    let zones = Zones::build(&zone_input, 1);
     let packet = crate::world::question("many A").to_vec().unwrap();
-    let mut dice = jaco_dns_core::Dice::new(3);
+    let mut shuffler = jaco_dns_core::RecordShuffler::new(3);
     let mut seen = std::collections::BTreeMap::new();
     for _ in 0..600 {
         let mut out = Vec::new();
         let udp = jaco_dns_core::Transport::Udp;
-        jaco_dns_core::respond(&zones, WEB, &packet, udp, &mut dice, &mut out);
+        jaco_dns_core::respond(&zones, WEB, &packet, udp, &mut shuffler, &mut out);
         assert!(out.len() < 512);
         let message = hickory_proto::op::Message::from_vec(&out).unwrap();
         assert_eq!(message.answers.len(), 25);
@@ -275,31 +275,31 @@ fn at_most_25_addresses_are_given_each_about_equally_often() {
 }
 
 #[test]
-fn what_is_told_to_people_is_what_is_answered() {
+fn explanations_match_the_answers() {
     let zones = zones();
-    let told = |source, name| tell(&zones, source, name);
+    let explained = |source, name| tell(&zones, source, name);
     let addresses =
         |all: &[&str]| Told::Addresses(all.iter().map(|a| a.parse().unwrap()).collect());
-    assert_eq!(told(WEB, "DB"), addresses(&["10.80.2.3"]));
-    assert_eq!(told(WEB, "idle.webshop"), Told::Empty);
-    assert_eq!(told(WEB, "book.ledger"), Told::Missing);
-    assert_eq!(told(WEB, "example.org"), Told::Forward(None));
-    let own = told(DEV, "example.org");
+    assert_eq!(explained(WEB, "DB"), addresses(&["10.80.2.3"]));
+    assert_eq!(explained(WEB, "idle.webshop"), Told::Empty);
+    assert_eq!(explained(WEB, "book.ledger"), Told::Missing);
+    assert_eq!(explained(WEB, "example.org"), Told::Forward(None));
+    let own = explained(DEV, "example.org");
     assert!(matches!(&own, Told::Forward(Some(list)) if list.len() == 1), "{own:?}");
-    let Told::Services(targets) = told(DB, "_http._tcp.web") else { panic!("no ports") };
+    let Told::Services(targets) = explained(DB, "_http._tcp.web") else { panic!("no ports") };
     assert_eq!(targets[0], (8080, "webshop-web-0.webshop.jaco.internal".to_owned()));
     let name = Told::Pointer("webshop-db-0.webshop.jaco.internal".to_owned());
-    assert_eq!(told(WEB, "3.2.80.10.in-addr.arpa"), name);
-    assert_eq!(told("10.80.9.9".parse().unwrap(), "db"), Told::Stranger);
+    assert_eq!(explained(WEB, "3.2.80.10.in-addr.arpa"), name);
+    assert_eq!(explained("10.80.9.9".parse().unwrap(), "db"), Told::Stranger);
 }
 
 #[test]
 fn other_services_are_known_by_their_slot_addresses() {
-    let mut description = description();
-    for attachment in description.containers.iter_mut().flat_map(|it| it.networks.values_mut()) {
+    let mut zone_input = zone_input();
+    for attachment in zone_input.containers.iter_mut().flat_map(|it| it.networks.values_mut()) {
         attachment.slot_address = attachment.address.map(|own| own | Ipv4Addr::new(0, 95, 0, 0));
     }
-    let zones = Zones::build(&description, 0);
+    let zones = Zones::build(&zone_input, 0);
     for (source, name, expected) in [
         (WEB, "db", "10.95.2.3"),
         (WEB, "postgres", "10.95.2.3"),
@@ -310,10 +310,10 @@ fn other_services_are_known_by_their_slot_addresses() {
         (DB, "db", "10.80.2.3"),
         (DB, "postgres", "10.80.2.3"),
     ] {
-        assert_eq!(ask(&zones, source, &format!("{name} A")), addresses(&[expected]), "{name}");
+        assert_eq!(resolve(&zones, source, &format!("{name} A")), addresses(&[expected]), "{name}");
     }
     let reverse = tell(&zones, WEB, "3.2.95.10.in-addr.arpa");
     assert_eq!(reverse, Told::Pointer("webshop-db-0.db.webshop.jaco.internal".to_owned()));
-    description.containers[0].manages_routes = true;
-    assert_eq!(tell(&Zones::build(&description, 0), WEB, "db"), Told::Addresses(vec![DB]));
+    zone_input.containers[0].manages_routes = true;
+    assert_eq!(tell(&Zones::build(&zone_input, 0), WEB, "db"), Told::Addresses(vec![DB]));
 }

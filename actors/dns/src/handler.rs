@@ -1,10 +1,11 @@
 //! Handles one incoming message over either transport: client check, rate limit and lookup.
 
 use crate::counters::{Counters, count};
-use crate::forwarder::{Asked, Forwarder};
+use crate::forwarder::{ForwardRequest, Forwarder};
 use arc_swap::ArcSwap;
 use jaco_dns_core::{
-    CONNECTIONS_PER_SOURCE, Dice, InFlight, Rates, Response, Transport, Zones, respond,
+    CONNECTIONS_PER_SOURCE, ConcurrencyLimiter, RateLimiter, RecordShuffler, Response, Transport,
+    Zones, respond,
 };
 use jaco_kit::Clock;
 use std::cell::{Cell, RefCell};
@@ -13,46 +14,46 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The state that all listeners share. It stays on the responder's thread.
-pub(crate) struct Shared {
+pub(crate) struct QueryHandler {
     pub(crate) zones: Arc<ArcSwap<Zones>>,
     pub(crate) clock: Clock,
     pub(crate) counters: Arc<Counters>,
     pub(crate) forwarder: Forwarder,
-    pub(crate) connections: RefCell<InFlight>,
-    rates: RefCell<Rates>,
+    pub(crate) connections: RefCell<ConcurrencyLimiter>,
+    rate_limiter: RefCell<RateLimiter>,
     /// Memory address of the zones for which the rate limiter was last pruned.
-    tidied_for: Cell<usize>,
-    dice: RefCell<Dice>,
+    pruned_for: Cell<usize>,
+    shuffler: RefCell<RecordShuffler>,
 }
 
 /// The result of handling a message.
-pub(crate) enum Taken {
+pub(crate) enum Outcome {
     /// Send nothing.
-    Silence,
+    Ignore,
     /// The answer is in the buffer.
     Answered,
     /// The query must go to an upstream resolver.
-    Forward(Asked),
+    Forward(ForwardRequest),
 }
 
-impl Shared {
+impl QueryHandler {
     pub(crate) fn new(
         zones: Arc<ArcSwap<Zones>>,
         clock: Clock,
         counters: Arc<Counters>,
         forwarder: Forwarder,
         seed: u64,
-    ) -> Rc<Shared> {
-        let connections = InFlight::new(CONNECTIONS_PER_SOURCE, usize::MAX);
-        Rc::new(Shared {
+    ) -> Rc<QueryHandler> {
+        let connections = ConcurrencyLimiter::new(CONNECTIONS_PER_SOURCE, usize::MAX);
+        Rc::new(QueryHandler {
             zones,
             clock,
             counters,
             forwarder,
             connections: RefCell::new(connections),
-            rates: RefCell::default(),
-            tidied_for: Cell::new(0),
-            dice: RefCell::new(Dice::new(seed)),
+            rate_limiter: RefCell::default(),
+            pruned_for: Cell::new(0),
+            shuffler: RefCell::new(RecordShuffler::new(seed)),
         })
     }
 
@@ -69,42 +70,47 @@ impl Shared {
         packet: &[u8],
         transport: Transport,
         out: &mut Vec<u8>,
-    ) -> Taken {
+    ) -> Outcome {
         let zones = self.zones.load();
         // This precedes the client check, because a looping resolver is usually not a container.
-        self.forwarder.notice(packet);
+        self.forwarder.detect_loop(packet);
         if zones.source(source).is_none() {
             count(&self.counters.ignored);
-            return Taken::Silence;
+            return Outcome::Ignore;
         }
-        self.tidy(&zones);
-        if !self.rates.borrow_mut().admit(self.clock.mono(), source) {
+        self.prune_rate_limiter(&zones);
+        if !self.rate_limiter.borrow_mut().admit(self.clock.mono(), source) {
             count(&self.counters.excess);
-            return Taken::Silence;
+            return Outcome::Ignore;
         }
-        let mut dice = self.dice.borrow_mut();
-        match respond(&zones, source, packet, transport, &mut dice, out) {
-            Response::Silence => {
+        let mut shuffler = self.shuffler.borrow_mut();
+        match respond(&zones, source, packet, transport, &mut shuffler, out) {
+            Response::Ignore => {
                 count(&self.counters.ignored);
-                Taken::Silence
+                Outcome::Ignore
             }
             Response::Written => {
                 count(&self.counters.answered);
-                Taken::Answered
+                Outcome::Answered
             }
-            Response::Forward(asker) => {
+            Response::Forward(client) => {
                 count(&self.counters.forwarded);
-                let upstreams = asker.forwarders().cloned();
-                Taken::Forward(Asked { source, packet: packet.to_vec(), upstreams, transport })
+                let upstreams = client.forwarders().cloned();
+                Outcome::Forward(ForwardRequest {
+                    source,
+                    packet: packet.to_vec(),
+                    upstreams,
+                    transport,
+                })
             }
         }
     }
 
     /// Drops the token buckets of removed containers, once per change of the zones.
-    fn tidy(&self, zones: &Arc<Zones>) {
+    fn prune_rate_limiter(&self, zones: &Arc<Zones>) {
         let tables = Arc::as_ptr(zones).addr();
-        if self.tidied_for.replace(tables) != tables {
-            self.rates.borrow_mut().retain(zones);
+        if self.pruned_for.replace(tables) != tables {
+            self.rate_limiter.borrow_mut().retain(zones);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The reason why an address cannot be an upstream resolver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rejected {
+pub enum UnusableUpstream {
     /// The engine's embedded resolver, which forwards to this responder.
     Engine,
     /// An address of a container or of a bridge.
@@ -13,17 +13,19 @@ pub enum Rejected {
     /// An address on which this responder listens.
     Own,
     /// An unspecified or multicast address, or port 0.
-    Unusable,
+    InvalidAddress,
 }
 
-impl Rejected {
+impl UnusableUpstream {
     /// Returns a human-readable reason.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Rejected::Engine => "it is the engine's embedded resolver, which queries this node",
-            Rejected::Pool => "it is in the pool of container addresses",
-            Rejected::Own => "this node's DNS responder listens on it",
-            Rejected::Unusable => "it is not a valid destination address",
+            UnusableUpstream::Engine => {
+                "it is the engine's embedded resolver, which queries this node"
+            }
+            UnusableUpstream::Pool => "it is in the pool of container addresses",
+            UnusableUpstream::Own => "this node's DNS responder listens on it",
+            UnusableUpstream::InvalidAddress => "it is not a valid destination address",
         }
     }
 }
@@ -32,18 +34,22 @@ impl Rejected {
 ///
 /// # Errors
 /// Returns the reason if the address would loop or is not a valid destination.
-pub fn usable(upstream: SocketAddr, zones: &Zones, own: &[SocketAddr]) -> Result<(), Rejected> {
+pub fn check_upstream(
+    upstream: SocketAddr,
+    zones: &Zones,
+    own: &[SocketAddr],
+) -> Result<(), UnusableUpstream> {
     // Unmap `::ffff:a.b.c.d`, which would otherwise pass the IPv4 checks.
     let ip = upstream.ip().to_canonical();
     let is_pool = matches!(ip, IpAddr::V4(address) if zones.is_pool(address));
     if ip == Ipv4Addr::new(127, 0, 0, 11) {
-        Err(Rejected::Engine)
+        Err(UnusableUpstream::Engine)
     } else if is_pool {
-        Err(Rejected::Pool)
+        Err(UnusableUpstream::Pool)
     } else if own.contains(&SocketAddr::new(ip, upstream.port())) {
-        Err(Rejected::Own)
+        Err(UnusableUpstream::Own)
     } else if ip.is_unspecified() || ip.is_multicast() || upstream.port() == 0 {
-        Err(Rejected::Unusable)
+        Err(UnusableUpstream::InvalidAddress)
     } else {
         Ok(())
     }
@@ -52,26 +58,30 @@ pub fn usable(upstream: SocketAddr, zones: &Zones, own: &[SocketAddr]) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::describe::Description;
+    use crate::zone_input::Description;
 
     #[test]
-    fn circles_are_seen() {
+    fn looping_addresses_are_rejected() {
         let pool = Some("10.80.0.0/12".parse().unwrap());
         let zones = Zones::build(&Description { pool, ..Description::default() }, 1);
         let own = ["192.0.2.1:53".parse().unwrap()];
         for (upstream, expected) in [
-            ("127.0.0.11:53", Err(Rejected::Engine)),
-            ("[::ffff:127.0.0.11]:53", Err(Rejected::Engine)),
-            ("10.80.0.1:53", Err(Rejected::Pool)),
-            ("10.95.255.1:5353", Err(Rejected::Pool)),
-            ("192.0.2.1:53", Err(Rejected::Own)),
+            ("127.0.0.11:53", Err(UnusableUpstream::Engine)),
+            ("[::ffff:127.0.0.11]:53", Err(UnusableUpstream::Engine)),
+            ("10.80.0.1:53", Err(UnusableUpstream::Pool)),
+            ("10.95.255.1:5353", Err(UnusableUpstream::Pool)),
+            ("192.0.2.1:53", Err(UnusableUpstream::Own)),
             ("192.0.2.1:54", Ok(())),
-            ("0.0.0.0:53", Err(Rejected::Unusable)),
-            ("9.9.9.9:0", Err(Rejected::Unusable)),
+            ("0.0.0.0:53", Err(UnusableUpstream::InvalidAddress)),
+            ("9.9.9.9:0", Err(UnusableUpstream::InvalidAddress)),
             ("127.0.0.53:53", Ok(())),
             ("[2001:db8::1]:53", Ok(())),
         ] {
-            assert_eq!(usable(upstream.parse().unwrap(), &zones, &own), expected, "{upstream}");
+            assert_eq!(
+                check_upstream(upstream.parse().unwrap(), &zones, &own),
+                expected,
+                "{upstream}"
+            );
         }
     }
 }

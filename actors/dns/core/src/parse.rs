@@ -1,10 +1,10 @@
 //! Parses DNS queries and resource records (RFC 1035 §4, RFC 6891).
 
-use crate::answer::kind;
+use crate::lookup::kind;
 use crate::name::QueryName;
 
 /// Length of the message header in bytes.
-pub(crate) const HEADER: usize = 12;
+pub(crate) const HEADER_LEN: usize = 12;
 pub(crate) const CLASS_IN: u16 = 1;
 
 /// Response codes, numbered as in the IANA registry.
@@ -58,27 +58,27 @@ pub(crate) struct Edns {
 
 /// The handling of a message that is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unreadable {
+pub(crate) enum InvalidQuery {
     /// The message is shorter than a header or is a response. Answering could start a packet loop.
-    Silence,
+    Ignore,
     /// Answer with only a header that carries `rcode`.
-    Refuse { id: u16, flags: u16, rcode: u16 },
+    Reject { id: u16, flags: u16, rcode: u16 },
 }
 
 impl<'p> Request<'p> {
     /// Parses a complete message.
-    pub(crate) fn read(packet: &'p [u8]) -> Result<Request<'p>, Unreadable> {
-        let (Some(id), Some(flags)) = (word(packet, 0), word(packet, 2)) else {
-            return Err(Unreadable::Silence);
+    pub(crate) fn read(packet: &'p [u8]) -> Result<Request<'p>, InvalidQuery> {
+        let (Some(id), Some(flags)) = (read_u16(packet, 0), read_u16(packet, 2)) else {
+            return Err(InvalidQuery::Ignore);
         };
-        if packet.len() < HEADER || flags & flag::RESPONSE != 0 {
-            return Err(Unreadable::Silence);
+        if packet.len() < HEADER_LEN || flags & flag::RESPONSE != 0 {
+            return Err(InvalidQuery::Ignore);
         }
-        let refuse = |rcode| Unreadable::Refuse { id, flags, rcode };
+        let reject = |rcode| InvalidQuery::Reject { id, flags, rcode };
         if flags & flag::OPCODE != 0 {
-            return Err(refuse(rcode::NOTIMP));
+            return Err(reject(rcode::NOTIMP));
         }
-        Request::read_body(packet, id, flags).ok_or(refuse(rcode::FORMERR))
+        Request::read_body(packet, id, flags).ok_or(reject(rcode::FORMERR))
     }
 
     /// Parses a message, or returns `None` if it is not a valid query.
@@ -88,27 +88,27 @@ impl<'p> Request<'p> {
 
     fn read_body(packet: &'p [u8], id: u16, flags: u16) -> Option<Request<'p>> {
         // QDCOUNT must be 1 (RFC 9619).
-        if word(packet, 4)? != 1 {
+        if read_u16(packet, 4)? != 1 {
             return None;
         }
-        let (name, taken) = QueryName::read(&packet[HEADER..])?;
-        let end = HEADER + taken + 4;
-        let kind = word(packet, end - 4)?;
-        let class = word(packet, end - 2)?;
-        let question = packet.get(HEADER..end)?;
-        let mut records = Records::new(packet, end);
+        let (name, taken) = QueryName::read(&packet[HEADER_LEN..])?;
+        let end = HEADER_LEN + taken + 4;
+        let kind = read_u16(packet, end - 4)?;
+        let class = read_u16(packet, end - 2)?;
+        let question = packet.get(HEADER_LEN..end)?;
+        let mut records = RecordCursor::new(packet, end);
         // Skip the answer and authority sections to reach the OPT record.
-        for _ in 0..u32::from(word(packet, 6)?) + u32::from(word(packet, 8)?) {
+        for _ in 0..u32::from(read_u16(packet, 6)?) + u32::from(read_u16(packet, 8)?) {
             records.next()?;
         }
         let mut edns = None;
-        for _ in 0..word(packet, 10)? {
+        for _ in 0..read_u16(packet, 10)? {
             let record = records.next()?;
             if record.kind != kind::OPT {
                 continue;
             }
             // RFC 6891 §6.1 allows one OPT record, owned by the root.
-            if !record.is_of_root || edns.is_some() || !are_options(record.content) {
+            if !record.is_root_owned || edns.is_some() || !are_options(record.rdata) {
                 return None;
             }
             edns = Some(Edns {
@@ -130,11 +130,11 @@ impl<'p> Request<'p> {
 }
 
 /// Returns true if the RDATA of an OPT record is a well-formed list of options.
-fn are_options(mut content: &[u8]) -> bool {
-    while !content.is_empty() {
-        let Some(length) = word(content, 2) else { return false };
-        match content.get(4 + usize::from(length)..) {
-            Some(rest) => content = rest,
+fn are_options(mut rdata: &[u8]) -> bool {
+    while !rdata.is_empty() {
+        let Some(length) = read_u16(rdata, 2) else { return false };
+        match rdata.get(4 + usize::from(length)..) {
+            Some(rest) => rdata = rest,
             None => return false,
         }
     }
@@ -148,39 +148,39 @@ pub(crate) struct Record<'p> {
     pub(crate) start: usize,
     /// Offset of the TTL in the message.
     pub(crate) ttl_at: usize,
-    pub(crate) is_of_root: bool,
+    pub(crate) is_root_owned: bool,
     pub(crate) kind: u16,
     pub(crate) class: u16,
     pub(crate) ttl: u32,
-    pub(crate) content: &'p [u8],
+    pub(crate) rdata: &'p [u8],
 }
 
 /// A cursor over the records of a message.
 #[derive(Debug)]
-pub(crate) struct Records<'p> {
+pub(crate) struct RecordCursor<'p> {
     packet: &'p [u8],
     pub(crate) at: usize,
 }
 
-impl<'p> Records<'p> {
-    pub(crate) fn new(packet: &'p [u8], at: usize) -> Records<'p> {
-        Records { packet, at }
+impl<'p> RecordCursor<'p> {
+    pub(crate) fn new(packet: &'p [u8], at: usize) -> RecordCursor<'p> {
+        RecordCursor { packet, at }
     }
 
     /// Returns the next record, or `None` if it is incomplete or malformed.
     pub(crate) fn next(&mut self) -> Option<Record<'p>> {
         let start = self.at;
         let name_end = skip_name(self.packet, start)?;
-        let kind = word(self.packet, name_end)?;
-        let class = word(self.packet, name_end + 2)?;
-        let ttl = u32::from(word(self.packet, name_end + 4)?) << 16
-            | u32::from(word(self.packet, name_end + 6)?);
-        let content_at = name_end + 10;
-        let end = content_at + usize::from(word(self.packet, name_end + 8)?);
-        let content = self.packet.get(content_at..end)?;
+        let kind = read_u16(self.packet, name_end)?;
+        let class = read_u16(self.packet, name_end + 2)?;
+        let ttl = u32::from(read_u16(self.packet, name_end + 4)?) << 16
+            | u32::from(read_u16(self.packet, name_end + 6)?);
+        let rdata_at = name_end + 10;
+        let end = rdata_at + usize::from(read_u16(self.packet, name_end + 8)?);
+        let rdata = self.packet.get(rdata_at..end)?;
         self.at = end;
-        let is_of_root = self.packet.get(start) == Some(&0);
-        Some(Record { start, ttl_at: name_end + 4, is_of_root, kind, class, ttl, content })
+        let is_root_owned = self.packet.get(start) == Some(&0);
+        Some(Record { start, ttl_at: name_end + 4, is_root_owned, kind, class, ttl, rdata })
     }
 }
 
@@ -197,7 +197,7 @@ pub(crate) fn skip_name(packet: &[u8], mut at: usize) -> Option<usize> {
 }
 
 /// Reads a big-endian `u16` at offset `at`.
-pub(crate) fn word(packet: &[u8], at: usize) -> Option<u16> {
+pub(crate) fn read_u16(packet: &[u8], at: usize) -> Option<u16> {
     let bytes = packet.get(at..at.checked_add(2)?)?;
     Some(u16::from_be_bytes([bytes[0], bytes[1]]))
 }

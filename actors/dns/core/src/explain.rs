@@ -1,6 +1,6 @@
 //! Explains for `jaco why` how a name resolves for a container.
 
-use crate::answer::{Answer, Question, answer, kind};
+use crate::lookup::{Answer, Question, answer, kind};
 use crate::name::QueryName;
 use crate::zones::Zones;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -37,23 +37,23 @@ pub enum Told {
 /// with `_`, otherwise A.
 //~ explain
 pub fn tell(zones: &Zones, source: Ipv4Addr, name: &str) -> Told {
-    let Some(asked) = QueryName::from_text(name) else { return Told::NoName };
-    let Some(asker) = zones.source(source) else { return Told::Stranger };
-    let kind = match asked.tail(2) {
+    let Some(query_name) = QueryName::from_text(name) else { return Told::NoName };
+    let Some(client) = zones.source(source) else { return Told::Stranger };
+    let kind = match query_name.tail(2) {
         b"\x07in-addr\x04arpa" => kind::PTR,
-        _ if asked.label(0).starts_with(b"_") => kind::SRV,
+        _ if query_name.label(0).starts_with(b"_") => kind::SRV,
         _ => kind::A,
     };
-    match answer(zones, source, Question { name: &asked, kind }) {
+    match answer(zones, source, Question { name: &query_name, kind }) {
         Answer::Dropped => Told::Stranger,
         Answer::Addresses(addresses) => {
-            Told::Addresses(addresses.iter().map(|it| asker.sees(*it)).collect())
+            Told::Addresses(addresses.iter().map(|it| client.visible_address(*it)).collect())
         }
         Answer::Services(targets) => {
             Told::Services(targets.iter().map(|one| (one.port, text(&one.name))).collect())
         }
         Answer::Pointer(name) => Told::Pointer(text(name)),
-        Answer::Start | Answer::Minimal | Answer::Empty { .. } => Told::Empty,
+        Answer::Soa | Answer::MinimalAny | Answer::Empty { .. } => Told::Empty,
         Answer::Missing { .. } => Told::Missing,
         Answer::Refused => Told::Refused,
         Answer::Forward(source) => Told::Forward(source.forwarders().cloned()),
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_by_empty_tables() {
+    fn empty_zones_have_no_clients() {
         let zones = Zones::default();
         assert_eq!(tell(&zones, Ipv4Addr::LOCALHOST, "web"), Told::Stranger);
         assert_eq!(tell(&zones, Ipv4Addr::LOCALHOST, "a..b"), Told::NoName);

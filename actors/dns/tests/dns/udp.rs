@@ -1,6 +1,6 @@
 //! Tests of queries over UDP.
 
-use crate::world::{World, ask, own, question, receive, socket, told, web, zones};
+use crate::world::{World, local_ip, question, receive, resolve, socket, summarize, web, zones};
 use hickory_proto::op::ResponseCode;
 use jaco_dns_core::{Effect, Zones};
 use std::net::UdpSocket;
@@ -8,31 +8,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[test]
-fn containers_are_answered_and_strangers_are_not() {
+fn only_local_containers_are_answered() {
     let world = World::new(&[]);
-    let stranger = socket(own(99));
-    stranger.send(&question(1, "web A").to_vec().unwrap()).unwrap();
-    let web_addresses = (ResponseCode::NoError, vec![own(2), own(3)]);
-    for source in [own(2), own(3), own(4)] {
-        assert_eq!(told(&ask(source, "WEB.webshop A")), web_addresses);
-        assert_eq!(told(&ask(source, "nope A")).0, ResponseCode::NXDomain);
-        let answer = ask(source, "web AAAA");
-        assert_eq!((told(&answer).0, answer.authorities.len()), (ResponseCode::NoError, 1));
+    let outsider = socket(local_ip(99));
+    outsider.send(&question(1, "web A").to_vec().unwrap()).unwrap();
+    let web_addresses = (ResponseCode::NoError, vec![local_ip(2), local_ip(3)]);
+    for source in [local_ip(2), local_ip(3), local_ip(4)] {
+        assert_eq!(summarize(&resolve(source, "WEB.webshop A")), web_addresses);
+        assert_eq!(summarize(&resolve(source, "nope A")).0, ResponseCode::NXDomain);
+        let answer = resolve(source, "web AAAA");
+        assert_eq!((summarize(&answer).0, answer.authorities.len()), (ResponseCode::NoError, 1));
     }
     // This query was sent first, so an answer would have arrived by now.
-    stranger.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
-    assert!(stranger.recv(&mut [0; 512]).is_err());
+    outsider.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+    assert!(outsider.recv(&mut [0; 512]).is_err());
     let counts = world.handle.counts();
     assert_eq!((counts.answered, counts.ignored), (9, 1));
 }
 
 #[test]
-fn new_tables_are_used_at_once() {
+fn new_zones_apply_immediately() {
     let world = World::new(&[]);
-    assert_eq!(told(&ask(web(), "web A")).1.len(), 2);
+    assert_eq!(summarize(&resolve(web(), "web A")).1.len(), 2);
     world.handle.run(Effect::Serve(Arc::new(Zones::default())));
     world.handle.run(Effect::Serve(zones(&[])));
-    assert_eq!(told(&ask(web(), "tasks.web A")).1.len(), 3);
+    assert_eq!(summarize(&resolve(web(), "tasks.web A")).1.len(), 3);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_protocol_is_kept_on_the_wire() {
 }
 
 #[test]
-fn noise_is_survived() {
+fn the_responder_survives_garbage() {
     let world = World::new(&[]);
     let socket = socket(web());
     let mut state = 1_u64;
@@ -85,7 +85,7 @@ fn noise_is_survived() {
         socket.send(&noise).unwrap();
     }
     // The garbage may have filled the receive buffer, so retry dropped queries.
-    let other = crate::world::socket(own(3));
+    let other = crate::world::socket(local_ip(3));
     other.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let packet = question(1, "web A").to_vec().unwrap();
     let is_answered = (0..100).any(|_| {
@@ -93,12 +93,12 @@ fn noise_is_survived() {
         other.recv(&mut [0; 512]).is_ok()
     });
     assert!(is_answered);
-    assert_eq!(told(&ask(web(), "web A")).0, ResponseCode::NoError);
+    assert_eq!(summarize(&resolve(web(), "web A")).0, ResponseCode::NoError);
     drop(world);
 }
 
 #[test]
-fn who_asks_too_much_is_not_answered_and_others_are() {
+fn the_rate_limit_applies_per_container() {
     let world = World::new(&[]);
     let socket = socket(web());
     let packet = question(1, "web A").to_vec().unwrap();
@@ -113,7 +113,7 @@ fn who_asks_too_much_is_not_answered_and_others_are() {
     }
     assert!(world.handle.counts().answered >= 2_000);
     // The flood may have filled the receive buffer, so retry dropped queries.
-    let other = crate::world::socket(own(3));
+    let other = crate::world::socket(local_ip(3));
     other.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let is_answered = (0..100).any(|_| {
         other.send(&packet).unwrap();
@@ -126,8 +126,8 @@ fn who_asks_too_much_is_not_answered_and_others_are() {
 fn answers_come_from_the_gateway() {
     let _world = World::new(&[]);
     let socket = UdpSocket::bind((web(), 0)).unwrap();
-    socket.set_read_timeout(Some(crate::world::PATIENCE)).unwrap();
-    let gateway = (own(1), crate::world::PORT);
+    socket.set_read_timeout(Some(crate::world::TIMEOUT)).unwrap();
+    let gateway = (local_ip(1), crate::world::PORT);
     socket.send_to(&question(1, "web A").to_vec().unwrap(), gateway).unwrap();
     let (_, peer) = socket.recv_from(&mut [0; 512]).unwrap();
     assert_eq!(peer, gateway.into());

@@ -4,7 +4,7 @@
 
 use crate::name::QueryName;
 use crate::view::{Records, Target, View};
-use crate::zones::{Source, Zones};
+use crate::zones::{Client, Zones};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
@@ -45,9 +45,9 @@ pub enum Answer<'z> {
     /// A PTR record. The name is in wire format, without the root label.
     Pointer(&'z [u8]),
     /// The SOA record of the zone itself.
-    Start,
+    Soa,
     /// A single HINFO record in response to ANY (RFC 8482).
-    Minimal,
+    MinimalAny,
     /// The name exists but has no record of this type: NOERROR with an SOA record.
     //~ NoData
     Empty {
@@ -63,7 +63,7 @@ pub enum Answer<'z> {
     /// REFUSED, for zone transfers and the root.
     Refused,
     /// An external name, to be resolved by an upstream resolver.
-    Forward(&'z Source),
+    Forward(&'z Client),
 }
 
 /// Answers a question from the container at `source`.
@@ -76,34 +76,39 @@ pub fn answer<'z>(zones: &'z Zones, source: Ipv4Addr, question: Question<'_>) ->
     let apex = apex(name);
     // The view comes first, so that a service or alias shadows an external name.
     if let Some(records) = source.view.find(name.as_key()) {
-        return of_records(records, kind, name, apex);
+        return answer_from_records(records, kind, name, apex);
     }
     if let Some(range) = reverse(name) {
-        return of_range(zones, source, range, kind);
+        return answer_reverse(zones, source, range, kind);
     }
-    if is_ours(zones, &source.view, name) {
+    if is_internal(zones, &source.view, name) {
         return Answer::Missing { apex };
     }
     match kind {
-        kind::ANY => Answer::Minimal,
+        kind::ANY => Answer::MinimalAny,
         _ => Answer::Forward(source),
     }
 }
 
-fn of_records<'z>(records: &'z Records, kind: u16, name: &QueryName, apex: usize) -> Answer<'z> {
+fn answer_from_records<'z>(
+    records: &'z Records,
+    kind: u16,
+    name: &QueryName,
+    apex: usize,
+) -> Answer<'z> {
     match kind {
         kind::A if !records.addresses.is_empty() => Answer::Addresses(&records.addresses),
         kind::SRV if !records.services.is_empty() => Answer::Services(&records.services),
-        kind::SOA if is_under_zone(name) && name.labels() == 2 => Answer::Start,
-        kind::ANY => Answer::Minimal,
+        kind::SOA if is_under_zone(name) && name.labels() == 2 => Answer::Soa,
+        kind::ANY => Answer::MinimalAny,
         _ => Answer::Empty { apex },
     }
 }
 
 /// Returns true if a name that is missing from the view is internal and must not be forwarded.
-fn is_ours(zones: &Zones, view: &View, name: &QueryName) -> bool {
+fn is_internal(zones: &Zones, view: &View, name: &QueryName) -> bool {
     let labels = name.labels();
-    if labels == 1 || is_under_zone(name) || zones.closed.contains(name.tail(1)) {
+    if labels == 1 || is_under_zone(name) || zones.internal_suffixes.contains(name.tail(1)) {
         return true;
     }
     // An SRV name for an unknown port of a known service is internal, whatever its last label.
@@ -157,10 +162,15 @@ fn decimal(label: &[u8]) -> Option<u8> {
     std::str::from_utf8(label).ok()?.parse().ok()
 }
 
-fn of_range<'z>(zones: &'z Zones, source: &'z Source, reverse: Reverse, kind: u16) -> Answer<'z> {
+fn answer_reverse<'z>(
+    zones: &'z Zones,
+    source: &'z Client,
+    reverse: Reverse,
+    kind: u16,
+) -> Answer<'z> {
     let Reverse { range, octets, below } = reverse;
     if !zones.pool.is_some_and(|pool| pool.contains(&range)) {
-        return if kind == kind::ANY { Answer::Minimal } else { Answer::Forward(source) };
+        return if kind == kind::ANY { Answer::MinimalAny } else { Answer::Forward(source) };
     }
     // The pool need not cover all of `10.in-addr.arpa`, so the apex is at the second octet, or at
     // the name itself if that is shorter.
@@ -171,7 +181,7 @@ fn of_range<'z>(zones: &'z Zones, source: &'z Source, reverse: Reverse, kind: u1
     }
     match source.view.reverse(range.addr()).filter(|_| !below) {
         Some(name) if kind == kind::PTR => Answer::Pointer(name),
-        Some(_) if kind == kind::ANY => Answer::Minimal,
+        Some(_) if kind == kind::ANY => Answer::MinimalAny,
         Some(_) => Answer::Empty { apex },
         None => Answer::Missing { apex },
     }

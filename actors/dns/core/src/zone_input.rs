@@ -45,12 +45,12 @@ pub struct ServiceEntry {
     pub name: String,
     /// The networks of the service, with its aliases in each.
     pub networks: BTreeMap<Scope, Vec<String>>,
-    pub ports: Vec<PortName>,
+    pub ports: Vec<NamedPort>,
 }
 
 /// A named port, which gets an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PortName {
+pub struct NamedPort {
     pub name: String,
     pub protocol: Protocol,
     /// Port in the container.
@@ -64,7 +64,7 @@ pub struct ContainerEntry {
     pub deployment: DeploymentName,
     pub service: String,
     pub networks: BTreeMap<Scope, Attachment>,
-    pub ports: Vec<PortName>,
+    pub ports: Vec<NamedPort>,
     /// The process is running and its node is not down.
     pub is_running: bool,
     /// The container is running and accepts new connections.

@@ -5,27 +5,27 @@
 
 /// A small seeded RNG (SplitMix64) that samples and shuffles records.
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct RecordShuffler(u64);
 
-impl Dice {
-    pub const fn new(seed: u64) -> Dice {
-        Dice(seed)
+impl RecordShuffler {
+    pub const fn new(seed: u64) -> RecordShuffler {
+        RecordShuffler(seed)
     }
 
-    fn roll(&mut self) -> u64 {
+    fn next_u64(&mut self) -> u64 {
         jaco_kit_core::mix::draw(&mut self.0)
     }
 
     /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     fn below(&mut self, bound: usize) -> usize {
-        let wide = u128::from(self.roll()) * bound as u128;
+        let wide = u128::from(self.next_u64()) * bound as u128;
         (wide >> 64) as usize
     }
 
     /// Samples at most `MAX` distinct positions from `0..count`, in random order.
-    pub(crate) fn pick<const MOST: usize>(&mut self, count: usize) -> Picked<MOST> {
-        let len = count.min(MOST);
-        let mut picked = Picked { positions: [0; MOST], len };
+    pub(crate) fn pick<const MAX: usize>(&mut self, count: usize) -> Sample<MAX> {
+        let len = count.min(MAX);
+        let mut picked = Sample { positions: [0; MAX], len };
         // Floyd's sampling: every subset is equally likely, without a list of all positions.
         for (filled, last) in (count - len..count).enumerate() {
             let draw = self.below(last + 1);
@@ -40,14 +40,14 @@ impl Dice {
     }
 }
 
-/// Positions drawn by [`Dice::pick`].
+/// Positions drawn by [`RecordShuffler::pick`].
 #[derive(Debug)]
-pub(crate) struct Picked<const MOST: usize> {
-    positions: [usize; MOST],
+pub(crate) struct Sample<const MAX: usize> {
+    positions: [usize; MAX],
     len: usize,
 }
 
-impl<const MOST: usize> Picked<MOST> {
+impl<const MAX: usize> Sample<MAX> {
     pub(crate) fn as_slice(&self) -> &[usize] {
         &self.positions[..self.len]
     }
@@ -59,10 +59,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_pick_has_no_position_twice_and_none_outside() {
-        let mut dice = Dice::new(7);
+    fn sampled_positions_are_distinct_and_in_range() {
+        let mut shuffler = RecordShuffler::new(7);
         for count in 0..80 {
-            let picked = dice.pick::<25>(count);
+            let picked = shuffler.pick::<25>(count);
             let distinct: BTreeSet<usize> = picked.as_slice().iter().copied().collect();
             assert_eq!(distinct.len(), count.min(25));
             assert!(distinct.iter().all(|at| *at < count));
@@ -71,10 +71,10 @@ mod tests {
 
     #[test]
     fn every_position_comes_first_about_equally_often() {
-        let mut dice = Dice::new(1);
+        let mut shuffler = RecordShuffler::new(1);
         let mut first = [0_u32; 40];
         for _ in 0..40_000 {
-            first[dice.pick::<25>(40).as_slice()[0]] += 1;
+            first[shuffler.pick::<25>(40).as_slice()[0]] += 1;
         }
         assert!(first.iter().all(|times| (800..1_200).contains(times)), "{first:?}");
     }

@@ -9,25 +9,25 @@ use std::time::Duration;
 /// Timeout for one upstream resolver.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for all attempts together; below the 5 s default timeout of stub resolvers.
-const BUDGET: Duration = Duration::from_millis(4_500);
+const TOTAL_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// Time during which a failed upstream resolver is tried last.
-const SHUNNED_FOR: Duration = Duration::from_secs(10);
+const DEMOTED_FOR: Duration = Duration::from_secs(10);
 
 /// The upstream resolvers whose last query failed, with the time of the failure.
 #[derive(Clone, Debug, Default)]
-pub struct Health {
+pub struct UpstreamHealth {
     failed_at: BTreeMap<SocketAddr, Mono>,
 }
 
-impl Health {
+impl UpstreamHealth {
     /// Records a timeout or error reply. Returns true if the resolver was healthy before.
-    pub fn failed(&mut self, now: Mono, upstream: SocketAddr) -> bool {
+    pub fn record_failure(&mut self, now: Mono, upstream: SocketAddr) -> bool {
         let before = self.failed_at.insert(upstream, now);
         before.is_none()
     }
 
     /// Records a successful reply. Returns true if the resolver was failing before.
-    pub fn answered(&mut self, upstream: SocketAddr) -> bool {
+    pub fn record_success(&mut self, upstream: SocketAddr) -> bool {
         self.failed_at.remove(&upstream).is_some()
     }
 
@@ -40,25 +40,25 @@ impl Health {
         self.failed_at.retain(|upstream, _| is_used(upstream));
     }
 
-    fn is_shunned(&self, now: Mono, upstream: &SocketAddr) -> bool {
-        self.failed_at.get(upstream).is_some_and(|at| now.since(*at) < SHUNNED_FOR)
+    fn is_demoted(&self, now: Mono, upstream: &SocketAddr) -> bool {
+        self.failed_at.get(upstream).is_some_and(|at| now.since(*at) < DEMOTED_FOR)
     }
 }
 
 /// The upstream resolvers to try for one query.
 #[derive(Debug)]
-pub struct Chain {
+pub struct UpstreamOrder {
     order: Vec<SocketAddr>,
     next: usize,
     started: Mono,
 }
 
-impl Chain {
+impl UpstreamOrder {
     /// Uses the configured order, but moves recently failed resolvers to the end.
-    pub fn new(now: Mono, upstreams: &Arc<[SocketAddr]>, health: &Health) -> Chain {
+    pub fn new(now: Mono, upstreams: &Arc<[SocketAddr]>, health: &UpstreamHealth) -> UpstreamOrder {
         let mut order = upstreams.to_vec();
-        order.sort_by_key(|upstream| health.is_shunned(now, upstream));
-        Chain { order, next: 0, started: now }
+        order.sort_by_key(|upstream| health.is_demoted(now, upstream));
+        UpstreamOrder { order, next: 0, started: now }
     }
 
     /// Returns the next resolver and its timeout, or `None` if no resolver or no time is left.
@@ -72,7 +72,7 @@ impl Chain {
 
     /// Returns the remainder of the total timeout.
     pub fn left(&self, now: Mono) -> Option<Duration> {
-        BUDGET.checked_sub(now.since(self.started)).filter(|left| !left.is_zero())
+        TOTAL_TIMEOUT.checked_sub(now.since(self.started)).filter(|left| !left.is_zero())
     }
 }
 
@@ -85,29 +85,32 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_takes_no_longer_than_the_budget() {
+    fn all_attempts_fit_into_the_total_timeout() {
         let list = upstreams();
-        let mut chain = Chain::new(Mono(100), &list, &Health::default());
-        let wait =
-            |asked: Option<(SocketAddr, Duration)>| asked.map(|(up, wait)| (up, wait.as_millis()));
-        assert_eq!(wait(chain.ask(Mono(100))), Some((list[0], 2_000)));
-        assert_eq!(wait(chain.ask(Mono(2_100))), Some((list[1], 2_000)));
-        assert_eq!(wait(chain.ask(Mono(4_100))), Some((list[2], 500)));
-        assert_eq!(chain.ask(Mono(4_200)), None);
-        let mut late = Chain::new(Mono(0), &list, &Health::default());
+        let mut order = UpstreamOrder::new(Mono(100), &list, &UpstreamHealth::default());
+        let wait = |attempt: Option<(SocketAddr, Duration)>| {
+            attempt.map(|(up, wait)| (up, wait.as_millis()))
+        };
+        assert_eq!(wait(order.ask(Mono(100))), Some((list[0], 2_000)));
+        assert_eq!(wait(order.ask(Mono(2_100))), Some((list[1], 2_000)));
+        assert_eq!(wait(order.ask(Mono(4_100))), Some((list[2], 500)));
+        assert_eq!(order.ask(Mono(4_200)), None);
+        let mut late = UpstreamOrder::new(Mono(0), &list, &UpstreamHealth::default());
         assert_eq!(late.ask(Mono(4_500)), None);
     }
 
     #[test]
-    fn one_that_failed_is_asked_last_for_ten_seconds() {
+    fn a_failed_resolver_is_tried_last_for_ten_seconds() {
         let list = upstreams();
-        let mut health = Health::default();
-        assert!(health.failed(Mono(0), list[0]));
-        assert!(!health.failed(Mono(1), list[0]));
-        let first = |now, health: &Health| Chain::new(now, &list, health).ask(now).unwrap().0;
+        let mut health = UpstreamHealth::default();
+        assert!(health.record_failure(Mono(0), list[0]));
+        assert!(!health.record_failure(Mono(1), list[0]));
+        let first = |now, health: &UpstreamHealth| {
+            UpstreamOrder::new(now, &list, health).ask(now).unwrap().0
+        };
         assert_eq!(first(Mono(10_000), &health), list[1]);
         assert_eq!(first(Mono(10_001), &health), list[0]);
-        assert!(health.answered(list[0]) && !health.answered(list[0]));
+        assert!(health.record_success(list[0]) && !health.record_success(list[0]));
         assert_eq!(first(Mono(2), &health), list[0]);
     }
 }

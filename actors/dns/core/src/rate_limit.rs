@@ -18,7 +18,7 @@ pub const CONNECTIONS_PER_SOURCE: usize = 32;
 
 /// Token-bucket rate limiter with one bucket per local container address.
 #[derive(Debug, Default)]
-pub struct Rates {
+pub struct RateLimiter {
     buckets: BTreeMap<Ipv4Addr, Bucket>,
 }
 
@@ -28,7 +28,7 @@ struct Bucket {
     filled_at: Mono,
 }
 
-impl Rates {
+impl RateLimiter {
     /// Takes a token for one query. Returns false if `source` exceeds its rate.
     pub fn admit(&mut self, now: Mono, source: Ipv4Addr) -> bool {
         let full = Bucket { tokens: BURST, filled_at: now };
@@ -51,20 +51,20 @@ impl Rates {
 
 /// Concurrency limiter with a per-container and a per-node limit.
 #[derive(Debug)]
-pub struct InFlight {
+pub struct ConcurrencyLimiter {
     by_source: BTreeMap<Ipv4Addr, usize>,
     total: usize,
     per_source: usize,
     per_node: usize,
 }
 
-impl InFlight {
-    pub fn new(per_source: usize, per_node: usize) -> InFlight {
-        InFlight { by_source: BTreeMap::new(), total: 0, per_source, per_node }
+impl ConcurrencyLimiter {
+    pub fn new(per_source: usize, per_node: usize) -> ConcurrencyLimiter {
+        ConcurrencyLimiter { by_source: BTreeMap::new(), total: 0, per_source, per_node }
     }
 
     /// Acquires a permit. Returns false if either limit is reached.
-    pub fn begin(&mut self, source: Ipv4Addr) -> bool {
+    pub fn try_acquire(&mut self, source: Ipv4Addr) -> bool {
         let own = self.by_source.get(&source).copied().unwrap_or(0);
         if own >= self.per_source || self.total >= self.per_node {
             return false;
@@ -75,7 +75,7 @@ impl InFlight {
     }
 
     /// Releases a permit.
-    pub fn end(&mut self, source: Ipv4Addr) {
+    pub fn release(&mut self, source: Ipv4Addr) {
         if let Some(own) = self.by_source.get_mut(&source) {
             *own -= 1;
             self.total -= 1;
@@ -95,8 +95,9 @@ mod tests {
 
     #[test]
     fn a_burst_is_followed_by_the_rate() {
-        let mut rates = Rates::default();
-        let mut admitted = |at, asks: u64| (0..asks).filter(|_| rates.admit(Mono(at), WEB)).count();
+        let mut rates = RateLimiter::default();
+        let mut admitted =
+            |at, queries: u64| (0..queries).filter(|_| rates.admit(Mono(at), WEB)).count();
         assert_eq!(admitted(0, 5_000), 2_000);
         assert_eq!(admitted(100, 5_000), 100);
         assert_eq!(admitted(1_100, 5_000), 1_000);
@@ -108,7 +109,7 @@ mod tests {
 
     #[test]
     fn one_container_does_not_starve_another() {
-        let mut rates = Rates::default();
+        let mut rates = RateLimiter::default();
         while rates.admit(Mono(0), WEB) {}
         assert!(rates.admit(Mono(0), DB));
         rates.retain(&Zones::default());
@@ -116,16 +117,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_flight_is_bounded_twice() {
-        let mut flights = InFlight::new(2, 3);
+    fn concurrency_is_limited_per_container_and_per_node() {
+        let mut flights = ConcurrencyLimiter::new(2, 3);
         assert_eq!(
-            [WEB, WEB, WEB, DB, DB].map(|source| flights.begin(source)),
+            [WEB, WEB, WEB, DB, DB].map(|source| flights.try_acquire(source)),
             [true, true, false, true, false]
         );
-        flights.end(WEB);
-        assert!(flights.begin(DB));
+        flights.release(WEB);
+        assert!(flights.try_acquire(DB));
         for source in [WEB, DB, DB, DB] {
-            flights.end(source);
+            flights.release(source);
         }
         assert_eq!((flights.total, flights.by_source.len()), (0, 0));
     }
