@@ -6,14 +6,14 @@
 //!
 //! Tested in `tests/liveness/single_core.rs` and by the scripts in `tests/testdata/`.
 
-use crate::judge::Judge;
-use crate::paths::Paths;
+use crate::failure_detector::FailureDetector;
+use crate::heartbeat::SUSPECTS_MAX;
+use crate::observers::Membership;
+use crate::probes::Paths;
 use crate::proposals::Proposals;
 use crate::reports::Reports;
-use crate::roster::Roster;
-use crate::stall::Stall;
+use crate::stall::StallDetector;
 use crate::witness::Witness;
-use crate::word::SUSPECTS_MAX;
 use crate::{Effect, Input, Peer, PeerView, Settings, Word};
 use jaco_kit_core::{Core, Mono, Now, OpIds};
 use jaco_model::command::Command;
@@ -31,12 +31,12 @@ pub struct LivenessCore {
     pausing_since: Option<Mono>,
     is_leaving: bool,
     witness: Witness,
-    roster: Roster,
+    membership: Membership,
     paths: Paths,
     reports: Reports,
-    stall: Stall,
+    stall: StallDetector,
     /// The set from the last `Effect::Suspects`.
-    shown: BTreeSet<NodeId>,
+    reported_suspects: BTreeSet<NodeId>,
     proposals: Proposals,
     ops: OpIds,
 }
@@ -52,11 +52,11 @@ impl LivenessCore {
             pausing_since: None,
             is_leaving: false,
             witness: Witness::default(),
-            roster: Roster::new(me),
+            membership: Membership::new(me),
             paths: Paths::new(seed),
             reports: Reports::default(),
-            stall: Stall::default(),
-            shown: BTreeSet::new(),
+            stall: StallDetector::default(),
+            reported_suspects: BTreeSet::new(),
             proposals: Proposals::default(),
             ops: OpIds::default(),
         }
@@ -67,7 +67,7 @@ impl LivenessCore {
     pub fn word(&self) -> Word {
         let stalled = self.stall.worst(self.now, &self.settings);
         Word {
-            epoch: self.roster.own().map_or(0, |own| own.peer.epoch),
+            epoch: self.membership.own().map_or(0, |own| own.peer.epoch),
             impaired: self.is_impaired(),
             pausing: self.is_pausing(),
             suspects: self.paths.suspects().take(SUSPECTS_MAX).cloned().collect(),
@@ -80,11 +80,11 @@ impl LivenessCore {
 
     /// Returns the status of each peer as of the last step.
     pub fn view(&self) -> BTreeMap<NodeId, PeerView> {
-        let peers = self.roster.peers().map(|member| {
+        let peers = self.membership.peers().map(|member| {
             let node = &member.peer.node;
             let report = self.reports.get(node);
             let view = PeerView {
-                suspect: self.shown.contains(node),
+                suspect: self.reported_suspects.contains(node),
                 last_contact: report.map(|report| report.heard),
                 impaired: report.is_some_and(|report| report.impaired),
                 applied_index: report.map_or(0, |report| report.applied_index),
@@ -96,20 +96,20 @@ impl LivenessCore {
 
     /// Returns true if this node's observations are unreliable, because it stalled or is cut off.
     pub fn is_impaired(&self) -> bool {
-        let judge = self.judge(false);
+        let detector = self.detector(false);
         self.stall.is_recent(self.now, &self.settings)
-            || self.paths.is_cut_off(|peer| judge.is_excused(peer), &self.settings)
+            || self.paths.is_cut_off(|peer| detector.is_in_grace_period(peer), &self.settings)
     }
 
     fn is_pausing(&self) -> bool {
         self.pausing_since.is_some_and(|since| self.now.since(since) <= self.settings.pause_max)
     }
 
-    fn judge(&self, impaired: bool) -> Judge<'_> {
-        Judge {
+    fn detector(&self, impaired: bool) -> FailureDetector<'_> {
+        FailureDetector {
             now: self.now,
             settings: &self.settings,
-            roster: &self.roster,
+            membership: &self.membership,
             paths: &self.paths,
             reports: &self.reports,
             witness: &self.witness,
@@ -120,49 +120,49 @@ impl LivenessCore {
     /// Advances time: discards observations after a stall, and fails the probes that timed out.
     //~ advance_time
     fn begin(&mut self, now: Mono) {
-        let late = self.stall.note(now, self.paths.deadline(), &self.settings);
+        let late = self.stall.record(now, self.paths.deadline(), &self.settings);
         self.now = now;
         if late {
-            self.paths.void(now);
+            self.paths.discard_observations(now);
         }
         for peer in self.paths.expire(now) {
-            self.fail(&peer);
+            self.record_failure(&peer);
         }
     }
 
     //~ handle_input
     fn take(&mut self, input: Input) -> Vec<Effect> {
         match input {
-            Input::Roster(peers) => self.enrol(peers),
-            Input::Leadership(leads) => self.lead(leads),
+            Input::Roster(peers) => self.set_members(peers),
+            Input::Leadership(leads) => self.set_leadership(leads),
             Input::Applied(index) => self.applied = self.applied.max(index),
             Input::Pausing => {
                 self.pausing_since = Some(self.now);
-                return self.announce();
+                return self.broadcast_heartbeat();
             }
             Input::Leaving => {
                 self.is_leaving = true;
-                return self.announce();
+                return self.broadcast_heartbeat();
             }
             Input::WitnessProbed { is_reached } => {
                 self.witness.record(self.now, is_reached, self.paths.any_fails())
             }
             Input::Answered { op, word } => {
-                if let Some(peer) = self.paths.settle(op) {
+                if let Some(peer) = self.paths.complete_probe(op) {
                     self.paths.succeeded(self.now, &peer, self.applied);
                     if word.pausing || word.leaving {
                         // A peer that is about to stop must not count as recovering.
-                        self.paths.soil(&peer);
+                        self.paths.reset_streak(&peer);
                     }
-                    self.hear(peer, word);
+                    self.record_heartbeat(peer, word);
                 }
             }
             Input::Failed { op } => {
-                if let Some(peer) = self.paths.settle(op) {
-                    self.fail(&peer);
+                if let Some(peer) = self.paths.complete_probe(op) {
+                    self.record_failure(&peer);
                 }
             }
-            Input::Heard { from, word } => self.hear(from, word),
+            Input::Heard { from, word } => self.record_heartbeat(from, word),
             Input::Proposed { op, result: _ } => {
                 // The state shows whether it was accepted. Either way, delay the next proposal.
                 self.proposals.end(self.now, op, &self.settings);
@@ -171,16 +171,16 @@ impl LivenessCore {
         Vec::new()
     }
 
-    fn enrol(&mut self, peers: Vec<Peer>) {
-        for fallen in self.roster.replace(self.now, peers, &self.settings) {
+    fn set_members(&mut self, peers: Vec<Peer>) {
+        for newly_down in self.membership.replace(self.now, peers, &self.settings) {
             // Only probes that succeed after the declaration count towards recovery.
-            self.paths.soil(&fallen);
+            self.paths.reset_streak(&newly_down);
         }
-        self.reports.retain(&self.roster);
+        self.reports.retain(&self.membership);
         self.retarget();
     }
 
-    fn lead(&mut self, leads: bool) {
+    fn set_leadership(&mut self, leads: bool) {
         if leads != self.leading_since.is_some() {
             self.leading_since = leads.then_some(self.now);
             self.proposals.clear();
@@ -189,26 +189,27 @@ impl LivenessCore {
     }
 
     fn retarget(&mut self) {
-        let targets = self.roster.targets(self.leading_since.is_some());
+        let targets = self.membership.targets(self.leading_since.is_some());
         self.paths.retarget(self.now, targets, &self.settings);
     }
 
     /// Sends the heartbeat to all peers immediately, because this node may stop before its next
     /// probes are due.
-    fn announce(&mut self) -> Vec<Effect> {
+    fn broadcast_heartbeat(&mut self) -> Vec<Effect> {
         let word = self.word();
-        let peers: Vec<NodeId> = self.roster.peers().map(|peer| peer.peer.node.clone()).collect();
-        let tell = |peer| Effect::Probe { op: self.ops.next_id(), peer, word: word.clone() };
-        peers.into_iter().map(tell).collect()
+        let peers: Vec<NodeId> =
+            self.membership.peers().map(|peer| peer.peer.node.clone()).collect();
+        let probe = |peer| Effect::Probe { op: self.ops.next_id(), peer, word: word.clone() };
+        peers.into_iter().map(probe).collect()
     }
 
-    fn hear(&mut self, from: NodeId, word: Word) {
-        self.reports.take(self.now, from, word, &self.roster, &self.settings);
+    fn record_heartbeat(&mut self, from: NodeId, word: Word) {
+        self.reports.take(self.now, from, word, &self.membership, &self.settings);
     }
 
-    fn fail(&mut self, peer: &NodeId) {
-        let excused = self.judge(false).is_excused(peer);
-        self.paths.failed(self.now, peer, excused, &self.settings);
+    fn record_failure(&mut self, peer: &NodeId) {
+        let in_grace_period = self.detector(false).is_in_grace_period(peer);
+        self.paths.failed(self.now, peer, in_grace_period, &self.settings);
     }
 
     /// Appends the probes that are due, a changed set of suspects and the leader's proposals.
@@ -220,17 +221,17 @@ impl LivenessCore {
             let probe = |(op, peer)| Effect::Probe { op, peer, word: word.clone() };
             effects.extend(due.into_iter().map(probe));
         }
-        let leads_two = self.leading_since.is_some() && self.roster.len() == 2;
+        let leads_two = self.leading_since.is_some() && self.membership.len() == 2;
         effects.extend(self.witness.drive(
             self.now,
             leads_two,
             leads_two && self.paths.any_fails(),
         ));
-        let judge = self.judge(self.is_impaired());
-        let suspects = judge.suspects();
-        let decisions = self.decisions(judge);
-        if suspects != self.shown {
-            self.shown.clone_from(&suspects);
+        let detector = self.detector(self.is_impaired());
+        let suspects = detector.suspects();
+        let decisions = self.decisions(detector);
+        if suspects != self.reported_suspects {
+            self.reported_suspects.clone_from(&suspects);
             effects.push(Effect::Suspects(suspects));
         }
         for (node, up, epoch, evidence) in decisions {
@@ -243,17 +244,17 @@ impl LivenessCore {
 
     /// Returns the changes that the leader should propose, as (node, up, epoch, evidence). The
     /// epoch makes a stale proposal ineffective.
-    fn decisions(&self, judge: Judge<'_>) -> Vec<(NodeId, bool, u64, Vec<NodeName>)> {
+    fn decisions(&self, detector: FailureDetector<'_>) -> Vec<(NodeId, bool, u64, Vec<NodeName>)> {
         let Some(since) = self.leading_since else { return Vec::new() };
         let mut decisions = Vec::new();
-        for member in self.roster.peers().chain(self.roster.own()) {
+        for member in self.membership.peers().chain(self.membership.own()) {
             let peer = &member.peer;
-            let is_own = peer.node == *self.roster.me();
+            let is_own = peer.node == *self.membership.me();
             let evidence = match peer.is_down {
-                _ if !self.proposals.is_free(self.now, &peer.node) => None,
-                true if is_own => judge.am_back(since),
-                true => judge.is_back(member),
-                false => judge.is_down(&peer.node),
+                _ if !self.proposals.can_propose(self.now, &peer.node) => None,
+                true if is_own => detector.confirm_leader_up(since),
+                true => detector.confirm_up(member),
+                false => detector.is_down(&peer.node),
             };
             if let Some(evidence) = evidence {
                 let epoch = peer.epoch.saturating_add(1);
@@ -294,9 +295,17 @@ impl Core for LivenessCore {
         self.paths.check(&self.settings);
         let leads = self.leading_since.is_some();
         debug_assert!(leads || self.proposals.is_idle(), "a follower declared something");
-        debug_assert!(!self.paths.contains(self.roster.me()), "a node probes itself");
-        debug_assert!(self.shown.iter().all(|peer| self.roster.is_peer(peer)), "{:?}", self.shown);
-        debug_assert_eq!(self.deadline().is_some(), self.roster.len() > 1, "a timer without peers");
+        debug_assert!(!self.paths.contains(self.membership.me()), "a node probes itself");
+        debug_assert!(
+            self.reported_suspects.iter().all(|peer| self.membership.is_peer(peer)),
+            "{:?}",
+            self.reported_suspects
+        );
+        debug_assert_eq!(
+            self.deadline().is_some(),
+            self.membership.len() > 1,
+            "a timer without peers"
+        );
         debug_assert!(self.deadline().is_none_or(|at| at > self.now), "a timer in the past");
         let word = self.word();
         debug_assert!(word.suspects.len() <= SUSPECTS_MAX, "too many suspects");

@@ -27,8 +27,5 @@ pub enum Effect {
     /// change.
     WitnessMissing(bool),
     /// Propose to declare a node down or up. The result is `Proposed`.
-    Propose {
-        op: OpId,
-        command: Command,
-    },
+    Propose { op: OpId, command: Command },
 }

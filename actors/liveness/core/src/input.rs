@@ -19,9 +19,7 @@ pub enum Input {
     /// This host is shutting down. Notifies all peers at once.
     Leaving,
     /// Result of [`crate::Effect::ProbeWitness`].
-    WitnessProbed {
-        is_reached: bool,
-    },
+    WitnessProbed { is_reached: bool },
     /// A peer replied to a probe with its heartbeat.
     //~ ProbeSucceeded
     Answered {
@@ -31,9 +29,7 @@ pub enum Input {
     },
     /// A probe failed before its timeout, for example because the connection was refused.
     //~ ProbeFailed
-    Failed {
-        op: OpId,
-    },
+    Failed { op: OpId },
     /// A peer probed this node. The caller replies with [`crate::LivenessCore::heartbeat`].
     //~ ProbeReceived
     Heard {
@@ -43,10 +39,7 @@ pub enum Input {
         word: Word,
     },
     /// A proposal was applied or rejected.
-    Proposed {
-        op: OpId,
-        result: Result<(), Fault>,
-    },
+    Proposed { op: OpId, result: Result<(), Fault> },
 }
 
 /// A cluster member as recorded in the replicated state.

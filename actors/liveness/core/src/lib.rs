@@ -14,24 +14,24 @@
 
 mod core;
 mod effect;
+mod heartbeat;
 mod input;
 mod settings;
 mod view;
-mod word;
 
-mod roster;
+mod observers;
 
-mod paths;
+mod probes;
 mod reports;
 mod stall;
 mod witness;
 
-mod judge;
+mod failure_detector;
 mod proposals;
 
 pub use crate::core::LivenessCore;
 pub use effect::Effect;
+pub use heartbeat::{Checkpoint, ClockReading, HeartbeatError, Word};
 pub use input::{Input, Peer};
 pub use settings::Settings;
 pub use view::PeerView;
-pub use word::{Checkpoint, ClockReading, NotAWord, Word};

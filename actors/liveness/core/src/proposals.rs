@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 pub(crate) struct Proposals {
     outstanding: BTreeMap<NodeId, OpId>,
     /// End of each node's cooldown. It delays a retry, and lets an accepted change reach this core.
-    resting: BTreeMap<NodeId, Mono>,
+    cooldown: BTreeMap<NodeId, Mono>,
 }
 
 impl Proposals {
     /// Returns true if the node has no proposal in flight and no cooldown.
-    pub(crate) fn is_free(&self, now: Mono, node: &NodeId) -> bool {
-        let resting = self.resting.get(node).is_some_and(|until| now < *until);
-        !resting && !self.outstanding.contains_key(node)
+    pub(crate) fn can_propose(&self, now: Mono, node: &NodeId) -> bool {
+        let cooldown = self.cooldown.get(node).is_some_and(|until| now < *until);
+        !cooldown && !self.outstanding.contains_key(node)
     }
 
     /// Registers a proposal. `can_propose` must be true for the node.
@@ -33,15 +33,15 @@ impl Proposals {
         let node = self.outstanding.iter().find(|(_, outstanding)| **outstanding == op);
         if let Some(node) = node.map(|(node, _)| node.clone()) {
             self.outstanding.remove(&node);
-            self.resting.retain(|_, until| now < *until);
-            self.resting.insert(node, now.plus(settings.retry_after));
+            self.cooldown.retain(|_, until| now < *until);
+            self.cooldown.insert(node, now.plus(settings.retry_after));
         }
     }
 
     /// Drops all entries after a leadership change.
     pub(crate) fn clear(&mut self) {
         self.outstanding.clear();
-        self.resting.clear();
+        self.cooldown.clear();
     }
 
     /// Returns true if no proposal is in flight.

@@ -1,6 +1,6 @@
 //! Stores the latest heartbeat of each peer, and the start time of each suspicion in it.
 
-use crate::roster::Roster;
+use crate::observers::Membership;
 use crate::{Settings, Word};
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
@@ -9,12 +9,12 @@ use std::time::Duration;
 
 /// For this long after a restart announcement, a heartbeat without `pausing` may be an older one
 /// that was overtaken, and does not cancel the announcement.
-const OVERTAKEN: Duration = Duration::from_secs(1);
+const REORDER_WINDOW: Duration = Duration::from_secs(1);
 
 /// The latest report of each peer.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    of: BTreeMap<NodeId, Report>,
+    by_peer: BTreeMap<NodeId, Report>,
 }
 
 /// The state derived from one peer's heartbeats.
@@ -40,8 +40,8 @@ impl Report {
     }
 
     /// Returns true if the heartbeat is recent enough to count.
-    pub(crate) fn is_valid(&self, now: Mono, settings: &Settings) -> bool {
-        now.since(self.heard) < settings.word_valid
+    pub(crate) fn is_fresh(&self, now: Mono, settings: &Settings) -> bool {
+        now.since(self.heard) < settings.heartbeat_ttl
     }
 
     /// Returns true if the peer announced a restart and its grace period has not ended.
@@ -57,52 +57,54 @@ impl Reports {
         &mut self,
         now: Mono,
         from: NodeId,
-        word: Word,
-        roster: &Roster,
+        heartbeat: Word,
+        membership: &Membership,
         settings: &Settings,
     ) {
-        if !roster.is_peer(&from) {
+        if !membership.is_peer(&from) {
             return;
         }
-        let before = self.of.get(&from);
+        let before = self.by_peer.get(&from);
         let pausing_since = before.and_then(|before| before.pausing_since);
-        let pausing_since = match (word.pausing, pausing_since) {
+        let pausing_since = match (heartbeat.pausing, pausing_since) {
             (true, since) => Some(since.unwrap_or(now)),
-            (false, since) => since.filter(|since| now.since(*since) < OVERTAKEN),
+            (false, since) => since.filter(|since| now.since(*since) < REORDER_WINDOW),
         };
         // After a gap in the heartbeats, a suspicion is no longer continuous and starts again.
-        let unbroken = before.filter(|before| before.is_valid(now, settings));
+        let unbroken = before.filter(|before| before.is_fresh(now, settings));
         let since = |of: &NodeId| unbroken.and_then(|before| before.suspects_since(of));
         // Drop an impaired observer's suspects, so that they do not start a suspicion timer.
-        let named =
-            word.suspects.into_iter().filter(|of| !word.impaired && roster.get(of).is_some());
+        let named = heartbeat
+            .suspects
+            .into_iter()
+            .filter(|of| !heartbeat.impaired && membership.get(of).is_some());
         let suspects = named.map(|of| (since(&of).unwrap_or(now), of)).map(|(at, of)| (of, at));
         let report = Report {
             heard: now,
-            epoch: word.epoch,
-            impaired: word.impaired,
-            applied_index: word.applied_index,
-            leaving: word.leaving,
+            epoch: heartbeat.epoch,
+            impaired: heartbeat.impaired,
+            applied_index: heartbeat.applied_index,
+            leaving: heartbeat.leaving,
             pausing_since,
             suspects: suspects.collect(),
         };
-        self.of.insert(from, report);
+        self.by_peer.insert(from, report);
     }
 
     /// Removes all data about nodes that are no longer members.
-    pub(crate) fn retain(&mut self, roster: &Roster) {
-        self.of.retain(|peer, _| roster.is_peer(peer));
-        for report in self.of.values_mut() {
-            report.suspects.retain(|of, _| roster.get(of).is_some());
+    pub(crate) fn retain(&mut self, membership: &Membership) {
+        self.by_peer.retain(|peer, _| membership.is_peer(peer));
+        for report in self.by_peer.values_mut() {
+            report.suspects.retain(|of, _| membership.get(of).is_some());
         }
     }
 
     pub(crate) fn get(&self, peer: &NodeId) -> Option<&Report> {
-        self.of.get(peer)
+        self.by_peer.get(peer)
     }
 
     /// Returns the suspects of all reports, with duplicates.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
-        self.of.values().flat_map(|report| report.suspects.keys())
+        self.by_peer.values().flat_map(|report| report.suspects.keys())
     }
 }

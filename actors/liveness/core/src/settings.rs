@@ -12,13 +12,13 @@ pub struct Settings {
     /// Consecutive failed probes after which a peer is suspect.
     pub suspect_after: u32,
     /// Consecutive failed probes of every peer after which this node considers itself cut off.
-    pub doubt_after: u32,
+    pub isolated_after: u32,
     /// Duration of continuous suspicion after which a peer is declared down.
     pub confirm_after: Duration,
     /// Replaces `confirm_after` in a two-node cluster; counted from the first failure.
     pub confirm_alone_after: Duration,
     /// Age after which a heartbeat is ignored.
-    pub word_valid: Duration,
+    pub heartbeat_ttl: Duration,
     /// A timer that fires later than this is a stall and makes the node impaired.
     pub late_after: Duration,
     /// Time for which a node stays impaired after a stall.
@@ -26,9 +26,9 @@ pub struct Settings {
     /// Grace period of a peer that announced a restart.
     pub pause_max: Duration,
     /// Grace period of a new member until its first heartbeat.
-    pub arrival_grace: Duration,
+    pub join_grace: Duration,
     /// Time for which a down node must reply to every probe before it is declared up.
-    pub return_after: Duration,
+    pub recover_after: Duration,
     /// Time between the end of one proposal about a node and the next.
     pub retry_after: Duration,
     /// Maximum number of observers per node.
@@ -45,15 +45,15 @@ impl Default for Settings {
             probe_every: Duration::from_millis(500),
             probe_timeout: Duration::from_millis(400),
             suspect_after: 3,
-            doubt_after: 2,
+            isolated_after: 2,
             confirm_after: Duration::from_millis(1_500),
             confirm_alone_after: Duration::from_secs(5),
-            word_valid: Duration::from_secs(2),
+            heartbeat_ttl: Duration::from_secs(2),
             late_after: Duration::from_millis(250),
             impaired_for: Duration::from_secs(2),
             pause_max: Duration::from_secs(30),
-            arrival_grace: Duration::from_secs(10),
-            return_after: Duration::from_millis(500),
+            join_grace: Duration::from_secs(10),
+            recover_after: Duration::from_millis(500),
             retry_after: Duration::from_secs(1),
             observers_max: 8,
             observer_voters_max: 7,

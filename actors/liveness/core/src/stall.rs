@@ -7,14 +7,19 @@ use std::time::Duration;
 
 /// The recent delays of this node's timer.
 #[derive(Debug, Default)]
-pub(crate) struct Stall {
+pub(crate) struct StallDetector {
     worst: Option<(Duration, Mono)>,
     late: Option<Mono>,
 }
 
-impl Stall {
+impl StallDetector {
     /// Records by how much a deadline was missed. Returns true if that counts as a stall.
-    pub(crate) fn note(&mut self, now: Mono, deadline: Option<Mono>, settings: &Settings) -> bool {
+    pub(crate) fn record(
+        &mut self,
+        now: Mono,
+        deadline: Option<Mono>,
+        settings: &Settings,
+    ) -> bool {
         let late = deadline.map_or(Duration::ZERO, |deadline| now.since(deadline));
         if late > Duration::ZERO && late >= self.worst(now, settings) {
             self.worst = Some((late, now));

@@ -8,12 +8,12 @@ use jaco_kit_core::Mono;
 use std::time::Duration;
 
 /// The normal probe interval.
-const AT_REST: Duration = Duration::from_secs(30);
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// The probe interval once the peer or the witness starts to fail.
-const IN_DOUBT: Duration = Duration::from_secs(1);
+const FAST_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a reply proves that this node's network works.
-const ANSWER_VALID: Duration = Duration::from_secs(3);
+const REPLY_TTL: Duration = Duration::from_secs(3);
 
 /// Consecutive failures, while the peer is reachable, after which the witness counts as missing.
 const MISSING_AFTER: u32 = 3;
@@ -21,7 +21,7 @@ const MISSING_AFTER: u32 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct Witness {
     probed: Option<Mono>,
-    answered: Option<Mono>,
+    replied_at: Option<Mono>,
     failures: u32,
     is_reported_missing: bool,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Witness {
 impl Witness {
     pub(crate) fn record(&mut self, now: Mono, is_reached: bool, peer_fails: bool) {
         if is_reached {
-            (self.answered, self.failures) = (Some(now), 0);
+            (self.replied_at, self.failures) = (Some(now), 0);
         } else if !peer_fails {
             // If the peer fails too, the fault may be local and is not held against the witness.
             self.failures = self.failures.saturating_add(1);
@@ -39,8 +39,8 @@ impl Witness {
     /// Emits a probe if one is due, and reports when the witness goes missing or returns.
     pub(crate) fn drive(&mut self, now: Mono, is_needed: bool, peer_fails: bool) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let in_doubt = self.failures < MISSING_AFTER && (peer_fails || self.failures > 0);
-        let pause = if in_doubt { IN_DOUBT } else { AT_REST };
+        let is_failing = self.failures < MISSING_AFTER && (peer_fails || self.failures > 0);
+        let pause = if is_failing { FAST_PROBE_INTERVAL } else { PROBE_INTERVAL };
         if is_needed && self.probed.is_none_or(|at| now.since(at) >= pause) {
             self.probed = Some(now);
             effects.push(Effect::ProbeWitness);
@@ -53,8 +53,7 @@ impl Witness {
     }
 
     /// Returns true if a witness that normally replies has stopped replying.
-    pub(crate) fn objects(&self, now: Mono) -> bool {
-        self.failures < MISSING_AFTER
-            && self.answered.is_some_and(|at| now.since(at) > ANSWER_VALID)
+    pub(crate) fn indicates_isolation(&self, now: Mono) -> bool {
+        self.failures < MISSING_AFTER && self.replied_at.is_some_and(|at| now.since(at) > REPLY_TTL)
     }
 }

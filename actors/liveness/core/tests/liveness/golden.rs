@@ -40,7 +40,7 @@ fn play(script: &str) -> String {
         }
         text.push_str("----\n");
         for line in input.lines().filter(|line| !line.starts_with('#')) {
-            obey(&mut world, line);
+            run_command(&mut world, line);
         }
         for line in world.lines.drain(..) {
             writeln!(text, "{line}").unwrap();
@@ -49,7 +49,7 @@ fn play(script: &str) -> String {
     text
 }
 
-fn obey(world: &mut World, line: &str) {
+fn run_command(world: &mut World, line: &str) {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
         ["nodes", count] => *world = World::new(count.parse().unwrap(), 1),
@@ -73,10 +73,10 @@ fn obey(world: &mut World, line: &str) {
             world.network.cut(index(from), index(to));
         }
         ["shutdown", node] => world.step(index(node), Input::Leaving),
-        ["witness", word] => world.witness = *word == "on",
+        ["witness", value] => world.witness = *value == "on",
         ["heal"] => world.network.heal(),
-        ["refuse", word] => world.raft.refuses = *word == "on",
-        ["chatty", word] => world.chatty = *word == "on",
+        ["refuse", value] => world.raft.refuses = *value == "on",
+        ["chatty", value] => world.log_probes = *value == "on",
         ["join", node] => join(world, node),
         ["show", node] => show(world, index(node)),
         _ => panic!("no such command: {line}"),

@@ -2,11 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod alone;
-mod bounds;
+mod arbitrary_inputs;
+mod detection_times;
 mod golden;
-mod hostile;
 mod network;
 mod raft;
-mod random;
+mod random_faults;
+mod single_core;
 mod world;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A seeded RNG (SplitMix64).
 #[derive(Clone, Debug)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
-    pub(crate) fn throw(&mut self, sides: u64) -> u64 {
+impl Rng {
+    pub(crate) fn below(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -16,7 +16,7 @@ impl Dice {
     }
 
     pub(crate) fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.throw(len as u64)).unwrap()
+        usize::try_from(self.below(len as u64)).unwrap()
     }
 }
 
@@ -56,9 +56,9 @@ impl Network {
     }
 
     /// Returns the delay of a message, or `None` if it is lost.
-    pub(crate) fn delay(&self, dice: &mut Dice, from: usize, to: usize) -> Option<u64> {
+    pub(crate) fn delay(&self, rng: &mut Rng, from: usize, to: usize) -> Option<u64> {
         let loss = self.loss.get(&(from, to)).copied().unwrap_or(self.loss_everywhere);
-        let lost = loss > 0 && dice.throw(100) < loss;
-        (!lost && !self.is_cut(from, to)).then(|| 1 + dice.throw(self.delay_max))
+        let lost = loss > 0 && rng.below(100) < loss;
+        (!lost && !self.is_cut(from, to)).then(|| 1 + rng.below(self.delay_max))
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Raft {
     /// Reject every proposal.
     pub(crate) refuses: bool,
     /// Deposed leaders are not notified and keep acting as leaders.
-    pub(crate) stubborn: bool,
+    pub(crate) stale_leaders: bool,
 }
 
 /// One accepted change.
@@ -39,7 +39,7 @@ impl Raft {
             leader: Some(0),
             lost_since: None,
             refuses: false,
-            stubborn: false,
+            stale_leaders: false,
         }
     }
 
@@ -116,7 +116,7 @@ impl World {
         if before == next {
             return;
         }
-        if let Some(before) = before.filter(|_| !self.raft.stubborn) {
+        if let Some(before) = before.filter(|_| !self.raft.stale_leaders) {
             self.deliver(before, Input::Leadership(false));
         }
         if let Some(next) = next {
@@ -138,11 +138,11 @@ impl World {
     /// Commits a proposal if `by` is the leader and reaches a majority.
     pub(crate) fn decide(&mut self, by: usize, command: &Command) -> Result<(), Fault> {
         if self.raft.refuses || self.raft.leader != Some(by) || !self.may_lead(by) {
-            return Err(Fault::new(ErrorCode::NoLeader, "nobody decides"));
+            return Err(Fault::new(ErrorCode::NoLeader, "no leader"));
         }
         let declared = self.raft.apply(self.now, command)?;
-        let word = if declared.up { "up" } else { "down" };
-        self.note(&format!("{} is {word}", self.name(declared.node)));
+        let value = if declared.up { "up" } else { "down" };
+        self.note(&format!("{} is {value}", self.name(declared.node)));
         self.declared.push(declared);
         self.replicate(by);
         Ok(())

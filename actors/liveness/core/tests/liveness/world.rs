@@ -1,6 +1,6 @@
 //! Test fixture: several cores in virtual time, with kills, pauses, late timers and message delays.
 
-use crate::network::{Dice, Network};
+use crate::network::{Network, Rng};
 use crate::raft::{Declared, Raft};
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_liveness_core::{Effect, Input, LivenessCore, Peer, Settings, Word};
@@ -21,7 +21,7 @@ pub(crate) struct Node {
     /// `None` while the node is dead.
     pub(crate) core: Option<LivenessCore>,
     /// Increases with each start. Events for an earlier incarnation are dropped.
-    life: u64,
+    incarnation: u64,
     /// Stopped as by SIGSTOP; incoming events go to `backlog`.
     pub(crate) paused: bool,
     backlog: Vec<Event>,
@@ -39,9 +39,9 @@ pub(crate) struct Node {
 
 #[derive(Clone, Debug)]
 enum Event {
-    Probe { from: usize, life: u64, op: OpId, to: usize, word: Word },
-    Input { to: usize, life: u64, input: Input },
-    Propose { by: usize, life: u64, op: OpId, command: Command },
+    Probe { from: usize, incarnation: u64, op: OpId, to: usize, word: Word },
+    Input { to: usize, incarnation: u64, input: Input },
+    Propose { by: usize, incarnation: u64, op: OpId, command: Command },
     Tick,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) raft: Raft,
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
     /// A human-readable event log.
     pub(crate) lines: Vec<String>,
     pub(crate) declared: Vec<Declared>,
@@ -60,7 +60,7 @@ pub(crate) struct World {
     pub(crate) proposed: Vec<(u64, usize, usize, bool)>,
     pub(crate) probes: u64,
     /// Also log probes.
-    pub(crate) chatty: bool,
+    pub(crate) log_probes: bool,
     /// The witness is reachable.
     pub(crate) witness: bool,
     events: BTreeMap<(u64, u64), Event>,
@@ -93,7 +93,7 @@ impl World {
         let node = |id| Node {
             id,
             core: None,
-            life: 0,
+            incarnation: 0,
             paused: false,
             backlog: Vec::new(),
             deadline: None,
@@ -108,12 +108,12 @@ impl World {
             nodes: ids.iter().cloned().map(node).collect(),
             network: Network::new(),
             raft: Raft::new(members.clone()),
-            dice: Dice(seed),
+            rng: Rng(seed),
             lines: Vec::new(),
             declared: Vec::new(),
             proposed: Vec::new(),
             probes: 0,
-            chatty: false,
+            log_probes: false,
             witness: true,
             events: BTreeMap::new(),
             sequence: 0,
@@ -142,15 +142,15 @@ impl World {
 
     /// Queues an input for a node. It is dropped if the node is dead.
     pub(crate) fn deliver(&mut self, to: usize, input: Input) {
-        let life = self.nodes[to].life;
-        self.after(1, Event::Input { to, life, input });
+        let incarnation = self.nodes[to].incarnation;
+        self.after(1, Event::Input { to, incarnation, input });
     }
 
     pub(crate) fn start(&mut self, node: usize) {
-        let seed = self.dice.throw(u64::MAX);
+        let seed = self.rng.below(u64::MAX);
         let host = &mut self.nodes[node];
         assert!(host.core.is_none(), "{} runs already", name(node));
-        host.life += 1;
+        host.incarnation += 1;
         host.paused = false;
         host.suspects.clear();
         host.core = Some(LivenessCore::new(host.id.clone(), Settings::default(), seed));
@@ -177,7 +177,7 @@ impl World {
     pub(crate) fn resume(&mut self, node: usize) {
         self.nodes[node].paused = false;
         let backlog = std::mem::take(&mut self.nodes[node].backlog);
-        if self.dice.throw(2) == 0 {
+        if self.rng.below(2) == 0 {
             self.wake(node);
         }
         for event in backlog {
@@ -210,10 +210,10 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
-        let (to, life) = match &event {
+        let (to, incarnation) = match &event {
             Event::Probe { to, .. } => (*to, None),
-            Event::Input { to, life, .. } => (*to, Some(*life)),
-            Event::Propose { by, life, .. } => (*by, Some(*life)),
+            Event::Input { to, incarnation, .. } => (*to, Some(*incarnation)),
+            Event::Propose { by, incarnation, .. } => (*by, Some(*incarnation)),
             Event::Tick => {
                 self.raft_tick();
                 return self.after(100, Event::Tick);
@@ -223,24 +223,26 @@ impl World {
         if host.paused && host.core.is_some() {
             return host.backlog.push(event);
         }
-        if life.is_some_and(|life| life != host.life) {
+        if incarnation.is_some_and(|incarnation| incarnation != host.incarnation) {
             return;
         }
         match event {
-            Event::Probe { from, life, op, to, word } => self.probed(from, life, op, to, word),
+            Event::Probe { from, incarnation, op, to, word } => {
+                self.probed(from, incarnation, op, to, word)
+            }
             Event::Input { to, input, .. } => self.step(to, input),
             Event::Propose { by, op, command, .. } => {
                 let result = self.decide(by, &command);
                 let delay = if result.is_ok() { COMMIT } else { 500 };
-                let life = self.nodes[by].life;
+                let incarnation = self.nodes[by].incarnation;
                 let input = Input::Proposed { op, result };
-                self.after(delay, Event::Input { to: by, life, input });
+                self.after(delay, Event::Input { to: by, incarnation, input });
             }
             Event::Tick => {}
         }
     }
 
-    fn probed(&mut self, from: usize, life: u64, op: OpId, to: usize, word: Word) {
+    fn probed(&mut self, from: usize, incarnation: u64, op: OpId, to: usize, word: Word) {
         let word = Word::decode(&word.encode()).unwrap();
         let is_alive = self.nodes[to].core.is_some();
         if is_alive {
@@ -252,8 +254,8 @@ impl World {
             None if self.nodes[to].refuses => Input::Failed { op },
             None => return,
         };
-        if let Some(delay) = self.network.delay(&mut self.dice, to, from) {
-            self.after(delay, Event::Input { to: from, life, input });
+        if let Some(delay) = self.network.delay(&mut self.rng, to, from) {
+            self.after(delay, Event::Input { to: from, incarnation, input });
         }
     }
 
@@ -280,17 +282,17 @@ impl World {
     }
 
     fn perform(&mut self, by: usize, effects: Vec<Effect>) {
-        let life = self.nodes[by].life;
+        let incarnation = self.nodes[by].incarnation;
         for effect in effects {
             match effect {
                 Effect::Probe { op, peer, word } => {
                     let to = self.raft.index(&peer);
                     self.probes += 1;
-                    if self.chatty {
+                    if self.log_probes {
                         self.note(&format!("{} probes {}", name(by), name(to)));
                     }
-                    if let Some(delay) = self.network.delay(&mut self.dice, by, to) {
-                        self.after(delay, Event::Probe { from: by, life, op, to, word });
+                    if let Some(delay) = self.network.delay(&mut self.rng, by, to) {
+                        self.after(delay, Event::Probe { from: by, incarnation, op, to, word });
                     }
                 }
                 Effect::ProbeWitness => {
@@ -309,16 +311,16 @@ impl World {
                         panic!("{command:?}")
                     };
                     let about = self.raft.index(node);
-                    let word = if *up { "up" } else { "down" };
+                    let value = if *up { "up" } else { "down" };
                     let seen = evidence.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
                     let text = format!(
-                        "{} proposes {} {word}, change {epoch}, seen by {seen}",
+                        "{} proposes {} {value}, change {epoch}, seen by {seen}",
                         name(by),
                         name(about)
                     );
                     self.note(&text);
                     self.proposed.push((self.now, by, about, *up));
-                    self.after(1, Event::Propose { by, life, op, command });
+                    self.after(1, Event::Propose { by, incarnation, op, command });
                 }
             }
         }

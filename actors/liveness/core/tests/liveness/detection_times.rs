@@ -11,8 +11,8 @@ const LEADER_CONFIRMED: u64 = 6_000;
 
 fn world(count: usize, seed: u64) -> World {
     let mut world = World::new(count, seed);
-    world.network.delay_max = 1 + world.dice.throw(30);
-    let settled = 2_000 + world.dice.throw(1_000);
+    world.network.delay_max = 1 + world.rng.below(30);
+    let settled = 2_000 + world.rng.below(1_000);
     world.run(settled);
     world
 }
@@ -27,7 +27,7 @@ fn confirmed_after(world: &World, node: usize, since: u64) -> Option<u64> {
     Some(down.at - since)
 }
 
-fn stays_as_it_is(world: &mut World, millis: u64) {
+fn assert_stable(world: &mut World, millis: u64) {
     let (declared, proposed) = (world.declared.len(), world.proposed.len());
     world.run(millis);
     assert_eq!(world.declared.len(), declared, "{:#?}", world.lines);
@@ -42,7 +42,7 @@ proptest! {
         count in counts(), seed in any::<u64>(), silently in any::<bool>(),
     ) {
         let mut world = world(count, seed);
-        let victim = 1 + world.dice.index(count - 1);
+        let victim = 1 + world.rng.index(count - 1);
         let since = world.now;
         world.kill(victim, silently);
         world.run(CONFIRMED);
@@ -52,7 +52,7 @@ proptest! {
         for node in (0..count).filter(|node| *node != victim) {
             prop_assert!(world.nodes[node].suspects.contains(&victim), "{node}: {:#?}", world.lines);
         }
-        stays_as_it_is(&mut world, 20_000);
+        assert_stable(&mut world, 20_000);
     }
 
     #[test]
@@ -73,7 +73,7 @@ proptest! {
     ) {
         let mut world = world(count, seed);
         let since = world.now;
-        let silently = world.dice.throw(2) == 0;
+        let silently = world.rng.below(2) == 0;
         // Two voters, and nearly half of the others.
         let victims: Vec<usize> = [1, 2].into_iter().chain((7..count).step_by(2)).collect();
         for victim in &victims {
@@ -89,7 +89,7 @@ proptest! {
     #[test]
     fn a_node_that_is_back_returns_within_two_seconds(count in 2..=9_usize, seed in any::<u64>()) {
         let mut world = world(count, seed);
-        let victim = 1 + world.dice.index(count - 1);
+        let victim = 1 + world.rng.index(count - 1);
         world.kill(victim, true);
         world.run(10_000);
         prop_assert_eq!(world.declared.len(), 1, "{:#?}", world.lines);
@@ -98,11 +98,13 @@ proptest! {
         prop_assert_eq!(world.declared.len(), 2, "{:#?}", world.lines);
         prop_assert!(world.declared[1].up && world.declared[1].node == victim);
         prop_assert!(world.nodes.iter().all(|node| node.suspects.is_empty()));
-        stays_as_it_is(&mut world, 20_000);
+        assert_stable(&mut world, 20_000);
     }
 
     #[test]
-    fn of_two_one_is_enough_after_five_seconds(seed in any::<u64>(), silently in any::<bool>()) {
+    fn with_two_nodes_one_observer_suffices_after_five_seconds(
+        seed in any::<u64>(), silently in any::<bool>(),
+    ) {
         let mut world = world(2, seed);
         let since = world.now;
         world.kill(1, silently);
@@ -114,8 +116,8 @@ proptest! {
     #[test]
     fn a_node_cut_off_from_everyone_declares_nobody(count in 3..=9_usize, seed in any::<u64>()) {
         let mut world = world(count, seed);
-        world.raft.stubborn = true;
-        let one_way = world.dice.throw(3);
+        world.raft.stale_leaders = true;
+        let one_way = world.rng.below(3);
         for other in 1..count {
             if one_way != 1 {
                 world.network.cut(0, other);
@@ -133,9 +135,9 @@ proptest! {
     }
 
     #[test]
-    fn a_leader_left_with_the_few_declares_nobody(count in 3..=9_usize, seed in any::<u64>()) {
+    fn a_leader_in_a_minority_declares_no_node_down(count in 3..=9_usize, seed in any::<u64>()) {
         let mut world = world(count, seed);
-        world.raft.stubborn = true;
+        world.raft.stale_leaders = true;
         let few = crate::world::voters(count).div_ceil(2) - 1;
         let on_its_side = |node: usize| node < few;
         for (a, b) in (0..count).flat_map(|a| (0..count).map(move |b| (a, b))) {
@@ -155,7 +157,7 @@ proptest! {
         count in 2..=7_usize, seed in any::<u64>(), pause in 300..60_000_u64,
     ) {
         let mut world = world(count, seed);
-        world.raft.stubborn = true;
+        world.raft.stale_leaders = true;
         world.pause(0);
         world.run(pause);
         world.resume(0);
@@ -166,17 +168,17 @@ proptest! {
     }
 
     #[test]
-    fn all_that_freeze_together_blame_nobody(count in 2..=7_usize, seed in any::<u64>()) {
+    fn a_cluster_wide_freeze_declares_no_node_down(count in 2..=7_usize, seed in any::<u64>()) {
         let mut world = world(count, seed);
         for _ in 0..3 {
             for node in 0..count {
                 world.pause(node);
             }
-            let frozen = world.dice.throw(20_000);
+            let frozen = world.rng.below(20_000);
             world.run(frozen);
             for node in 0..count {
                 world.resume(node);
-                let next = world.dice.throw(300);
+                let next = world.rng.below(300);
                 world.run(next);
             }
             world.run(5_000);
@@ -186,7 +188,7 @@ proptest! {
 }
 
 #[test]
-fn at_rest_there_are_only_probes() {
+fn an_idle_cluster_only_sends_probes() {
     for count in [2, 3, 12] {
         let mut world = World::new(count, 5);
         world.run(300_000);
@@ -216,7 +218,7 @@ fn a_lossy_network_and_late_timers_raise_no_false_alarm() {
         world.network.delay_max = 50;
         for _ in 0..360 {
             for node in 0..3 {
-                world.nodes[node].late = world.dice.throw(300);
+                world.nodes[node].late = world.rng.below(300);
             }
             world.run(10_000);
         }

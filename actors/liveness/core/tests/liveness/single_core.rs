@@ -32,17 +32,17 @@ fn core(count: usize, voters: usize) -> LivenessCore {
 }
 
 /// Runs the core until `until` without replying to probes. Returns all effects except probes.
-fn starve(core: &mut LivenessCore, until: u64) -> Vec<(u64, Effect)> {
-    let mut orders = Vec::new();
+fn run_without_replies(core: &mut LivenessCore, until: u64) -> Vec<(u64, Effect)> {
+    let mut emitted = Vec::new();
     while let Some(deadline) = core.deadline().filter(|deadline| deadline.0 <= until) {
         let effects = core.wake(at(deadline.0));
         core.check_invariants();
         let others = effects
             .into_iter()
             .filter(|e| !matches!(e, Effect::Probe { .. } | Effect::ProbeWitness));
-        orders.extend(others.map(|effect| (deadline.0, effect)));
+        emitted.extend(others.map(|effect| (deadline.0, effect)));
     }
-    orders
+    emitted
 }
 
 /// Returns the time, operation and peer of the first probe.
@@ -59,10 +59,10 @@ fn contact(core: &LivenessCore, peer: &NodeId) -> Option<Mono> {
 }
 
 /// Runs the core until `until`; each peer replies at once or not at all. Returns the proposals.
-fn converse(
+fn run_with_replies(
     core: &mut LivenessCore,
     until: u64,
-    mut answer: impl FnMut(usize) -> Option<Word>,
+    mut reply: impl FnMut(usize) -> Option<Word>,
 ) -> Vec<Command> {
     let mut commands = Vec::new();
     while let Some(deadline) = core.deadline().filter(|deadline| deadline.0 <= until) {
@@ -73,7 +73,7 @@ fn converse(
                 Effect::ProbeWitness | Effect::WitnessMissing(_) => {}
                 Effect::Probe { op, peer, .. } => {
                     let peer = (0..99).find(|n| id(*n) == peer).unwrap();
-                    if let Some(word) = answer(peer) {
+                    if let Some(word) = reply(peer) {
                         effects.extend(core.step(at(deadline.0), Input::Answered { op, word }));
                     }
                 }
@@ -90,7 +90,7 @@ fn converse(
 fn is_declared(suspecting: usize, clear: usize, impaired: usize) -> bool {
     let mut core = core(8, 7);
     core.step(at(0), Input::Leadership(true));
-    let commands = converse(&mut core, 8_000, |peer| {
+    let commands = run_with_replies(&mut core, 8_000, |peer| {
         let suspects = (peer <= suspecting).then(|| id(7)).into_iter().collect();
         let is_impaired = peer > suspecting + clear && peer <= suspecting + clear + impaired;
         let is_there = peer <= suspecting + clear + impaired;
@@ -103,7 +103,7 @@ fn is_declared(suspecting: usize, clear: usize, impaired: usize) -> bool {
 }
 
 #[test]
-fn half_of_those_that_count_must_agree() {
+fn half_of_the_counted_observers_must_agree() {
     // The leader is an additional suspecting observer.
     let cases = [
         ((6, 0, 0), true),
@@ -128,7 +128,7 @@ fn half_of_those_that_count_must_agree() {
 fn a_leader_that_reaches_a_node_does_not_declare_it_down() {
     let mut core = core(8, 7);
     core.step(at(0), Input::Leadership(true));
-    let commands = converse(&mut core, 20_000, |peer| {
+    let commands = run_with_replies(&mut core, 20_000, |peer| {
         let suspects = (peer < 7).then(|| id(7)).into_iter().collect();
         Some(Word { suspects, ..Word::default() })
     });
@@ -136,7 +136,7 @@ fn a_leader_that_reaches_a_node_does_not_declare_it_down() {
 }
 
 #[test]
-fn a_node_returns_once_it_has_applied_what_happened() {
+fn a_node_is_declared_up_once_it_has_caught_up() {
     let mut members = peers(3, 3);
     members[2].is_down = true;
     members[2].epoch = 1;
@@ -147,43 +147,43 @@ fn a_node_returns_once_it_has_applied_what_happened() {
         core.step(at(0), Input::Roster(members.clone()));
         core.step(at(0), Input::Leadership(true));
         let word = Word { epoch, applied_index, ..Word::default() };
-        let commands = converse(&mut core, 30_000, |_| Some(word.clone()));
+        let commands = run_with_replies(&mut core, 30_000, |_| Some(word.clone()));
         assert_eq!(!commands.is_empty(), expected, "{epoch} {applied_index}");
     }
 }
 
 #[test]
-fn answers_before_the_fall_say_nothing_about_the_return() {
+fn replies_before_going_down_do_not_count_towards_recovery() {
     let mut members = peers(3, 3);
     let mut core = core(3, 3);
-    converse(&mut core, 60_000, |_| Some(Word::default()));
+    run_with_replies(&mut core, 60_000, |_| Some(Word::default()));
     members[2].is_down = true;
     members[2].epoch = 1;
     core.step(at(60_000), Input::Roster(members));
     core.step(at(60_000), Input::Leadership(true));
     let word = Word { epoch: 1, ..Word::default() };
-    let early = converse(&mut core, 60_500, |_| Some(word.clone()));
+    let early = run_with_replies(&mut core, 60_500, |_| Some(word.clone()));
     assert!(early.is_empty(), "{early:?}");
-    assert_eq!(converse(&mut core, 61_500, |_| Some(word.clone())).len(), 1);
+    assert_eq!(run_with_replies(&mut core, 61_500, |_| Some(word.clone())).len(), 1);
 }
 
 #[test]
-fn an_answer_counts_within_its_time_and_not_after() {
+fn a_reply_after_the_timeout_is_ignored() {
     let mut early = core(3, 3);
     let (sent, op, peer) = first_probe(&mut early);
-    starve(&mut early, sent + 399);
+    run_without_replies(&mut early, sent + 399);
     early.step(at(sent + 399), Input::Answered { op, word: Word::default() });
     assert_eq!(contact(&early, &peer), Some(Mono(sent + 399)));
 
     let mut late = core(3, 3);
     let (sent, op, peer) = first_probe(&mut late);
-    starve(&mut late, sent + 399);
+    run_without_replies(&mut late, sent + 399);
     late.step(at(sent + 400), Input::Answered { op, word: Word::default() });
     assert_eq!(contact(&late, &peer), None);
 }
 
 #[test]
-fn an_answer_counts_once() {
+fn a_reply_counts_once() {
     let mut core = core(3, 3);
     let (sent, op, peer) = first_probe(&mut core);
     core.step(at(sent + 10), Input::Answered { op, word: Word::default() });
@@ -193,7 +193,7 @@ fn an_answer_counts_once() {
 }
 
 #[test]
-fn strangers_and_the_own_id_are_not_heard() {
+fn heartbeats_from_non_peers_are_ignored() {
     let mut core = core(3, 3);
     for from in [id(0), id(77)] {
         let word = Word { applied_index: 9, ..Word::default() };
@@ -203,41 +203,41 @@ fn strangers_and_the_own_id_are_not_heard() {
 }
 
 #[test]
-fn an_answered_proposal_is_not_repeated_before_the_state_had_time() {
+fn a_proposal_is_not_repeated_during_the_cooldown() {
     let mut core = core(2, 1);
     core.step(at(0), Input::Leadership(true));
-    let orders = starve(&mut core, 60_000);
-    let proposals: Vec<_> = orders
+    let emitted = run_without_replies(&mut core, 60_000);
+    let proposals: Vec<_> = emitted
         .iter()
         .filter_map(|(at, effect)| match effect {
             Effect::Propose { op, .. } => Some((*at, *op)),
             _ => None,
         })
         .collect();
-    let [(_, op)] = proposals[..] else { panic!("expected one proposal: {orders:?}") };
+    let [(_, op)] = proposals[..] else { panic!("expected one proposal: {emitted:?}") };
     core.step(at(60_000), Input::Proposed { op, result: Ok(()) });
-    assert!(starve(&mut core, 60_999).is_empty());
-    let again = starve(&mut core, 62_000);
+    assert!(run_without_replies(&mut core, 60_999).is_empty());
+    let again = run_without_replies(&mut core, 62_000);
     assert!(matches!(again[..], [(_, Effect::Propose { .. })]), "{again:?}");
 }
 
 #[test]
-fn who_no_longer_leads_forgets_its_proposals() {
+fn a_former_leader_drops_its_proposals() {
     let mut core = core(2, 1);
     core.step(at(0), Input::Leadership(true));
-    assert_eq!(starve(&mut core, 10_000).len(), 2, "suspects, and a proposal");
+    assert_eq!(run_without_replies(&mut core, 10_000).len(), 2, "suspects, and a proposal");
     core.step(at(10_000), Input::Leadership(false));
-    assert!(starve(&mut core, 20_000).is_empty());
+    assert!(run_without_replies(&mut core, 20_000).is_empty());
     let effects = core.step(at(20_000), Input::Leadership(true));
     assert!(matches!(effects[..], [Effect::ProbeWitness, Effect::Propose { .. }]), "{effects:?}");
 }
 
 #[test]
-fn a_word_names_64_suspects_at_most() {
+fn a_heartbeat_lists_at_most_64_suspects() {
     let mut core = core(120, 7);
     core.step(at(0), Input::Leadership(true));
-    let orders = starve(&mut core, 3_000);
-    let Some((_, Effect::Suspects(all))) = orders.last() else { panic!("{orders:?}") };
+    let emitted = run_without_replies(&mut core, 3_000);
+    let Some((_, Effect::Suspects(all))) = emitted.last() else { panic!("{emitted:?}") };
     assert_eq!(all.len(), 119);
     let word = core.word();
     assert_eq!(word.suspects.len(), 64);
@@ -248,14 +248,14 @@ fn a_word_names_64_suspects_at_most() {
 #[test]
 fn a_restart_that_does_not_come_is_announced_for_thirty_seconds() {
     let mut core = core(3, 3);
-    let told = core.step(at(5), Input::Pausing);
-    let everybody = told.iter().all(|effect| match effect {
+    let effects = core.step(at(5), Input::Pausing);
+    let everybody = effects.iter().all(|effect| match effect {
         Effect::Probe { word, .. } => word.pausing,
         _ => false,
     });
-    assert!(told.len() == 2 && everybody, "{told:?}");
-    starve(&mut core, 29_900);
+    assert!(effects.len() == 2 && everybody, "{effects:?}");
+    run_without_replies(&mut core, 29_900);
     assert!(core.word().pausing);
-    starve(&mut core, 30_700);
+    run_without_replies(&mut core, 30_700);
     assert!(!core.word().pausing);
 }

@@ -66,7 +66,7 @@ pub struct Checkpoint {
 
 /// An error while decoding a heartbeat.
 #[derive(Debug, thiserror::Error)]
-pub enum NotAWord {
+pub enum HeartbeatError {
     #[error("heartbeat is too long: {0} bytes")]
     TooLong(usize),
     #[error("heartbeat has too many suspects: {0}")]
@@ -91,15 +91,15 @@ impl Word {
     ///
     /// # Errors
     /// Fails if the heartbeat is malformed or too large.
-    pub fn decode(bytes: &[u8]) -> Result<Word, NotAWord> {
+    pub fn decode(bytes: &[u8]) -> Result<Word, HeartbeatError> {
         if bytes.len() > BYTES_MAX {
-            return Err(NotAWord::TooLong(bytes.len()));
+            return Err(HeartbeatError::TooLong(bytes.len()));
         }
-        let word: Word = serde_json::from_slice(bytes).map_err(NotAWord::Malformed)?;
-        if word.suspects.len() > SUSPECTS_MAX {
-            return Err(NotAWord::TooManySuspects(word.suspects.len()));
+        let heartbeat: Word = serde_json::from_slice(bytes).map_err(HeartbeatError::Malformed)?;
+        if heartbeat.suspects.len() > SUSPECTS_MAX {
+            return Err(HeartbeatError::TooManySuspects(heartbeat.suspects.len()));
         }
-        Ok(word)
+        Ok(heartbeat)
     }
 }
 
@@ -107,7 +107,7 @@ impl Word {
 mod tests {
     use super::*;
 
-    fn word(suspects: usize) -> Word {
+    fn heartbeat(suspects: usize) -> Word {
         Word {
             epoch: 3,
             impaired: true,
@@ -122,26 +122,26 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_word_survives_a_round_trip() {
-        let word = word(SUSPECTS_MAX);
-        assert_eq!(Word::decode(&word.encode()).unwrap(), word);
+    fn the_largest_heartbeat_survives_a_round_trip() {
+        let heartbeat = heartbeat(SUSPECTS_MAX);
+        assert_eq!(Word::decode(&heartbeat.encode()).unwrap(), heartbeat);
     }
 
     #[test]
     fn a_long_load_sample_loses_its_last_services() {
         let service = |n| (format!("{n:063}").as_str().into(), "web".into(), Default::default());
         let load = NodeLoad { services: (0..500).map(service).collect(), ..NodeLoad::default() };
-        let bytes = Word { load: Some(Box::new(load.clone())), ..word(SUSPECTS_MAX) }.encode();
+        let bytes = Word { load: Some(Box::new(load.clone())), ..heartbeat(SUSPECTS_MAX) }.encode();
         let kept = Word::decode(&bytes).unwrap().load.unwrap().services;
         assert!(kept.len() > 30 && load.services.starts_with(&kept), "{}", kept.len());
     }
 
     #[test]
-    fn too_many_suspects_are_refused() {
-        let bytes = word(SUSPECTS_MAX + 1).encode();
-        assert!(matches!(Word::decode(&bytes), Err(NotAWord::TooManySuspects(65))));
-        let bytes = word(1_000).encode();
-        assert!(matches!(Word::decode(&bytes), Err(NotAWord::TooLong(_))));
+    fn too_many_suspects_are_rejected() {
+        let bytes = heartbeat(SUSPECTS_MAX + 1).encode();
+        assert!(matches!(Word::decode(&bytes), Err(HeartbeatError::TooManySuspects(65))));
+        let bytes = heartbeat(1_000).encode();
+        assert!(matches!(Word::decode(&bytes), Err(HeartbeatError::TooLong(_))));
     }
 
     #[test]
@@ -151,21 +151,21 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_refused() {
+    fn garbage_is_rejected() {
         for bytes in [&b""[..], b"[]]", b"{\"epoch\":-1}", b"\xff\xfe", b"{\"suspects\":7}"] {
-            assert!(matches!(Word::decode(bytes), Err(NotAWord::Malformed(_))), "{bytes:?}");
+            assert!(matches!(Word::decode(bytes), Err(HeartbeatError::Malformed(_))), "{bytes:?}");
         }
     }
 
     #[test]
-    fn the_bytes_stay_what_they_are() {
-        let text = String::from_utf8(word(1).encode()).unwrap();
+    fn the_encoding_is_stable() {
+        let text = String::from_utf8(heartbeat(1).encode()).unwrap();
         let expected = concat!(
             r#"{"epoch":3,"impaired":true,"pausing":false,"#,
             r#""suspects":["00000000000000000000000000000000"],"#,
             r#""applied_index":77,"stalled_ms":12}"#
         );
-        let bare = Word { checkpoint: None, clock: None, ..word(1) };
+        let bare = Word { checkpoint: None, clock: None, ..heartbeat(1) };
         assert_eq!(String::from_utf8(bare.encode()).unwrap(), expected);
         let with_more = format!(
             concat!(

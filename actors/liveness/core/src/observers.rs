@@ -1,14 +1,14 @@
 //! Tracks the members and assigns observers to each by rendezvous hashing.
 
 use crate::{Peer, Settings};
-use jaco_kit_core::{Mono, mix as spread};
+use jaco_kit_core::{Mono, mix};
 use jaco_model::NodeId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster members from the replicated state, and their observers.
 #[derive(Debug)]
-pub(crate) struct Roster {
+pub(crate) struct Membership {
     me: NodeId,
     members: BTreeMap<NodeId, Member>,
     /// The observers of each peer. All nodes compute the same sets from the same state.
@@ -22,13 +22,13 @@ pub(crate) struct Roster {
 pub(crate) struct Member {
     pub(crate) peer: Peer,
     /// The time at which this node saw the member join; `None` if it was in the first list.
-    pub(crate) arrived: Option<Mono>,
+    pub(crate) joined_at: Option<Mono>,
 }
 
-impl Roster {
-    pub(crate) fn new(me: NodeId) -> Roster {
+impl Membership {
+    pub(crate) fn new(me: NodeId) -> Membership {
         let (members, observers) = (BTreeMap::new(), BTreeMap::new());
-        Roster { me, members, observers, extra: BTreeSet::new() }
+        Membership { me, members, observers, extra: BTreeSet::new() }
     }
 
     /// Replaces the members and returns those that were declared down since the previous list.
@@ -40,16 +40,16 @@ impl Roster {
     ) -> Vec<NodeId> {
         let first = self.members.is_empty();
         let mut before = std::mem::take(&mut self.members);
-        let mut fallen = Vec::new();
+        let mut newly_down = Vec::new();
         // Members that joined, left, or changed their voter or down status.
         let mut changed = BTreeSet::new();
         if peers.iter().any(|peer| peer.node == self.me) {
             for peer in peers {
                 let known = before.remove(&peer.node);
-                let arrived = (known.is_none() && !first).then_some(now);
-                let (old, arrived) = match known {
-                    Some(member) => (Some(member.peer), member.arrived),
-                    None => (None, arrived),
+                let joined_at = (known.is_none() && !first).then_some(now);
+                let (old, joined_at) = match known {
+                    Some(member) => (Some(member.peer), member.joined_at),
+                    None => (None, joined_at),
                 };
                 if old
                     .as_ref()
@@ -58,22 +58,22 @@ impl Roster {
                     changed.insert(peer.node.clone());
                 }
                 if old.is_some_and(|old| went_down(&old, &peer)) {
-                    fallen.push(peer.node.clone());
+                    newly_down.push(peer.node.clone());
                 }
-                self.members.insert(peer.node.clone(), Member { peer, arrived });
+                self.members.insert(peer.node.clone(), Member { peer, joined_at });
             }
         }
         changed.extend(before.into_keys());
         if !changed.is_empty() {
-            self.assign(&changed, settings);
+            self.assign_observers(&changed, settings);
         }
-        fallen
+        newly_down
     }
 
     /// Chooses the observers of each member.
     ///
     /// Voters are preferred. A member that is down observes no node until it is declared up.
-    fn assign(&mut self, changed: &BTreeSet<NodeId>, settings: &Settings) {
+    fn assign_observers(&mut self, changed: &BTreeSet<NodeId>, settings: &Settings) {
         let observers = self.members.keys().filter(|of| **of != self.me).map(|of| {
             // If none of the current observers changed, only a changed member can outrank one.
             let candidates: Vec<&Member> =
@@ -147,10 +147,10 @@ impl Roster {
     }
 
     /// Returns true if `is_reachable` holds for a majority of the voters.
-    pub(crate) fn is_majority(&self, is_there: impl Fn(&NodeId) -> bool) -> bool {
+    pub(crate) fn is_majority(&self, is_reachable: impl Fn(&NodeId) -> bool) -> bool {
         let voters = || self.members.values().filter(|member| member.peer.voter);
-        let there = voters().filter(|member| is_there(&member.peer.node)).count();
-        there * 2 > voters().count()
+        let reachable = voters().filter(|member| is_reachable(&member.peer.node)).count();
+        reachable * 2 > voters().count()
     }
 }
 
@@ -164,7 +164,7 @@ fn went_down(old: &Peer, new: &Peer) -> bool {
 /// Ranks the candidate observers of `of`, best first, by rendezvous hashing.
 fn ranked<'p>(mut candidates: Vec<&'p Peer>, of: &NodeId) -> impl Iterator<Item = &'p Peer> {
     candidates.sort_by_cached_key(|peer| {
-        Reverse((mix(&[peer.node.as_str(), of.as_str()], 0), &peer.node))
+        Reverse((stable_hash(&[peer.node.as_str(), of.as_str()], 0), &peer.node))
     });
     candidates.into_iter()
 }
@@ -172,9 +172,9 @@ fn ranked<'p>(mut candidates: Vec<&'p Peer>, of: &NodeId) -> impl Iterator<Item 
 /// Returns a hash that must be the same on every node and in every version.
 ///
 /// FNV-1a over the zero-terminated strings, followed by the SplitMix64 finaliser.
-pub(crate) fn mix(texts: &[&str], seed: u64) -> u64 {
+pub(crate) fn stable_hash(texts: &[&str], seed: u64) -> u64 {
     let bytes = texts.iter().flat_map(|text| text.bytes().chain([0]));
-    spread::mix(spread::fnv(bytes, seed))
+    mix::mix(mix::fnv(bytes, seed))
 }
 
 #[cfg(test)]
@@ -197,16 +197,16 @@ mod tests {
             epoch: 0,
         };
         let mut peers: BTreeMap<usize, Peer> = (0..30).map(|n| (n, peer(n, 0))).collect();
-        let mut kept = Roster::new(id(0));
+        let mut kept = Membership::new(id(0));
         for _ in 0..200 {
-            let n = 1 + spread::draw(&mut seed) as usize % 29;
-            match spread::draw(&mut seed) % 5 {
+            let n = 1 + mix::draw(&mut seed) as usize % 29;
+            match mix::draw(&mut seed) % 5 {
                 4 => peers.remove(&n),
                 kind => peers.insert(n, peer(n, kind)),
             };
-            let mut fresh = Roster::new(id(0));
-            for roster in [&mut kept, &mut fresh] {
-                roster.replace(Mono(0), peers.values().cloned().collect(), &settings);
+            let mut fresh = Membership::new(id(0));
+            for membership in [&mut kept, &mut fresh] {
+                membership.replace(Mono(0), peers.values().cloned().collect(), &settings);
             }
             assert_eq!((&kept.observers, &kept.extra), (&fresh.observers, &fresh.extra));
         }
@@ -223,18 +223,18 @@ mod tests {
         (0..count).map(peer).collect()
     }
 
-    fn roster(me: usize, peers: Vec<Peer>) -> Roster {
-        let mut roster = Roster::new(id(me));
-        roster.replace(Mono(0), peers, &Settings::default());
-        roster
+    fn membership(me: usize, peers: Vec<Peer>) -> Membership {
+        let mut membership = Membership::new(id(me));
+        membership.replace(Mono(0), peers, &Settings::default());
+        membership
     }
 
     #[test]
-    fn everybody_is_observed_by_all_voters_and_eight_nodes() {
+    fn every_node_has_up_to_eight_observers_including_all_voters() {
         for count in 1..=50 {
             let voters = [1, 1, 1, 3, 3, 5, 5].get(count).copied().unwrap_or(7);
-            let seen_by_first = roster(0, peers(count, voters));
-            let seen_by_last = roster(count - 1, peers(count, voters));
+            let seen_by_first = membership(0, peers(count, voters));
+            let seen_by_last = membership(count - 1, peers(count, voters));
             for of in (0..count).map(id) {
                 if of != *seen_by_first.me() {
                     let chosen: BTreeSet<_> = seen_by_first.observers_of(&of).collect();
@@ -250,37 +250,38 @@ mod tests {
     }
 
     #[test]
-    fn everybody_watches_two_and_the_leader_everybody() {
+    fn every_node_probes_two_peers_and_the_leader_probes_all() {
         for me in 0..30 {
-            let roster = roster(me, peers(30, 7));
-            assert!(roster.targets(false).len() >= 2, "node {me}");
-            assert_eq!(roster.targets(true).len(), 29);
+            let membership = membership(me, peers(30, 7));
+            assert!(membership.targets(false).len() >= 2, "node {me}");
+            assert_eq!(membership.targets(true).len(), 29);
         }
-        assert!(roster(0, peers(1, 1)).targets(true).is_empty());
+        assert!(membership(0, peers(1, 1)).targets(true).is_empty());
     }
 
     #[test]
     fn the_eighth_observer_is_not_always_the_same() {
-        let all: Vec<Roster> = (7..30).map(|me| roster(me, peers(30, 7))).collect();
-        let by_worker =
-            |roster: &Roster| (0..30).map(id).filter(|of| roster.observes(roster.me(), of)).count();
+        let all: Vec<Membership> = (7..30).map(|me| membership(me, peers(30, 7))).collect();
+        let by_worker = |membership: &Membership| {
+            (0..30).map(id).filter(|of| membership.observes(membership.me(), of)).count()
+        };
         let most = all.iter().map(by_worker).max().unwrap();
         assert!(most <= 6, "one worker observes {most} others");
     }
 
     #[test]
-    fn who_is_down_observes_nobody() {
+    fn a_down_node_is_not_an_observer() {
         let mut members = peers(5, 5);
         members[3].is_down = true;
-        let roster = roster(0, members);
-        assert!((1..5).all(|of| !roster.observes(&id(3), &id(of))));
-        assert_eq!(roster.observers_of(&id(3)).count(), 4);
+        let membership = membership(0, members);
+        assert!((1..5).all(|of| !membership.observes(&id(3), &id(of))));
+        assert_eq!(membership.observers_of(&id(3)).count(), 4);
     }
 
     #[test]
     fn without_this_node_there_are_no_members() {
-        let mut roster = roster(2, peers(3, 3));
-        roster.replace(Mono(9), peers(2, 1), &Settings::default());
-        assert_eq!((roster.len(), roster.targets(true).len()), (0, 0));
+        let mut membership = membership(2, peers(3, 3));
+        membership.replace(Mono(9), peers(2, 1), &Settings::default());
+        assert_eq!((membership.len(), membership.targets(true).len()), (0, 0));
     }
 }

@@ -1,55 +1,55 @@
 //! Injects random faults outside a healthy majority. No healthy node may be declared down, and all
 //! nodes must be up again after the faults end.
 
-use crate::network::Dice;
+use crate::network::Rng;
 use crate::world::{World, voters};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 /// Picks the healthy nodes, which include a majority of the voters and the leader.
-fn healthy(count: usize, dice: &mut Dice) -> BTreeSet<usize> {
+fn healthy(count: usize, rng: &mut Rng) -> BTreeSet<usize> {
     let needed = voters(count) / 2 + 1;
-    let spare = (needed..count).filter(|_| dice.throw(3) == 0);
+    let spare = (needed..count).filter(|_| rng.below(3) == 0);
     (0..needed).chain(spare.collect::<Vec<_>>()).collect()
 }
 
 /// Injects one fault that spares the healthy nodes and the links between them.
-fn disturb(world: &mut World, healthy: &BTreeSet<usize>) {
+fn inject_fault(world: &mut World, healthy: &BTreeSet<usize>) {
     let count = world.nodes.len();
     let outside: Vec<usize> = (0..count).filter(|node| !healthy.contains(node)).collect();
     if outside.is_empty() {
         return;
     }
-    let victim = outside[world.dice.index(outside.len())];
-    let other = world.dice.index(count);
+    let victim = outside[world.rng.index(outside.len())];
+    let other = world.rng.index(count);
     let is_alive = world.nodes[victim].core.is_some();
-    match world.dice.throw(10) {
+    match world.rng.below(10) {
         0 if is_alive => {
-            let silently = world.dice.throw(2) == 0;
+            let silently = world.rng.below(2) == 0;
             world.kill(victim, silently);
         }
         0 | 1 if !is_alive => world.start(victim),
         2 if is_alive && !world.nodes[victim].paused => world.pause(victim),
         2 | 3 if is_alive && world.nodes[victim].paused => world.resume(victim),
-        4 => world.nodes[victim].late = world.dice.throw(700),
+        4 => world.nodes[victim].late = world.rng.below(700),
         5 => world.network.cut(victim, other),
         6 => world.network.cut(other, victim),
         7 => {
-            let percent = world.dice.throw(101);
+            let percent = world.rng.below(101);
             world.network.set_loss(victim, other, percent);
             world.network.set_loss(other, victim, percent);
         }
         8 if is_alive => world.step(victim, jaco_liveness_core::Input::Pausing),
         9 => {
-            let few_percent = world.dice.throw(5);
+            let few_percent = world.rng.below(5);
             world.network.heal();
             world.network.loss_everywhere = few_percent;
         }
         _ => {}
     }
     // Any healthy node may become the leader.
-    if world.dice.throw(8) == 0 {
-        let next = *healthy.iter().nth(world.dice.index(healthy.len())).unwrap();
+    if world.rng.below(8) == 0 {
+        let next = *healthy.iter().nth(world.rng.index(healthy.len())).unwrap();
         if world.may_lead(next) {
             world.set_leader(Some(next));
         }
@@ -58,15 +58,15 @@ fn disturb(world: &mut World, healthy: &BTreeSet<usize>) {
 
 fn history(count: usize, seed: u64, steps: usize) -> (World, BTreeSet<usize>) {
     let mut world = World::new(count, seed);
-    world.network.delay_max = 1 + world.dice.throw(40);
-    let healthy = healthy(count, &mut world.dice);
+    world.network.delay_max = 1 + world.rng.below(40);
+    let healthy = healthy(count, &mut world.rng);
     for node in &healthy {
         // A busy machine, but below the stall threshold.
-        world.nodes[*node].late = world.dice.throw(150);
+        world.nodes[*node].late = world.rng.below(150);
     }
     for _ in 0..steps {
-        disturb(&mut world, &healthy);
-        let next = world.dice.throw(6_000);
+        inject_fault(&mut world, &healthy);
+        let next = world.rng.below(6_000);
         world.run(next);
         let wrong = world.proposed.iter().find(|(_, _, about, up)| !up && healthy.contains(about));
         assert_eq!(wrong, None, "{healthy:?} {:#?}", world.lines);
@@ -86,7 +86,7 @@ fn kill_one(world: &mut World, healthy: &BTreeSet<usize>) {
     assert!(world.raft.members[victim].is_down, "{victim} {healthy:?} {:#?}", world.lines);
 }
 
-fn mend(world: &mut World) {
+fn heal_all(world: &mut World) {
     world.network.heal();
     for node in 0..world.nodes.len() {
         world.nodes[node].late = 0;
@@ -107,7 +107,7 @@ proptest! {
     ) {
         let (mut world, healthy) = history(count, seed, 25);
         kill_one(&mut world, &healthy);
-        mend(&mut world);
+        heal_all(&mut world);
         // Allow up to half an hour for all nodes to be declared up.
         let limit = world.now + 1_830_000;
         while world.now < limit && world.raft.members.iter().any(|peer| peer.is_down) {

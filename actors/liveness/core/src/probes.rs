@@ -9,7 +9,7 @@
 //! | suspect | this node stalled | suspect, with its timers restarted |
 
 use crate::Settings;
-use crate::roster::mix;
+use crate::observers::stable_hash;
 use jaco_kit_core::{Mono, OpId, OpIds};
 use jaco_model::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Paths {
     seed: u64,
-    of: BTreeMap<NodeId, Path>,
+    by_peer: BTreeMap<NodeId, Path>,
 }
 
 /// The path to one peer.
@@ -28,23 +28,23 @@ pub(crate) struct Path {
     /// Offset of this peer's probes within the probe interval, in milliseconds.
     phase: u64,
     due: Mono,
-    pending: Option<Pending>,
+    pending: Option<PendingProbe>,
     failures: u32,
     failing_since: Option<Mono>,
     suspect_since: Option<Mono>,
-    clean: Option<Clean>,
+    streak: Option<SuccessStreak>,
 }
 
 /// A probe in flight.
 #[derive(Clone, Copy, Debug)]
-struct Pending {
+struct PendingProbe {
     op: OpId,
     expires: Mono,
 }
 
 /// An unbroken sequence of successful probes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clean {
+pub(crate) struct SuccessStreak {
     /// Time of the first success.
     pub(crate) since: Mono,
     /// This node's applied index at that time, which a recovering peer must reach.
@@ -61,11 +61,11 @@ impl Path {
         self.suspect_since
     }
 
-    pub(crate) fn clean(&self) -> Option<Clean> {
-        self.clean
+    pub(crate) fn streak(&self) -> Option<SuccessStreak> {
+        self.streak
     }
 
-    fn forgive(&mut self) {
+    fn clear_failures(&mut self) {
         self.failures = 0;
         self.failing_since = None;
         self.suspect_since = None;
@@ -75,29 +75,29 @@ impl Path {
 impl Paths {
     /// Creates an empty set. `seed` staggers the probes over the interval.
     pub(crate) fn new(seed: u64) -> Paths {
-        Paths { seed, of: BTreeMap::new() }
+        Paths { seed, by_peer: BTreeMap::new() }
     }
 
     /// Sets the peers to probe. Existing paths keep their state.
     pub(crate) fn retarget(&mut self, now: Mono, targets: BTreeSet<NodeId>, settings: &Settings) {
-        self.of.retain(|peer, _| targets.contains(peer));
+        self.by_peer.retain(|peer, _| targets.contains(peer));
         for peer in targets {
-            let phase = mix(&[peer.as_str()], self.seed) % millis(settings.probe_every);
-            self.of.entry(peer).or_insert_with(|| Path {
+            let phase = stable_hash(&[peer.as_str()], self.seed) % millis(settings.probe_every);
+            self.by_peer.entry(peer).or_insert_with(|| Path {
                 phase,
                 due: next_due(now, phase, settings),
                 pending: None,
                 failures: 0,
                 failing_since: None,
                 suspect_since: None,
-                clean: None,
+                streak: None,
             });
         }
     }
 
     /// Returns the time of the next probe or timeout.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let times = self.of.values().map(|path| {
+        let times = self.by_peer.values().map(|path| {
             let expires = path.pending.map(|pending| pending.expires);
             expires.map_or(path.due, |expires| expires.min(path.due))
         });
@@ -107,7 +107,7 @@ impl Paths {
     /// Removes the probes that timed out and returns their peers.
     pub(crate) fn expire(&mut self, now: Mono) -> Vec<NodeId> {
         let mut expired = Vec::new();
-        for (peer, path) in &mut self.of {
+        for (peer, path) in &mut self.by_peer {
             if path.pending.take_if(|pending| pending.expires <= now).is_some() {
                 expired.push(peer.clone());
             }
@@ -123,11 +123,11 @@ impl Paths {
         settings: &Settings,
     ) -> Vec<(OpId, NodeId)> {
         let mut probes = Vec::new();
-        for (peer, path) in self.of.iter_mut().filter(|(_, path)| path.due <= now) {
+        for (peer, path) in self.by_peer.iter_mut().filter(|(_, path)| path.due <= now) {
             path.due = next_due(now, path.phase, settings);
             if path.pending.is_none() {
                 let op = ops.next_id();
-                path.pending = Some(Pending { op, expires: now.plus(settings.probe_timeout) });
+                path.pending = Some(PendingProbe { op, expires: now.plus(settings.probe_timeout) });
                 probes.push((op, peer.clone()));
             }
         }
@@ -135,9 +135,9 @@ impl Paths {
     }
 
     /// Completes a probe and returns its peer, or `None` if the probe expired or was discarded.
-    pub(crate) fn settle(&mut self, op: OpId) -> Option<NodeId> {
+    pub(crate) fn complete_probe(&mut self, op: OpId) -> Option<NodeId> {
         let (peer, path) = self
-            .of
+            .by_peer
             .iter_mut()
             .find(|(_, path)| path.pending.is_some_and(|pending| pending.op == op))?;
         path.pending = None;
@@ -146,18 +146,24 @@ impl Paths {
 
     /// Records a successful probe.
     pub(crate) fn succeeded(&mut self, now: Mono, peer: &NodeId, applied: u64) {
-        if let Some(path) = self.of.get_mut(peer) {
-            path.forgive();
-            path.clean.get_or_insert(Clean { since: now, applied });
+        if let Some(path) = self.by_peer.get_mut(peer) {
+            path.clear_failures();
+            path.streak.get_or_insert(SuccessStreak { since: now, applied });
         }
     }
 
     /// Records a failed probe. During a peer's grace period, failures do not accumulate.
-    pub(crate) fn failed(&mut self, now: Mono, peer: &NodeId, excused: bool, settings: &Settings) {
-        let Some(path) = self.of.get_mut(peer) else { return };
-        path.clean = None;
-        if excused {
-            path.forgive();
+    pub(crate) fn failed(
+        &mut self,
+        now: Mono,
+        peer: &NodeId,
+        in_grace_period: bool,
+        settings: &Settings,
+    ) {
+        let Some(path) = self.by_peer.get_mut(peer) else { return };
+        path.streak = None;
+        if in_grace_period {
+            path.clear_failures();
             return;
         }
         path.failures = path.failures.saturating_add(1);
@@ -167,23 +173,23 @@ impl Paths {
         }
     }
 
-    pub(crate) fn soil(&mut self, peer: &NodeId) {
-        if let Some(path) = self.of.get_mut(peer) {
-            path.clean = None;
+    pub(crate) fn reset_streak(&mut self, peer: &NodeId) {
+        if let Some(path) = self.by_peer.get_mut(peer) {
+            path.streak = None;
         }
     }
 
     /// Discards observations after a local stall, which may have caused the failures.
-    pub(crate) fn void(&mut self, now: Mono) {
-        for path in self.of.values_mut() {
+    pub(crate) fn discard_observations(&mut self, now: Mono) {
+        for path in self.by_peer.values_mut() {
             path.pending = None;
-            path.clean = None;
+            path.streak = None;
             if path.suspect_since.is_some() {
                 // Keep routing away from the peer, but restart the wait for declaring it down.
                 path.failing_since = Some(now);
                 path.suspect_since = Some(now);
             } else {
-                path.forgive();
+                path.clear_failures();
             }
         }
     }
@@ -192,47 +198,51 @@ impl Paths {
     /// Peers in a grace period are not counted.
     pub(crate) fn is_cut_off(
         &self,
-        excused: impl Fn(&NodeId) -> bool,
+        in_grace_period: impl Fn(&NodeId) -> bool,
         settings: &Settings,
     ) -> bool {
         // Fast path: normally nothing fails.
-        let failing = |path: &Path| path.failures >= settings.doubt_after;
-        if !self.of.values().any(failing) {
+        let failing = |path: &Path| path.failures >= settings.isolated_after;
+        if !self.by_peer.values().any(failing) {
             return false;
         }
-        let counted = || self.of.iter().filter(|(peer, _)| !excused(peer));
+        let counted = || self.by_peer.iter().filter(|(peer, _)| !in_grace_period(peer));
         counted().count() >= 2 && counted().all(|(_, path)| failing(path))
     }
 
     /// Returns true if the last probe of any peer failed.
     pub(crate) fn any_fails(&self) -> bool {
-        self.of.values().any(|path| path.failures > 0)
+        self.by_peer.values().any(|path| path.failures > 0)
     }
 
     /// Returns the peers that are suspect by this node's own probes.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
-        let suspect = self.of.iter().filter(|(_, path)| path.suspect_since.is_some());
+        let suspect = self.by_peer.iter().filter(|(_, path)| path.suspect_since.is_some());
         suspect.map(|(peer, _)| peer)
     }
 
     pub(crate) fn get(&self, peer: &NodeId) -> Option<&Path> {
-        self.of.get(peer)
+        self.by_peer.get(peer)
     }
 
     pub(crate) fn contains(&self, peer: &NodeId) -> bool {
-        self.of.contains_key(peer)
+        self.by_peer.contains_key(peer)
     }
 
     /// Asserts the invariants that hold after every step.
     pub(crate) fn check(&self, settings: &Settings) {
-        for (peer, path) in &self.of {
+        for (peer, path) in &self.by_peer {
             let many = path.failures >= settings.suspect_after;
             debug_assert_eq!(path.suspect_since.is_some(), many, "{peer}: {path:?}");
             debug_assert_eq!(path.failing_since.is_some(), path.failures > 0, "{peer}: {path:?}");
-            debug_assert!(path.clean.is_none() || path.failures == 0, "{peer}: {path:?}");
+            debug_assert!(path.streak.is_none() || path.failures == 0, "{peer}: {path:?}");
         }
-        let ops: Vec<OpId> =
-            self.of.values().filter_map(|path| path.pending).map(|pending| pending.op).collect();
+        let ops: Vec<OpId> = self
+            .by_peer
+            .values()
+            .filter_map(|path| path.pending)
+            .map(|pending| pending.op)
+            .collect();
         debug_assert_eq!(ops.iter().collect::<BTreeSet<_>>().len(), ops.len(), "an op used twice");
     }
 }
@@ -272,7 +282,7 @@ mod tests {
         let peers = (0..40).map(|n| NodeId::new(format!("{n:032x}"))).collect();
         paths.retarget(Mono(0), peers, &settings);
         let mut quarters = [0; 4];
-        for path in paths.of.values() {
+        for path in paths.by_peer.values() {
             quarters[usize::try_from(path.phase / 125).unwrap()] += 1;
         }
         assert!(quarters.iter().all(|count| *count >= 3), "{quarters:?}");
