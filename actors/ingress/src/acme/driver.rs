@@ -1,15 +1,15 @@
 //! The thread that performs the ACME core's calls to CAs, name servers and DNS providers.
 
-use super::binding::AccountBinding;
-use super::call;
-use super::dns::{DnsError, Outside, Publisher, Visibility};
-use super::http::{Connections, Conversation, Seen, chain, connections};
-use super::lookup::Resolvers;
-use super::preflight::{addresses, caa_identities, permitted};
-use super::reach::{self, leads_here};
+use super::account_binding::AccountBinding;
+use super::ca_requests;
+use super::dns::{DnsError, Propagation, Publisher, PublisherContext};
+use super::dns_client::Resolvers;
+use super::http::{Connections, RecordedResponse, Session, connections, error_chain};
+use super::preflight::{addresses, caa_identities, check_caa};
+use super::reachability::{self, leads_here};
 use instant_acme::{Error, ExternalAccountKey};
 use jaco_ingress_core::acme::{
-    Answer, CaaWish, Call, CallFailure, NameCheck, PreflightFailure, ReachProbe, Record,
+    Answer, CaaRequest, Call, CallFailure, NameCheck, PreflightFailure, ReachProbe, Record,
 };
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -22,11 +22,11 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 /// Timeout of one call, including all of its requests.
-const CALL_LIMIT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of one name check.
-const CHECK_LIMIT: Duration = Duration::from_secs(30);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Cache lifetime of a CA's CAA identities, in milliseconds.
-const IDENTITIES_KEPT: u64 = 86_400_000;
+const IDENTITIES_TTL_MS: u64 = 86_400_000;
 
 /// Configuration of the ACME driver.
 #[derive(Clone, Debug)]
@@ -75,16 +75,16 @@ impl AcmeDriver {
         deliver: impl Fn(OpId, Result<Answer, CallFailure>) + Send + Sync + 'static,
     ) -> std::io::Result<AcmeDriver> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (calls, mut orders) = unbounded_channel::<(OpId, WallMs, Call)>();
+        let (calls, mut queue) = unbounded_channel::<(OpId, WallMs, Call)>();
         let deliver = Arc::new(deliver);
         let client = Arc::new(Client::new(config));
         let serve = async move {
-            while let Some((op, at, call)) = orders.recv().await {
+            while let Some((op, at, call)) = queue.recv().await {
                 let (deliver, client) = (deliver.clone(), client.clone());
                 tokio::task::spawn_local(async move {
-                    let limited = tokio::time::timeout(CALL_LIMIT, client.answer(at, call));
+                    let limited = tokio::time::timeout(CALL_TIMEOUT, client.perform(at, call));
                     let result = limited.await.unwrap_or_else(|_| {
-                        Err(lost("the request timed out after one minute".to_owned()))
+                        Err(transport_error("the request timed out after one minute".to_owned()))
                     });
                     deliver(op, result);
                 });
@@ -105,12 +105,12 @@ impl AcmeDriver {
     }
 }
 
-fn lost(detail: String) -> CallFailure {
+fn transport_error(detail: String) -> CallFailure {
     CallFailure::Transport { detail, retry_after: None }
 }
 
-fn publisher_context(config: &Config) -> Outside {
-    Outside {
+fn publisher_context(config: &Config) -> PublisherContext {
+    PublisherContext {
         resolvers: config.resolvers.clone(),
         roots: None,
         api_origin: None,
@@ -118,7 +118,7 @@ fn publisher_context(config: &Config) -> Outside {
     }
 }
 
-fn undone(error: &DnsError) -> CallFailure {
+fn provider_error(error: &DnsError) -> CallFailure {
     CallFailure::Provider { detail: error.to_string() }
 }
 
@@ -127,7 +127,7 @@ impl Client {
         let context = publisher_context(&config);
         let publisher =
             |(name, (provider, secret)): (&String, &(DnsProvider, Option<SecretText>))| {
-                let made = Publisher::new(provider, secret.as_ref(), &outside);
+                let made = Publisher::new(provider, secret.as_ref(), &context);
                 if let Err(error) = &made {
                     tracing::error!(provider = name, %error, "a DNS provider cannot be used");
                 }
@@ -137,7 +137,7 @@ impl Client {
         Client { config, publishers, identities: Mutex::default() }
     }
 
-    async fn answer(&self, at: WallMs, call: Call) -> Result<Answer, CallFailure> {
+    async fn perform(&self, at: WallMs, call: Call) -> Result<Answer, CallFailure> {
         match call {
             Call::Preflight { directory, account, domain, challenge } => {
                 let found = self.preflight(at, &directory, Some(&account), &domain, &challenge);
@@ -154,37 +154,37 @@ impl Client {
             Call::CheckName { directory, account, domain, challenge, probe } => {
                 let found = async {
                     if let Some(probe) = &probe {
-                        return self.reach(&domain, probe).await;
+                        return self.check_reachability(&domain, probe).await;
                     }
                     let account = account.as_deref();
                     let found = self.preflight(at, &directory, account, &domain, &challenge).await;
                     found.map_or(NameCheck::Unknown, to_name_check)
                 };
                 // Report `Unknown`: a failure would be logged every minute for each domain.
-                let found = tokio::time::timeout(CHECK_LIMIT, found).await;
+                let found = tokio::time::timeout(CHECK_TIMEOUT, found).await;
                 Ok(Answer::NameChecked(found.unwrap_or(NameCheck::Unknown)))
             }
             Call::Publish(record) => {
                 let publisher = self.publisher(&record)?;
                 let done = publisher.publish(&record.name, &record.value).await;
-                done.map(|()| Answer::Told).map_err(|error| undone(&error))
+                done.map(|()| Answer::Told).map_err(|error| provider_error(&error))
             }
             Call::Unpublish(record) => {
                 let publisher = self.publisher(&record)?;
                 let done = publisher.remove(&record.name, &record.value).await;
-                done.map(|()| Answer::Told).map_err(|error| undone(&error))
+                done.map(|()| Answer::Told).map_err(|error| provider_error(&error))
             }
             Call::Propagated(record) => self.propagated(&record).await,
             call => {
                 let connections: Connections =
-                    connections(self.config.roots.as_deref()).map_err(lost)?;
-                let conversation = Conversation::new(connections, at);
+                    connections(self.config.roots.as_deref()).map_err(transport_error)?;
+                let session = Session::new(connections, at);
                 let binding = match &call {
                     Call::NewAccount { .. } => self.binding()?,
                     _ => None,
                 };
-                let run = call::run(conversation.clone(), call, binding.as_ref()).await;
-                run.map_err(|error| classify_error(&error, conversation.seen()))
+                let run = ca_requests::run(session.clone(), call, binding.as_ref()).await;
+                run.map_err(|error| classify_error(&error, session.last_response()))
             }
         }
     }
@@ -198,19 +198,18 @@ impl Client {
         let name = &record.provider;
         if let Some(own) = &record.own {
             let made = Publisher::new(&own.0, own.1.as_ref(), &publisher_context(&self.config));
-            return made.map(Arc::new).map_err(|error| undone(&error));
+            return made.map(Arc::new).map_err(|error| provider_error(&error));
         }
-        let unknown =
-            || CallFailure::Provider { detail: format!("unknown DNS provider {name}") };
+        let unknown = || CallFailure::Provider { detail: format!("unknown DNS provider {name}") };
         let made = self.publishers.get(name).ok_or_else(unknown)?;
-        made.as_ref().map(Arc::clone).map_err(undone)
+        made.as_ref().map(Arc::clone).map_err(provider_error)
     }
 
     async fn propagated(&self, record: &Record) -> Result<Answer, CallFailure> {
         let publisher = self.publisher(record)?;
-        Ok(match publisher.is_visible(&record.name, &record.value).await {
-            Ok(Visibility::Everywhere) => Answer::Proven,
-            Ok(Visibility::NotYet { detail }) => Answer::Waiting { retry_after: None, detail },
+        Ok(match publisher.check_propagation(&record.name, &record.value).await {
+            Ok(Propagation::Complete) => Answer::Proven,
+            Ok(Propagation::Pending { detail }) => Answer::Waiting { retry_after: None, detail },
             Err(error) => Answer::Waiting { retry_after: None, detail: error.to_string() },
         })
     }
@@ -231,7 +230,7 @@ impl Client {
             return Ok(Err(failure));
         }
         let identities = self.identities(at, directory).await?;
-        let wish = CaaWish {
+        let request = CaaRequest {
             is_wildcard: domain.starts_with("*."),
             identities: &identities,
             account,
@@ -240,26 +239,26 @@ impl Client {
                 Challenge::Dns(_) => "dns-01",
             },
         };
-        Ok(permitted(&self.config.resolvers, domain, &wish).await)
+        Ok(check_caa(&self.config.resolvers, domain, &request).await)
     }
 
     /// Returns the CA's CAA identities, which are cached for a day.
     async fn identities(&self, at: WallMs, directory: &str) -> Result<Vec<String>, CallFailure> {
-        let known = self.identities.lock().ok().and_then(|known| known.get(directory).cloned());
-        let is_fresh = |asked: WallMs| at.0.saturating_sub(asked.0) < IDENTITIES_KEPT;
-        if let Some((_, names)) = known.filter(|(asked, _)| is_fresh(*asked)) {
+        let cache = self.identities.lock().ok().and_then(|cache| cache.get(directory).cloned());
+        let is_fresh = |fetched_at: WallMs| at.0.saturating_sub(fetched_at.0) < IDENTITIES_TTL_MS;
+        if let Some((_, names)) = cache.filter(|(fetched_at, _)| is_fresh(*fetched_at)) {
             return Ok(names);
         }
         let names = caa_identities(directory, self.config.roots.as_deref()).await;
-        let names = names.map_err(lost)?;
-        if let Ok(mut known) = self.identities.lock() {
-            known.insert(directory.to_owned(), (at, names.clone()));
+        let names = names.map_err(transport_error)?;
+        if let Ok(mut cache) = self.identities.lock() {
+            cache.insert(directory.to_owned(), (at, names.clone()));
         }
         Ok(names)
     }
 
     /// Resolves a domain and probes whether it points to this cluster.
-    async fn reach(&self, domain: &str, probe: &ReachProbe) -> NameCheck {
+    async fn check_reachability(&self, domain: &str, probe: &ReachProbe) -> NameCheck {
         match addresses(&self.config.resolvers, domain).await {
             Ok(addresses) => {
                 let leads_here = leads_here(domain, &addresses, reachability::PORT, probe).await;
@@ -278,16 +277,16 @@ fn to_name_check(found: Result<(), PreflightFailure>) -> NameCheck {
     }
 }
 
-fn classify_error(error: &Error, seen: Seen) -> CallFailure {
-    if let Some(authority) = seen.clock {
+fn classify_error(error: &Error, recorded: RecordedResponse) -> CallFailure {
+    if let Some(authority) = recorded.clock {
         return CallFailure::Clock { authority };
     }
     match error {
         Error::Api(problem) => CallFailure::Problem {
-            kind: call::kind(problem),
+            kind: ca_requests::kind(problem),
             detail: problem.to_string(),
-            status: problem.status.unwrap_or(seen.status),
-            retry_after: seen.retry_after,
+            status: problem.status.unwrap_or(recorded.status),
+            retry_after: recorded.retry_after,
         },
         Error::Unsupported(what) => CallFailure::Problem {
             kind: "unsupported".to_owned(),
@@ -296,16 +295,16 @@ fn classify_error(error: &Error, seen: Seen) -> CallFailure {
             retry_after: None,
         },
         // A 429 without a problem document, for example from a proxy.
-        other if seen.status == 429 => CallFailure::Problem {
+        other if recorded.status == 429 => CallFailure::Problem {
             kind: "rateLimited".to_owned(),
-            detail: chain(other),
+            detail: error_chain(other),
             status: 429,
-            retry_after: seen.retry_after,
+            retry_after: recorded.retry_after,
         },
         other => {
-            let detail = chain(other);
-            let is_fault = seen.status >= 400;
-            let retry_after = seen.retry_after.filter(|_| is_fault);
+            let detail = error_chain(other);
+            let is_fault = recorded.status >= 400;
+            let retry_after = recorded.retry_after.filter(|_| is_fault);
             CallFailure::Transport { detail, retry_after }
         }
     }

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The `User-Agent` value, which CAs require (RFC 8555 §6.1).
-pub(super) const CLIENT: &str = concat!("jaco/", env!("CARGO_PKG_VERSION"));
+pub(super) const CLIENT_NAME: &str = concat!("jaco/", env!("CARGO_PKG_VERSION"));
 /// Maximum size of a response body in bytes.
 const BODY_MAX: usize = 1024 * 1024;
 
@@ -65,7 +65,7 @@ fn read_roots(path: &Path) -> Result<RootCertStore, String> {
 }
 
 /// Formats an error with all of its sources.
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
+pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {
@@ -78,7 +78,7 @@ pub(super) fn chain(error: &dyn std::error::Error) -> String {
 
 /// The status, headers and body of a session's most recent response.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct RecordedResponse {
     pub(super) status: u16,
     /// `Retry-After` (RFC 9110 §10.2.3), relative to the time of the response.
     pub(super) retry_after: Option<Duration>,
@@ -92,45 +92,48 @@ pub(super) struct Seen {
 
 /// The HTTP client for one call. A request fails if the response's `Date` shows clock skew.
 #[derive(Clone)]
-pub(super) struct Conversation {
+pub(super) struct Session {
     pub(super) connections: Connections,
     /// Cluster time.
     pub(super) at: WallMs,
-    pub(super) seen: Arc<Mutex<Seen>>,
+    pub(super) recorded: Arc<Mutex<RecordedResponse>>,
 }
 
-impl Conversation {
-    pub(super) fn new(connections: Connections, at: WallMs) -> Conversation {
-        Conversation { connections, at, seen: Arc::default() }
+impl Session {
+    pub(super) fn new(connections: Connections, at: WallMs) -> Session {
+        Session { connections, at, recorded: Arc::default() }
     }
 
-    pub(super) fn seen(&self) -> Seen {
-        self.seen.lock().map_or_else(|_| Seen::default(), |seen| seen.clone())
+    pub(super) fn last_response(&self) -> RecordedResponse {
+        self.recorded
+            .lock()
+            .map_or_else(|_| RecordedResponse::default(), |recorded| recorded.clone())
     }
 
     /// Sends an unsigned GET request.
-    pub(super) async fn get(&self, url: &str) -> Result<Seen, Error> {
-        let request = Request::get(url).header(USER_AGENT, CLIENT).body(BodyWrapper::default())?;
+    pub(super) async fn get(&self, url: &str) -> Result<RecordedResponse, Error> {
+        let request =
+            Request::get(url).header(USER_AGENT, CLIENT_NAME).body(BodyWrapper::default())?;
         self.request(request).await?;
-        Ok(self.seen())
+        Ok(self.last_response())
     }
 }
 
-impl HttpClient for Conversation {
+impl HttpClient for Session {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let answer = self.connections.request(request);
-        let (at, seen) = (self.at, self.seen.clone());
+        let response = self.connections.request(request);
+        let (at, recorded) = (self.at, self.recorded.clone());
         Box::pin(async move {
-            let answer = answer.await.map_err(|error| Error::Other(Box::new(error)))?;
-            let (parts, body) = answer.into_parts();
+            let response = response.await.map_err(|error| Error::Other(Box::new(error)))?;
+            let (parts, body) = response.into_parts();
             let body = Limited::new(body, BODY_MAX).collect().await.map_err(Error::Other)?;
-            let parsed = look(&parts.headers, parts.status.as_u16(), body.to_bytes(), at);
+            let parsed = parse_response(&parts.headers, parts.status.as_u16(), body.to_bytes(), at);
             let (body, clock) = (parsed.body.clone(), parsed.clock);
-            if let Ok(mut seen) = seen.lock() {
-                *seen = parsed;
+            if let Ok(mut recorded) = recorded.lock() {
+                *recorded = parsed;
             }
             match clock {
                 Some(_) => Err(Error::Str("a clock that agrees with ours")),
@@ -140,9 +143,9 @@ impl HttpClient for Conversation {
     }
 }
 
-fn look(headers: &HeaderMap, status: u16, body: Bytes, at: WallMs) -> Seen {
+fn parse_response(headers: &HeaderMap, status: u16, body: Bytes, at: WallMs) -> RecordedResponse {
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    let asked = text(RETRY_AFTER).and_then(|value| retry_after(value, text(DATE)));
+    let delay = text(RETRY_AFTER).and_then(|value| retry_after(value, text(DATE)));
     let links = headers.get_all(LINK).into_iter().filter_map(|value| value.to_str().ok());
     let mut links = links.flat_map(|value| value.split(','));
     let next = links.find_map(|link| {
@@ -151,29 +154,32 @@ fn look(headers: &HeaderMap, status: u16, body: Bytes, at: WallMs) -> Seen {
     });
     let location = text(LOCATION).map(str::to_owned);
     let clock = text(DATE).and_then(http_date).filter(|date| is_skewed(at, *date));
-    Seen { status, retry_after: asked, location, next, body, clock }
+    RecordedResponse { status, retry_after: delay, location, next, body, clock }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seen(headers: &[(HeaderName, &'static str)], at: u64) -> Seen {
+    fn recorded(headers: &[(HeaderName, &'static str)], at: u64) -> RecordedResponse {
         let mut map = HeaderMap::new();
         for (name, value) in headers {
             map.append(name, value.parse().unwrap());
         }
-        look(&map, 200, Bytes::new(), WallMs(at))
+        parse_response(&map, 200, Bytes::new(), WallMs(at))
     }
 
     #[test]
-    fn a_clock_that_differs_is_seen() {
+    fn clock_skew_is_detected() {
         let at = 1_767_225_600_000;
         let date = (DATE, "Thu, 01 Jan 2026 00:00:05 GMT");
-        assert_eq!(seen(std::slice::from_ref(&date), at).clock, None);
-        assert_eq!(seen(std::slice::from_ref(&date), at + 700_000).clock, Some(WallMs(at + 5_000)));
-        assert_eq!(seen(&[date], at - 700_000).clock, Some(WallMs(at + 5_000)));
-        assert_eq!(seen(&[(DATE, "Yesterday")], at).clock, None);
+        assert_eq!(recorded(std::slice::from_ref(&date), at).clock, None);
+        assert_eq!(
+            recorded(std::slice::from_ref(&date), at + 700_000).clock,
+            Some(WallMs(at + 5_000))
+        );
+        assert_eq!(recorded(&[date], at - 700_000).clock, Some(WallMs(at + 5_000)));
+        assert_eq!(recorded(&[(DATE, "Yesterday")], at).clock, None);
     }
 
     #[test]
@@ -182,7 +188,7 @@ mod tests {
             (LINK, "<https://ca.example/dir>;rel=\"index\""),
             (LINK, "<https://ca.example/2>; rel=\"next\""),
         ];
-        assert_eq!(seen(&links, 0).next.as_deref(), Some("https://ca.example/2"));
-        assert_eq!(seen(&links[..1], 0).next, None);
+        assert_eq!(recorded(&links, 0).next.as_deref(), Some("https://ca.example/2"));
+        assert_eq!(recorded(&links[..1], 0).next, None);
     }
 }

@@ -1,20 +1,20 @@
 //! The ACME client, which performs the calls of `jaco_ingress_core::acme`.
 
+mod account_binding;
 mod ari;
 mod base64;
-mod binding;
-mod call;
-mod certificate;
+mod ca_requests;
+mod csr;
 pub mod dns;
+mod dns_client;
 mod driver;
 mod http;
-mod lookup;
-mod pending;
 mod preflight;
-mod reach;
+mod reachability;
+mod recover_order;
 
-pub use binding::AccountBinding;
+pub use account_binding::AccountBinding;
+pub use dns_client::{LookupError, Resolvers};
 pub use driver::{AcmeDriver, Config};
-pub use lookup::{LookupError, Resolvers};
 pub use preflight::{caa_identities, preflight};
-pub use reach::leads_here;
+pub use reachability::leads_here;

@@ -1,8 +1,8 @@
 //! Checks a domain's address and CAA records before an order, so that users get a clear error
 //! immediately.
 
-use super::http::{CLIENT, chain, connector};
-use super::lookup::{self, LookupError, Resolvers};
+use super::dns_client::{self, LookupError, Resolvers};
+use super::http::{CLIENT_NAME, connector, error_chain};
 use bytes::Bytes;
 use hickory_proto::rr::{Name, RData, RecordType};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -11,7 +11,7 @@ use hyper::header::USER_AGENT;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use jaco_ingress_core::acme::{
-    CaaRecord, CaaWish, PreflightCause, PreflightFailure, caa_names, caa_permits,
+    CaaRecord, CaaRequest, PreflightCause, PreflightFailure, caa_names, caa_permits,
 };
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DIRECTORY_WAIT: Duration = Duration::from_secs(30);
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the directory document in bytes.
 const DIRECTORY_MAX: usize = 64 * 1024;
 
@@ -31,12 +31,12 @@ const DIRECTORY_MAX: usize = 64 * 1024;
 pub async fn preflight(
     resolvers: &Resolvers,
     domain: &str,
-    wish: &CaaWish<'_>,
+    request: &CaaRequest<'_>,
 ) -> Result<(), PreflightFailure> {
-    if !wish.is_wildcard && wish.method != "dns-01" {
+    if !request.is_wildcard && request.method != "dns-01" {
         addresses(resolvers, domain).await?;
     }
-    permitted(resolvers, domain, wish).await
+    check_caa(resolvers, domain, request).await
 }
 
 /// Resolves a domain to at least one address.
@@ -60,25 +60,24 @@ pub(super) async fn addresses(
 }
 
 /// Checks the request against the closest CAA record set.
-pub(super) async fn permitted(
+pub(super) async fn check_caa(
     resolvers: &Resolvers,
     domain: &str,
-    wish: &CaaWish<'_>,
+    request: &CaaRequest<'_>,
 ) -> Result<(), PreflightFailure> {
     let fail = |cause, detail: String| PreflightFailure { cause, detail };
     let base = domain.strip_prefix("*.").unwrap_or(domain);
     for parent in caa_names(base) {
-        let records = match lookup::name(parent) {
+        let records = match dns_client::name(parent) {
             Ok(name) => caa(resolvers, &name).await,
             Err(error) => Err(error),
         };
         let records = records.map_err(|error| {
-            let detail =
-                format!("CAA records cannot be looked up, so no CA will issue: {error}");
+            let detail = format!("CAA records cannot be looked up, so no CA will issue: {error}");
             fail(PreflightCause::CaaUnknown, detail)
         })?;
         if !records.is_empty() {
-            return caa_permits(&records, wish).map_err(|why| {
+            return caa_permits(&records, request).map_err(|why| {
                 let detail = format!("CAA records of {parent} forbid a certificate: {why}");
                 fail(PreflightCause::CaaForbids, detail)
             });
@@ -88,7 +87,7 @@ pub(super) async fn permitted(
 }
 
 async fn caa(resolvers: &Resolvers, name: &Name) -> Result<Vec<CaaRecord>, LookupError> {
-    let answer = resolvers.ask(name, RecordType::CAA).await?;
+    let answer = resolvers.query(name, RecordType::CAA).await?;
     let record = |data: RData| match data {
         RData::CAA(caa) => {
             Some(CaaRecord { critical: caa.issuer_critical, tag: caa.tag, value: caa.value })
@@ -106,17 +105,17 @@ async fn caa(resolvers: &Resolvers, name: &Name) -> Result<Vec<CaaRecord>, Looku
 pub async fn caa_identities(directory: &str, roots: Option<&Path>) -> Result<Vec<String>, String> {
     let connector = connector(roots)?;
     let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
-    let request = Request::get(directory).header(USER_AGENT, CLIENT).body(Empty::new());
+    let request = Request::get(directory).header(USER_AGENT, CLIENT_NAME).body(Empty::new());
     let request = request.map_err(|error| format!("{directory:?}: {error}"))?;
     let fetch = async {
-        let answer = client.request(request).await.map_err(|error| chain(&error))?;
+        let answer = client.request(request).await.map_err(|error| error_chain(&error))?;
         if !answer.status().is_success() {
             return Err(answer.status().to_string());
         }
         let body = Limited::new(answer.into_body(), DIRECTORY_MAX).collect().await;
         body.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
     };
-    let body: Bytes = timeout(DIRECTORY_WAIT, fetch)
+    let body: Bytes = timeout(DIRECTORY_TIMEOUT, fetch)
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()))
         .map_err(|error| format!("the directory {directory} cannot be read: {error}"))?;

@@ -1,8 +1,8 @@
 //! Tests of the exec and webhook DNS providers.
 
-use crate::dns::wait;
+use crate::rfc2136::block_on;
 use jaco_ingress::acme::Resolvers;
-use jaco_ingress::acme::dns::{DnsError, Outside, Publisher, Visibility};
+use jaco_ingress::acme::dns::{DnsError, Propagation, Publisher, PublisherContext};
 use jaco_kit::Clock;
 use jaco_lab::{Names, loopback, until};
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
@@ -30,7 +30,7 @@ pub(crate) fn script(dir: &Path, text: &str) -> DnsProvider {
 }
 
 /// Creates an exec provider that updates the test's name server.
-pub(crate) fn teller(dir: &Path, names: &Names) -> DnsProvider {
+pub(crate) fn name_server_hook(dir: &Path, names: &Names) -> DnsProvider {
     let management = names.management();
     script(
         dir,
@@ -42,9 +42,9 @@ pub(crate) fn teller(dir: &Path, names: &Names) -> DnsProvider {
     )
 }
 
-fn outside(names: &Names) -> Outside {
+fn context(names: &Names) -> PublisherContext {
     let resolvers = Resolvers::Listed(vec![names.server()]);
-    Outside { resolvers, roots: None, api_origin: None, clock: Clock::new() }
+    PublisherContext { resolvers, roots: None, api_origin: None, clock: Clock::new() }
 }
 
 fn names(dir: &Path) -> Names {
@@ -55,24 +55,26 @@ fn names(dir: &Path) -> Names {
 fn a_program_publishes_and_removes() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
-    let publisher = Publisher::new(&teller(dir.path(), &names), None, &outside(&names)).unwrap();
-    let is_there = || wait(publisher.is_visible(NAME, "one")).unwrap() == Visibility::Everywhere;
+    let publisher =
+        Publisher::new(&name_server_hook(dir.path(), &names), None, &context(&names)).unwrap();
+    let is_there =
+        || block_on(publisher.check_propagation(NAME, "one")).unwrap() == Propagation::Complete;
     assert!(!is_there());
-    wait(publisher.publish(NAME, "one")).unwrap();
+    block_on(publisher.publish(NAME, "one")).unwrap();
     assert!(is_there());
-    wait(publisher.remove(NAME, "one")).unwrap();
+    block_on(publisher.remove(NAME, "one")).unwrap();
     assert!(!is_there());
 }
 
 #[test]
-fn a_program_gets_words_and_no_shell() {
+fn a_program_gets_its_arguments_without_a_shell() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let seen = dir.path().join("seen");
     let provider = script(dir.path(), &format!("printf '%s|' \"$@\" >>{}", seen.display()));
-    let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
-    wait(publisher.publish(NAME, "$(id) ; 'x'")).unwrap();
-    wait(publisher.remove(NAME, "v")).unwrap();
+    let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
+    block_on(publisher.publish(NAME, "$(id) ; 'x'")).unwrap();
+    block_on(publisher.remove(NAME, "v")).unwrap();
     let expected = format!("first|present|{NAME}|$(id) ; 'x'|first|cleanup|{NAME}|v|");
     assert_eq!(fs::read_to_string(&seen).unwrap(), expected);
 }
@@ -87,9 +89,9 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
          echo 'the zone is locked' >&2; exit 3",
         pid.display()
     );
-    let publisher = Publisher::new(&script(dir.path(), &text), None, &outside(&names)).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Refused(_)), "{error:?}");
+    let publisher = Publisher::new(&script(dir.path(), &text), None, &context(&names)).unwrap();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
+    assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
     let error = error.to_string();
     assert!(error.contains("hook present: exit status: 3"), "{error}");
     assert!(error.ends_with("the zone is locked") && error.len() < 2_000, "{error}");
@@ -104,18 +106,18 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn programs_without_a_path_are_refused() {
+fn programs_without_an_absolute_path_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     for command in [vec![], vec!["hook".to_owned()], vec!["./hook".to_owned()]] {
         let provider = DnsProvider::new(DnsMethod::Exec { command });
-        let made = Publisher::new(&provider, None, &outside(&names));
+        let made = Publisher::new(&provider, None, &context(&names));
         assert!(matches!(made, Err(DnsError::Settings(_))), "{made:?}");
     }
     let command = vec![dir.path().join("nothing").display().to_string()];
     let provider = DnsProvider::new(DnsMethod::Exec { command });
-    let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err().to_string();
+    let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err().to_string();
     assert!(error.contains("cannot be started"), "{error}");
 }
 
@@ -176,21 +178,21 @@ pub(crate) fn serve(
 }
 
 #[test]
-fn a_web_service_gets_one_request_for_each_change() {
+fn a_webhook_gets_one_request_per_change() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let (port, requests) = service(dir.path(), "204 No Content");
     let url = format!("https://localhost:{port}/dns?a=b");
     let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret: None });
     let roots = Some(dir.path().join("service.pem"));
-    let outside = Outside { roots, ..outside(&names) };
+    let context = PublisherContext { roots, ..context(&names) };
     let secret = SecretText::new("Authorization: Bearer letmein\n");
-    let publisher = Publisher::new(&provider, Some(&secret), &outside).unwrap();
+    let publisher = Publisher::new(&provider, Some(&secret), &context).unwrap();
     assert!(!format!("{publisher:?}").contains("letmein"));
     for (action, change) in [("present", true), ("cleanup", false)] {
         match change {
-            true => wait(publisher.publish(NAME, "one")).unwrap(),
-            false => wait(publisher.remove(NAME, "one")).unwrap(),
+            true => block_on(publisher.publish(NAME, "one")).unwrap(),
+            false => block_on(publisher.remove(NAME, "one")).unwrap(),
         }
         let request = requests.recv().unwrap();
         assert!(request.starts_with("post /dns?a=b http/1.1\r\n"), "{request}");
@@ -206,20 +208,20 @@ fn a_web_service_gets_one_request_for_each_change() {
 }
 
 #[test]
-fn a_web_service_that_refuses_is_quoted() {
+fn a_webhooks_error_is_quoted() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let (port, _requests) = service(dir.path(), "403 Forbidden");
     let url = format!("https://localhost:{port}/");
     let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret: None });
     let roots = Some(dir.path().join("service.pem"));
-    let trusting = Outside { roots, ..outside(&names) };
+    let trusting = PublisherContext { roots, ..context(&names) };
     let publisher = Publisher::new(&provider, None, &trusting).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Refused(_)), "{error:?}");
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
+    assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
     assert!(error.to_string().contains("403 Forbidden: no such"), "{error}");
     // The host's trust store does not contain the webhook's certificate.
-    let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Away(_)), "{error:?}");
+    let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
+    assert!(matches!(error, DnsError::Unreachable(_)), "{error:?}");
 }

@@ -11,7 +11,7 @@ pub(crate) const KEY_NAME: &str = "jaco.";
 /// Two different keys of 32 bytes.
 pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 pub(crate) const OTHER_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// NS records carry no port, so the server must use 53.
 const PORT: u16 = 53;
 
@@ -61,7 +61,7 @@ impl Knot {
         let child = command.spawn().unwrap();
         let mut knot = Knot { server, child, _dir: dir };
         let listens =
-            until("knotd", LIMIT, || Ok(TcpStream::connect(knot.server).is_ok().then_some(())));
+            until("knotd", TIMEOUT, || Ok(TcpStream::connect(knot.server).is_ok().then_some(())));
         if listens.is_err() {
             panic!("knotd: {}", knot.log());
         }

@@ -2,18 +2,18 @@
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
-mod authority;
-mod binding;
-mod clouds;
-mod dns;
+mod account_binding;
+mod cloud_providers;
 mod faults;
 mod hooks;
 mod knot;
+mod mock_ca;
 mod node;
 mod orders;
 mod pebble;
 mod preflight;
 mod renewal;
+mod rfc2136;
 mod world;
 
 use pebble::Pebble;
@@ -29,7 +29,7 @@ fn a_domain_gets_one_certificate_of_one_order() {
     pebble.verify(&world.chain(DOMAIN), DOMAIN);
     assert_eq!(world.n_orders(), 1, "orders asked for");
     assert_eq!(world.audited(), ["certificate_issued"]);
-    world.run_idle();
+    world.assert_idle();
     assert_eq!(world.n_orders(), 1, "no second order");
 }
 
@@ -55,16 +55,16 @@ fn many_domains_are_ordered_each_once() {
         pebble.verify(&world.chain(domain), domain);
     }
     assert_eq!(world.n_orders(), 15, "orders asked for");
-    assert!(world.most_live() <= 10, "{} at a time", world.most_live());
+    assert!(world.max_concurrent_orders() <= 10, "{} at a time", world.max_concurrent_orders());
 }
 
 #[test]
-fn a_domain_that_leads_elsewhere_fails_with_the_authoritys_words() {
+fn a_domain_that_points_elsewhere_fails_with_the_cas_error() {
     let pebble = Pebble::start();
     let mut world = World::new(&pebble, &[DOMAIN]);
-    world.answers_nothing();
+    world.fail_challenges();
     world.run_until(false, |state| {
-        state.certificates.get(DOMAIN).is_some_and(|known| known.failure.is_some())
+        state.certificates.get(DOMAIN).is_some_and(|stored| stored.failure.is_some())
     });
     let rows = jaco_state::certificates(&world.state());
     assert_eq!((rows.len(), rows[0].state), (1, "backoff"));

@@ -74,13 +74,13 @@ pub(crate) fn serve(at: SocketAddr, state: Arc<Mutex<State>>, mute: Arc<Mutex<bo
     let listener = TcpListener::bind(at).unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let known = (!*mute.lock().unwrap()).then(|| state.lock().unwrap().clone());
-            drop(answer(stream, known.as_ref()));
+            let stored = (!*mute.lock().unwrap()).then(|| state.lock().unwrap().clone());
+            drop(respond(stream, stored.as_ref()));
         }
     });
 }
 
-fn answer(mut stream: TcpStream, state: Option<&State>) -> std::io::Result<()> {
+fn respond(mut stream: TcpStream, state: Option<&State>) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let first = lines.next().transpose()?.unwrap_or_default();
     let path = first.split(' ').nth(1).unwrap_or_default();
@@ -95,8 +95,8 @@ fn answer(mut stream: TcpStream, state: Option<&State>) -> std::io::Result<()> {
             host = value.trim().split(':').next().unwrap_or_default().to_owned();
         }
     }
-    let known = state.and_then(|state| state.challenge_tokens.get(&(host, token.to_owned())));
-    let (status, body) = match known {
+    let stored = state.and_then(|state| state.challenge_tokens.get(&(host, token.to_owned())));
+    let (status, body) = match stored {
         Some(token) => ("200 OK", token.key_authorisation.as_str()),
         None => ("404 Not Found", ""),
     };

@@ -1,10 +1,10 @@
 //! Tests of orders against Pebble: wildcards, lost responses, bad nonces, ARI and preflight.
 
-use crate::dns::{is_everywhere, publisher, updates};
-use crate::hooks::teller;
+use crate::hooks::name_server_hook;
 use crate::knot::{KEY, Knot, ZONE};
 use crate::node::Providers;
 use crate::pebble::Pebble;
+use crate::rfc2136::{has_propagated, publisher, rfc2136_provider};
 use crate::world::World;
 use jaco_lab::PebbleOptions;
 use jaco_model::command::AcmeChange;
@@ -19,7 +19,7 @@ fn a_wildcard_is_proven_by_a_record_whatever_leaders_do() {
     let pebble = Pebble::start_with(PebbleOptions::default());
     let dir = tempfile::tempdir().unwrap();
     let providers =
-        BTreeMap::from([("hook".to_owned(), (teller(dir.path(), pebble.names()), None))]);
+        BTreeMap::from([("hook".to_owned(), (name_server_hook(dir.path(), pebble.names()), None))]);
     let by_hook = || Challenge::Dns("hook".to_owned());
     let mut world = World::with(&pebble, &[(WILDCARD, by_hook())], providers);
     world.run(true);
@@ -35,7 +35,8 @@ fn prove_by_updates(make: impl FnOnce(&Pebble, &[(&str, Challenge)], Providers) 
     let names = Some(knot.server());
     let pebble = Pebble::start_with(PebbleOptions { names, sleep: 2, ..PebbleOptions::default() });
     let resolvers = vec![knot.server()];
-    let provider = DnsProvider { resolvers, ..updates(knot.server(), TsigAlgorithm::HmacSha256) };
+    let provider =
+        DnsProvider { resolvers, ..rfc2136_provider(knot.server(), TsigAlgorithm::HmacSha256) };
     let publisher = publisher(&knot, &provider, KEY);
     let key = Some(SecretText::new(KEY));
     let by_updates = || Challenge::Dns("zone".to_owned());
@@ -56,7 +57,7 @@ fn prove_by_updates(make: impl FnOnce(&Pebble, &[(&str, Challenge)], Providers) 
     assert_eq!(records.len(), 2, "both are proven by a record");
     for record in records {
         let name = format!("_acme-challenge.{ZONE}");
-        assert!(!is_everywhere(&publisher, &name, record), "{record} is removed");
+        assert!(!has_propagated(&publisher, &name, record), "{record} is removed");
     }
 }
 
@@ -67,14 +68,14 @@ fn a_domain_and_its_wildcard_are_proven_in_a_zone_of_a_name_server() {
 
 #[test]
 fn a_deployment_proves_its_domains_by_a_provider_of_its_own() {
-    prove_by_updates(|pebble, routes, own| World::owning(pebble, routes, &own));
+    prove_by_updates(|pebble, routes, own| World::with_deployment_providers(pebble, routes, &own));
 }
 
 #[test]
-fn an_order_that_nobody_heard_of_is_taken_up() {
+fn an_order_whose_url_was_lost_is_recovered() {
     let pebble = Pebble::start_with(PebbleOptions::default());
     let mut world = World::new(&pebble, &[DOMAIN]);
-    world.is_deaf_to(&["new-order"]);
+    world.crash_during(&["new-order"]);
     world.run(false);
     pebble.verify(&world.chain(DOMAIN), DOMAIN);
     assert_eq!((world.n_orders(), world.n_leaders()), (1, 2), "orders and leaders");
@@ -82,7 +83,7 @@ fn an_order_that_nobody_heard_of_is_taken_up() {
 }
 
 #[test]
-fn nine_nonces_of_ten_may_be_refused() {
+fn nine_of_ten_nonces_may_be_rejected() {
     let pebble = Pebble::start_with(PebbleOptions { bad_nonces: 90, ..PebbleOptions::default() });
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run(false);
@@ -92,11 +93,11 @@ fn nine_nonces_of_ten_may_be_refused() {
 }
 
 #[test]
-fn the_authority_advises_when_to_renew() {
+fn the_cas_renewal_window_is_stored() {
     let pebble = Pebble::start_with(PebbleOptions::default());
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run_until(false, |state| {
-        let advice = state.certificates.get(DOMAIN).and_then(|known| known.ari.as_ref());
+        let advice = state.certificates.get(DOMAIN).and_then(|stored| stored.ari.as_ref());
         advice.is_some_and(|advice| advice.window.is_some() && advice.id.contains('.'))
     });
     let state = world.state();
@@ -110,7 +111,7 @@ fn a_domain_without_an_address_is_not_ordered() {
     pebble.names().tell("set-default-ipv4", &serde_json::json!({ "ip": "" })).unwrap();
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run_until(false, |state| {
-        state.certificates.get(DOMAIN).is_some_and(|known| known.failure.is_some())
+        state.certificates.get(DOMAIN).is_some_and(|stored| stored.failure.is_some())
     });
     let row = jaco_state::certificate(&world.state(), DOMAIN);
     assert_eq!((row.state, world.n_orders()), ("preflight_failed", 0));

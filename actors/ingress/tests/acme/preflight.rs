@@ -1,9 +1,9 @@
 //! Tests of the address and CAA checks before an order.
 
-use crate::dns::wait;
 use crate::pebble::Pebble;
+use crate::rfc2136::block_on;
 use jaco_ingress::acme::{Resolvers, caa_identities, preflight};
-use jaco_ingress_core::acme::{CaaWish, PreflightCause, PreflightFailure};
+use jaco_ingress_core::acme::{CaaRequest, PreflightCause, PreflightFailure};
 use jaco_lab::{Names, PebbleOptions, loopback};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -30,11 +30,11 @@ impl World {
             .unwrap();
     }
 
-    fn look(&self, domain: &str, method: &str) -> Result<(), PreflightFailure> {
-        self.look_by(vec![self.names.server()], domain, method)
+    fn check(&self, domain: &str, method: &str) -> Result<(), PreflightFailure> {
+        self.check_with(vec![self.names.server()], domain, method)
     }
 
-    fn look_by(
+    fn check_with(
         &self,
         servers: Vec<SocketAddr>,
         domain: &str,
@@ -42,29 +42,29 @@ impl World {
     ) -> Result<(), PreflightFailure> {
         let account = Some("https://ca.example/acct/1");
         let is_wildcard = domain.starts_with("*.");
-        let wish = CaaWish { is_wildcard, identities: &self.identities, account, method };
-        wait(preflight(&Resolvers::Listed(servers), domain, &wish))
+        let request = CaaRequest { is_wildcard, identities: &self.identities, account, method };
+        block_on(preflight(&Resolvers::Listed(servers), domain, &request))
     }
 
-    fn refusal(&self, domain: &str, method: &str, cause: PreflightCause) -> String {
-        let failure = self.look(domain, method).unwrap_err();
+    fn rejection(&self, domain: &str, method: &str, cause: PreflightCause) -> String {
+        let failure = self.check(domain, method).unwrap_err();
         assert_eq!(failure.cause, cause, "{failure}");
         failure.detail
     }
 }
 
 #[test]
-fn a_domain_must_lead_somewhere() {
+fn a_domain_needs_an_address() {
     let world = World::new();
-    let detail = world.refusal(DOMAIN, "http-01", PreflightCause::NoAddress);
+    let detail = world.rejection(DOMAIN, "http-01", PreflightCause::NoAddress);
     assert!(detail.contains("shop.example.test does not resolve"), "{detail}");
     // DNS-01 needs no address.
-    assert_eq!(world.look(DOMAIN, "dns-01"), Ok(()));
+    assert_eq!(world.check(DOMAIN, "dns-01"), Ok(()));
     let six = json!({ "host": format!("{DOMAIN}."), "addresses": ["2001:db8::1"] });
     world.names.tell("add-aaaa", &six).unwrap();
-    assert_eq!(world.look(DOMAIN, "http-01"), Ok(()));
+    assert_eq!(world.check(DOMAIN, "http-01"), Ok(()));
     world.names.resolve("other.test", &[Ipv4Addr::new(192, 0, 2, 1)]).unwrap();
-    assert_eq!(world.look("other.test", "http-01"), Ok(()));
+    assert_eq!(world.check("other.test", "http-01"), Ok(()));
 }
 
 /// `jaco why` resolves names this way.
@@ -74,63 +74,63 @@ fn a_name_that_only_the_forwarders_know_resolves() {
     let address = Ipv4Addr::new(192, 0, 2, 1);
     world.names.resolve("inside.test", &[address]).unwrap();
     let forwarders = Resolvers::chosen(vec![world.names.server()]);
-    assert_eq!(wait(forwarders.resolve("inside.test")), Ok([address.into()].into()));
-    assert_eq!(wait(forwarders.resolve("nowhere.test")), Ok([].into()));
-    assert!(wait(forwarders.resolve("no name")).is_err());
+    assert_eq!(block_on(forwarders.resolve("inside.test")), Ok([address.into()].into()));
+    assert_eq!(block_on(forwarders.resolve("nowhere.test")), Ok([].into()));
+    assert!(block_on(forwarders.resolve("no name")).is_err());
 }
 
 #[test]
 fn caa_is_looked_for_up_the_tree() {
     let world = World::new();
     world.caa("test", "issue", ";");
-    let detail = world.refusal(DOMAIN, "dns-01", PreflightCause::CaaForbids);
+    let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaForbids);
     assert!(detail.contains("CAA records of test forbid"), "{detail}");
     world.caa("example.test", "issue", "ca.example");
-    assert_eq!(world.look(DOMAIN, "dns-01"), Ok(()));
+    assert_eq!(world.check(DOMAIN, "dns-01"), Ok(()));
     world.caa("shop.example.test", "issue", "other.example");
-    let detail = world.refusal(DOMAIN, "dns-01", PreflightCause::CaaForbids);
+    let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaForbids);
     assert!(detail.contains("only other.example may issue, not ca.example"), "{detail}");
-    assert_eq!(world.look("*.example.test", "dns-01"), Ok(()));
+    assert_eq!(world.check("*.example.test", "dns-01"), Ok(()));
     world.caa("example.test", "issuewild", ";");
-    world.refusal("*.example.test", "dns-01", PreflightCause::CaaForbids);
+    world.rejection("*.example.test", "dns-01", PreflightCause::CaaForbids);
 }
 
 #[test]
 fn accounts_and_methods_of_caa_count() {
     let world = World::new();
     world.caa("example.test", "issue", "ca.example; accounturi=https://ca.example/acct/2");
-    let detail = world.refusal(DOMAIN, "dns-01", PreflightCause::CaaForbids);
+    let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaForbids);
     assert!(detail.contains("acct/2"), "{detail}");
     world.caa("shop.example.test", "issue", "ca.example; validationmethods=dns-01");
-    assert_eq!(world.look(DOMAIN, "dns-01"), Ok(()));
+    assert_eq!(world.check(DOMAIN, "dns-01"), Ok(()));
 }
 
 #[test]
-fn servers_that_cannot_say_are_a_failure_of_their_own() {
+fn lookup_errors_have_their_own_causes() {
     let world = World::new();
     world.names.tell("set-servfail", &json!({ "host": "example.test." })).unwrap();
-    let detail = world.refusal(DOMAIN, "dns-01", PreflightCause::CaaUnknown);
+    let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaUnknown);
     assert!(detail.contains("SERVFAIL when asked for CAA of example.test"), "{detail}");
     world.names.tell("set-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
-    let detail = world.refusal(DOMAIN, "http-01", PreflightCause::AddressUnknown);
+    let detail = world.rejection(DOMAIN, "http-01", PreflightCause::AddressUnknown);
     assert!(detail.contains("SERVFAIL"), "{detail}");
-    let nobody = world.look_by(Vec::new(), DOMAIN, "http-01").unwrap_err();
-    assert!(nobody.cause.is_transient() && nobody.detail.contains("no name server"), "{nobody}");
+    let error = world.check_with(Vec::new(), DOMAIN, "http-01").unwrap_err();
+    assert!(error.cause.is_transient() && error.detail.contains("no name server"), "{error}");
     // The second resolver is used if the first does not answer.
     world.names.tell("clear-servfail", &json!({ "host": "example.test." })).unwrap();
     world.names.tell("clear-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
     let servers = vec![SocketAddr::new(loopback().into(), 53), world.names.server()];
-    assert_eq!(world.look_by(servers, DOMAIN, "dns-01"), Ok(()));
+    assert_eq!(world.check_with(servers, DOMAIN, "dns-01"), Ok(()));
 }
 
 #[test]
-fn the_names_of_an_authority_come_from_its_directory() {
+fn caa_identities_come_from_the_directory() {
     let pebble = Pebble::start_with(PebbleOptions::default());
     let directory = pebble.directory();
-    let identities = wait(caa_identities(&directory, Some(&pebble.roots())));
+    let identities = block_on(caa_identities(&directory, Some(&pebble.roots())));
     assert_eq!(identities, Ok(vec!["pebble.letsencrypt.org".to_owned()]));
     let nothing = format!("{directory}/nothing");
-    let error = wait(caa_identities(&nothing, Some(&pebble.roots()))).unwrap_err();
+    let error = block_on(caa_identities(&nothing, Some(&pebble.roots()))).unwrap_err();
     assert!(error.contains("404"), "{error}");
-    assert!(wait(caa_identities(&directory, None)).is_err(), "its root is not the host's");
+    assert!(block_on(caa_identities(&directory, None)).is_err(), "its root is not the host's");
 }

@@ -92,7 +92,7 @@ fn a_certificate_of_an_hour_is_renewed_in_time_and_replaced_once() {
     let (mut world, first) = with_certificate(&pebble);
     renew(&mut world, &first, false);
     let id = assert_renewed(&pebble, &world, &first);
-    world.run_idle();
+    world.assert_idle();
     let again = order_by_hand(&world, &id).unwrap_err();
     let CallFailure::Problem { kind, status, .. } = &again else { panic!("{again:?}") };
     assert_eq!((kind.as_str(), *status), ("alreadyReplaced", 409));
@@ -103,18 +103,18 @@ fn a_certificate_of_an_hour_is_renewed_in_time_and_replaced_once() {
 fn leaders_that_die_anywhere_in_a_renewal_make_one_order() {
     let pebble = pebble(90);
     let (mut world, first) = with_certificate(&pebble);
-    world.is_deaf_to(&CALLS);
+    world.crash_during(&CALLS);
     let n_leaders = world.n_leaders();
     renew(&mut world, &first, true);
-    assert!(world.deaf_to().is_empty(), "nobody asked for {:?}", world.deaf_to());
+    assert!(world.pending_crashes().is_empty(), "never called: {:?}", world.pending_crashes());
     assert!(world.n_leaders() - n_leaders >= 13, "{} leaders", world.n_leaders() - n_leaders);
     assert_renewed(&pebble, &world, &first);
-    world.run_idle();
+    world.assert_idle();
 }
 
 /// This happens after restoring a backup from before the renewal.
 #[test]
-fn a_certificate_that_was_replaced_already_is_renewed_without_saying_so() {
+fn an_already_replaced_certificate_is_renewed_without_replaces() {
     let pebble = pebble(40);
     let (mut world, first) = with_certificate(&pebble);
     let before = world.state();

@@ -1,6 +1,6 @@
 //! Test fixture: one node with a state, the core, the driver and a challenge server.
 
-use crate::authority::Authority;
+use crate::mock_ca::MockCa;
 use crate::node::{Providers, deployment, init, serve};
 use crate::pebble::Pebble;
 use jaco_ingress::acme::{AcmeDriver, Config, Resolvers};
@@ -18,14 +18,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Long enough for a busy machine on which 90 % of requests fail with `badNonce`.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 type Outcome = (u64, OpId, Result<Answer, CallFailure>);
 
 pub(crate) struct World {
     clock: Clock,
     state: State,
-    shown: Arc<Mutex<State>>,
+    served_state: Arc<Mutex<State>>,
     settings: Settings,
     config: Config,
     core: AcmeCore,
@@ -37,14 +37,14 @@ pub(crate) struct World {
     /// URLs of all orders that the CA has returned.
     orders: BTreeSet<String>,
     /// Kinds of calls during which the leader crashes, once each.
-    deaf_to: BTreeSet<&'static str>,
-    most_live: usize,
+    pending_crashes: BTreeSet<&'static str>,
+    max_concurrent_orders: usize,
     mute: Arc<Mutex<bool>>,
     /// Milliseconds skipped so far; `None` if the world runs in real time.
     ahead: Option<Arc<AtomicU64>>,
     /// Do not skip time during an order, because the CA runs in real time.
-    is_patient: bool,
-    under_way: BTreeMap<OpId, &'static str>,
+    orders_in_real_time: bool,
+    in_flight: BTreeMap<OpId, &'static str>,
     /// Steps that were proposed.
     changes: Vec<AcmeChange>,
     /// The time and kind of each call.
@@ -76,12 +76,16 @@ impl World {
     ) -> World {
         let config = Config { roots: Some(pebble.roots()), ..config };
         let world = World::at(pebble.directory(), config, routes, &Providers::new());
-        serve(pebble.http(), world.shown.clone(), world.mute.clone());
+        serve(pebble.http(), world.served_state.clone(), world.mute.clone());
         world
     }
 
     /// Creates a world whose deployment defines the DNS providers.
-    pub(crate) fn owning(pebble: &Pebble, routes: &[(&str, Challenge)], own: &Providers) -> World {
+    pub(crate) fn with_deployment_providers(
+        pebble: &Pebble,
+        routes: &[(&str, Challenge)],
+        own: &Providers,
+    ) -> World {
         let resolvers = Resolvers::Listed(vec![pebble.names().server()]);
         let config = Config { roots: Some(pebble.roots()), resolvers, ..Config::new(Clock::new()) };
         World::at(pebble.directory(), config, routes, own)
@@ -91,19 +95,19 @@ impl World {
     /// check.
     pub(crate) fn skip_time(&mut self) {
         self.ahead = Some(Arc::default());
-        self.is_patient = true;
+        self.orders_in_real_time = true;
     }
 
     /// Creates a world that uses the mock CA and skips all waits.
-    pub(crate) fn hurried(authority: &Authority, domains: &[&str]) -> World {
+    pub(crate) fn with_mock_ca(ca: &MockCa, domains: &[&str]) -> World {
         let routes: Vec<_> = domains.iter().map(|domain| (*domain, Challenge::Http)).collect();
         let config = Config {
-            roots: Some(authority.roots()),
-            resolvers: Resolvers::Listed(vec![authority.names().server()]),
+            roots: Some(ca.roots()),
+            resolvers: Resolvers::Listed(vec![ca.names().server()]),
             ..Config::new(Clock::new())
         };
-        let mut world = World::at(authority.directory(), config, &routes, &Providers::new());
-        world.ahead = Some(authority.ahead());
+        let mut world = World::at(ca.directory(), config, &routes, &Providers::new());
+        world.ahead = Some(ca.ahead());
         world
     }
 
@@ -125,12 +129,12 @@ impl World {
             epoch: 0,
         };
         let (sender, outcomes) = channel();
-        let shown = Arc::new(Mutex::new(State::default()));
+        let served_state = Arc::new(Mutex::new(State::default()));
         let mute = Arc::new(Mutex::new(false));
         let mut world = World {
             clock: Clock::new(),
             state: State::default(),
-            shown,
+            served_state,
             core: AcmeCore::new(settings.clone()),
             driver: driver(&config, 0, &sender),
             settings,
@@ -139,12 +143,12 @@ impl World {
             sender,
             outcomes,
             orders: BTreeSet::new(),
-            deaf_to: BTreeSet::new(),
-            most_live: 0,
+            pending_crashes: BTreeSet::new(),
+            max_concurrent_orders: 0,
             mute,
             ahead: None,
-            is_patient: false,
-            under_way: BTreeMap::new(),
+            orders_in_real_time: false,
+            in_flight: BTreeMap::new(),
             changes: Vec::new(),
             calls: Vec::new(),
         };
@@ -157,7 +161,7 @@ impl World {
         let is_done = |state: &State| {
             let domains = jaco_state::acme_domains(state);
             let is_issued = |domain: &String| {
-                state.certificates.get(domain).is_some_and(|known| known.issued.is_some())
+                state.certificates.get(domain).is_some_and(|stored| stored.issued.is_some())
             };
             domains.keys().all(is_issued)
         };
@@ -165,32 +169,33 @@ impl World {
     }
 
     /// Asserts that a new leader has nothing to do except ARI polls.
-    pub(crate) fn run_idle(&mut self) {
-        let mut effects = self.reborn();
-        let is_question =
+    pub(crate) fn assert_idle(&mut self) {
+        let mut effects = self.start_new_leader();
+        let is_ari_poll =
             |effect: &Effect| matches!(effect, Effect::Ask { call: Call::RenewalInfo { .. }, .. });
-        effects.retain(|effect| !is_question(effect));
+        effects.retain(|effect| !is_ari_poll(effect));
         assert_eq!(effects, Vec::new(), "nothing is left to do");
     }
 
     pub(crate) fn run_until(&mut self, leaders_die: bool, is_done: impl Fn(&State) -> bool) {
-        let end = self.clock.mono().plus(LIMIT);
-        let mut effects: VecDeque<Effect> = self.reborn().into();
+        let end = self.clock.mono().plus(TIMEOUT);
+        let mut effects: VecDeque<Effect> = self.start_new_leader().into();
         while !is_done(&self.state) {
             assert!(self.clock.mono() < end, "still {:#?}", jaco_state::certificates(&self.state));
             match effects.pop_front() {
                 Some(Effect::Ask { op, at, call }) => {
                     self.calls.push((WallMs(self.now().wall.0), name(&call)));
-                    self.under_way.insert(op, name(&call));
-                    let behind = if self.is_patient { self.ahead() } else { 0 };
+                    self.in_flight.insert(op, name(&call));
+                    let behind = if self.orders_in_real_time { self.ahead() } else { 0 };
                     self.driver.ask(op, WallMs(at.0 - behind), call);
                 }
                 Some(Effect::Propose { op, step }) => {
                     self.changes.push(step.change.clone());
                     let result = self.command(Command::Acme(Box::new(step)));
-                    self.most_live = self.most_live.max(self.state.acme_orders.len());
+                    self.max_concurrent_orders =
+                        self.max_concurrent_orders.max(self.state.acme_orders.len());
                     if leaders_die {
-                        effects = self.reborn().into();
+                        effects = self.start_new_leader().into();
                         continue;
                     }
                     effects.extend(self.step(Input::Proposed { op, result }));
@@ -204,10 +209,10 @@ impl World {
 
     fn wait(&mut self) -> Vec<Effect> {
         let now = self.now();
-        let wait = self.core.deadline().map_or(LIMIT, |at| at.since(now.mono));
-        let is_waited_for = self.is_patient && !self.state.acme_orders.is_empty();
-        let is_cut = self.under_way.is_empty() && !is_waited_for;
-        if let Some(ahead) = self.ahead.as_ref().filter(|_| is_cut) {
+        let wait = self.core.deadline().map_or(TIMEOUT, |at| at.since(now.mono));
+        let is_waited_for = self.orders_in_real_time && !self.state.acme_orders.is_empty();
+        let can_skip = self.in_flight.is_empty() && !is_waited_for;
+        if let Some(ahead) = self.ahead.as_ref().filter(|_| can_skip) {
             ahead.fetch_add(u64::try_from(wait.as_millis()).unwrap(), Ordering::SeqCst);
             return self.core.wake(self.now());
         }
@@ -216,9 +221,9 @@ impl World {
                 if let Ok(Answer::Order { url }) = &result {
                     self.orders.insert(url.clone());
                 }
-                let call = self.under_way.remove(&op);
-                if call.is_some_and(|call| self.deaf_to.remove(call)) {
-                    return self.reborn();
+                let call = self.in_flight.remove(&op);
+                if call.is_some_and(|call| self.pending_crashes.remove(call)) {
+                    return self.start_new_leader();
                 }
                 self.step(Input::Answered { op, result })
             }
@@ -247,9 +252,9 @@ impl World {
     }
 
     /// Replaces the core and the driver. Only the state survives.
-    fn reborn(&mut self) -> Vec<Effect> {
+    fn start_new_leader(&mut self) -> Vec<Effect> {
         self.leader += 1;
-        self.under_way.clear();
+        self.in_flight.clear();
         self.core = AcmeCore::new(self.settings.clone());
         self.driver = driver(&self.config, self.leader, &self.sender);
         let state = Arc::new(self.state.clone());
@@ -271,7 +276,7 @@ impl World {
         self.state.check().unwrap();
         let read_back = State::from_sections(&self.state.to_sections()).unwrap();
         assert_eq!(read_back, self.state, "a snapshot holds everything");
-        *self.shown.lock().unwrap() = self.state.clone();
+        *self.served_state.lock().unwrap() = self.state.clone();
         applied.result.map(|_| ())
     }
 
@@ -284,7 +289,7 @@ impl World {
         lines.filter(|kind| kind.starts_with("certificate")).collect()
     }
 
-    pub(crate) fn answers_nothing(&self) {
+    pub(crate) fn fail_challenges(&self) {
         *self.mute.lock().unwrap() = true;
     }
 
@@ -302,13 +307,13 @@ impl World {
     }
 
     /// Crashes the leader just before the next result of each of these kinds of calls.
-    pub(crate) fn is_deaf_to(&mut self, calls: &[&'static str]) {
-        self.deaf_to.extend(calls);
+    pub(crate) fn crash_during(&mut self, calls: &[&'static str]) {
+        self.pending_crashes.extend(calls);
     }
 
     /// Returns the kinds of calls whose crash has not happened yet.
-    pub(crate) fn deaf_to(&self) -> &BTreeSet<&'static str> {
-        &self.deaf_to
+    pub(crate) fn pending_crashes(&self) -> &BTreeSet<&'static str> {
+        &self.pending_crashes
     }
 
     /// Returns all proposed steps.
@@ -322,11 +327,11 @@ impl World {
         let (sender, outcomes) = channel();
         let driver = driver(&self.config, 0, &sender);
         driver.ask(OpId(1), WallMs(self.clock.wall().0), call);
-        outcomes.recv_timeout(LIMIT).unwrap().2
+        outcomes.recv_timeout(TIMEOUT).unwrap().2
     }
 
-    pub(crate) fn most_live(&self) -> usize {
-        self.most_live
+    pub(crate) fn max_concurrent_orders(&self) -> usize {
+        self.max_concurrent_orders
     }
 
     /// Returns the time and kind of each call.

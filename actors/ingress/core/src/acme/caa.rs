@@ -15,7 +15,7 @@ pub struct CaaRecord {
 
 /// The intended issuance that CAA records are checked against.
 #[derive(Clone, Copy, Debug)]
-pub struct CaaWish<'a> {
+pub struct CaaRequest<'a> {
     pub is_wildcard: bool,
     /// The CA's issuer domain names. If empty, a record that names any issuer is accepted.
     pub identities: &'a [String],
@@ -38,7 +38,7 @@ pub fn caa_names(domain: &str) -> impl Iterator<Item = &str> {
 ///
 /// # Errors
 /// Returns a human-readable reason if the records forbid issuance.
-pub fn caa_permits(records: &[CaaRecord], wish: &CaaWish<'_>) -> Result<(), String> {
+pub fn caa_permits(records: &[CaaRecord], request: &CaaRequest<'_>) -> Result<(), String> {
     let is = |record: &CaaRecord, tag: &str| record.tag.eq_ignore_ascii_case(tag);
     let is_known = |record: &&CaaRecord| {
         ["issue", "issuewild"].iter().chain(&OTHER_TAGS).any(|tag| is(record, tag))
@@ -50,17 +50,17 @@ pub fn caa_permits(records: &[CaaRecord], wish: &CaaWish<'_>) -> Result<(), Stri
     }
     let of = |tag: &str| -> Vec<&CaaRecord> { records.iter().filter(|one| is(one, tag)).collect() };
     // For a wildcard, `issuewild` records override `issue` records (RFC 8659 §4.3).
-    let wild = if wish.is_wildcard { of("issuewild") } else { Vec::new() };
+    let wild = if request.is_wildcard { of("issuewild") } else { Vec::new() };
     let relevant = if wild.is_empty() { of("issue") } else { wild };
-    let mut refusals = Vec::new();
+    let mut reasons = Vec::new();
     for record in &relevant {
-        match Issuer::read(&record.value).and_then(|issuer| issuer.admits(wish)) {
+        match Issuer::read(&record.value).and_then(|issuer| issuer.admits(request)) {
             Ok(()) => return Ok(()),
-            Err(refusal) => refusals.push(refusal),
+            Err(reason) => reasons.push(reason),
         }
     }
-    refusals.sort();
-    if refusals.is_empty() { Ok(()) } else { Err(refusals.join("; ")) }
+    reasons.sort();
+    if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) }
 }
 
 /// The value of an `issue` or `issuewild` record (RFC 8659 §4.2).
@@ -100,17 +100,17 @@ impl Issuer {
         Ok(Issuer { name, parameters })
     }
 
-    fn admits(&self, wish: &CaaWish<'_>) -> Result<(), String> {
+    fn admits(&self, request: &CaaRequest<'_>) -> Result<(), String> {
         if self.name.is_empty() {
             return Err("no CA may issue".to_owned());
         }
-        let is_ours = wish.identities.iter().any(|own| own.eq_ignore_ascii_case(&self.name));
-        if !is_ours && !wish.identities.is_empty() {
-            let own = wish.identities.join(" or ");
+        let is_ours = request.identities.iter().any(|own| own.eq_ignore_ascii_case(&self.name));
+        if !is_ours && !request.identities.is_empty() {
+            let own = request.identities.join(" or ");
             return Err(format!("only {} may issue, not {own}", self.name));
         }
         let accounts = self.values("accounturi");
-        if let (Some(own), [first, rest @ ..]) = (wish.account, accounts.as_slice())
+        if let (Some(own), [first, rest @ ..]) = (request.account, accounts.as_slice())
             // A record with several `accounturi` parameters is unsatisfiable (RFC 8657 §3).
             && (*first != own || !rest.is_empty())
         {
@@ -121,9 +121,9 @@ impl Issuer {
             ));
         }
         let methods = self.values("validationmethods");
-        let is_method = methods.iter().all(|list| list.split(',').any(|one| one == wish.method));
+        let is_method = methods.iter().all(|list| list.split(',').any(|one| one == request.method));
         if !is_method {
-            let (methods, method) = (methods.join(","), wish.method);
+            let (methods, method) = (methods.join(","), request.method);
             return Err(format!("{} may issue only by {methods}, not by {method}", self.name));
         }
         Ok(())
@@ -148,15 +148,15 @@ mod tests {
         CaaRecord { critical, tag, value: words.next().unwrap_or_default().as_bytes().to_vec() }
     }
 
-    fn judge(records: &[&str], is_wildcard: bool, method: &str) -> Result<(), String> {
+    fn check(records: &[&str], is_wildcard: bool, method: &str) -> Result<(), String> {
         let identities = ["ca.example".to_owned(), "ca2.example".to_owned()];
         let records: Vec<CaaRecord> = records.iter().map(|text| record(text)).collect();
         let account = Some(ACCOUNT);
-        caa_permits(&records, &CaaWish { is_wildcard, identities: &identities, account, method })
+        caa_permits(&records, &CaaRequest { is_wildcard, identities: &identities, account, method })
     }
 
     #[test]
-    fn what_permits() {
+    fn permitting_records_pass() {
         for (records, is_wildcard) in [
             (vec![], false),
             (vec!["0 issue ca.example"], false),
@@ -174,12 +174,12 @@ mod tests {
             (vec!["0 issue ca.example; validationmethods=dns-01,http-01"], false),
             (vec!["0 issue ca.example;;"], false),
         ] {
-            assert_eq!(judge(&records, is_wildcard, "http-01"), Ok(()), "{records:?}");
+            assert_eq!(check(&records, is_wildcard, "http-01"), Ok(()), "{records:?}");
         }
     }
 
     #[test]
-    fn what_forbids_and_why() {
+    fn forbidding_records_give_a_reason() {
         for (records, is_wildcard, part) in [
             (vec!["0 issue other.example"], false, "only other.example may issue, not ca.example"),
             (vec!["0 issue ;"], false, "no CA may issue"),
@@ -201,8 +201,8 @@ mod tests {
             (vec!["0 issue ca_.example"], false, "cannot be read"),
             (vec!["0 issue ca.example; a=b c"], false, "cannot be read"),
         ] {
-            let refusal = judge(&records, is_wildcard, "http-01").unwrap_err();
-            assert!(refusal.contains(part), "{records:?}: {refusal}");
+            let reason = check(&records, is_wildcard, "http-01").unwrap_err();
+            assert!(reason.contains(part), "{records:?}: {reason}");
         }
     }
 
@@ -211,26 +211,26 @@ mod tests {
         for [one, other] in
             [["0 issue a.example", "0 issue b.example"], ["128 tbs unknown", "128 tbt unknown"]]
         {
-            let of = |records: [&str; 2]| judge(&records, false, "http-01").unwrap_err();
+            let of = |records: [&str; 2]| check(&records, false, "http-01").unwrap_err();
             assert_eq!(of([one, other]), of([other, one]));
         }
     }
 
     #[test]
-    fn bytes_that_are_no_text_forbid() {
+    fn a_non_ascii_value_forbids() {
         let value = vec![0xff, 0xfe];
         let records = [CaaRecord { critical: false, tag: "issue".to_owned(), value }];
-        let wish =
-            CaaWish { is_wildcard: false, identities: &[], account: None, method: "http-01" };
-        assert!(caa_permits(&records, &wish).is_err());
+        let request =
+            CaaRequest { is_wildcard: false, identities: &[], account: None, method: "http-01" };
+        assert!(caa_permits(&records, &request).is_err());
     }
 
     #[test]
-    fn who_is_not_known_is_not_judged_by_name() {
-        let wish =
-            CaaWish { is_wildcard: false, identities: &[], account: None, method: "http-01" };
-        assert_eq!(caa_permits(&[record("0 issue ca.example; accounturi=x")], &wish), Ok(()));
-        assert!(caa_permits(&[record("0 issue ;")], &wish).is_err());
+    fn a_ca_without_identities_matches_any_issuer() {
+        let request =
+            CaaRequest { is_wildcard: false, identities: &[], account: None, method: "http-01" };
+        assert_eq!(caa_permits(&[record("0 issue ca.example; accounturi=x")], &request), Ok(()));
+        assert!(caa_permits(&[record("0 issue ;")], &request).is_err());
     }
 
     #[test]

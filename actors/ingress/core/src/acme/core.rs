@@ -3,10 +3,10 @@
 //! Tested in `tests/acme/main.rs`.
 
 use super::effect::{Call, Effect};
+use super::in_flight::{InFlightMap, Subject, SubjectState, Waiting};
 use super::input::{Input, PeerProgress, Settings};
-use super::lanes::{Lanes, Subject, View, Waiting};
 use super::name_checks::NameWatch;
-use super::times;
+use super::schedule;
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds};
 use jaco_model::command::{AcmeChange, AcmeStep};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Delay before retrying a proposal that was rejected or has an unknown result.
-const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
+const PROPOSE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Decides which certificates to order and drives each order. Acts only on the leader.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct AcmeCore {
     /// The raft term while this node is the leader.
     pub(super) term: Option<u64>,
     pub(super) progress: BTreeMap<NodeId, PeerProgress>,
-    pub(super) lanes: Lanes,
+    pub(super) in_flight: InFlightMap,
     /// Domains that are rechecked after a failed order; `None` until this leader's first pass.
     pub(super) names: Option<BTreeMap<String, NameWatch>>,
     pub(super) wake_at: Option<Mono>,
@@ -42,7 +42,7 @@ impl AcmeCore {
             state: Arc::new(State::default()),
             term: None,
             progress: BTreeMap::new(),
-            lanes: Lanes::new(),
+            in_flight: InFlightMap::new(),
             names: None,
             wake_at: None,
         }
@@ -57,10 +57,10 @@ impl AcmeCore {
     pub(super) fn propose(&mut self, now: Now, subject: Subject, change: AcmeChange) -> Effect {
         let op = self.ops.next_id();
         let due = is_acme_due(&self.state, self.wall(now));
-        let seen = View::of(&self.state, &subject, due);
+        let seen = SubjectState::of(&self.state, &subject, due);
         let step = AcmeStep { term: self.term.unwrap_or(0), change: change.clone() };
-        let lane = self.lanes.entry(subject).or_default();
-        lane.waiting =
+        let entry = self.in_flight.entry(subject).or_default();
+        entry.waiting =
             Some(Waiting::Step { change: Box::new(change), op: Some(op), accepted: false, seen });
         Effect::Propose { op, step }
     }
@@ -70,19 +70,19 @@ impl AcmeCore {
     }
 
     /// Starts a call and blocks the subject until the result arrives.
-    pub(super) fn ask(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
+    pub(super) fn start_call(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
         let (op, at) = (self.ops.next_id(), self.wall(now));
-        self.lanes.entry(subject).or_default().waiting = Some(Waiting::Call(op));
+        self.in_flight.entry(subject).or_default().waiting = Some(Waiting::Call(op));
         Effect::Ask { op, at, call }
     }
 
     /// Clears the in-flight entries whose change has been applied.
-    fn settle(&mut self, now: Now) {
+    fn clear_applied(&mut self, now: Now) {
         let due = is_acme_due(&self.state, self.wall(now));
         let (state, term) = (&self.state, self.term);
-        for (subject, lane) in &mut self.lanes {
-            let Some(Waiting::Step { seen, change, .. }) = &lane.waiting else { continue };
-            if *seen == View::of(state, subject, due) {
+        for (subject, entry) in &mut self.in_flight {
+            let Some(Waiting::Step { seen, change, .. }) = &entry.waiting else { continue };
+            if *seen == SubjectState::of(state, subject, due) {
                 continue;
             }
             let is_ours = match subject {
@@ -97,60 +97,63 @@ impl AcmeCore {
                 AcmeChange::Begin { .. } => is_ours,
                 AcmeChange::Preflighted { .. }
                 | AcmeChange::NotReplacing { .. }
-                | AcmeChange::Wait { .. } => is_ours && lane.is_unsent,
+                | AcmeChange::Wait { .. } => is_ours && entry.is_unsent,
                 _ => false,
             };
-            lane.settle(is_unsent);
+            entry.reset(is_unsent);
         }
     }
 
-    fn proposed(&mut self, now: Now, op: OpId, result: Result<(), Fault>) {
-        let is_it = |waiting: &Option<Waiting>| matches!(waiting, Some(Waiting::Step { op: Some(sent), .. }) if *sent == op);
-        let Some(lane) = self.lanes.values_mut().find(|lane| is_it(&lane.waiting)) else { return };
+    fn on_proposed(&mut self, now: Now, op: OpId, result: Result<(), Fault>) {
+        let matches_op = |waiting: &Option<Waiting>| matches!(waiting, Some(Waiting::Step { op: Some(sent), .. }) if *sent == op);
+        let Some(entry) = self.in_flight.values_mut().find(|entry| matches_op(&entry.waiting))
+        else {
+            return;
+        };
         match result {
             Ok(()) => {
-                match &mut lane.waiting {
+                match &mut entry.waiting {
                     // A sweep may leave the state unchanged, so do not wait for a change.
                     Some(Waiting::Step { change, .. }) if **change == AcmeChange::Sweep => {
-                        lane.waiting = None;
-                        lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
+                        entry.waiting = None;
+                        entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
                     }
                     Some(Waiting::Step { op, accepted, .. }) => (*op, *accepted) = (None, true),
                     Some(Waiting::Call(_)) | None => {}
                 }
             }
-            Err(fault) if is_refusal(&fault) => {
-                lane.waiting = None;
-                lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
+            Err(fault) if is_rejection(&fault) => {
+                entry.waiting = None;
+                entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
             }
             Err(_) => {
                 // The result is unknown. Keep the change, so that it is proposed again.
-                if let Some(Waiting::Step { op, .. }) = &mut lane.waiting {
+                if let Some(Waiting::Step { op, .. }) = &mut entry.waiting {
                     *op = None;
                 }
-                lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
+                entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
             }
         }
     }
 
     /// Delays the subject's next step. `wait` maps the number of retries to the delay.
-    pub(super) fn rest(&mut self, now: Now, subject: &Subject, wait: fn(u32) -> Duration) {
-        let lane = self.lanes.entry(subject.clone()).or_default();
-        let own = wait(lane.misses);
-        lane.misses = lane.misses.saturating_add(1);
-        lane.rest_until = Some(now.mono.plus(own));
+    pub(super) fn back_off(&mut self, now: Now, subject: &Subject, wait: fn(u32) -> Duration) {
+        let entry = self.in_flight.entry(subject.clone()).or_default();
+        let own = wait(entry.retries);
+        entry.retries = entry.retries.saturating_add(1);
+        entry.backoff_until = Some(now.mono.plus(own));
     }
 
     /// Returns true if the subject is neither in flight nor backing off. During a back-off, sets a
     /// timer for its end.
-    pub(super) fn is_free(&mut self, now: Now, subject: &Subject) -> bool {
-        let Some(lane) = self.lanes.get(subject) else { return true };
-        if lane.waiting.is_some() {
+    pub(super) fn is_idle(&mut self, now: Now, subject: &Subject) -> bool {
+        let Some(entry) = self.in_flight.get(subject) else { return true };
+        if entry.waiting.is_some() {
             return false;
         }
-        match lane.rest_until {
+        match entry.backoff_until {
             Some(until) if until > now.mono => {
-                self.look_at(until);
+                self.wake_by(until);
                 false
             }
             _ => true,
@@ -158,18 +161,18 @@ impl AcmeCore {
     }
 
     /// Requests a wake-up no later than `at`.
-    pub(super) fn look_at(&mut self, at: Mono) {
+    pub(super) fn wake_by(&mut self, at: Mono) {
         self.wake_at = Some(self.wake_at.map_or(at, |wake| wake.min(at)));
     }
 
-    pub(super) fn look_at_wall(&mut self, now: Now, at: WallMs) {
+    pub(super) fn wake_by_wall(&mut self, now: Now, at: WallMs) {
         let wait = Duration::from_millis(at.0.saturating_sub(self.wall(now).0).max(1));
-        self.look_at(now.mono.plus(wait.min(times::LOOK_AGAIN)));
+        self.wake_by(now.mono.plus(wait.min(schedule::SLEEP_MAX)));
     }
 }
 
 /// Returns true if the state machine rejected the command, as opposed to a timeout.
-fn is_refusal(fault: &Fault) -> bool {
+fn is_rejection(fault: &Fault) -> bool {
     matches!(fault.code, ErrorCode::Conflict | ErrorCode::NotFound | ErrorCode::Forbidden)
 }
 
@@ -181,13 +184,13 @@ impl Core for AcmeCore {
         let mut effects = match input {
             Input::StateChanged(state) => {
                 self.state = state;
-                self.settle(now);
+                self.clear_applied(now);
                 Vec::new()
             }
             Input::Leadership(term) => {
                 if self.term != term {
                     // Another leader may have advanced the orders; resume from the state.
-                    self.lanes.clear();
+                    self.in_flight.clear();
                     self.names = None;
                 }
                 self.term = term;
@@ -198,17 +201,17 @@ impl Core for AcmeCore {
                 Vec::new()
             }
             Input::Proposed { op, result } => {
-                self.proposed(now, op, result);
+                self.on_proposed(now, op, result);
                 Vec::new()
             }
-            Input::Answered { op, result } => self.answered(now, op, result),
+            Input::Answered { op, result } => self.on_call_finished(now, op, result),
         };
-        effects.extend(self.drive(now));
+        effects.extend(self.reconcile(now));
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
-        self.drive(now)
+        self.reconcile(now)
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -1,7 +1,7 @@
 //! Effects of the ACME core, the calls that it makes, and their results.
 
 use super::preflight::NameCheck;
-use super::reach::ReachProbe;
+use super::reachability::ReachProbe;
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeStep;
@@ -60,9 +60,7 @@ pub enum Call {
         contact: String,
     },
     /// Checks the CA's clock. Returns `Done` or fails with `CallFailure::Clock`.
-    Clock {
-        directory: String,
-    },
+    Clock { directory: String },
     /// Checks the domain's address and CAA records. Returns `Verified` or `Invalid`.
     Preflight {
         directory: String,
@@ -115,10 +113,7 @@ pub enum Call {
         dns: bool,
     },
     /// Polls the order's status. Returns `Waiting`, `Verified` or `Invalid`.
-    Poll {
-        account: AccountRef,
-        order: String,
-    },
+    Poll { account: AccountRef, order: String },
     /// Generates the certificate's private key locally. Returns `Key`.
     NewKey,
     /// Submits the CSR and downloads the chain. Returns `Certificate`, `Waiting` or `Invalid`.
@@ -226,7 +221,5 @@ pub enum CallFailure {
         authority: WallMs,
     },
     /// A failure outside the CA: a DNS provider, a hook command or a missing key.
-    Provider {
-        detail: String,
-    },
+    Provider { detail: String },
 }

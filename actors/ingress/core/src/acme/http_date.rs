@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_are_seconds_or_counted_from_the_answer() {
+    fn retry_after_is_seconds_or_relative_to_the_date() {
         let date = Some("Sun, 06 Nov 1994 08:49:37 GMT");
         for (value, date, seconds) in [
             (" 120 ", None, Some(120)),

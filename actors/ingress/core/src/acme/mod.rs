@@ -5,29 +5,29 @@
 //!
 //! Tested in `tests/acme/`.
 
-mod answer;
-mod begin;
+mod advance_order;
+mod ari;
 mod caa;
-mod clock;
+mod clock_skew;
 mod core;
+mod dns01;
 mod effect;
-mod failure;
+mod errors;
 mod http_date;
+mod in_flight;
 mod input;
-mod lanes;
 mod name_checks;
-mod next;
 mod preflight;
-mod reach;
-mod records;
-mod renewal;
-mod times;
+mod reachability;
+mod responses;
+mod schedule;
+mod start_order;
 
-pub use caa::{CaaRecord, CaaWish, caa_names, caa_permits};
-pub use clock::is_skewed;
+pub use caa::{CaaRecord, CaaRequest, caa_names, caa_permits};
+pub use clock_skew::is_skewed;
 pub use core::AcmeCore;
 pub use effect::{AccountRef, Answer, Call, CallFailure, Effect, Record};
 pub use http_date::{http_date, retry_after};
 pub use input::{Input, PeerProgress, Settings};
 pub use preflight::{NameCheck, PreflightCause, PreflightFailure};
-pub use reach::{ReachProbe, reach_proof};
+pub use reachability::{ReachProbe, reach_proof};

@@ -18,8 +18,8 @@
 use super::core::AcmeCore;
 use super::effect::{Call, Effect};
 use super::preflight::NameCheck;
-use super::reach::ReachProbe;
-use super::times;
+use super::reachability::ReachProbe;
+use super::schedule;
 use crate::build::ticket_secret;
 use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
@@ -38,14 +38,14 @@ pub(super) struct NameWatch {
     failure: CertificateFailure,
     /// The time at which this leader started checking.
     since: WallMs,
-    asked: Option<OpId>,
+    pending: Option<OpId>,
     checked_at: Option<WallMs>,
     /// The addresses from the last check.
     last: BTreeSet<IpAddr>,
     /// The first addresses that two consecutive checks returned; `None` if they always change.
-    settled: Option<BTreeSet<IpAddr>>,
+    stable: Option<BTreeSet<IpAddr>>,
     /// A check found that the domain does not point to this cluster.
-    led_elsewhere: bool,
+    pointed_elsewhere: bool,
     /// Something has changed, so a new order may succeed.
     has_changed: bool,
 }
@@ -56,11 +56,11 @@ impl NameWatch {
         NameWatch {
             failure: failure.clone(),
             since,
-            asked: None,
+            pending: None,
             checked_at: None,
             last: BTreeSet::new(),
-            settled: None,
-            led_elsewhere: is_inherited,
+            stable: None,
+            pointed_elsewhere: is_inherited,
             has_changed: false,
         }
     }
@@ -77,20 +77,20 @@ impl NameWatch {
         }
     }
 
-    fn take(&mut self, found: NameCheck) {
+    fn record(&mut self, found: NameCheck) {
         self.has_changed = match found {
             NameCheck::Unknown => return,
             NameCheck::Blocked { detail } => self.is_preflight() && detail != self.failure.detail,
             NameCheck::Clear { .. } if self.is_preflight() => true,
             NameCheck::Clear { addresses, leads_here } => {
                 let has_moved =
-                    self.settled.as_ref().is_some_and(|settled| settled.is_disjoint(&addresses));
-                if self.settled.is_none() && self.last == addresses {
-                    self.settled = Some(addresses.clone());
+                    self.stable.as_ref().is_some_and(|stable| stable.is_disjoint(&addresses));
+                if self.stable.is_none() && self.last == addresses {
+                    self.stable = Some(addresses.clone());
                 }
                 self.last = addresses;
-                self.led_elsewhere |= !leads_here;
-                has_moved || (leads_here && self.led_elsewhere)
+                self.pointed_elsewhere |= !leads_here;
+                has_moved || (leads_here && self.pointed_elsewhere)
             }
         };
     }
@@ -103,10 +103,10 @@ impl AcmeCore {
         let is_inherited = self.names.is_none();
         let mut before = self.names.take().unwrap_or_default();
         let mut names = BTreeMap::new();
-        for (domain, wish) in wanted {
-            let known = self.state.certificates.get(domain);
-            let failure = known.and_then(|known| known.failure.as_ref());
-            let Some(failure) = failure.filter(|failure| is_about_name(failure, wish)) else {
+        for (domain, request) in wanted {
+            let stored = self.state.certificates.get(domain);
+            let failure = stored.and_then(|stored| stored.failure.as_ref());
+            let Some(failure) = failure.filter(|failure| depends_on_dns(failure, request)) else {
                 continue;
             };
             if self.state.acme_orders.contains_key(domain) {
@@ -117,50 +117,50 @@ impl AcmeCore {
             names.insert(domain.clone(), kept.unwrap_or_else(new));
         }
         let applied_at = if names.is_empty() { None } else { last_apply_at(&self.state) };
-        let n_asked = names.values().filter(|watch| watch.asked.is_some()).count();
+        let n_pending = names.values().filter(|watch| watch.pending.is_some()).count();
         let mut due = Vec::new();
-        for (domain, wish) in wanted {
-            let watch = names.get(domain).filter(|watch| watch.asked.is_none());
+        for (domain, request) in wanted {
+            let watch = names.get(domain).filter(|watch| watch.pending.is_none());
             match watch.map(|watch| watch.next_check(applied_at)) {
-                Some(next) if next > wall => self.look_at_wall(now, next),
-                Some(_) => due.push((domain, wish)),
+                Some(next) if next > wall => self.wake_by_wall(now, next),
+                Some(_) => due.push((domain, request)),
                 None => {}
             }
         }
         self.names = Some(names);
         // The remaining checks start as results arrive.
-        due.truncate(CHECKS_MAX.saturating_sub(n_asked));
-        due.into_iter().map(|(domain, wish)| self.check_name(now, domain, wish)).collect()
+        due.truncate(CHECKS_MAX.saturating_sub(n_pending));
+        due.into_iter().map(|(domain, request)| self.check_name(now, domain, request)).collect()
     }
 
-    fn check_name(&mut self, now: Now, domain: &str, wish: &AcmeWish) -> Effect {
+    fn check_name(&mut self, now: Now, domain: &str, request: &AcmeWish) -> Effect {
         let (op, at) = (self.next_op(), self.wall(now));
         let (directory, _) = self.select_ca(domain);
-        let account = (directory.clone(), self.contact(wish));
+        let account = (directory.clone(), self.contact(request));
         let account = self.state.acme_accounts.get(&account).map(|account| account.url.clone());
         let mut probe = None;
         if let Some(watch) = self.names.as_mut().and_then(|names| names.get_mut(domain)) {
-            (watch.asked, watch.checked_at) = (Some(op), Some(at));
+            (watch.pending, watch.checked_at) = (Some(op), Some(at));
             if !watch.is_preflight() {
                 let secret = ticket_secret(&self.state);
-                let once = format!("{domain} {} {}", at.0, op.0);
+                let unique = format!("{domain} {} {}", at.0, op.0);
                 // Without a secret no node can produce the proof; the addresses must suffice.
                 let unanswered = || ReachProbe { path: "/".to_owned(), proof: String::new() };
-                let keyed = secret.map(|secret| ReachProbe::new(&secret, &once));
+                let keyed = secret.map(|secret| ReachProbe::new(&secret, &unique));
                 probe = Some(keyed.unwrap_or_else(unanswered));
             }
         }
-        let (domain, challenge) = (domain.to_owned(), wish.challenge.clone());
+        let (domain, challenge) = (domain.to_owned(), request.challenge.clone());
         let call = Call::CheckName { directory, account, domain, challenge, probe };
         Effect::Ask { op, at, call }
     }
 
     /// Records the result of a check. Returns false if `op` is not a pending check.
-    pub(super) fn name_checked(&mut self, op: OpId, found: Option<NameCheck>) -> bool {
+    pub(super) fn on_name_checked(&mut self, op: OpId, found: Option<NameCheck>) -> bool {
         let mut all = self.names.iter_mut().flat_map(BTreeMap::values_mut);
-        let Some(watch) = all.find(|watch| watch.asked == Some(op)) else { return false };
-        watch.asked = None;
-        watch.take(found.unwrap_or(NameCheck::Unknown));
+        let Some(watch) = all.find(|watch| watch.pending == Some(op)) else { return false };
+        watch.pending = None;
+        watch.record(found.unwrap_or(NameCheck::Unknown));
         true
     }
 
@@ -168,20 +168,20 @@ impl AcmeCore {
     pub(super) fn retry_at(&self, domain: &str, failure: &CertificateFailure) -> Option<WallMs> {
         let watch = self.names.as_ref().and_then(|names| names.get(domain));
         let Some(watch) = watch else { return Some(failure.retry_at) };
-        let written = (!watch.is_preflight()).then_some(failure.retry_at);
+        let stored_at = (!watch.is_preflight()).then_some(failure.retry_at);
         if !watch.has_changed {
-            return written;
+            return stored_at;
         }
-        let early = times::after(watch.since, times::early_retry(failure));
-        Some(written.map_or(early, |written| written.min(early)))
+        let early = schedule::after(watch.since, schedule::early_retry(failure));
+        Some(stored_at.map_or(early, |stored_at| stored_at.min(early)))
     }
 }
 
 /// Returns true if a change of the domain's DNS records could fix the failure.
-fn is_about_name(failure: &CertificateFailure, wish: &AcmeWish) -> bool {
+fn depends_on_dns(failure: &CertificateFailure, request: &AcmeWish) -> bool {
     match failure.class.as_str() {
         "preflight" => true,
-        "validation" => wish.challenge == Challenge::Http,
+        "validation" => request.challenge == Challenge::Http,
         _ => false,
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::world::{DAY, HOUR, Outcome, START, World, deployment};
 use jaco_ingress_core::acme::{
-    AcmeCore, Answer, CaaRecord, CaaWish, Call, CallFailure, Effect, Input, NameCheck, Settings,
+    AcmeCore, Answer, CaaRecord, CaaRequest, Call, CallFailure, Effect, Input, NameCheck, Settings,
     caa_permits, is_skewed,
 };
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
@@ -24,8 +24,8 @@ fn problem(kind: &str, status: u16, retry_after: Option<u64>) -> CallFailure {
     }
 }
 
-fn times(world: &World, is_it: fn(&Call) -> bool) -> Vec<u64> {
-    world.calls.iter().filter(|(_, call)| is_it(call)).map(|(at, _)| *at).collect()
+fn times(world: &World, predicate: fn(&Call) -> bool) -> Vec<u64> {
+    world.calls.iter().filter(|(_, call)| predicate(call)).map(|(at, _)| *at).collect()
 }
 
 #[test]
@@ -42,19 +42,19 @@ fn a_domain_that_cannot_be_validated_is_not_ordered() {
         _ => None,
     };
     world.run_for(2 * HOUR);
-    let looks = times(&world, |call| matches!(call, Call::Preflight { .. }));
-    assert_eq!((looks.len(), world.orders.len()), (1, 0));
+    let checks = times(&world, |call| matches!(call, Call::Preflight { .. }));
+    assert_eq!((checks.len(), world.orders.len()), (1, 0));
     let row = jaco_state::certificates(&world.state).remove(0);
     assert_eq!(row.state, "preflight_failed");
     assert_eq!(row.last_error.as_deref(), Some("a.example has no address"));
-    assert!(world.state.acme_standings.values().all(|known| known.orders.is_empty()));
+    assert!(world.state.acme_standings.values().all(|stored| stored.orders.is_empty()));
     world.answer = |_, _| None;
     world.run_for(HOUR);
     assert!(world.issued().is_some());
 }
 
 #[test]
-fn an_authority_of_another_time_is_not_asked() {
+fn clock_skew_suspends_orders() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::NewOrder { .. } | Call::Clock { .. } => {
@@ -65,8 +65,8 @@ fn an_authority_of_another_time_is_not_asked() {
     world.run_for(HOUR / 2);
     world.run_for(HOUR / 2);
     assert_eq!(times(&world, |call| matches!(call, Call::NewOrder { .. })).len(), 1);
-    let looks = times(&world, |call| matches!(call, Call::Clock { .. }));
-    assert!((4..=6).contains(&looks.len()), "every ten minutes: {looks:?}");
+    let checks = times(&world, |call| matches!(call, Call::Clock { .. }));
+    assert!((4..=6).contains(&checks.len()), "every ten minutes: {checks:?}");
     assert_eq!(world.audited("clock_skew"), 1);
     let standing = world.state.acme_standings.values().next().unwrap().clone();
     assert_eq!(standing.clock.map(|clock| clock.authority), Some(WallMs(START + DAY)));
@@ -77,14 +77,14 @@ fn an_authority_of_another_time_is_not_asked() {
 }
 
 #[test]
-fn ten_minutes_are_no_skew() {
+fn ten_minutes_of_skew_are_tolerated() {
     let at = |minutes: u64| WallMs(START + minutes * 60_000);
     assert!(!is_skewed(at(0), at(10)) && !is_skewed(at(10), at(0)));
     assert!(is_skewed(at(0), at(11)) && is_skewed(at(11), at(0)));
 }
 
 #[test]
-fn refused_nonces_are_no_failure() {
+fn bad_nonces_do_not_fail_an_order() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::Poll { .. } => Some(Err(problem("badNonce", 400, None))),
@@ -100,7 +100,7 @@ fn refused_nonces_are_no_failure() {
 }
 
 #[test]
-fn an_account_that_is_refused_is_in_the_state() {
+fn a_rejected_account_is_recorded_in_the_state() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::NewAccount { .. } => Some(Err(problem("invalidContact", 400, None))),
@@ -119,7 +119,7 @@ fn an_account_that_is_refused_is_in_the_state() {
 
 /// Each `run_for` starts a new leader.
 #[test]
-fn a_wish_to_wait_outlives_leaders() {
+fn retry_after_survives_leader_changes() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::Poll { .. } => Some(Err(problem("serverInternal", 503, Some(1_800)))),
@@ -137,7 +137,7 @@ fn a_wish_to_wait_outlives_leaders() {
 }
 
 #[test]
-fn a_wish_that_is_longer_than_an_order_ends_it() {
+fn retry_after_beyond_the_order_timeout_fails_the_order() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, n| match call {
         Call::Poll { .. } if n == 1 => Some(Err(problem("serverInternal", 503, Some(5 * 3600)))),
@@ -157,7 +157,7 @@ fn fifty_domains_stay_inside_the_budget() {
     world.settings.skip_staging = true;
     world.run_for(HOUR);
     let n_issued = |world: &World| {
-        world.state.certificates.values().filter(|known| known.issued.is_some()).count()
+        world.state.certificates.values().filter(|stored| stored.issued.is_some()).count()
     };
     assert_eq!((world.orders.len(), n_issued(&world)), (40, 40));
     world.run_for(7 * DAY);
@@ -166,12 +166,12 @@ fn fifty_domains_stay_inside_the_budget() {
 
 /// A restarted core ignores the results of its predecessor's calls.
 #[test]
-fn cores_do_not_share_the_names_of_their_calls() {
+fn restarted_cores_do_not_reuse_operation_ids() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.settings.enabled = false;
     world.run_for(1_000);
     let now = Now { mono: Mono(5_000), wall: Wall(START + 5_000) };
-    let asked = |epoch: u32| {
+    let start_core = |epoch: u32| {
         let settings = Settings { enabled: true, epoch, ..world.settings.clone() };
         let mut core = AcmeCore::new(settings);
         core.step(now, Input::StateChanged(Arc::new(world.state.clone())));
@@ -184,8 +184,8 @@ fn cores_do_not_share_the_names_of_their_calls() {
             .collect();
         (core, ops)
     };
-    let (_, before) = asked(0);
-    let (mut core, after) = asked(1);
+    let (_, before) = start_core(0);
+    let (mut core, after) = start_core(1);
     assert!(!before.is_empty() && before.is_disjoint(&after));
     let credentials = SecretText::new("of another");
     for op in before {
@@ -207,8 +207,8 @@ fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
     world.command(deployment(&routes)).unwrap();
     let mut issued_after = |millis| {
         world.run_for(millis);
-        let issued = world.state.certificates.values().filter(|known| known.issued.is_some());
-        issued.map(|known| known.domain.clone()).collect::<Vec<_>>()
+        let issued = world.state.certificates.values().filter(|stored| stored.issued.is_some());
+        issued.map(|stored| stored.domain.clone()).collect::<Vec<_>>()
     };
     let early = issued_after(HOUR / 2);
     assert_eq!(issued_after(HOUR).len(), 3);
@@ -217,8 +217,8 @@ fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
 
 fn limited(call: &Call, detail: &str) -> Option<Outcome> {
     let (kind, detail) = ("rateLimited".to_owned(), detail.to_owned());
-    let refusal = CallFailure::Problem { kind, detail, status: 429, retry_after: None };
-    matches!(call, Call::NewOrder { .. }).then_some(Err(refusal))
+    let rejection = CallFailure::Problem { kind, detail, status: 429, retry_after: None };
+    matches!(call, Call::NewOrder { .. }).then_some(Err(rejection))
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn a_rate_limit_holds_only_its_scope() {
 }
 
 #[test]
-fn a_busy_authority_costs_no_order() {
+fn a_busy_ca_does_not_fail_the_order() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::Finalize { .. } => Some(Err(problem("rateLimited", 503, Some(5)))),
@@ -247,7 +247,7 @@ fn a_busy_authority_costs_no_order() {
 }
 
 #[test]
-fn a_domain_that_caa_binds_to_the_production_account_is_not_rehearsed() {
+fn a_domain_that_caa_binds_to_the_production_account_skips_staging() {
     let mut world = World::new(Settings::PRODUCTION, &["n1"]);
     world.answer = |call, _| {
         let (Call::Preflight { directory, .. } | Call::CheckName { directory, .. }) = call else {
@@ -257,9 +257,13 @@ fn a_domain_that_caa_binds_to_the_production_account_is_not_rehearsed() {
         let value = format!("letsencrypt.org;accounturi={}", account_at(Settings::PRODUCTION));
         let record = CaaRecord { critical: false, tag: "issue".to_owned(), value: value.into() };
         let own = account_at(directory);
-        let wish =
-            CaaWish { is_wildcard: false, identities: &[], account: Some(&own), method: "http-01" };
-        let detail = caa_permits(&[record], &wish).err()?;
+        let request = CaaRequest {
+            is_wildcard: false,
+            identities: &[],
+            account: Some(&own),
+            method: "http-01",
+        };
+        let detail = caa_permits(&[record], &request).err()?;
         Some(Ok(match call {
             Call::Preflight { .. } => Answer::Invalid { kind: "caa".to_owned(), detail },
             _ => Answer::NameChecked(NameCheck::Blocked { detail }),
@@ -288,13 +292,13 @@ fn the_key_of_a_binding_makes_one_account() {
 }
 
 #[test]
-fn more_names_than_a_week_allows_are_told_their_date() {
+fn exceeding_the_weekly_budget_warns_with_a_date() {
     let warnings = |count: usize, other: &str| {
         let names: Vec<String> = (0..count).map(|n| format!("n{n}.example.com")).collect();
         let names = names.iter().map(String::as_str).chain([other]);
         let routes: Vec<_> = names.map(|name| (name, Challenge::Http)).collect();
-        let Command::Apply(wish) = deployment(&routes) else { unreachable!() };
-        jaco_state::budget_warnings(&Default::default(), &wish.spec, WallMs(START))
+        let Command::Apply(request) = deployment(&routes) else { unreachable!() };
+        jaco_state::budget_warnings(&Default::default(), &request.spec, WallMs(START))
     };
     assert!(warnings(40, "example.org").is_empty());
     assert!(warnings(200, "*.example.com").is_empty());

@@ -2,9 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
-mod dns;
+mod dns01;
 mod limits;
-mod names;
+mod name_checks;
 mod renewal;
 mod wildcard;
 mod world;
@@ -24,7 +24,7 @@ fn n_orders(world: &World) -> usize {
 }
 
 /// Generates the indexes of steps or calls at which a fault is injected.
-fn moments() -> impl Strategy<Value = BTreeSet<usize>> {
+fn fault_indexes() -> impl Strategy<Value = BTreeSet<usize>> {
     prop::collection::btree_set(0_usize..16, 0..12)
 }
 
@@ -32,12 +32,14 @@ proptest! {
     /// Leaders crash after any step or during any call, and proposal results get lost.
     #[test]
     fn any_leaders_make_one_order_and_one_certificate(
-        deaths in moments(),
-        lost in moments(),
-        unheard in moments(),
+        crash_after_steps in fault_indexes(),
+        lost_results in fault_indexes(),
+        crash_during_calls in fault_indexes(),
     ) {
         let mut world = World::new(DIRECTORY, &["n1"]);
-        (world.deaths, world.lost, world.unheard) = (deaths, lost, unheard);
+        world.crash_after_steps = crash_after_steps;
+        world.lost_results = lost_results;
+        world.crash_during_calls = crash_during_calls;
         world.run_for(HOUR);
         prop_assert_eq!(n_orders(&world), 1);
         prop_assert_eq!(world.audited("certificate_issued"), 1);
@@ -46,7 +48,7 @@ proptest! {
 }
 
 #[test]
-fn a_rehearsal_comes_first_and_is_not_served() {
+fn a_staging_certificate_comes_first_and_is_not_served() {
     let mut world = World::new(Settings::PRODUCTION, &["n1"]);
     world.run_for(HOUR);
     let directories: Vec<String> = world.ordered_at();
@@ -60,8 +62,8 @@ fn a_rehearsal_comes_first_and_is_not_served() {
 }
 
 #[test]
-fn the_authority_is_told_when_every_living_node_can_answer() {
-    let told = |world: &World| {
+fn validation_starts_when_every_live_node_has_the_token() {
+    let validated = |world: &World| {
         let mut calls = world.calls.iter();
         calls.find(|(_, call)| matches!(call, Call::Tell { .. })).map(|(at, _)| *at)
     };
@@ -70,22 +72,22 @@ fn the_authority_is_told_when_every_living_node_can_answer() {
     let mut world = World::new(DIRECTORY, &["n1", "n2"]);
     world.progress(progress(0, true));
     world.run_for(30_000);
-    assert_eq!(told(&world), None, "a living node cannot answer yet");
+    assert_eq!(validated(&world), None, "a living node cannot answer yet");
     world.progress(progress(u64::MAX, true));
     world.run_for(1_000);
-    assert!(told(&world).is_some());
+    assert!(validated(&world).is_some());
 
     let mut world = World::new(DIRECTORY, &["n1", "n2"]);
     world.progress(progress(0, false));
     world.run_for(9_000);
-    assert_eq!(told(&world), None, "a dead node has ten seconds");
+    assert_eq!(validated(&world), None, "a dead node has ten seconds");
     // A new leader restarts the timeout.
     world.run_for(12_000);
-    assert!(told(&world).is_some());
+    assert!(validated(&world).is_some());
 }
 
 #[test]
-fn a_limit_of_the_authority_holds_the_account() {
+fn a_rate_limit_puts_the_account_on_hold() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, n| match call {
         Call::NewOrder { .. } if n == 0 => Some(Err(CallFailure::Problem {
@@ -108,7 +110,7 @@ fn failed_validations_are_tried_at_growing_intervals() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::Poll { .. } => {
-            let detail = "nobody answers".to_owned();
+            let detail = "no response".to_owned();
             Some(Ok(Answer::Invalid { kind: "unauthorized".to_owned(), detail }))
         }
         _ => None,
@@ -121,7 +123,7 @@ fn failed_validations_are_tried_at_growing_intervals() {
 }
 
 #[test]
-fn an_order_is_given_up_after_an_hour_of_silence() {
+fn an_order_times_out_after_an_hour() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::Poll { .. } => {

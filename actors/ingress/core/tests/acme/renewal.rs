@@ -36,22 +36,22 @@ proptest! {
         let (from, to) = (start * HOUR, (start + length) * HOUR);
         world.window = Some((i64::try_from(from).unwrap(), i64::try_from(to).unwrap()));
         world.run_for(60_000);
-        let born = issued_at(&world);
-        let chosen = world.known().unwrap().ari.clone().unwrap().window.unwrap().chosen_at;
+        let issued = issued_at(&world);
+        let chosen = world.stored().unwrap().ari.clone().unwrap().window.unwrap().chosen_at;
         for _ in 0..n_leaders {
             world.run_for((to + HOUR) / n_leaders);
         }
         let (at, replaces) = renewal(&world).expect("renewed");
-        prop_assert!(at >= born + from && at <= born + to + 60_000, "{} of {from} to {to}", at - born);
+        prop_assert!(at >= issued + from && at <= issued + to + 60_000, "{} of {from} to {to}", at - issued);
         prop_assert!(START + at >= chosen.0 && START + at < chosen.0 + 60_000);
-        prop_assert_eq!(replaces, Some(format!("id-{}", START + born)));
+        prop_assert_eq!(replaces, Some(format!("id-{}", START + issued)));
         prop_assert!(world.orders.len() >= 2);
-        prop_assert!(world.state.certificates.values().all(|known| known.counted.len() == 1));
+        prop_assert!(world.state.certificates.values().all(|stored| stored.counted.len() == 1));
     }
 }
 
 #[test]
-fn windows_that_make_no_sense_are_not_followed() {
+fn implausible_windows_are_not_followed() {
     let day = i64::try_from(DAY).unwrap();
     for (window, low, high) in [
         // In the past: renew soon, but not in a loop.
@@ -67,17 +67,21 @@ fn windows_that_make_no_sense_are_not_followed() {
         let mut world = World::new(DIRECTORY, &["n1"]);
         world.window = Some(window);
         world.run_for(60_000);
-        let born = issued_at(&world);
+        let issued = issued_at(&world);
         let n_days = if low < DAY { 10 } else { 88 };
         world.run_for(n_days * DAY);
         assert!(world.orders.len() < 42, "hammered: {} orders", world.orders.len());
         let (at, _) = renewal(&world).expect("renewed");
-        assert!(at - born >= low && at - born <= high, "{window:?}: {} h", (at - born) / HOUR);
+        assert!(
+            at - issued >= low && at - issued <= high,
+            "{window:?}: {} h",
+            (at - issued) / HOUR
+        );
     }
 }
 
 #[test]
-fn the_authority_is_asked_as_often_as_it_says() {
+fn ari_polls_follow_retry_after() {
     let polls = |world: &World| {
         world.calls.iter().filter(|(_, call)| matches!(call, Call::RenewalInfo { .. })).count()
     };
@@ -113,7 +117,7 @@ fn a_window_that_moves_is_followed() {
 }
 
 #[test]
-fn what_was_replaced_already_is_ordered_without_that() {
+fn already_replaced_is_retried_without_replaces() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     let day = i64::try_from(DAY).unwrap();
     world.window = Some((5 * day, 6 * day));
@@ -129,17 +133,17 @@ fn what_was_replaced_already_is_ordered_without_that() {
     world.run_for(7 * DAY);
     assert_eq!(world.audited("certificate_renewed"), 1);
     assert_eq!(world.audited("certificate_failed"), 0, "no attempt was lost");
-    assert_eq!(world.known().unwrap().counted.len(), 2, "it counts now");
+    assert_eq!(world.stored().unwrap().counted.len(), 2, "it counts now");
 }
 
 #[test]
-fn advice_about_an_earlier_certificate_is_none() {
+fn ari_of_an_earlier_certificate_is_discarded() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     let day = i64::try_from(DAY).unwrap();
     world.window = Some((5 * day, 6 * day));
     world.run_for(12 * DAY + HOUR);
-    let known = world.known().unwrap();
-    let (advice, issued) = (known.ari.as_ref().unwrap(), known.issued.as_ref().unwrap());
+    let stored = world.stored().unwrap();
+    let (advice, issued) = (stored.ari.as_ref().unwrap(), stored.issued.as_ref().unwrap());
     assert_eq!(advice.of, issued.issued_at);
     assert!(advice.window.as_ref().unwrap().start > WallMs(START + 10 * DAY));
 }

@@ -72,7 +72,7 @@ fn names_get_their_own_before_a_wildcard_ends_that_is_not_renewed() {
 }
 
 #[test]
-fn names_do_not_wait_for_a_wildcard_that_cannot_be_had() {
+fn names_do_not_wait_for_a_failing_wildcard() {
     let mut world = world();
     world.answer = |call, _| match call {
         Call::Publish(_) => Some(Err(CallFailure::Provider { detail: "no zone".to_owned() })),
@@ -88,11 +88,11 @@ fn names_do_not_wait_for_a_wildcard_that_cannot_be_had() {
 fn a_certificate_of_its_own_is_served_while_it_ends_later() {
     let mut world = world();
     world.run_for(HOUR);
-    let known = world.state.certificates[WILDCARD].issued.clone().unwrap();
-    let mut own = known.clone();
+    let stored = world.state.certificates[WILDCARD].issued.clone().unwrap();
+    let mut own = stored.clone();
     own.chain = "own".to_owned();
     for (days, is_own) in [(1, true), (-1, false)] {
-        own.not_after.0 = known.not_after.0.wrapping_add_signed(days * DAY as i64);
+        own.not_after.0 = stored.not_after.0.wrapping_add_signed(days * DAY as i64);
         let issued = Some(own.clone());
         let certificate = Certificate { domain: NAME.to_owned(), issued, ..Certificate::default() };
         world.state.certificates.insert(NAME.to_owned(), Arc::new(certificate));

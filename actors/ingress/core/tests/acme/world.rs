@@ -39,11 +39,11 @@ pub(crate) struct World {
     /// All calls with their times.
     pub(crate) calls: Vec<(u64, Call)>,
     /// Indexes of the steps after which the leader crashes.
-    pub(crate) deaths: BTreeSet<usize>,
+    pub(crate) crash_after_steps: BTreeSet<usize>,
     /// Indexes of the steps whose result is lost.
-    pub(crate) lost: BTreeSet<usize>,
+    pub(crate) lost_results: BTreeSet<usize>,
     /// Indexes of the calls during which the leader crashes.
-    pub(crate) unheard: BTreeSet<usize>,
+    pub(crate) crash_during_calls: BTreeSet<usize>,
     n_steps: usize,
     /// Overrides the mock CA's response, given the call and the number of orders so far.
     //~ override_response
@@ -55,7 +55,7 @@ pub(crate) struct World {
     /// The ARI window of every certificate, in milliseconds since issuance.
     pub(crate) window: Option<(i64, i64)>,
     /// Certificate lifetime in milliseconds.
-    pub(crate) life: u64,
+    pub(crate) lifetime: u64,
     /// The time of a repeated apply that changes nothing.
     pub(crate) applies_at: Option<u64>,
     /// Domains point to another server until this time.
@@ -70,22 +70,24 @@ impl World {
     }
 
     /// Creates a world with one wildcard domain that uses DNS-01.
-    pub(crate) fn by_dns() -> World {
+    pub(crate) fn with_dns01() -> World {
         let challenge = Challenge::Dns(PROVIDER.to_owned());
         World::with("https://ca.example/dir", &["n1"], &[(WILDCARD, challenge)])
     }
 
     /// Like `with_dns01`, but the deployment defines the provider.
-    pub(crate) fn by_own_provider() -> World {
-        let mut world = World::by_dns();
+    pub(crate) fn with_deployment_provider() -> World {
+        let mut world = World::with_dns01();
         let challenge = Challenge::Dns(PROVIDER.to_owned());
-        let Command::Apply(mut wish) = deployment(&[(WILDCARD, challenge)]) else { return world };
+        let Command::Apply(mut request) = deployment(&[(WILDCARD, challenge)]) else {
+            return world;
+        };
         let url = "https://dns.example/hook".to_owned();
         let headers_secret = Some("credentials".to_owned());
         let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret });
-        wish.spec.acme_dns.insert(PROVIDER.to_owned(), provider);
-        wish.spec.secrets.insert("credentials".to_owned(), SecretText::new("hush"));
-        world.command(Command::Apply(wish)).unwrap();
+        request.spec.acme_dns.insert(PROVIDER.to_owned(), provider);
+        request.spec.secrets.insert("credentials".to_owned(), SecretText::new("hush"));
+        world.command(Command::Apply(request)).unwrap();
         world
     }
 
@@ -109,15 +111,15 @@ impl World {
             progress: BTreeMap::new(),
             now: 0,
             calls: Vec::new(),
-            deaths: BTreeSet::new(),
-            lost: BTreeSet::new(),
-            unheard: BTreeSet::new(),
+            crash_after_steps: BTreeSet::new(),
+            lost_results: BTreeSet::new(),
+            crash_during_calls: BTreeSet::new(),
             n_steps: 0,
             answer: |_, _| None,
             orders: Vec::new(),
             records: BTreeSet::new(),
             window: None,
-            life: 90 * DAY,
+            lifetime: 90 * DAY,
             applies_at: None,
             moved_at: 0,
             is_reached: true,
@@ -137,19 +139,19 @@ impl World {
     /// Starts a new leader and runs it for `millis`.
     pub(crate) fn run_for(&mut self, millis: u64) {
         let end = self.now + millis;
-        let mut effects: VecDeque<Effect> = self.reborn().into();
+        let mut effects: VecDeque<Effect> = self.start_new_leader().into();
         loop {
             match effects.pop_front() {
                 Some(Effect::Propose { op, step }) => {
                     let n = self.n_steps;
                     self.n_steps += 1;
                     let mut result = self.command(Command::Acme(Box::new(step)));
-                    if self.deaths.contains(&n) {
-                        effects = self.reborn().into();
+                    if self.crash_after_steps.contains(&n) {
+                        effects = self.start_new_leader().into();
                         continue;
                     }
-                    if self.lost.contains(&n) {
-                        result = Err(Fault::new(ErrorCode::NoLeader, "nobody knows"));
+                    if self.lost_results.contains(&n) {
+                        result = Err(Fault::new(ErrorCode::NoLeader, "result lost"));
                     }
                     effects.extend(self.step(Input::Proposed { op, result }));
                     let state = Arc::new(self.state.clone());
@@ -157,10 +159,10 @@ impl World {
                 }
                 Some(Effect::Ask { op, call, .. }) => {
                     let n = self.calls.len();
-                    let result = self.authority(&call);
+                    let result = self.mock_ca(&call);
                     self.now += ROUND_TRIP;
-                    if self.unheard.contains(&n) {
-                        effects = self.reborn().into();
+                    if self.crash_during_calls.contains(&n) {
+                        effects = self.start_new_leader().into();
                         continue;
                     }
                     effects.extend(self.step(Input::Answered { op, result }));
@@ -183,7 +185,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    fn authority(&mut self, call: &Call) -> Outcome {
+    fn mock_ca(&mut self, call: &Call) -> Outcome {
         let n_orders = self.orders.len();
         self.calls.push((self.now, call.clone()));
         self.check(call);
@@ -200,9 +202,9 @@ impl World {
             },
             Call::NewOrder { domain, look, .. } => {
                 let is_open = |(of, is_done): &(String, bool)| of == domain && !is_done;
-                let known = self.orders.iter().position(is_open).filter(|_| *look);
-                let n = known.unwrap_or(n_orders);
-                if known.is_none() {
+                let stored = self.orders.iter().position(is_open).filter(|_| *look);
+                let n = stored.unwrap_or(n_orders);
+                if stored.is_none() {
                     self.orders.push((domain.clone(), false));
                 }
                 Answer::Order { url: format!("order-{n}") }
@@ -244,7 +246,7 @@ impl World {
                 let n: usize = order.trim_start_matches("order-").parse().unwrap();
                 self.orders[n].1 = true;
                 let not_before = WallMs(START + self.now);
-                let not_after = WallMs(not_before.0 + self.life);
+                let not_after = WallMs(not_before.0 + self.lifetime);
                 Answer::Certificate { chain: START.to_string(), not_before, not_after }
             }
             Call::RenewalInfo { .. } => self.renewal_info(),
@@ -252,7 +254,7 @@ impl World {
     }
 
     fn renewal_info(&self) -> Answer {
-        let issued = self.state.certificates.values().filter_map(|known| known.issued.as_ref());
+        let issued = self.state.certificates.values().filter_map(|stored| stored.issued.as_ref());
         let from = issued.map(|issued| issued.not_before.0).max().unwrap();
         let at = |offset: i64| WallMs(from.saturating_add_signed(offset));
         Answer::Advice {
@@ -267,12 +269,15 @@ impl World {
     fn check(&self, call: &Call) {
         let Call::NewOrder { account, .. } = call else { return };
         let now = START + self.now;
-        for known in self.state.acme_accounts.values() {
-            let is_held = known.held_until.is_some_and(|until| until.0 > now);
-            assert!(known.directory != account.directory || !is_held, "an account on hold");
+        for stored in self.state.acme_accounts.values() {
+            let is_held = stored.held_until.is_some_and(|until| until.0 > now);
+            assert!(stored.directory != account.directory || !is_held, "an account on hold");
         }
-        for known in self.state.acme_standings.values() {
-            assert!(known.directory != account.directory || known.clock.is_none(), "a wrong clock");
+        for stored in self.state.acme_standings.values() {
+            assert!(
+                stored.directory != account.directory || stored.clock.is_none(),
+                "a wrong clock"
+            );
         }
     }
 
@@ -285,7 +290,7 @@ impl World {
         self.core.step(now, input)
     }
 
-    fn reborn(&mut self) -> Vec<Effect> {
+    fn start_new_leader(&mut self) -> Vec<Effect> {
         self.term += 1;
         self.core = AcmeCore::new(self.settings.clone());
         let state = Arc::new(self.state.clone());
@@ -314,11 +319,11 @@ impl World {
     }
 
     pub(crate) fn issued(&self) -> Option<&IssuedCertificate> {
-        self.known()?.issued.as_ref()
+        self.stored()?.issued.as_ref()
     }
 
     /// Returns the certificate entry of the first domain.
-    pub(crate) fn known(&self) -> Option<&Certificate> {
+    pub(crate) fn stored(&self) -> Option<&Certificate> {
         self.state.certificates.values().next().map(AsRef::as_ref)
     }
 

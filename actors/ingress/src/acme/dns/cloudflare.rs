@@ -1,7 +1,7 @@
 //! DNS provider for Cloudflare (API v4). Each TXT value is a separate record with its own id.
 
-use super::api::{Api, encode, zone_names};
-use super::{Action, DnsError, Outside, TTL};
+use super::api_client::{ApiClient, encode, zone_names};
+use super::{Action, DnsError, PublisherContext, TTL};
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use jaco_model::spec::SecretText;
@@ -11,19 +11,22 @@ const ORIGIN: &str = "https://api.cloudflare.com";
 
 #[derive(Debug)]
 pub(super) struct Cloudflare {
-    api: Api,
+    api: ApiClient,
     token: SecretText,
 }
 
 impl Cloudflare {
-    pub(super) fn new(token: &SecretText, outside: &Outside) -> Result<Cloudflare, DnsError> {
+    pub(super) fn new(
+        token: &SecretText,
+        context: &PublisherContext,
+    ) -> Result<Cloudflare, DnsError> {
         let token = token.reveal().trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             let message = "the secret for Cloudflare must hold an API token and nothing else";
             return Err(DnsError::Settings(message.to_owned()));
         }
         let token = SecretText::new(token);
-        Ok(Cloudflare { api: Api::new(ORIGIN, vec![token.clone()], outside)?, token })
+        Ok(Cloudflare { api: ApiClient::new(ORIGIN, vec![token.clone()], context)?, token })
     }
 
     pub(super) async fn change(
@@ -72,11 +75,11 @@ impl Cloudflare {
             .header(AUTHORIZATION, format!("Bearer {}", self.token.reveal()))
             .header(CONTENT_TYPE, "application/json");
         let (status, body) = self.api.send(request, body).await?;
-        let answer: Value = serde_json::from_str(&body).unwrap_or_default();
-        if status.is_success() && !answer["result"].is_null() {
-            return Ok(answer["result"].clone());
+        let response: Value = serde_json::from_str(&body).unwrap_or_default();
+        if status.is_success() && !response["result"].is_null() {
+            return Ok(response["result"].clone());
         }
-        Err(self.api.refusal(status, items(&answer["errors"]).map(|it| text(&it["message"]))))
+        Err(self.api.rejection(status, items(&response["errors"]).map(|it| text(&it["message"]))))
     }
 }
 

@@ -9,11 +9,11 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 /// Maximum run time of the command.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum wait for stderr to close after the command has exited.
 const OUTPUT_WAIT: Duration = Duration::from_secs(1);
 /// Number of trailing bytes of stderr that are kept.
-const COMPLAINT_MAX: usize = 1_024;
+const STDERR_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(super) struct Exec {
@@ -27,7 +27,7 @@ impl Exec {
         match command {
             [program, arguments @ ..] if program.starts_with('/') => {
                 let (program, arguments) = (program.clone(), arguments.to_vec());
-                Ok(Exec { program, arguments, limit: LIMIT })
+                Ok(Exec { program, arguments, limit: TIMEOUT })
             }
             [program, ..] => {
                 Err(DnsError::Settings(format!("the program {program:?} is not an absolute path")))
@@ -51,11 +51,11 @@ impl Exec {
         let mut child = child
             .map_err(|error| DnsError::Settings(format!("{program} cannot be started: {error}")))?;
         // Kills the command's children too, also on timeout or cancellation.
-        let group = Group(child.id());
-        let mut complaint = Complaint::default();
+        let group = ProcessGroupGuard(child.id());
+        let mut stderr_tail = StderrTail::default();
         let ended = async {
             let Some(stderr) = child.stderr.take() else { return child.wait().await };
-            let reading = complaint.read(stderr);
+            let reading = stderr_tail.read(stderr);
             tokio::pin!(reading);
             let status = tokio::select! {
                 () = &mut reading => return child.wait().await,
@@ -67,29 +67,29 @@ impl Exec {
             status
         };
         let ended = timeout(self.limit, ended).await;
-        let complaint = complaint.text();
+        let stderr_tail = stderr_tail.text();
         match ended {
             Ok(Ok(status)) if status.success() => Ok(()),
-            Ok(Ok(status)) => Err(DnsError::Refused(self.failed(action, status, &complaint))),
-            Ok(Err(error)) => Err(DnsError::Away(format!("{program}: {error}"))),
+            Ok(Ok(status)) => Err(DnsError::Rejected(self.failed(action, status, &stderr_tail))),
+            Ok(Err(error)) => Err(DnsError::Unreachable(format!("{program}: {error}"))),
             Err(_) => {
                 let seconds = self.limit.as_secs();
                 let action = action.name();
-                let text = format!("{program} {action} timed out after {seconds} s{complaint}");
-                Err(DnsError::Away(text))
+                let text = format!("{program} {action} timed out after {seconds} s{stderr_tail}");
+                Err(DnsError::Unreachable(text))
             }
         }
     }
 
-    fn failed(&self, action: Action, status: ExitStatus, complaint: &str) -> String {
-        format!("{} {}: {status}{complaint}", self.program, action.name())
+    fn failed(&self, action: Action, status: ExitStatus, stderr_tail: &str) -> String {
+        format!("{} {}: {status}{stderr_tail}", self.program, action.name())
     }
 }
 
 /// Kills a process group on drop.
-struct Group(Option<u32>);
+struct ProcessGroupGuard(Option<u32>);
 
-impl Drop for Group {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
         let id = self.0.and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         if let Some(id) = id {
@@ -101,16 +101,16 @@ impl Drop for Group {
 
 /// The last bytes that the command wrote to stderr.
 #[derive(Default)]
-struct Complaint {
+struct StderrTail {
     tail: Vec<u8>,
 }
 
-impl Complaint {
+impl StderrTail {
     async fn read(&mut self, mut from: impl AsyncRead + Unpin) {
-        let mut part = [0; COMPLAINT_MAX];
+        let mut part = [0; STDERR_MAX];
         while let Ok(length @ 1..) = from.read(&mut part).await {
             self.tail.extend_from_slice(&part[..length]);
-            let surplus = self.tail.len().saturating_sub(COMPLAINT_MAX);
+            let surplus = self.tail.len().saturating_sub(STDERR_MAX);
             self.tail.drain(..surplus);
         }
     }

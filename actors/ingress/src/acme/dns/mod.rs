@@ -3,16 +3,16 @@
 //! A [`Publisher`] implements a [`DnsProvider`]. Publishing and removing are idempotent, so any
 //! node may repeat them.
 
-mod api;
+mod api_client;
 mod cloudflare;
 mod exec;
-mod place;
 mod rfc2136;
 mod route53;
 mod sigv4;
 mod webhook;
+mod zone_lookup;
 
-use super::lookup::{self, LookupError, Resolvers};
+use super::dns_client::{self, LookupError, Resolvers};
 use cloudflare::Cloudflare;
 use exec::Exec;
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -28,7 +28,7 @@ const TTL: u32 = 60;
 
 /// Node-wide settings that all publishers use.
 #[derive(Clone, Debug)]
-pub struct Outside {
+pub struct PublisherContext {
     /// The resolvers for providers that configure none.
     pub resolvers: Resolvers,
     /// PEM root certificates for webhooks and APIs; `None` uses the host's trust store.
@@ -49,19 +49,19 @@ pub enum DnsError {
     Lookup(#[from] LookupError),
     /// The provider is unreachable or timed out.
     #[error("{0}")]
-    Away(String),
+    Unreachable(String),
     /// The provider rejected the change.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 /// The propagation status of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Visibility {
+pub enum Propagation {
     /// All authoritative servers have the record.
-    Everywhere,
+    Complete,
     /// At least one server lacks the record.
-    NotYet {
+    Pending {
         /// Names the server and its result.
         detail: String,
     },
@@ -112,10 +112,10 @@ impl Publisher {
     pub fn new(
         provider: &DnsProvider,
         secret: Option<&SecretText>,
-        outside: &Outside,
+        context: &PublisherContext,
     ) -> Result<Publisher, DnsError> {
         let resolvers = match provider.resolvers.is_empty() {
-            true => outside.resolvers.clone(),
+            true => context.resolvers.clone(),
             false => Resolvers::Listed(provider.resolvers.clone()),
         };
         let content = |name| {
@@ -125,22 +125,22 @@ impl Publisher {
             DnsMethod::Rfc2136 { server, zone, key_name, algorithm, .. } => {
                 let missing = || DnsError::Settings(format!("the key {key_name} is missing"));
                 let secret = secret.ok_or_else(missing)?;
-                let zone = zone.as_deref().map(lookup::name).transpose()?;
+                let zone = zone.as_deref().map(dns_client::name).transpose()?;
                 let key = rfc2136::signer(key_name, *algorithm, secret)?;
                 let server = server.clone();
-                Method::Rfc2136(Box::new(Rfc2136 { server, zone, key, clock: outside.clock }))
+                Method::Rfc2136(Box::new(Rfc2136 { server, zone, key, clock: context.clock }))
             }
             DnsMethod::Webhook { url, .. } => {
-                let roots = outside.roots.as_deref();
+                let roots = context.roots.as_deref();
                 Method::Webhook(Box::new(Webhook::new(url, secret, roots)?))
             }
             DnsMethod::Exec { command } => Method::Exec(Exec::new(command)?),
             DnsMethod::Cloudflare { token_secret } => {
-                Method::Cloudflare(Box::new(Cloudflare::new(content(token_secret)?, outside)?))
+                Method::Cloudflare(Box::new(Cloudflare::new(content(token_secret)?, context)?))
             }
             DnsMethod::Route53 { credentials_secret, zone_id } => {
                 let credentials = content(credentials_secret)?;
-                Method::Route53(Box::new(Route53::new(credentials, zone_id.clone(), outside)?))
+                Method::Route53(Box::new(Route53::new(credentials, zone_id.clone(), context)?))
             }
         };
         Ok(Publisher { method, resolvers, follow_cname: provider.follow_cname })
@@ -167,9 +167,13 @@ impl Publisher {
     ///
     /// # Errors
     /// Fails if the record's name or its servers cannot be looked up.
-    pub async fn is_visible(&self, name: &str, value: &str) -> Result<Visibility, DnsError> {
+    pub async fn check_propagation(
+        &self,
+        name: &str,
+        value: &str,
+    ) -> Result<Propagation, DnsError> {
         let name = self.record_name(name).await?;
-        let mut servers = place::authoritative(&self.resolvers, &name).await?;
+        let mut servers = zone_lookup::authoritative_servers(&self.resolvers, &name).await?;
         if let Method::Rfc2136(updates) = &self.method {
             let primary = updates.server(&self.resolvers).await?;
             if !servers.contains(&primary) {
@@ -184,36 +188,36 @@ impl Publisher {
             return Err(LookupError::NoServer.into());
         }
         for server in servers {
-            let detail = match lookup::ask(server, &name, RecordType::TXT, recursive).await {
+            let detail = match dns_client::query(server, &name, RecordType::TXT, recursive).await {
                 Ok(answer) if answer.answers.iter().any(|one| is_text(&one.data, value)) => {
                     continue;
                 }
                 Ok(_) => {
-                    format!("name server {server} lacks the record at {}", lookup::text(&name))
+                    format!("name server {server} lacks the record at {}", dns_client::text(&name))
                 }
                 Err(error) => error.to_string(),
             };
-            return Ok(Visibility::NotYet { detail });
+            return Ok(Propagation::Pending { detail });
         }
-        Ok(Visibility::Everywhere)
+        Ok(Propagation::Complete)
     }
 
     async fn change(&self, action: Action, name: &str, value: &str) -> Result<(), DnsError> {
         let name = self.record_name(name).await?;
         match &self.method {
             Method::Rfc2136(updates) => updates.change(action, &self.resolvers, &name, value).await,
-            Method::Webhook(webhook) => webhook.call(action, &lookup::text(&name), value).await,
-            Method::Cloudflare(api) => api.change(action, &lookup::text(&name), value).await,
-            Method::Route53(api) => api.change(action, &lookup::text(&name), value).await,
-            Method::Exec(exec) => exec.call(action, &lookup::text(&name), value).await,
+            Method::Webhook(webhook) => webhook.call(action, &dns_client::text(&name), value).await,
+            Method::Cloudflare(api) => api.change(action, &dns_client::text(&name), value).await,
+            Method::Route53(api) => api.change(action, &dns_client::text(&name), value).await,
+            Method::Exec(exec) => exec.call(action, &dns_client::text(&name), value).await,
         }
     }
 
     /// Returns the name at which the record is published, following CNAMEs if configured.
     async fn record_name(&self, name: &str) -> Result<Name, DnsError> {
-        let name = lookup::name(name)?;
+        let name = dns_client::name(name)?;
         match self.follow_cname {
-            true => place::canonical(&self.resolvers, name).await,
+            true => zone_lookup::follow_cnames(&self.resolvers, name).await,
             false => Ok(name),
         }
     }

@@ -1,8 +1,8 @@
 //! DNS provider for dynamic updates (RFC 2136), signed with TSIG (RFC 8945).
 
-use super::{Action, DnsError, TTL, place};
+use super::{Action, DnsError, TTL, zone_lookup};
 use crate::acme::base64;
-use crate::acme::lookup::{self, PORT, Resolvers};
+use crate::acme::dns_client::{self, PORT, Resolvers};
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::rdata::TXT;
 use hickory_proto::rr::rdata::tsig::{TsigAlgorithm as Wire, TsigError};
@@ -43,7 +43,7 @@ pub(super) fn signer(
         TsigAlgorithm::HmacSha384 => Wire::HmacSha384,
         TsigAlgorithm::HmacSha512 => Wire::HmacSha512,
     };
-    let name = lookup::name(key_name)?;
+    let name = dns_client::name(key_name)?;
     TSigner::new(key.ok_or_else(broken)?, algorithm, name, FUDGE)
         .map_err(|error| DnsError::Settings(format!("the key {key_name}: {error}")))
 }
@@ -61,9 +61,9 @@ impl Rfc2136 {
             Some((host, port)) => (host, port.parse().ok()),
             None => (self.server.as_str(), Some(PORT)),
         };
-        let odd = || DnsError::Settings(format!("{:?} is not a valid server", self.server));
-        let port = port.ok_or_else(odd)?;
-        let addresses = resolvers.addresses(&lookup::name(host)?).await?;
+        let invalid = || DnsError::Settings(format!("{:?} is not a valid server", self.server));
+        let port = port.ok_or_else(invalid)?;
+        let addresses = resolvers.addresses(&dns_client::name(host)?).await?;
         let first = addresses.first();
         let first = first.ok_or_else(|| DnsError::Settings(format!("{host} has no address")))?;
         Ok(SocketAddr::new(*first, port))
@@ -78,22 +78,22 @@ impl Rfc2136 {
     ) -> Result<(), DnsError> {
         let server = self.server(resolvers).await?;
         let zone = self.zone(server, name).await?;
-        let mut message = lookup::update(&zone);
+        let mut message = dns_client::update(&zone);
         // An UPDATE message uses the authority section as its update section.
         message.authorities.push(record(action, name, value));
         self.send(server, &zone, message).await
     }
 
     async fn zone(&self, server: SocketAddr, name: &Name) -> Result<Name, DnsError> {
-        let shown = lookup::text(name);
+        let shown = dns_client::text(name);
         match &self.zone {
             Some(zone) if zone.zone_of(name) => Ok(zone.clone()),
             Some(zone) => {
-                let zone = lookup::text(zone);
+                let zone = dns_client::text(zone);
                 Err(DnsError::Settings(format!("{shown} is not in the zone {zone}")))
             }
-            None => place::zone_at(server, name).await?.ok_or_else(|| {
-                DnsError::Refused(format!("name server {server} has no zone for {shown}"))
+            None => zone_lookup::zone_at(server, name).await?.ok_or_else(|| {
+                DnsError::Rejected(format!("name server {server} has no zone for {shown}"))
             }),
         }
     }
@@ -107,27 +107,27 @@ impl Rfc2136 {
         let internal = |error: hickory_proto::ProtoError| DnsError::Settings(error.to_string());
         let verifier = message.finalize(&self.key, self.clock.wall().0 / 1000).map_err(internal)?;
         let packet = message.to_vec().map_err(internal)?;
-        let away = |detail: String| {
-            DnsError::Away(format!("name server {server} does not answer: {detail}"))
+        let unreachable = |detail: String| {
+            DnsError::Unreachable(format!("name server {server} does not answer: {detail}"))
         };
-        let bytes = lookup::exchange(server, &packet).await.map_err(away)?;
-        let answer = Message::from_vec(&bytes).map_err(|error| away(error.to_string()))?;
+        let bytes = dns_client::exchange(server, &packet).await.map_err(unreachable)?;
+        let answer = Message::from_vec(&bytes).map_err(|error| unreachable(error.to_string()))?;
         // Check for errors first: BADKEY and BADSIG responses are unsigned.
-        if let Some(refusal) = self.refusal(server, zone, &answer) {
-            return Err(DnsError::Refused(refusal));
+        if let Some(rejection) = self.rejection(server, zone, &answer) {
+            return Err(DnsError::Rejected(rejection));
         }
         let is_signed = verifier.is_some_and(|mut verifier| verifier.verify(&bytes).is_ok());
         if is_signed {
             return Ok(());
         }
-        let key = lookup::text(self.key.signer_name());
-        Err(away(format!("the response is not signed with the key {key}")))
+        let key = dns_client::text(self.key.signer_name());
+        Err(unreachable(format!("the response is not signed with the key {key}")))
     }
 
     /// Returns an error message if the server rejected the update.
-    fn refusal(&self, server: SocketAddr, zone: &Name, answer: &Message) -> Option<String> {
-        let key = lookup::text(self.key.signer_name());
-        let zone = lookup::text(zone);
+    fn rejection(&self, server: SocketAddr, zone: &Name, answer: &Message) -> Option<String> {
+        let key = dns_client::text(self.key.signer_name());
+        let zone = dns_client::text(zone);
         let signature = answer.signature.as_ref().and_then(|record| record.data.error);
         if let Some(error) = signature {
             let why = match error {
@@ -148,7 +148,7 @@ impl Rfc2136 {
             }
             other => format!(
                 "name server {server} answers an update of {zone} with {}",
-                lookup::code(other)
+                dns_client::code(other)
             ),
         })
     }
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_is_empty_is_none() {
+    fn an_empty_key_is_rejected() {
         let empty = signer("k", TsigAlgorithm::HmacSha256, &SecretText::new(" \n"));
         assert!(matches!(empty, Err(DnsError::Settings(_))));
     }
@@ -183,8 +183,8 @@ mod tests {
         for algorithm in TsigAlgorithm::ALL {
             let key = signer("jaco.example", algorithm, &secret).unwrap();
             let sign = |value: &str| {
-                let name = lookup::name("_acme-challenge.a.example").unwrap();
-                let mut message = lookup::update(&name.base_name());
+                let name = dns_client::name("_acme-challenge.a.example").unwrap();
+                let mut message = dns_client::update(&name.base_name());
                 message.metadata.id = 7;
                 message.authorities.push(record(Action::Present, &name, value));
                 message.finalize(&key, 1_700_000_000).unwrap();

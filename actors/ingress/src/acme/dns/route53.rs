@@ -4,9 +4,9 @@
 //! is a compare-and-swap: one batch deletes the set as it was read and creates the new set. Route
 //! 53 rejects the batch after a concurrent write, so no value is lost.
 
-use super::api::{Api, encode, zone_names};
+use super::api_client::{ApiClient, encode, zone_names};
 use super::sigv4::{AccessKey, Signable};
-use super::{Action, DnsError, Outside, TTL};
+use super::{Action, DnsError, PublisherContext, TTL};
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use jaco_kit::Clock;
@@ -19,17 +19,17 @@ use tokio::time::sleep;
 const ORIGIN: &str = "https://route53.amazonaws.com";
 const VERSION: &str = "2013-04-01";
 /// Delay before each request, because an account is limited to five requests per second.
-const PACE: Duration = Duration::from_millis(200);
+const REQUEST_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of polls of a pending change.
 const POLLS: u32 = 8;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Serialises changes, so that concurrent orders neither conflict nor exceed the rate limit.
-static TURN: Mutex<()> = Mutex::const_new(());
+static CHANGE_LOCK: Mutex<()> = Mutex::const_new(());
 
 #[derive(Debug)]
 pub(super) struct Route53 {
-    api: Api,
+    api: ApiClient,
     key: AccessKey,
     zone_id: Option<String>,
     clock: Clock,
@@ -39,11 +39,11 @@ impl Route53 {
     pub(super) fn new(
         credentials: &SecretText,
         zone_id: Option<String>,
-        outside: &Outside,
+        context: &PublisherContext,
     ) -> Result<Route53, DnsError> {
         let key = AccessKey::read(credentials)?;
-        let api = Api::new(ORIGIN, vec![key.id.clone(), key.secret.clone()], outside)?;
-        Ok(Route53 { api, key, zone_id, clock: outside.clock })
+        let api = ApiClient::new(ORIGIN, vec![key.id.clone(), key.secret.clone()], context)?;
+        Ok(Route53 { api, key, zone_id, clock: context.clock })
     }
 
     pub(super) async fn change(
@@ -52,7 +52,7 @@ impl Route53 {
         name: &str,
         value: &str,
     ) -> Result<(), DnsError> {
-        let turn = TURN.lock().await;
+        let guard = CHANGE_LOCK.lock().await;
         let zone = match &self.zone_id {
             Some(id) => id.clone(),
             None => self.find_zone(name).await?,
@@ -64,7 +64,7 @@ impl Route53 {
             .find(|set| is_named(set, name) && element(set, "Type") == "TXT");
         let Some(batch) = batch(set, action, name, value) else { return Ok(()) };
         let change = self.call(Method::POST, &format!("{sets}/"), batch).await?;
-        drop(turn);
+        drop(guard);
         if action == Action::Present {
             self.await_sync(element(&change, "Id")).await;
         }
@@ -99,7 +99,8 @@ impl Route53 {
     /// the propagation check that follows may reach other locations than the CA does.
     async fn await_sync(&self, change: &str) {
         for _ in 0..POLLS {
-            if self.get(change).await.is_ok_and(|answer| element(&answer, "Status") == "INSYNC") {
+            if self.get(change).await.is_ok_and(|response| element(&response, "Status") == "INSYNC")
+            {
                 return;
             }
             sleep(POLL_INTERVAL).await;
@@ -111,7 +112,7 @@ impl Route53 {
     }
 
     async fn call(&self, method: Method, target: &str, body: String) -> Result<String, DnsError> {
-        sleep(PACE).await;
+        sleep(REQUEST_DELAY).await;
         let (host, target) = (self.api.host(), &format!("/{VERSION}{target}"));
         let signable = Signable { method: method.as_str(), host, target, body: &body };
         let (time, authorization) =
@@ -122,11 +123,13 @@ impl Route53 {
             .header("x-amz-date", time)
             .header(AUTHORIZATION, authorization)
             .header(CONTENT_TYPE, "application/xml");
-        let (status, answer) = self.api.send(request, body).await?;
+        let (status, response) = self.api.send(request, body).await?;
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        Err(self.api.refusal(status, elements(&answer, "Code").chain(elements(&answer, "Message"))))
+        Err(self
+            .api
+            .rejection(status, elements(&response, "Code").chain(elements(&response, "Message"))))
     }
 }
 

@@ -1,7 +1,7 @@
 //! DNS provider that sends one POST per change to a user's webhook. Any 2xx status is a success.
 
 use super::{Action, DnsError, TTL};
-use crate::acme::http::{CLIENT, chain, connector};
+use crate::acme::http::{CLIENT_NAME, connector, error_chain};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
@@ -15,9 +15,9 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size in bytes of a response body that is quoted in an error.
-const ANSWER_MAX: usize = 1_024;
+const ERROR_BODY_MAX: usize = 1_024;
 
 pub(super) struct Webhook {
     url: Uri,
@@ -37,10 +37,10 @@ impl Webhook {
         headers: Option<&SecretText>,
         roots: Option<&Path>,
     ) -> Result<Webhook, DnsError> {
-        let odd = || DnsError::Settings(format!("{url:?} is not an https URL"));
-        let url: Uri = url.parse().map_err(|_| odd())?;
+        let invalid = || DnsError::Settings(format!("{url:?} is not an https URL"));
+        let url: Uri = url.parse().map_err(|_| invalid())?;
         if url.scheme_str() != Some("https") || url.host().is_none() {
-            return Err(odd());
+            return Err(invalid());
         }
         let headers = headers.map_or(Ok(HeaderMap::new()), |text| read_headers(text.reveal()))?;
         let connector = connector(roots).map_err(DnsError::Settings)?;
@@ -62,24 +62,25 @@ impl Webhook {
         *request.method_mut() = Method::POST;
         *request.uri_mut() = url.clone();
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(CLIENT));
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(CLIENT_NAME));
         request.headers_mut().extend(self.headers.clone());
-        let away = |detail: String| DnsError::Away(format!("{url} does not respond: {detail}"));
-        let answer = timeout(LIMIT, self.client.request(request)).await;
-        let answer = answer.map_err(|_| away("timed out".to_owned()))?;
-        let answer = answer.map_err(|error| away(chain(&error)))?;
-        let status = answer.status();
+        let unreachable =
+            |detail: String| DnsError::Unreachable(format!("{url} does not respond: {detail}"));
+        let response = timeout(TIMEOUT, self.client.request(request)).await;
+        let response = response.map_err(|_| unreachable("timed out".to_owned()))?;
+        let response = response.map_err(|error| unreachable(error_chain(&error)))?;
+        let status = response.status();
         if status.is_success() {
             return Ok(());
         }
-        let body = timeout(LIMIT, error_body(answer)).await.unwrap_or_default();
-        Err(DnsError::Refused(format!("{url} rejected {} with {status}{body}", action.name())))
+        let body = timeout(TIMEOUT, error_body(response)).await.unwrap_or_default();
+        Err(DnsError::Rejected(format!("{url} rejected {} with {status}{body}", action.name())))
     }
 }
 
 /// Formats the response body as a suffix for an error message; empty if the body is too large.
-async fn error_body(answer: Response<hyper::body::Incoming>) -> String {
-    let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
+async fn error_body(response: Response<hyper::body::Incoming>) -> String {
+    let body = Limited::new(response.into_body(), ERROR_BODY_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
     let text = String::from_utf8_lossy(&body);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -91,10 +92,11 @@ fn read_headers(text: &str) -> Result<HeaderMap, DnsError> {
     let mut headers = HeaderMap::new();
     let lines = text.lines().map(str::trim).enumerate();
     for (index, line) in lines.filter(|(_, line)| !line.is_empty()) {
-        let odd = || DnsError::Settings(format!("header line {} is not `Name: value`", index + 1));
-        let (name, value) = line.split_once(':').ok_or_else(odd)?;
-        let name: HeaderName = name.trim().parse().map_err(|_| odd())?;
-        let mut value: HeaderValue = value.trim().parse().map_err(|_| odd())?;
+        let invalid =
+            || DnsError::Settings(format!("header line {} is not `Name: value`", index + 1));
+        let (name, value) = line.split_once(':').ok_or_else(invalid)?;
+        let name: HeaderName = name.trim().parse().map_err(|_| invalid())?;
+        let mut value: HeaderValue = value.trim().parse().map_err(|_| invalid())?;
         value.set_sensitive(true);
         headers.append(name, value);
     }
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_https_is_taken() {
+    fn only_https_is_accepted() {
         for url in ["http://a.example/", "/x", "https://", "no url"] {
             assert!(Webhook::new(url, None, None).is_err(), "{url}");
         }

@@ -35,7 +35,7 @@ fn an_account_is_bound_to_the_customer() {
 }
 
 #[test]
-fn an_account_that_is_not_bound_is_told() {
+fn a_missing_or_wrong_binding_is_reported() {
     for (key, part) in
         [(None, "externalAccountBinding"), (Some(OTHER_KEY), "acme:error"), (Some("?"), KEY_ID)]
     {

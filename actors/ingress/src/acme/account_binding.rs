@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_cannot_be_used_is_told_and_not_shown() {
+    fn an_invalid_key_is_reported_without_revealing_it() {
         let with = |key: Option<&str>| {
             let key = key.map(SecretText::new);
             AccountBinding { key_id: "kid-1".to_owned(), key }
@@ -43,8 +43,8 @@ mod tests {
         for (key, part) in
             [(None, "is missing"), (Some(""), "base64url"), (Some("a b"), "base64url")]
         {
-            let told = with(key).signer().err().unwrap();
-            assert!(told.contains("kid-1") && told.contains(part), "{told}");
+            let error = with(key).signer().err().unwrap();
+            assert!(error.contains("kid-1") && error.contains(part), "{error}");
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::core::AcmeCore;
 use super::effect::{Answer, Call, CallFailure, Effect};
-use super::lanes::{Subject, Waiting};
-use super::times;
+use super::in_flight::{Subject, Waiting};
+use super::schedule;
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AcmeOrder, OrderState};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 impl AcmeCore {
     /// Handles the result of a call. A result for an unknown operation is ignored.
-    pub(super) fn answered(
+    pub(super) fn on_call_finished(
         &mut self,
         now: Now,
         op: OpId,
@@ -22,17 +22,17 @@ impl AcmeCore {
             Ok(Answer::NameChecked(found)) => Some(found.clone()),
             _ => None,
         };
-        if self.name_checked(op, found) {
+        if self.on_name_checked(op, found) {
             return Vec::new();
         }
-        let is_it = |waiting: &Option<Waiting>| *waiting == Some(Waiting::Call(op));
-        let found = self.lanes.iter_mut().find(|(_, lane)| is_it(&lane.waiting));
-        let Some((subject, lane)) = found else { return Vec::new() };
-        lane.waiting = None;
+        let matches_op = |waiting: &Option<Waiting>| *waiting == Some(Waiting::Call(op));
+        let found = self.in_flight.iter_mut().find(|(_, entry)| matches_op(&entry.waiting));
+        let Some((subject, entry)) = found else { return Vec::new() };
+        entry.waiting = None;
         let subject = subject.clone();
         match (&subject, result) {
-            (Subject::Domain(domain), Ok(answer)) => {
-                self.domain_answer(now, &subject, domain, answer)
+            (Subject::Domain(domain), Ok(response)) => {
+                self.on_domain_response(now, &subject, domain, response)
             }
             (Subject::Account(directory, contact), Ok(Answer::Account { url, credentials })) => {
                 let (directory, contact) = (directory.clone(), contact.clone());
@@ -49,40 +49,40 @@ impl AcmeCore {
                 vec![self.propose(now, subject, AcmeChange::RecordRemoved { domain, token })]
             }
             (Subject::Account(..) | Subject::Sweep, Ok(_)) => Vec::new(),
-            (_, Err(failure)) => self.call_failed(now, &subject, failure),
+            (_, Err(failure)) => self.on_call_failed(now, &subject, failure),
         }
     }
 
-    fn domain_answer(
+    fn on_domain_response(
         &mut self,
         now: Now,
         subject: &Subject,
         domain: &str,
-        answer: Answer,
+        response: Answer,
     ) -> Vec<Effect> {
-        if let Answer::Advice { id, window, explanation, retry_after } = answer {
+        if let Answer::Advice { id, window, explanation, retry_after } = response {
             let advice = self.advice(now, domain, id, window, explanation, retry_after);
             return advice.into_iter().collect();
         }
         let Some(live) = self.state.acme_orders.get(domain).cloned() else { return Vec::new() };
-        if let Answer::Waiting { retry_after, detail } = answer {
-            return self.waiting(now, subject, &live, retry_after, &detail);
+        if let Answer::Waiting { retry_after, detail } = response {
+            return self.on_pending(now, subject, &live, retry_after, &detail);
         }
-        if let Answer::Invalid { kind, detail } = answer {
+        if let Answer::Invalid { kind, detail } = response {
             let class = match (kind.as_str(), &live.state) {
                 (_, OrderState::Preflight) => "preflight",
                 ("mismatch", _) => "order_lost",
                 ("caa" | "rejectedIdentifier", _) => "operator",
                 _ => "validation",
             };
-            return vec![self.failed(now, &live, class, detail, None)];
+            return vec![self.fail_order(now, &live, class, detail, None)];
         }
-        if self.is_of_record(subject, &live, &answer) {
+        if self.track_dns01_progress(subject, &live, &response) {
             return Vec::new();
         }
         let domain = domain.to_owned();
         // The order has a URL once the CA has created it.
-        let change = match (answer, live.url.clone()) {
+        let change = match (response, live.url.clone()) {
             (Answer::Proven, None) => AcmeChange::Preflighted { domain },
             (Answer::Order { url }, None) => AcmeChange::Ordered { domain, url },
             (Answer::Challenge { url, token, key_authorisation, record }, Some(order)) => {
@@ -93,7 +93,7 @@ impl AcmeCore {
             }
             (Answer::Told, Some(order)) => AcmeChange::Validating { domain, order },
             (Answer::Proven, Some(_)) if live.state == OrderState::Validating => {
-                return vec![self.ask(now, subject.clone(), Call::NewKey)];
+                return vec![self.start_call(now, subject.clone(), Call::NewKey)];
             }
             // The CA already has a valid authorisation, so no challenge is needed.
             (Answer::Proven, Some(order)) => AcmeChange::Validating { domain, order },
@@ -108,44 +108,48 @@ impl AcmeCore {
 
     /// Records that a DNS-01 record was published or has propagated. Returns false if the response
     /// concerns another step.
-    fn is_of_record(&mut self, subject: &Subject, live: &AcmeOrder, answer: &Answer) -> bool {
+    fn track_dns01_progress(
+        &mut self,
+        subject: &Subject,
+        live: &AcmeOrder,
+        response: &Answer,
+    ) -> bool {
         let is_ready = live.state == OrderState::ChallengeReady;
         if !is_ready || live.challenge == Challenge::Http {
             return false;
         }
-        let lane = self.lanes.entry(subject.clone()).or_default();
-        match answer {
-            Answer::Told if !lane.is_published => lane.is_published = true,
-            Answer::Proven if !lane.is_visible => lane.is_visible = true,
+        let entry = self.in_flight.entry(subject.clone()).or_default();
+        match response {
+            Answer::Told if !entry.is_published => entry.is_published = true,
+            Answer::Proven if !entry.is_visible => entry.is_visible = true,
             _ => return false,
         }
-        (lane.misses, lane.rest_until) = (0, None);
+        (entry.retries, entry.backoff_until) = (0, None);
         true
     }
 
     /// Schedules the next poll, or fails the order if its DNS-01 record did not propagate in time.
-    fn waiting(
+    fn on_pending(
         &mut self,
         now: Now,
         subject: &Subject,
         live: &AcmeOrder,
-        asked: Option<Duration>,
+        retry_after: Option<Duration>,
         detail: &str,
     ) -> Vec<Effect> {
         if let (OrderState::ChallengeReady, Challenge::Dns(provider)) =
             (&live.state, &live.challenge)
         {
             let limit = self.propagation(provider).unwrap_or_default();
-            let lane = self.lanes.entry(subject.clone()).or_default();
-            let since = *lane.gate_since.get_or_insert(now.mono);
+            let entry = self.in_flight.entry(subject.clone()).or_default();
+            let since = *entry.propagating_since.get_or_insert(now.mono);
             if since.plus(limit) <= now.mono {
                 let name = jaco_model::name::challenge_name(&live.domain);
                 let limit = limit.as_secs();
-                let detail =
-                    format!("the record {name} is not visible after {limit} s: {detail}");
-                return vec![self.failed(now, live, "dns", detail, None)];
+                let detail = format!("the record {name} is not visible after {limit} s: {detail}");
+                return vec![self.fail_order(now, live, "dns", detail, None)];
             }
         }
-        self.retry_later(now, live, asked, detail, times::poll)
+        self.retry_later(now, live, retry_after, detail, schedule::poll_delay)
     }
 }

@@ -8,7 +8,7 @@ const PATH: &str = "/.well-known/jaco/";
 /// Number of hex digits in a nonce. All other paths go to the services.
 const NONCE_LENGTH: usize = 32;
 /// BLAKE3 key derivation context; must be the same on all nodes.
-const PROOFS: &str = "jaco 2026 proof that a name leads to this cluster";
+const KEY_CONTEXT: &str = "jaco 2026 proof that a name leads to this cluster";
 
 /// A reachability request and its expected response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +20,8 @@ pub struct ReachProbe {
 
 impl ReachProbe {
     /// Creates a probe with a fresh nonce. `unique` must differ on each call.
-    pub(super) fn new(secret: &TicketSecret, once: &str) -> ReachProbe {
-        let nonce = keyed(secret, once);
+    pub(super) fn new(secret: &TicketSecret, unique: &str) -> ReachProbe {
+        let nonce = keyed(secret, unique);
         let path = format!("{PATH}{nonce}");
         ReachProbe { path, proof: keyed(secret, &nonce) }
     }
@@ -35,7 +35,7 @@ pub fn reach_proof(secret: Option<&TicketSecret>, path: &str) -> Option<String> 
 }
 
 fn keyed(secret: &TicketSecret, text: &str) -> String {
-    let key = blake3::derive_key(PROOFS, &secret.0);
+    let key = blake3::derive_key(KEY_CONTEXT, &secret.0);
     let mut hash = blake3::keyed_hash(&key, text.as_bytes()).to_hex().to_string();
     hash.truncate(NONCE_LENGTH);
     hash
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_members_know_the_answer() {
+    fn the_proof_needs_the_cluster_secret() {
         let (ours, theirs) = (TicketSecret([1; 32]), TicketSecret([2; 32]));
         let probe = ReachProbe::new(&ours, "a.test 1");
         assert_eq!(reach_proof(Some(&ours), &probe.path), Some(probe.proof.clone()));

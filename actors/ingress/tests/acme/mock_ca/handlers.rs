@@ -1,7 +1,7 @@
 //! The state and the request handlers of the mock CA.
 
 use super::pki::Pki;
-use super::{Fault, Kind, Shared};
+use super::{Endpoint, InjectedFault, Shared};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use std::time::Duration;
 const LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 
 pub(super) struct Request {
-    pub(super) kind: Kind,
+    pub(super) kind: Endpoint,
     /// The last path segment.
     pub(super) number: u64,
     pub(super) is_head: bool,
@@ -19,7 +19,7 @@ pub(super) struct Request {
     pub(super) body: Vec<u8>,
 }
 
-pub(super) struct Answer {
+pub(super) struct Response {
     pub(super) status: u16,
     pub(super) media: &'static str,
     pub(super) headers: Vec<(&'static str, String)>,
@@ -34,116 +34,119 @@ struct Order {
     chain: Option<String>,
 }
 
-type Advice = Arc<dyn Fn(u64) -> String + Send + Sync>;
+type RenewalInfo = Arc<dyn Fn(u64) -> String + Send + Sync>;
 
 /// The mock CA's orders, request log and settings.
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct CaState {
     nonces: u64,
     orders: BTreeMap<u64, Order>,
-    pub(super) requests: Vec<Kind>,
-    pub(super) wishes: Vec<Value>,
+    pub(super) requests: Vec<Endpoint>,
+    pub(super) order_payloads: Vec<Value>,
     pub(super) n_issued: usize,
-    pub(super) refuses_replacements: bool,
-    pub(super) advice: Option<Advice>,
+    pub(super) rejects_replacements: bool,
+    pub(super) renewal_info: Option<RenewalInfo>,
 }
 
-impl fmt::Debug for Ledger {
+impl fmt::Debug for CaState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ledger").field("requests", &self.requests).finish_non_exhaustive()
     }
 }
 
-impl Ledger {
+impl CaState {
     pub(super) fn nonce(&mut self) -> String {
         self.nonces += 1;
         format!("nonce{}", self.nonces)
     }
 }
 
-impl Answer {
-    fn json(status: u16, body: &Value) -> Answer {
-        Answer { status, media: "application/json", headers: Vec::new(), body: body.to_string() }
+impl Response {
+    fn json(status: u16, body: &Value) -> Response {
+        Response { status, media: "application/json", headers: Vec::new(), body: body.to_string() }
     }
 
-    pub(super) fn plain(status: u16) -> Answer {
+    pub(super) fn plain(status: u16) -> Response {
         let body = "<html>busy</html>".to_owned();
-        Answer { status, media: "text/html", headers: Vec::new(), body }
+        Response { status, media: "text/html", headers: Vec::new(), body }
     }
 
-    pub(super) fn problem(status: u16, kind: &str, headers: &[(&'static str, String)]) -> Answer {
+    pub(super) fn problem(status: u16, kind: &str, headers: &[(&'static str, String)]) -> Response {
         let kind = format!("urn:ietf:params:acme:error:{kind}");
         let body = json!({ "type": kind, "detail": "as the test wants it", "status": status });
         let headers = headers.to_vec();
-        Answer { media: "application/problem+json", headers, ..Answer::json(status, &body) }
+        Response { media: "application/problem+json", headers, ..Response::json(status, &body) }
     }
 }
 
 /// Returns the normal response, or the one that an injected fault requires.
 pub(super) fn handle(
     request: &Request,
-    fault: Option<&Fault>,
+    fault: Option<&InjectedFault>,
     pki: &Pki,
     shared: &Shared,
-) -> Answer {
+) -> Response {
     let base = format!("https://{}", request.host);
     let now = shared.now();
-    let ledger = &mut *shared.ledger.lock().unwrap();
+    let state = &mut *shared.state.lock().unwrap();
     let number = request.number;
-    if let (Some(Fault::Invalid(why)), Some(order)) = (fault, ledger.orders.get_mut(&number)) {
+    if let (Some(InjectedFault::Invalid(why)), Some(order)) = (fault, state.orders.get_mut(&number))
+    {
         (order.status, order.error) = ("invalid", Some((*why).to_owned()));
     }
     match request.kind {
-        Kind::Directory => Answer::json(200, &directory(&base, ledger.advice.is_some())),
-        Kind::Nonce => Answer::json(200, &json!({})),
-        Kind::Account => {
-            let mut answer = Answer::json(201, &json!({ "status": "valid" }));
-            answer.headers.push(("Location", format!("{base}/account/1")));
-            answer
+        Endpoint::Directory => Response::json(200, &directory(&base, state.renewal_info.is_some())),
+        Endpoint::Nonce => Response::json(200, &json!({})),
+        Endpoint::Account => {
+            let mut response = Response::json(201, &json!({ "status": "valid" }));
+            response.headers.push(("Location", format!("{base}/account/1")));
+            response
         }
-        Kind::NewOrder => new_order(ledger, &base, &payload(&request.body)),
-        Kind::Advice => match &ledger.advice {
-            Some(advice) => {
-                let body = advice(now);
+        Endpoint::NewOrder => new_order(state, &base, &payload(&request.body)),
+        Endpoint::RenewalInfo => match &state.renewal_info {
+            Some(renewal_info) => {
+                let body = renewal_info(now);
                 let headers = vec![("Retry-After", "172800".to_owned())];
-                Answer { status: 200, media: "application/json", headers, body }
+                Response { status: 200, media: "application/json", headers, body }
             }
-            None => Answer::problem(404, "malformed", &[]),
+            None => Response::problem(404, "malformed", &[]),
         },
         _ => {
-            let Some(mut order) = ledger.orders.get(&number).cloned() else {
-                return Answer::problem(404, "malformed", &[]);
+            let Some(mut order) = state.orders.get(&number).cloned() else {
+                return Response::problem(404, "malformed", &[]);
             };
-            let answer = match request.kind {
-                Kind::Authorization => authorization(&order, number, &base),
-                Kind::Challenge => told(&mut order, number, &base),
-                Kind::Finalize => {
+            let response = match request.kind {
+                Endpoint::Authorization => authorization(&order, number, &base),
+                Endpoint::Challenge => accept_challenge(&mut order, number, &base),
+                Endpoint::Finalize => {
                     let signing = payload(&request.body);
                     let signing = from_base64(signing["csr"].as_str().unwrap_or_default());
                     if order.status == "ready" {
                         order.status = "valid";
                         order.chain = Some(match fault {
-                            Some(Fault::WrongKey) => pki.issue_for_another(&signing, now, LIFETIME),
+                            Some(InjectedFault::WrongKey) => {
+                                pki.issue_for_another(&signing, now, LIFETIME)
+                            }
                             _ => pki.issue(&signing, now, LIFETIME),
                         });
                     }
-                    Answer::json(200, &state(&order, number, &base))
+                    Response::json(200, &order_json(&order, number, &base))
                 }
-                Kind::Certificate => {
-                    ledger.n_issued += 1;
+                Endpoint::Certificate => {
+                    state.n_issued += 1;
                     let media = "application/pem-certificate-chain";
                     let body = order.chain.clone().unwrap_or_default();
-                    Answer { status: 200, media, headers: Vec::new(), body }
+                    Response { status: 200, media, headers: Vec::new(), body }
                 }
-                _ => Answer::json(200, &state(&order, number, &base)),
+                _ => Response::json(200, &order_json(&order, number, &base)),
             };
-            ledger.orders.insert(number, order);
-            answer
+            state.orders.insert(number, order);
+            response
         }
     }
 }
 
-fn directory(base: &str, has_advice: bool) -> Value {
+fn directory(base: &str, has_ari: bool) -> Value {
     let mut directory = json!({
         "newNonce": format!("{base}/nonce"),
         "newAccount": format!("{base}/account"),
@@ -152,69 +155,69 @@ fn directory(base: &str, has_advice: bool) -> Value {
         "keyChange": format!("{base}/key-change"),
         "meta": { "caaIdentities": ["authority.test"] },
     });
-    if has_advice {
+    if has_ari {
         directory["renewalInfo"] = json!(format!("{base}/advice"));
     }
     directory
 }
 
-fn new_order(ledger: &mut Ledger, base: &str, wish: &Value) -> Answer {
-    if ledger.refuses_replacements && wish.get("replaces").is_some() {
-        return Answer::problem(409, "alreadyReplaced", &[]);
+fn new_order(state: &mut CaState, base: &str, payload: &Value) -> Response {
+    if state.rejects_replacements && payload.get("replaces").is_some() {
+        return Response::problem(409, "alreadyReplaced", &[]);
     }
-    let number = ledger.orders.len() as u64 + 1;
-    let identifiers = wish["identifiers"].clone();
+    let number = state.orders.len() as u64 + 1;
+    let identifiers = payload["identifiers"].clone();
     let order = Order { identifiers, status: "pending", error: None, chain: None };
-    let mut answer = Answer::json(201, &state(&order, number, base));
-    answer.headers.push(("Location", format!("{base}/order/{number}")));
-    ledger.orders.insert(number, order);
-    ledger.wishes.push(wish.clone());
-    answer
+    let mut response = Response::json(201, &order_json(&order, number, base));
+    response.headers.push(("Location", format!("{base}/order/{number}")));
+    state.orders.insert(number, order);
+    state.order_payloads.push(payload.clone());
+    response
 }
 
-fn state(order: &Order, number: u64, base: &str) -> Value {
-    let mut state = json!({
+fn order_json(order: &Order, number: u64, base: &str) -> Value {
+    let mut order_json = json!({
         "status": order.status,
         "identifiers": order.identifiers,
         "authorizations": [format!("{base}/authorization/{number}")],
         "finalize": format!("{base}/finalize/{number}"),
     });
     if order.chain.is_some() {
-        state["certificate"] = json!(format!("{base}/certificate/{number}"));
+        order_json["certificate"] = json!(format!("{base}/certificate/{number}"));
     }
     if let Some(why) = &order.error {
         let kind = "urn:ietf:params:acme:error:unauthorized";
-        state["error"] = json!({ "type": kind, "detail": why });
+        order_json["error"] = json!({ "type": kind, "detail": why });
     }
-    state
+    order_json
 }
 
-fn authorization(order: &Order, number: u64, base: &str) -> Answer {
+fn authorization(order: &Order, number: u64, base: &str) -> Response {
     let name = order.identifiers[0]["value"].as_str().unwrap_or_default();
     let challenges = ["http-01", "dns-01"].map(|kind| challenge(order, kind, number, base));
     let mut body = json!({
-        "status": proof(order),
+        "status": authorization_status(order),
         "identifier": { "type": "dns", "value": name.trim_start_matches("*.") },
         "challenges": challenges,
     });
     if name.starts_with("*.") {
         body["wildcard"] = json!(true);
     }
-    Answer::json(200, &body)
+    Response::json(200, &body)
 }
 
 /// Accepts a challenge without validating it.
-fn told(order: &mut Order, number: u64, base: &str) -> Answer {
+fn accept_challenge(order: &mut Order, number: u64, base: &str) -> Response {
     if order.status == "pending" {
         order.status = "ready";
     }
-    Answer::json(200, &challenge(order, "http-01", number, base))
+    Response::json(200, &challenge(order, "http-01", number, base))
 }
 
 fn challenge(order: &Order, kind: &str, number: u64, base: &str) -> Value {
     let mut challenge = json!({
         "type": kind, "url": format!("{base}/challenge/{number}"),
-        "token": format!("token{number}"), "status": proof(order),
+        "token": format!("token{number}"), "status": authorization_status(order),
     });
     if let Some(why) = &order.error {
         let kind = "urn:ietf:params:acme:error:unauthorized";
@@ -224,7 +227,7 @@ fn challenge(order: &Order, kind: &str, number: u64, base: &str) -> Value {
 }
 
 /// Returns the status of the order's authorisation.
-fn proof(order: &Order) -> &'static str {
+fn authorization_status(order: &Order) -> &'static str {
     match order.status {
         "pending" | "invalid" => order.status,
         _ => "valid",

@@ -24,7 +24,11 @@ pub(super) fn request(domain: &str, key: &SecretText) -> Result<Vec<u8>, String>
 }
 
 /// Verifies that the leaf matches the domain and the key, and reads its validity period.
-pub(super) fn checked(chain: String, domain: &str, key: &SecretText) -> Result<Answer, String> {
+pub(super) fn verify_chain(
+    chain: String,
+    domain: &str,
+    key: &SecretText,
+) -> Result<Answer, String> {
     let (_, leaf) = x509_parser::pem::parse_x509_pem(chain.as_bytes())
         .map_err(|error| format!("the chain is not PEM: {error}"))?;
     let leaf = leaf.parse_x509().map_err(|error| format!("the leaf is unreadable: {error}"))?;

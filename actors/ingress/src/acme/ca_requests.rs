@@ -1,7 +1,7 @@
 //! The ACME requests (RFC 8555) for accounts, orders, challenges and finalization.
 
-use super::http::Conversation;
-use super::{ari, certificate, pending};
+use super::http::Session;
+use super::{ari, csr, recover_order};
 use instant_acme::{
     Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeStatus,
     ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
@@ -17,7 +17,7 @@ const NONCE_ROUNDS: u32 = 2;
 /// Initial back-off after `badNonce`; doubles each round.
 const NONCE_WAIT: Duration = Duration::from_millis(250);
 
-fn odd(text: String) -> Error {
+fn other_error(text: String) -> Error {
     Error::Other(text.into())
 }
 
@@ -28,7 +28,7 @@ pub(super) fn kind(problem: &Problem) -> String {
 }
 
 /// Repeats a request while it fails with `badNonce`. The driver's call timeout bounds the loop.
-pub(super) async fn patient<T>(
+pub(super) async fn retry_bad_nonce<T>(
     mut request: impl AsyncFnMut() -> Result<T, Error>,
 ) -> Result<T, Error> {
     let mut round = 0;
@@ -47,60 +47,62 @@ pub(super) async fn patient<T>(
 
 /// Performs a call to the CA. `binding` is used only for new accounts.
 pub(super) async fn run(
-    conversation: Conversation,
+    session: Session,
     call: Call,
     binding: Option<&ExternalAccountKey>,
 ) -> Result<Answer, Error> {
-    let retry_after = || conversation.seen().retry_after;
+    let retry_after = || session.last_response().retry_after;
     match call {
-        Call::NewKey => certificate::new_key().map(Answer::Key).map_err(odd),
-        Call::Clock { directory } => conversation.get(&directory).await.map(|_| Answer::Told),
-        Call::RenewalInfo { directory, chain } => ari::fetch(&conversation, &directory, &chain).await,
+        Call::NewKey => csr::new_key().map(Answer::Key).map_err(other_error),
+        Call::Clock { directory } => session.get(&directory).await.map(|_| Answer::Told),
+        Call::RenewalInfo { directory, chain } => ari::fetch(&session, &directory, &chain).await,
         Call::NewAccount { directory, contact } => {
-            new_account(&conversation, &directory, &contact, binding).await
+            new_account(&session, &directory, &contact, binding).await
         }
         Call::NewOrder { account, account_url, domain, replaces, look } => {
-            let account = restore(&conversation, &account).await?;
+            let account = load_account(&session, &account).await?;
             if look {
-                let found = pending::find(&conversation, &account, &account_url, &domain).await?;
+                let found = recover_order::find(&session, &account, &account_url, &domain).await?;
                 if let Some(url) = found {
                     return Ok(Answer::Order { url });
                 }
             }
-            new_order(&conversation, &account, domain, replaces).await
+            new_order(&session, &account, domain, replaces).await
         }
         Call::Challenge { account, order, dns } => {
-            let (mut order, kind) = (open(&conversation, &account, &order).await?, by(dns));
+            let (mut order, kind) =
+                (fetch_order(&session, &account, &order).await?, challenge_type(dns));
             challenge(&mut order, kind, false).await
         }
         Call::Tell { account, order, dns } => {
-            let (mut order, kind) = (open(&conversation, &account, &order).await?, by(dns));
+            let (mut order, kind) =
+                (fetch_order(&session, &account, &order).await?, challenge_type(dns));
             challenge(&mut order, kind, true).await
         }
         Call::Poll { account, order } => {
-            let mut order = open(&conversation, &account, &order).await?;
+            let mut order = fetch_order(&session, &account, &order).await?;
             match order.state().status {
                 OrderStatus::Ready | OrderStatus::Processing | OrderStatus::Valid => {
                     Ok(Answer::Proven)
                 }
                 OrderStatus::Pending => Ok(waiting(retry_after())),
-                OrderStatus::Invalid => why(&mut order).await,
+                OrderStatus::Invalid => invalid_reason(&mut order).await,
             }
         }
         Call::Finalize { account, order, domain, key } => {
-            let mut order = open(&conversation, &account, &order).await?;
+            let mut order = fetch_order(&session, &account, &order).await?;
             // An earlier attempt may already have submitted the CSR.
             if order.state().status == OrderStatus::Ready {
-                let request = certificate::request(&domain, &key).map_err(odd)?;
-                patient(async || order.finalize_csr(&request).await).await?;
+                let request = csr::request(&domain, &key).map_err(other_error)?;
+                retry_bad_nonce(async || order.finalize_csr(&request).await).await?;
             }
             match order.state().status {
-                OrderStatus::Invalid => why(&mut order).await,
+                OrderStatus::Invalid => invalid_reason(&mut order).await,
                 OrderStatus::Valid => {
-                    let chain = patient(async || order.certificate().await).await?;
+                    let chain = retry_bad_nonce(async || order.certificate().await).await?;
                     let chain = chain.ok_or(Error::Str("certificate"))?;
-                    let checked = certificate::checked(chain, &domain, &key);
-                    Ok(checked.unwrap_or_else(|detail| Answer::Invalid {
+                    let verify_chain = csr::verify_chain(chain, &domain, &key);
+                    Ok(verify_chain.unwrap_or_else(|detail| Answer::Invalid {
                         kind: "mismatch".to_owned(),
                         detail,
                     }))
@@ -121,12 +123,12 @@ fn waiting(retry_after: Option<Duration>) -> Answer {
     Answer::Waiting { retry_after, detail: String::new() }
 }
 
-fn by(dns: bool) -> ChallengeType {
+fn challenge_type(dns: bool) -> ChallengeType {
     if dns { ChallengeType::Dns01 } else { ChallengeType::Http01 }
 }
 
 async fn new_account(
-    conversation: &Conversation,
+    session: &Session,
     directory: &str,
     contact: &str,
     binding: Option<&ExternalAccountKey>,
@@ -139,53 +141,49 @@ async fn new_account(
         only_return_existing: false,
     };
     let create = async || {
-        let builder = Account::builder_with_http(Box::new(conversation.clone()));
+        let builder = Account::builder_with_http(Box::new(session.clone()));
         builder.create(&account, directory.to_owned(), binding).await
     };
-    let (account, credentials) = patient(create).await?;
+    let (account, credentials) = retry_bad_nonce(create).await?;
     let credentials = SecretText::new(serde_json::to_string(&credentials)?);
     Ok(Answer::Account { url: account.id().to_owned(), credentials })
 }
 
-async fn restore(conversation: &Conversation, account: &AccountRef) -> Result<Account, Error> {
+async fn load_account(session: &Session, account: &AccountRef) -> Result<Account, Error> {
     let credentials: AccountCredentials = serde_json::from_str(account.credentials.reveal())?;
-    let builder = Account::builder_with_http(Box::new(conversation.clone()));
+    let builder = Account::builder_with_http(Box::new(session.clone()));
     builder.from_credentials(credentials).await
 }
 
-async fn open(
-    conversation: &Conversation,
-    account: &AccountRef,
-    order: &str,
-) -> Result<Order, Error> {
-    let account = restore(conversation, account).await?;
-    patient(async || account.order(order.to_owned()).await).await
+async fn fetch_order(session: &Session, account: &AccountRef, order: &str) -> Result<Order, Error> {
+    let account = load_account(session, account).await?;
+    retry_bad_nonce(async || account.order(order.to_owned()).await).await
 }
 
 async fn new_order(
-    conversation: &Conversation,
+    session: &Session,
     account: &Account,
     domain: String,
     replaces: Option<String>,
 ) -> Result<Answer, Error> {
     let names = [Identifier::Dns(domain)];
     let id = replaces.as_deref().and_then(|id| id.split_once('.'));
-    let ask = async || {
+    let submit = async || {
         let mut order = NewOrder::new(&names);
-        if let Some((authority, serial)) = id {
-            let authority_key_identifier = authority.into();
+        if let Some((key_id, serial)) = id {
+            let authority_key_identifier = key_id.into();
             let serial = serial.into();
             order = order.replaces(CertificateIdentifier { authority_key_identifier, serial });
         }
         account.new_order(&order).await
     };
-    match patient(ask).await {
+    match retry_bad_nonce(submit).await {
         Ok(order) => Ok(Answer::Order { url: order.url().to_owned() }),
         Err(error) => {
             // `instant_acme` rejects a response that does not echo `replaces`, although the CA has
             // created the order.
-            let seen = conversation.seen();
-            match (seen.status, seen.location) {
+            let recorded = session.last_response();
+            match (recorded.status, recorded.location) {
                 (201, Some(url)) => Ok(Answer::Order { url }),
                 _ => Err(error),
             }
@@ -194,14 +192,18 @@ async fn new_order(
 }
 
 /// Fetches the challenge for the order's only domain. With `set_ready`, also starts validation.
-async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<Answer, Error> {
+async fn challenge(
+    order: &mut Order,
+    kind: ChallengeType,
+    set_ready: bool,
+) -> Result<Answer, Error> {
     if order.state().status == OrderStatus::Invalid {
-        return why(order).await;
+        return invalid_reason(order).await;
     }
     if order.state().status != OrderStatus::Pending {
         return Ok(Answer::Proven);
     }
-    patient(async || match order.authorizations().next().await {
+    retry_bad_nonce(async || match order.authorizations().next().await {
         Some(authorization) => authorization.map(|_| ()),
         None => Err(Error::Str("authorization")),
     })
@@ -213,12 +215,12 @@ async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<A
     if authorization.status == AuthorizationStatus::Valid {
         return Ok(Answer::Proven);
     }
-    let is_dns = by == ChallengeType::Dns01;
+    let is_dns = kind == ChallengeType::Dns01;
     let name = if is_dns { "DNS-01" } else { "HTTP-01" };
-    let challenge = authorization.challenge(by);
+    let challenge = authorization.challenge(kind);
     let mut challenge =
-        challenge.ok_or_else(|| odd(format!("the CA offers no {name} challenge")))?;
-    if !tell {
+        challenge.ok_or_else(|| other_error(format!("the CA offers no {name} challenge")))?;
+    if !set_ready {
         let proof = challenge.key_authorization();
         let record = is_dns.then(|| proof.dns_value());
         let key_authorisation = proof.as_str().to_owned();
@@ -227,17 +229,17 @@ async fn challenge(order: &mut Order, by: ChallengeType, tell: bool) -> Result<A
     }
     // A previous leader may already have started the validation.
     if challenge.status == ChallengeStatus::Pending {
-        patient(async || challenge.set_ready().await).await?;
+        retry_bad_nonce(async || challenge.set_ready().await).await?;
     }
     Ok(Answer::Told)
 }
 
 /// Returns the reason why an order is invalid: the challenge's error, or else the order's.
-async fn why(order: &mut Order) -> Result<Answer, Error> {
+async fn invalid_reason(order: &mut Order) -> Result<Answer, Error> {
     let invalid =
         |problem: &Problem| Answer::Invalid { kind: kind(problem), detail: problem.to_string() };
     let own = order.state().error.as_ref().map(invalid);
-    patient(async || order.authorizations().next().await.transpose().map(|_| ())).await?;
+    retry_bad_nonce(async || order.authorizations().next().await.transpose().map(|_| ())).await?;
     let mut authorizations = order.authorizations();
     if let Some(authorization) = authorizations.next().await {
         let authorization = authorization?;

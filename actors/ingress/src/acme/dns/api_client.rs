@@ -1,7 +1,7 @@
 //! HTTPS client for the APIs of DNS providers. It redacts credentials from errors.
 
-use super::{DnsError, Outside};
-use crate::acme::http::{CLIENT, chain, connector};
+use super::{DnsError, PublisherContext};
+use crate::acme::http::{CLIENT_NAME, connector, error_chain};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::USER_AGENT;
@@ -15,29 +15,29 @@ use jaco_model::spec::SecretText;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum size of a response body in bytes.
 const BODY_MAX: usize = 1024 * 1024;
 /// Maximum length of an error message in characters.
 const REASON_MAX: usize = 500;
 
 #[derive(Debug)]
-pub(super) struct Api {
+pub(super) struct ApiClient {
     origin: String,
     secrets: Vec<SecretText>,
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
 }
 
-impl Api {
+impl ApiClient {
     pub(super) fn new(
         origin: &str,
         secrets: Vec<SecretText>,
-        outside: &Outside,
-    ) -> Result<Api, DnsError> {
-        let connector = connector(outside.roots.as_deref()).map_err(DnsError::Settings)?;
+        context: &PublisherContext,
+    ) -> Result<ApiClient, DnsError> {
+        let connector = connector(context.roots.as_deref()).map_err(DnsError::Settings)?;
         let client = Client::builder(TokioExecutor::new()).build(connector);
-        let origin = outside.api_origin.as_deref().unwrap_or(origin).to_owned();
-        Ok(Api { origin, secrets, client })
+        let origin = context.api_origin.as_deref().unwrap_or(origin).to_owned();
+        Ok(ApiClient { origin, secrets, client })
     }
 
     pub(super) fn host(&self) -> &str {
@@ -47,7 +47,7 @@ impl Api {
     /// Starts building a request. `target` is the path and query.
     pub(super) fn request(&self, method: Method, target: &str) -> Builder {
         let url = format!("{}{target}", self.origin);
-        Request::builder().method(method).uri(url).header(USER_AGENT, CLIENT)
+        Request::builder().method(method).uri(url).header(USER_AGENT, CLIENT_NAME)
     }
 
     /// Returns the status and the body of the response. Redirects are not followed.
@@ -60,19 +60,21 @@ impl Api {
         let unusable = |error| DnsError::Settings(format!("invalid request to {host}: {error}"));
         let request = request.body(Full::from(body)).map_err(unusable)?;
         let exchange = async {
-            let answer = self.client.request(request).await.map_err(|error| chain(&error))?;
-            let status = answer.status();
-            let body = Limited::new(answer.into_body(), BODY_MAX).collect().await;
+            let response =
+                self.client.request(request).await.map_err(|error| error_chain(&error))?;
+            let status = response.status();
+            let body = Limited::new(response.into_body(), BODY_MAX).collect().await;
             let body = body.map_err(|error| error.to_string())?.to_bytes();
             Ok((status, String::from_utf8_lossy(&body).into_owned()))
         };
-        let answer =
-            timeout(LIMIT, exchange).await.unwrap_or_else(|_| Err("timed out".to_owned()));
-        answer.map_err(|detail| DnsError::Away(format!("{host} does not respond: {detail}")))
+        let response =
+            timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+        response
+            .map_err(|detail| DnsError::Unreachable(format!("{host} does not respond: {detail}")))
     }
 
     /// Builds the error for a rejected request. Redacts secrets, which `reasons` may quote.
-    pub(super) fn refusal<'a>(
+    pub(super) fn rejection<'a>(
         &self,
         status: StatusCode,
         reasons: impl Iterator<Item = &'a str>,
@@ -82,7 +84,7 @@ impl Api {
         for secret in &self.secrets {
             text = text.replace(secret.reveal(), "***");
         }
-        DnsError::Refused(text.replace(char::is_control, " ").chars().take(REASON_MAX).collect())
+        DnsError::Rejected(text.replace(char::is_control, " ").chars().take(REASON_MAX).collect())
     }
 }
 

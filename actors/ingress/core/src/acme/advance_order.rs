@@ -2,9 +2,9 @@
 
 use super::core::AcmeCore;
 use super::effect::{AccountRef, Call, Effect};
-use super::failure::ORDER_LIMIT;
-use super::lanes::{Subject, Waiting};
-use super::times;
+use super::errors::ORDER_TIMEOUT;
+use super::in_flight::{Subject, Waiting};
+use super::schedule;
 use jaco_kit_core::Now;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AcmeAccount, AcmeOrder, OrderState};
@@ -15,38 +15,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum wait for a node that is down to apply an HTTP-01 token.
-const GATE_LIMIT: Duration = Duration::from_secs(10);
+const TOKEN_REPLICATION_WAIT: Duration = Duration::from_secs(10);
 
 impl AcmeCore {
     /// Returns all effects that are due and sets the next wake-up.
-    pub(super) fn drive(&mut self, now: Now) -> Vec<Effect> {
+    pub(super) fn reconcile(&mut self, now: Now) -> Vec<Effect> {
         self.wake_at = None;
         if self.term.is_none() || !self.settings.enabled {
             return Vec::new();
         }
-        self.wake_at = Some(now.mono.plus(times::LOOK_AGAIN));
-        let mut effects = self.propose_again(now);
-        effects.extend(self.look_at_clocks(now));
+        self.wake_at = Some(now.mono.plus(schedule::SLEEP_MAX));
+        let mut effects = self.retry_proposals(now);
+        effects.extend(self.recheck_clocks(now));
         let live: Vec<_> = self.state.acme_orders.values().cloned().collect();
         for order in &live {
-            effects.extend(self.advance(now, order));
+            effects.extend(self.advance_order(now, order));
         }
         effects.extend(self.remove_records(now));
         let seed = self.settings.seed;
         let mut wanted = self.wanted(now);
         // Hash order keeps the limit on concurrent orders from favouring the start of the alphabet.
-        wanted.sort_by_key(|(domain, _)| times::hash(domain, seed));
+        wanted.sort_by_key(|(domain, _)| schedule::hash(domain, seed));
         let domains: Vec<String> = wanted.iter().map(|(domain, _)| domain.clone()).collect();
-        effects.extend(self.poll_advice(now, &domains));
+        effects.extend(self.poll_renewal_info(now, &domains));
         effects.extend(self.check_names(now, &wanted));
-        effects.extend(self.begin(now, wanted));
+        effects.extend(self.start_orders(now, wanted));
         let is_due = is_acme_due(&self.state, self.wall(now));
-        if is_due && self.is_free(now, &Subject::Sweep) {
+        if is_due && self.is_idle(now, &Subject::Sweep) {
             effects.push(self.propose(now, Subject::Sweep, AcmeChange::Sweep));
         }
         let ends = self.state.challenge_tokens.values().filter_map(|token| token_over_at(token));
         if let Some(end) = ends.min() {
-            self.look_at_wall(now, end);
+            self.wake_by_wall(now, end);
         }
         effects
     }
@@ -55,28 +55,28 @@ impl AcmeCore {
     fn wanted(&self, now: Now) -> Vec<(String, AcmeWish)> {
         let (wildcards, wall) = (Wildcards::of(&self.state), self.wall(now));
         let mut wanted = acme_domains(&self.state);
-        wanted.retain(|domain, wish| {
-            let above = wildcards.above(domain, &wish.owner);
+        wanted.retain(|domain, request| {
+            let above = wildcards.above(domain, &request.owner);
             !above.is_some_and(|wildcard| wildcard.suffices(wall))
         });
         wanted.into_iter().collect()
     }
 
     /// Repeats the proposals whose result is unknown.
-    fn propose_again(&mut self, now: Now) -> Vec<Effect> {
+    fn retry_proposals(&mut self, now: Now) -> Vec<Effect> {
         let mut again = Vec::new();
         let mut later = Vec::new();
-        for (subject, lane) in &self.lanes {
-            let Some(Waiting::Step { change, op: None, accepted: false, .. }) = &lane.waiting
+        for (subject, entry) in &self.in_flight {
+            let Some(Waiting::Step { change, op: None, accepted: false, .. }) = &entry.waiting
             else {
                 continue;
             };
-            match lane.rest_until.filter(|until| *until > now.mono) {
+            match entry.backoff_until.filter(|until| *until > now.mono) {
                 Some(until) => later.push(until),
                 None => again.push((subject.clone(), change.as_ref().clone())),
             }
         }
-        later.into_iter().for_each(|at| self.look_at(at));
+        later.into_iter().for_each(|at| self.wake_by(at));
         again.into_iter().map(|(subject, change)| self.propose(now, subject, change)).collect()
     }
 
@@ -92,36 +92,37 @@ impl AcmeCore {
         if let Some(account) = self.state.acme_accounts.get(&key) {
             return Ok(account.clone());
         }
-        let standing = self.state.acme_standings.get(&key);
-        let retry = standing.and_then(|standing| standing.failure.as_ref()).map(|f| f.retry_at);
+        let status = self.state.acme_standings.get(&key);
+        let retry = status.and_then(|status| status.failure.as_ref()).map(|f| f.retry_at);
         if let Some(at) = retry.filter(|at| *at > self.wall(now)) {
-            self.look_at_wall(now, at);
+            self.wake_by_wall(now, at);
             return Err(None);
         }
         let subject = Subject::Account(key.0.clone(), key.1.clone());
-        if !self.is_free(now, &subject) {
+        if !self.is_idle(now, &subject) {
             return Err(None);
         }
         let call = Call::NewAccount { directory: key.0, contact: key.1 };
-        Err(Some(Box::new(self.ask(now, subject, call))))
+        Err(Some(Box::new(self.start_call(now, subject, call))))
     }
 
-    fn advance(&mut self, now: Now, live: &AcmeOrder) -> Option<Effect> {
+    fn advance_order(&mut self, now: Now, live: &AcmeOrder) -> Option<Effect> {
         let subject = Subject::Domain(live.domain.clone());
-        let is_under_way = self.lanes.get(&subject).is_some_and(|lane| lane.waiting.is_some());
-        if is_under_way || self.is_suspect(&live.directory) {
+        let is_in_flight =
+            self.in_flight.get(&subject).is_some_and(|entry| entry.waiting.is_some());
+        if is_in_flight || self.has_clock_skew(&live.directory) {
             return None;
         }
-        let limit = times::after(live.started_at, ORDER_LIMIT);
+        let limit = schedule::after(live.started_at, ORDER_TIMEOUT);
         if self.wall(now) >= limit {
             let detail = "the order did not complete within an hour".to_owned();
-            return Some(self.failed(now, live, "timeout", detail, None));
+            return Some(self.fail_order(now, live, "timeout", detail, None));
         }
-        self.look_at_wall(now, limit);
-        if let Some(detail) = self.lacks_provider(live) {
-            return Some(self.failed(now, live, "dns", detail, None));
+        self.wake_by_wall(now, limit);
+        if let Some(detail) = self.missing_provider(live) {
+            return Some(self.fail_order(now, live, "dns", detail, None));
         }
-        if !self.is_free(now, &subject) || !self.is_time(now, live.not_before) {
+        if !self.is_idle(now, &subject) || !self.has_passed(now, live.not_before) {
             return None;
         }
         let account = match self.account(now, &live.directory, &live.contact) {
@@ -130,26 +131,26 @@ impl AcmeCore {
         };
         // A hold only blocks new orders; those that the CA has accepted continue.
         let is_held = live.url.is_none()
-            && (self.is_being_held(&live.directory, &live.contact)
-                || !self.is_time(now, account.held_until));
+            && (self.is_hold_pending(&live.directory, &live.contact)
+                || !self.has_passed(now, account.held_until));
         if is_held {
             return None;
         }
         let call = self.call(now, &subject, live, &account)?;
-        Some(self.ask(now, subject, call))
+        Some(self.start_call(now, subject, call))
     }
 
     /// Returns true if a hold on the account is proposed but not yet applied.
-    pub(super) fn is_being_held(&self, directory: &str, contact: &str) -> bool {
+    pub(super) fn is_hold_pending(&self, directory: &str, contact: &str) -> bool {
         let subject = Subject::Account(directory.to_owned(), contact.to_owned());
-        let change = self.lanes.get(&subject).and_then(|lane| lane.change());
+        let change = self.in_flight.get(&subject).and_then(|entry| entry.change());
         matches!(change, Some(AcmeChange::Hold { .. }))
     }
 
     /// Returns true if `at` is unset or has passed; otherwise sets a timer for it.
-    fn is_time(&mut self, now: Now, at: Option<WallMs>) -> bool {
+    fn has_passed(&mut self, now: Now, at: Option<WallMs>) -> bool {
         let Some(at) = at.filter(|at| *at > self.wall(now)) else { return true };
-        self.look_at_wall(now, at);
+        self.wake_by_wall(now, at);
         false
     }
 
@@ -160,20 +161,20 @@ impl AcmeCore {
         now: Now,
         subject: &Subject,
         live: &AcmeOrder,
-        known: &AcmeAccount,
+        stored: &AcmeAccount,
     ) -> Option<Call> {
         let directory = live.directory.clone();
         let domain = live.domain.clone();
         if live.state == OrderState::Preflight {
-            let (account, challenge) = (known.url.clone(), live.challenge.clone());
+            let (account, challenge) = (stored.url.clone(), live.challenge.clone());
             return Some(Call::Preflight { directory, account, domain, challenge });
         }
-        let account = AccountRef { directory, credentials: known.credentials.clone() };
+        let account = AccountRef { directory, credentials: stored.credentials.clone() };
         let Some(order) = live.url.clone() else {
-            let lane = self.lanes.entry(subject.clone()).or_default();
+            let entry = self.in_flight.entry(subject.clone()).or_default();
             // After an earlier attempt or a leader change, the CA may already have the order.
-            let look = !std::mem::take(&mut lane.is_unsent);
-            let (account_url, replaces) = (known.url.clone(), live.replaces.clone());
+            let look = !std::mem::take(&mut entry.is_unsent);
+            let (account_url, replaces) = (stored.url.clone(), live.replaces.clone());
             return Some(Call::NewOrder { account, account_url, domain, replaces, look });
         };
         let dns = live.challenge != Challenge::Http;
@@ -189,7 +190,7 @@ impl AcmeCore {
                 }
             }
             OrderState::ChallengeReady => {
-                if !self.is_everywhere(now, subject, live) {
+                if !self.is_token_replicated(now, subject, live) {
                     return None;
                 }
                 Call::Tell { account, order, dns }
@@ -203,7 +204,7 @@ impl AcmeCore {
 
     /// Returns true once every live node has applied the HTTP-01 token. The CA's validation request
     /// may reach any of them.
-    fn is_everywhere(&mut self, now: Now, subject: &Subject, live: &AcmeOrder) -> bool {
+    fn is_token_replicated(&mut self, now: Now, subject: &Subject, live: &AcmeOrder) -> bool {
         let key = (live.domain.clone(), live.token.clone().unwrap_or_default());
         let index = self.state.challenge_tokens.get(&key).map_or(u64::MAX, |token| token.index);
         let missing: Vec<NodeId> = self
@@ -217,11 +218,11 @@ impl AcmeCore {
         if missing.is_empty() {
             return true;
         }
-        let lane = self.lanes.entry(subject.clone()).or_default();
-        let since = *lane.gate_since.get_or_insert(now.mono);
-        let limit = since.plus(GATE_LIMIT);
+        let entry = self.in_flight.entry(subject.clone()).or_default();
+        let since = *entry.propagating_since.get_or_insert(now.mono);
+        let limit = since.plus(TOKEN_REPLICATION_WAIT);
         if now.mono < limit {
-            self.look_at(limit);
+            self.wake_by(limit);
             return false;
         }
         let is_up = |node: &NodeId| self.progress.get(node).is_some_and(|peer| peer.up);

@@ -8,7 +8,7 @@ use jaco_model::spec::Challenge;
 const DIRECTORY: &str = "https://ca.example/dir";
 const MINUTE: u64 = 60_000;
 
-fn n_looks(world: &World) -> usize {
+fn n_checks(world: &World) -> usize {
     world.calls.iter().filter(|(_, call)| matches!(call, Call::CheckName { .. })).count()
 }
 
@@ -26,16 +26,16 @@ fn without_address(call: &Call, _: usize) -> Option<crate::world::Outcome> {
 }
 
 #[test]
-fn names_without_an_address_are_looked_at_each_minute_and_nothing_is_written() {
+fn names_without_an_address_are_checked_each_minute_without_writes() {
     let names: Vec<String> = (0..50).map(|n| format!("n{n}.example")).collect();
     let routes: Vec<_> = names.iter().map(|name| (name.as_str(), Challenge::Http)).collect();
     let mut world = World::with(DIRECTORY, &["n1"], &routes);
     world.answer = without_address;
     world.run_for(10 * MINUTE);
-    let (index, looks) = (world.state.applied_index, n_looks(&world));
+    let (index, checks) = (world.state.applied_index, n_checks(&world));
     world.run_for(30 * MINUTE);
     assert_eq!(world.state.applied_index, index, "it writes while it waits");
-    let each = (n_looks(&world) - looks) / names.len();
+    let each = (n_checks(&world) - checks) / names.len();
     assert!((29..=31).contains(&each), "{each} looks at each name in half an hour");
     assert_eq!(world.audited("certificate_failed"), 50);
     assert!(world.orders.is_empty());
@@ -72,7 +72,7 @@ fn a_name_that_is_moved_here_gets_its_certificate_within_two_minutes() {
 
 /// This happens with split-horizon DNS or a firewall.
 #[test]
-fn a_name_that_leads_here_only_for_the_leader_is_not_ordered_more_often() {
+fn a_name_that_points_here_only_for_the_leader_is_not_ordered_more_often() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = |call, _| match call {
         Call::Poll { .. } => Some(Ok(Answer::Invalid {
@@ -83,7 +83,7 @@ fn a_name_that_leads_here_only_for_the_leader_is_not_ordered_more_often() {
     };
     world.run_for(3 * HOUR);
     assert_eq!(world.orders.len(), 5, "at 0, 15, 45, 105 and 165 minutes");
-    assert!(n_looks(&world) > 170);
+    assert!(n_checks(&world) > 170);
 }
 
 /// This happens with a CDN that rotates addresses, or a second record for the old server.
@@ -108,14 +108,14 @@ fn names_that_change_all_the_time_do_not_use_up_the_limits() {
 }
 
 #[test]
-fn an_apply_that_changes_nothing_has_names_looked_at_at_once() {
+fn an_unchanged_apply_triggers_a_name_check() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.answer = without_address;
     let at = 10 * MINUTE + 30_000;
     world.applies_at = Some(at);
     world.run_for(20 * MINUTE);
-    let looks = world.calls.iter().filter(|(_, call)| matches!(call, Call::CheckName { .. }));
-    let (times, calls): (Vec<u64>, Vec<_>) = looks.cloned().unzip();
+    let checks = world.calls.iter().filter(|(_, call)| matches!(call, Call::CheckName { .. }));
+    let (times, calls): (Vec<u64>, Vec<_>) = checks.cloned().unzip();
     assert!(times.contains(&at), "{times:?}");
     assert_eq!(calls.len(), 21, "one at the start, one each minute, and this one");
 }

@@ -1,6 +1,6 @@
 //! Probes whether a domain points to this cluster, over plain HTTP as a CA would.
 
-use super::http::CLIENT;
+use super::http::CLIENT_NAME;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::header::{CONNECTION, HOST, USER_AGENT};
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 /// The port of HTTP-01 validation (RFC 8555 §8.3).
 pub(super) const PORT: u16 = 80;
 /// Timeout per address.
-const WAIT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of addresses to probe.
 const ADDRESSES_MAX: usize = 8;
 /// Maximum size of a response body in bytes.
@@ -33,25 +33,29 @@ pub async fn leads_here(
     port: u16,
     probe: &ReachProbe,
 ) -> bool {
-    let mut has_answered = false;
+    let mut has_responded = false;
     for address in addresses.iter().take(ADDRESSES_MAX) {
-        let asked = timeout(WAIT, ask(domain, SocketAddr::new(*address, port), &probe.path)).await;
-        match asked {
-            Ok(Ok(Some(answer))) if answer == probe.proof.as_bytes() => has_answered = true,
-            Ok(Err(error)) if has_no_way(error.as_ref()) => {}
+        let result = timeout(
+            PROBE_TIMEOUT,
+            fetch_proof(domain, SocketAddr::new(*address, port), &probe.path),
+        )
+        .await;
+        match result {
+            Ok(Ok(Some(response))) if response == probe.proof.as_bytes() => has_responded = true,
+            Ok(Err(error)) if has_no_route(error.as_ref()) => {}
             _ => return false,
         }
     }
-    has_answered && !probe.proof.is_empty()
+    has_responded && !probe.proof.is_empty()
 }
 
-fn has_no_way(error: &(dyn Error + 'static)) -> bool {
+fn has_no_route(error: &(dyn Error + 'static)) -> bool {
     let error = error.downcast_ref::<io::Error>();
     error.is_some_and(|error| error.kind() == io::ErrorKind::NetworkUnreachable)
 }
 
 /// Returns the response body, or `None` if the status is not 200.
-async fn ask(
+async fn fetch_proof(
     domain: &str,
     server: SocketAddr,
     path: &str,
@@ -61,21 +65,21 @@ async fn ask(
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let request = Request::get(path)
         .header(HOST, domain)
-        .header(USER_AGENT, CLIENT)
+        .header(USER_AGENT, CLIENT_NAME)
         .header(CONNECTION, "close")
         .body(Empty::<Bytes>::new())?;
-    let answer = async {
-        let answer = sender.send_request(request).await?;
-        if answer.status() != StatusCode::OK {
+    let response = async {
+        let response = sender.send_request(request).await?;
+        if response.status() != StatusCode::OK {
             return Ok(None);
         }
-        Ok(Some(Limited::new(answer.into_body(), BODY_MAX).collect().await?.to_bytes()))
+        Ok(Some(Limited::new(response.into_body(), BODY_MAX).collect().await?.to_bytes()))
     };
     tokio::pin!(connection);
-    tokio::pin!(answer);
+    tokio::pin!(response);
     tokio::select! {
-        done = &mut answer => done,
+        done = &mut response => done,
         // The connection may have buffered the response before it closed.
-        _ = &mut connection => answer.await,
+        _ = &mut connection => response.await,
     }
 }

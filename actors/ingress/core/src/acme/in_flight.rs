@@ -25,7 +25,7 @@ pub(super) enum Subject {
 
 /// The part of the state that a subject's steps change. A step counts as applied once it differs.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum View {
+pub(super) enum SubjectState {
     Account(Option<Arc<AcmeAccount>>, Option<AccountFailure>),
     Clock(Option<ClockSuspicion>),
     Domain(Option<Arc<AcmeOrder>>, Option<Arc<Certificate>>),
@@ -33,28 +33,28 @@ pub(super) enum View {
     Sweep(bool),
 }
 
-impl View {
-    pub(super) fn of(state: &State, subject: &Subject, due: bool) -> View {
+impl SubjectState {
+    pub(super) fn of(state: &State, subject: &Subject, due: bool) -> SubjectState {
         let key = |a: &String, b: &String| (a.clone(), b.clone());
         match subject {
             Subject::Account(directory, contact) => {
                 let key = key(directory, contact);
-                let standing = state.acme_standings.get(&key);
-                let failure = standing.and_then(|standing| standing.failure.clone());
-                View::Account(state.acme_accounts.get(&key).cloned(), failure)
+                let status = state.acme_standings.get(&key);
+                let failure = status.and_then(|status| status.failure.clone());
+                SubjectState::Account(state.acme_accounts.get(&key).cloned(), failure)
             }
             Subject::Clock(directory, contact) => {
-                let standing = state.acme_standings.get(&key(directory, contact));
-                View::Clock(standing.and_then(|standing| standing.clock))
+                let status = state.acme_standings.get(&key(directory, contact));
+                SubjectState::Clock(status.and_then(|status| status.clock))
             }
-            Subject::Domain(domain) => View::Domain(
+            Subject::Domain(domain) => SubjectState::Domain(
                 state.acme_orders.get(domain).cloned(),
                 state.certificates.get(domain).cloned(),
             ),
             Subject::Record(domain, token) => {
-                View::Record(state.challenge_tokens.get(&key(domain, token)).cloned())
+                SubjectState::Record(state.challenge_tokens.get(&key(domain, token)).cloned())
             }
-            Subject::Sweep => View::Sweep(due),
+            Subject::Sweep => SubjectState::Sweep(due),
         }
     }
 }
@@ -68,19 +68,19 @@ pub(super) enum Waiting {
         change: Box<AcmeChange>,
         op: Option<OpId>,
         accepted: bool,
-        seen: View,
+        seen: SubjectState,
     },
 }
 
 /// The progress of a subject's current step.
 #[derive(Debug, Default)]
-pub(super) struct Lane {
+pub(super) struct InFlight {
     pub(super) waiting: Option<Waiting>,
-    pub(super) rest_until: Option<Mono>,
+    pub(super) backoff_until: Option<Mono>,
     /// Number of retries or polls of this step.
-    pub(super) misses: u32,
+    pub(super) retries: u32,
     /// Start of the wait for the token or record to propagate.
-    pub(super) gate_since: Option<Mono>,
+    pub(super) propagating_since: Option<Mono>,
     /// This leader started the order and has not sent it, so the CA cannot have it yet.
     pub(super) is_unsent: bool,
     /// The record was published by this leader.
@@ -89,7 +89,7 @@ pub(super) struct Lane {
     pub(super) is_visible: bool,
 }
 
-impl Lane {
+impl InFlight {
     /// Returns the change that is being proposed.
     pub(super) fn change(&self) -> Option<&AcmeChange> {
         match &self.waiting {
@@ -99,9 +99,9 @@ impl Lane {
     }
 
     /// Resets the entry after its step has been applied.
-    pub(super) fn settle(&mut self, is_unsent: bool) {
-        *self = Lane { is_unsent, ..Lane::default() };
+    pub(super) fn reset(&mut self, is_unsent: bool) {
+        *self = InFlight { is_unsent, ..InFlight::default() };
     }
 }
 
-pub(super) type Lanes = BTreeMap<Subject, Lane>;
+pub(super) type InFlightMap = BTreeMap<Subject, InFlight>;

@@ -1,8 +1,8 @@
 //! The HTTP/1.1 server of the mock CA.
 
-use super::handlers::{Answer, Request, handle};
+use super::handlers::{Request, Response, handle};
 use super::pki::Pki;
-use super::{Fault, Kind, Shared};
+use super::{Endpoint, InjectedFault, Shared};
 use rustls::{ServerConnection, StreamOwned};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,49 +12,51 @@ use std::time::Duration;
 type Stream = BufReader<StreamOwned<ServerConnection, TcpStream>>;
 
 /// Ends the thread of an idle connection.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn serve(listener: TcpListener, pki: Arc<Pki>, shared: Arc<Shared>) {
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
             let (pki, shared) = (pki.clone(), shared.clone());
             std::thread::spawn(move || {
-                drop(socket.set_read_timeout(Some(SILENCE_MAX)));
+                drop(socket.set_read_timeout(Some(IDLE_TIMEOUT)));
                 let connection = ServerConnection::new(pki.tls.clone()).unwrap();
                 let mut stream = BufReader::new(StreamOwned::new(connection, socket));
-                while converse(&mut stream, &pki, &shared).is_some() {}
+                while serve_request(&mut stream, &pki, &shared).is_some() {}
             });
         }
     });
 }
 
 /// Serves one request. Returns `None` when the connection should close.
-fn converse(stream: &mut Stream, pki: &Pki, shared: &Shared) -> Option<()> {
+fn serve_request(stream: &mut Stream, pki: &Pki, shared: &Shared) -> Option<()> {
     let request = read(stream)?;
-    shared.ledger.lock().unwrap().requests.push(request.kind);
+    shared.state.lock().unwrap().requests.push(request.kind);
     let fault = shared.fault(request.kind);
-    let answer = match &fault {
-        Some(Fault::Reset) => return reset(stream),
-        Some(Fault::Plain(status)) => Answer::plain(*status),
-        Some(Fault::Problem(status, kind, headers)) => Answer::problem(*status, kind, headers),
+    let response = match &fault {
+        Some(InjectedFault::Reset) => return reset(stream),
+        Some(InjectedFault::Plain(status)) => Response::plain(*status),
+        Some(InjectedFault::Problem(status, kind, headers)) => {
+            Response::problem(*status, kind, headers)
+        }
         _ => handle(&request, fault.as_ref(), pki, shared),
     };
-    if matches!(fault, Some(Fault::ResetAfter)) {
+    if matches!(fault, Some(InjectedFault::ResetAfter)) {
         return reset(stream);
     }
-    let nonce = shared.ledger.lock().unwrap().nonce();
+    let nonce = shared.state.lock().unwrap().nonce();
     let date = http_date(shared.now());
     let mut head = format!(
         "HTTP/1.1 {} -\r\nReplay-Nonce: {nonce}\r\nDate: {date}\r\nContent-Type: {}\r\n\
          Content-Length: {}\r\n",
-        answer.status,
-        answer.media,
-        answer.body.len()
+        response.status,
+        response.media,
+        response.body.len()
     );
-    for (name, value) in &answer.headers {
+    for (name, value) in &response.headers {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
-    let body = if request.is_head { "" } else { answer.body.as_str() };
+    let body = if request.is_head { "" } else { response.body.as_str() };
     write!(stream.get_mut(), "{head}\r\n{body}").ok()?;
     stream.get_mut().flush().ok()
 }
@@ -86,16 +88,16 @@ fn read(stream: &mut Stream) -> Option<Request> {
     let mut body = vec![0; length];
     stream.read_exact(&mut body).ok()?;
     let kind = match path.split('/').nth(1)? {
-        "directory" => Kind::Directory,
-        "nonce" => Kind::Nonce,
-        "account" => Kind::Account,
-        "new-order" => Kind::NewOrder,
-        "order" => Kind::Order,
-        "authorization" => Kind::Authorization,
-        "challenge" => Kind::Challenge,
-        "finalize" => Kind::Finalize,
-        "certificate" => Kind::Certificate,
-        "advice" => Kind::Advice,
+        "directory" => Endpoint::Directory,
+        "nonce" => Endpoint::Nonce,
+        "account" => Endpoint::Account,
+        "new-order" => Endpoint::NewOrder,
+        "order" => Endpoint::Order,
+        "authorization" => Endpoint::Authorization,
+        "challenge" => Endpoint::Challenge,
+        "finalize" => Endpoint::Finalize,
+        "certificate" => Endpoint::Certificate,
+        "advice" => Endpoint::RenewalInfo,
         _ => return None,
     };
     let number = path.rsplit('/').next().and_then(|word| word.parse().ok()).unwrap_or(0);

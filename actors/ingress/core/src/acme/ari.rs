@@ -4,8 +4,8 @@
 
 use super::core::AcmeCore;
 use super::effect::{Call, CallFailure, Effect};
-use super::lanes::{Subject, Waiting};
-use super::times;
+use super::in_flight::{Subject, Waiting};
+use super::schedule;
 use jaco_kit_core::{Now, mix};
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
@@ -15,60 +15,60 @@ use std::time::Duration;
 /// Maximum number of concurrent polls.
 const POLLS_MAX: usize = 4;
 /// Poll interval if the CA sends no `Retry-After` (RFC 9773 §4.3.2).
-const POLL: Duration = Duration::from_secs(6 * 3600);
-const POLL_LEAST: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// Delay after a failed poll.
 const POLL_FAILED: Duration = Duration::from_secs(3600);
 /// Poll interval if the CA does not support ARI.
-const POLL_NONE: Duration = Duration::from_secs(86_400);
+const POLL_UNSUPPORTED: Duration = Duration::from_secs(86_400);
 /// Milliseconds over which renewals are spread if their window is in the past.
 const SPREAD: u64 = 600_000;
 
 /// Returns the stored ARI result if it belongs to the current certificate.
-pub(super) fn advice_of(known: &Certificate) -> Option<&RenewalAdvice> {
-    let issued = known.issued.as_ref()?;
-    known.ari.as_ref().filter(|advice| advice.of == issued.issued_at)
+pub(super) fn current_renewal_info(stored: &Certificate) -> Option<&RenewalAdvice> {
+    let issued = stored.issued.as_ref()?;
+    stored.ari.as_ref().filter(|advice| advice.of == issued.issued_at)
 }
 
 /// Picks a random renewal time for a suggested window; `None` if the window is empty or reversed.
-fn choose(
+fn pick_renewal_time(
     issued: &IssuedCertificate,
     (start, end): (WallMs, WallMs),
     now: WallMs,
-    draw: u64,
+    random: u64,
 ) -> Option<WallMs> {
     let length = end.0.checked_sub(start.0).filter(|length| *length > 0)?;
     if end > now {
-        return Some(WallMs(start.0 + draw % length));
+        return Some(WallMs(start.0 + random % length));
     }
     // Renew soon, but with jitter: a window in the past often affects many certificates.
     let left = issued.not_after.0.saturating_sub(now.0) / 20;
-    Some(WallMs(now.0.saturating_add(draw % SPREAD.min(left).max(1))))
+    Some(WallMs(now.0.saturating_add(random % SPREAD.min(left).max(1))))
 }
 
 impl AcmeCore {
     /// Starts the ARI polls that are due.
-    pub(super) fn poll_advice(&mut self, now: Now, wanted: &[String]) -> Vec<Effect> {
+    pub(super) fn poll_renewal_info(&mut self, now: Now, wanted: &[String]) -> Vec<Effect> {
         let mut effects = Vec::new();
         let mut n_polls = self.n_polls();
         for domain in wanted {
             if self.state.acme_orders.contains_key(domain) {
                 continue;
             }
-            let Some(known) = self.state.certificates.get(domain).cloned() else { continue };
-            let Some(issued) = &known.issued else { continue };
-            let next = advice_of(&known).map_or(WallMs(0), |advice| advice.next_poll);
+            let Some(stored) = self.state.certificates.get(domain).cloned() else { continue };
+            let Some(issued) = &stored.issued else { continue };
+            let next = current_renewal_info(&stored).map_or(WallMs(0), |advice| advice.next_poll);
             if next > self.wall(now) {
-                self.look_at_wall(now, next);
+                self.wake_by_wall(now, next);
                 continue;
             }
             let subject = Subject::Domain(domain.clone());
-            if n_polls >= POLLS_MAX || self.is_suspect(&issued.directory) {
+            if n_polls >= POLLS_MAX || self.has_clock_skew(&issued.directory) {
                 continue;
             }
-            if self.is_free(now, &subject) {
+            if self.is_idle(now, &subject) {
                 let (directory, chain) = (issued.directory.clone(), issued.chain.clone());
-                effects.push(self.ask(now, subject, Call::RenewalInfo { directory, chain }));
+                effects.push(self.start_call(now, subject, Call::RenewalInfo { directory, chain }));
                 n_polls += 1;
             }
         }
@@ -76,9 +76,9 @@ impl AcmeCore {
     }
 
     fn n_polls(&self) -> usize {
-        let polls = self.lanes.iter().filter(|(subject, lane)| match subject {
+        let polls = self.in_flight.iter().filter(|(subject, entry)| match subject {
             Subject::Domain(domain) => {
-                matches!(lane.waiting, Some(Waiting::Call(_)))
+                matches!(entry.waiting, Some(Waiting::Call(_)))
                     && !self.state.acme_orders.contains_key(domain)
             }
             _ => false,
@@ -95,56 +95,60 @@ impl AcmeCore {
         id: Option<String>,
         window: Option<(WallMs, WallMs)>,
         explanation: Option<String>,
-        asked: Option<Duration>,
+        retry_after: Option<Duration>,
     ) -> Option<Effect> {
-        let known = self.state.certificates.get(domain)?.clone();
-        let issued = known.issued.as_ref()?;
-        let before = advice_of(&known).and_then(|advice| advice.window.as_ref());
+        let stored = self.state.certificates.get(domain)?.clone();
+        let issued = stored.issued.as_ref()?;
+        let before = current_renewal_info(&stored).and_then(|advice| advice.window.as_ref());
         let wall = self.wall(now);
         // Keep the time while the window is unchanged. Redrawing at each poll would bias it early.
         let kept = before.filter(|old| Some((old.start, old.end)) == window).cloned();
         let seed = mix::fnv(domain.bytes(), self.settings.seed);
         let made = || {
             let (start, end) = window?;
-            let draw = mix::mix(seed ^ start.0.rotate_left(32) ^ end.0 ^ issued.issued_at.0);
-            let chosen_at = choose(issued, (start, end), wall, draw)?;
+            let random = mix::mix(seed ^ start.0.rotate_left(32) ^ end.0 ^ issued.issued_at.0);
+            let chosen_at = pick_renewal_time(issued, (start, end), wall, random)?;
             Some(RenewalWindow { start, end, chosen_at, explanation })
         };
-        let wait = match (&id, asked) {
-            (None, _) => POLL_NONE,
-            (Some(_), asked) => times::longer(POLL_LEAST, Some(asked.unwrap_or(POLL))),
+        let wait = match (&id, retry_after) {
+            (None, _) => POLL_UNSUPPORTED,
+            (Some(_), retry_after) => schedule::honour_retry_after(
+                POLL_INTERVAL_MIN,
+                Some(retry_after.unwrap_or(POLL_INTERVAL)),
+            ),
         };
         let advice = RenewalAdvice {
             of: issued.issued_at,
             id: id.unwrap_or_default(),
             window: kept.or_else(made),
-            next_poll: times::after(wall, wait),
+            next_poll: schedule::after(wall, wait),
         };
-        Some(self.advise(now, domain, advice))
+        Some(self.store_renewal_info(now, domain, advice))
     }
 
     /// Handles a failed poll: keeps the previous result and schedules the next poll.
-    pub(super) fn no_advice(
+    pub(super) fn on_renewal_info_error(
         &mut self,
         now: Now,
         domain: &str,
         failure: &CallFailure,
     ) -> Option<Effect> {
-        let known = self.state.certificates.get(domain)?.clone();
-        let of = known.issued.as_ref()?.issued_at;
-        let asked = match failure {
+        let stored = self.state.certificates.get(domain)?.clone();
+        let of = stored.issued.as_ref()?.issued_at;
+        let retry_after = match failure {
             CallFailure::Problem { retry_after, .. } => *retry_after,
             CallFailure::Transport { retry_after, .. } => *retry_after,
             CallFailure::Clock { .. } | CallFailure::Provider { .. } => None,
         };
-        let next_poll = times::after(self.wall(now), times::longer(POLL_FAILED, asked));
-        let before = advice_of(&known).cloned();
+        let next_poll =
+            schedule::after(self.wall(now), schedule::honour_retry_after(POLL_FAILED, retry_after));
+        let before = current_renewal_info(&stored).cloned();
         let none = RenewalAdvice { of, id: String::new(), window: None, next_poll };
         let advice = RenewalAdvice { next_poll, ..before.unwrap_or(none) };
-        Some(self.advise(now, domain, advice))
+        Some(self.store_renewal_info(now, domain, advice))
     }
 
-    fn advise(&mut self, now: Now, domain: &str, advice: RenewalAdvice) -> Effect {
+    fn store_renewal_info(&mut self, now: Now, domain: &str, advice: RenewalAdvice) -> Effect {
         let domain = domain.to_owned();
         let subject = Subject::Domain(domain.clone());
         self.propose(now, subject, AcmeChange::Advice { domain, advice })

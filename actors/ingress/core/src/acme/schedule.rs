@@ -13,36 +13,36 @@ const SHORT_LIFE: u64 = 10 * DAY;
 const WAIT_MAX: Duration = Duration::from_secs(7 * 86_400);
 
 /// Maximum sleep between passes, because the wall clock may jump.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(600);
+pub(super) const SLEEP_MAX: Duration = Duration::from_secs(600);
 /// A `Retry-After` above this is stored in the replicated state.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PERSIST_DELAY_ABOVE: Duration = Duration::from_secs(60);
 /// Retries of a DNS provider call before the order fails.
 pub(super) const PROVIDER_TRIES: u32 = 5;
 
 /// Returns the exponential back-off after a transient error: 5 s to 5 min.
-pub(super) fn transient(misses: u32) -> Duration {
-    let own = Duration::from_secs(5).saturating_mul(2_u32.saturating_pow(misses.min(16)));
+pub(super) fn transient_backoff(retries: u32) -> Duration {
+    let own = Duration::from_secs(5).saturating_mul(2_u32.saturating_pow(retries.min(16)));
     own.min(Duration::from_secs(300))
 }
 
 /// Returns the short back-off after repeated `badNonce` errors, which do not count as failures.
-pub(super) fn nonce(misses: u32) -> Duration {
-    Duration::from_secs(1 << misses.min(4))
+pub(super) fn nonce_backoff(retries: u32) -> Duration {
+    Duration::from_secs(1 << retries.min(4))
 }
 
 /// Returns the delay before the next poll. It starts short, as CAs usually take only seconds.
-pub(super) fn poll(misses: u32) -> Duration {
-    Duration::from_millis(500 << misses.min(6))
+pub(super) fn poll_delay(retries: u32) -> Duration {
+    Duration::from_millis(500 << retries.min(6))
 }
 
 /// Returns the back-off after rejection number `attempt`: 15, 30, then 60 minutes.
-pub(super) fn ladder(attempt: u32) -> Duration {
+pub(super) fn rejection_backoff(attempt: u32) -> Duration {
     Duration::from_millis(((15 * MINUTE) << attempt.saturating_sub(1).min(2)).min(HOUR))
 }
 
 /// Returns the longer of our own delay and the CA's capped `Retry-After`.
-pub(super) fn longer(own: Duration, asked: Option<Duration>) -> Duration {
-    own.max(asked.unwrap_or_default().min(WAIT_MAX))
+pub(super) fn honour_retry_after(own: Duration, retry_after: Option<Duration>) -> Duration {
+    own.max(retry_after.unwrap_or_default().min(WAIT_MAX))
 }
 
 /// Returns the time of the next attempt for a domain whose order has just failed.
@@ -50,15 +50,15 @@ pub(super) fn retry_at(
     now: WallMs,
     attempt: u32,
     before: Option<&CertificateFailure>,
-    asked: Option<Duration>,
+    retry_after: Option<Duration>,
 ) -> WallMs {
     let age = before.map_or(0, |failure| now.0.saturating_sub(failure.since.0));
     let own = match age {
         age if age >= 30 * DAY => Duration::from_millis(DAY),
         age if age >= DAY => Duration::from_millis(6 * HOUR),
-        _ => ladder(attempt),
+        _ => rejection_backoff(attempt),
     };
-    after(now, longer(own, asked))
+    after(now, honour_retry_after(own, retry_after))
 }
 
 /// Returns the delay of an early retry after a domain's DNS records have changed. CAs allow about
@@ -69,24 +69,24 @@ pub(super) fn early_retry(failure: &CertificateFailure) -> Duration {
 }
 
 /// Returns the latest renewal time regardless of ARI: when 5 % of the lifetime is left.
-pub(super) fn last_renewal(issued: &IssuedCertificate) -> WallMs {
+pub(super) fn latest_renewal(issued: &IssuedCertificate) -> WallMs {
     let life = issued.not_after.0.saturating_sub(issued.not_before.0);
     WallMs(issued.not_after.0.saturating_sub(life / 20))
 }
 
 /// Returns the earliest renewal time that ARI may set. It prevents a renewal loop with a CA whose
 /// windows are always in the past.
-pub(super) fn first_renewal(issued: &IssuedCertificate) -> WallMs {
+pub(super) fn earliest_renewal(issued: &IssuedCertificate) -> WallMs {
     let life = issued.not_after.0.saturating_sub(issued.not_before.0);
     WallMs(issued.issued_at.0.saturating_add((life / 3).min(6 * HOUR)))
 }
 
 /// Returns the renewal time without ARI: when a third of the lifetime is left (half for short-lived
 /// certificates), with 5 % jitter.
-pub(super) fn renew_at(issued: &IssuedCertificate, draw: u64) -> WallMs {
+pub(super) fn default_renewal(issued: &IssuedCertificate, random: u64) -> WallMs {
     let life = issued.not_after.0.saturating_sub(issued.not_before.0);
     let left = if life <= SHORT_LIFE { life / 2 } else { life / 3 };
-    let jittered = left / 1000 * (950 + draw % 101);
+    let jittered = left / 1000 * (950 + random % 101);
     WallMs(issued.not_after.0.saturating_sub(jittered))
 }
 
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_follow_the_ladder() {
+    fn the_retry_delay_grows_with_attempts_and_age() {
         let since = |age: u64| CertificateFailure {
             stage: String::new(),
             class: String::new(),
@@ -129,7 +129,7 @@ mod tests {
             retry_at: WallMs(0),
         };
         let now = WallMs(100 * DAY);
-        for (attempt, age, asked, minutes) in [
+        for (attempt, age, retry_after, minutes) in [
             (1, 0, 0, 15),
             (2, 15 * MINUTE, 0, 30),
             (3, 45 * MINUTE, 0, 60),
@@ -141,8 +141,8 @@ mod tests {
             (1, 0, 90 * 86_400, 7 * 1440),
         ] {
             let before = (age > 0).then(|| since(age));
-            let asked = Some(Duration::from_secs(asked));
-            let at = retry_at(now, attempt, before.as_ref(), asked);
+            let retry_after = Some(Duration::from_secs(retry_after));
+            let at = retry_at(now, attempt, before.as_ref(), retry_after);
             assert_eq!((at.0 - now.0) / MINUTE, minutes, "attempt {attempt}, age {age}");
         }
     }
@@ -150,8 +150,8 @@ mod tests {
     #[test]
     fn renewals_come_at_a_third_or_a_half() {
         for (days, low, high) in [(90, 58, 62), (45, 29, 31), (6, 2, 4)] {
-            for draw in 0..101 {
-                let at = renew_at(&issued(days), draw).0;
+            for random in 0..101 {
+                let at = default_renewal(&issued(days), random).0;
                 assert!(at >= low * DAY && at <= high * DAY, "{days} days: {}", at / HOUR);
             }
         }

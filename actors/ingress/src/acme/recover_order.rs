@@ -1,40 +1,40 @@
 //! Recovers an order whose URL was never stored, for example because the leader crashed. This needs
 //! a CA that lists an account's orders (RFC 8555 §7.1.2.1).
 
-use super::call::patient;
-use super::http::Conversation;
+use super::ca_requests::retry_bad_nonce;
+use super::http::Session;
 use instant_acme::{Account, Error};
 use serde_json::Value;
 
 /// Maximum number of list pages to fetch.
-const PAGES: usize = 10;
+const PAGES_MAX: usize = 10;
 /// Maximum number of orders to inspect. A CA may list the newest first or last.
-const ORDERS: usize = 40;
+const ORDERS_MAX: usize = 40;
 
 /// Returns the URL of a pending or ready order for exactly this domain.
 ///
 /// # Errors
 /// Fails if the CA does not respond. A missing list of orders is not an error.
 pub(super) async fn find(
-    conversation: &Conversation,
+    session: &Session,
     account: &Account,
     account_url: &str,
     domain: &str,
 ) -> Result<Option<String>, Error> {
-    let Some(known) = fetch(conversation, account, account_url).await? else { return Ok(None) };
+    let Some(known) = fetch(session, account, account_url).await? else { return Ok(None) };
     let mut next = known.get("orders").and_then(Value::as_str).map(str::to_owned);
     let mut n_orders = 0;
-    for _ in 0..PAGES {
+    for _ in 0..PAGES_MAX {
         let Some(url) = next.take() else { break };
-        let Some(list) = fetch(conversation, account, &url).await? else { break };
-        next = conversation.seen().next;
+        let Some(list) = fetch(session, account, &url).await? else { break };
+        next = session.last_response().next;
         let urls = list.get("orders").and_then(Value::as_array).cloned().unwrap_or_default();
         for url in urls.iter().rev().filter_map(Value::as_str) {
             n_orders += 1;
-            if n_orders > ORDERS {
+            if n_orders > ORDERS_MAX {
                 return Ok(None);
             }
-            let order = fetch(conversation, account, url).await?;
+            let order = fetch(session, account, url).await?;
             if order.is_some_and(|order| is_usable(&order, domain)) {
                 return Ok(Some(url.to_owned()));
             }
@@ -52,20 +52,18 @@ fn is_usable(order: &Value, domain: &str) -> bool {
 }
 
 /// Fetches JSON with a signed POST-as-GET request. Returns `None` if the CA does not serve it.
-async fn fetch(
-    conversation: &Conversation,
-    account: &Account,
-    url: &str,
-) -> Result<Option<Value>, Error> {
+async fn fetch(session: &Session, account: &Account, url: &str) -> Result<Option<Value>, Error> {
     // `instant_acme` can only fetch orders, so ignore its parse error and use the recorded body.
-    match patient(async || account.order(url.to_owned()).await).await {
+    match retry_bad_nonce(async || account.order(url.to_owned()).await).await {
         Ok(_) | Err(Error::Json(_)) => {}
-        Err(Error::Api(_)) if (400..500).contains(&conversation.seen().status) => return Ok(None),
+        Err(Error::Api(_)) if (400..500).contains(&session.last_response().status) => {
+            return Ok(None);
+        }
         Err(error) => return Err(error),
     }
-    let seen = conversation.seen();
-    let is_there = (200..300).contains(&seen.status);
-    Ok(serde_json::from_slice(&seen.body).ok().filter(|_| is_there))
+    let recorded = session.last_response();
+    let is_there = (200..300).contains(&recorded.status);
+    Ok(serde_json::from_slice(&recorded.body).ok().filter(|_| is_there))
 }
 
 #[cfg(test)]
@@ -73,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_open_order_of_the_one_name_is_taken_up() {
+    fn only_an_open_order_for_exactly_the_domain_is_reused() {
         let order = |status: &str, names: &[&str]| {
             let names: Vec<Value> = names
                 .iter()

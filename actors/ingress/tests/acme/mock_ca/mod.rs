@@ -3,11 +3,11 @@
 
 mod handlers;
 mod pki;
-mod wire;
+mod server;
 
-pub(crate) use wire::http_date;
+pub(crate) use server::http_date;
 
-use handlers::Ledger;
+use handlers::CaState;
 use jaco_lab::{Names, loopback};
 use pki::Pki;
 use std::net::{SocketAddr, TcpListener};
@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 
 /// The ACME endpoint of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum Endpoint {
     Directory,
     Nonce,
     Account,
@@ -27,26 +27,26 @@ pub(crate) enum Kind {
     Challenge,
     Finalize,
     Certificate,
-    Advice,
+    RenewalInfo,
 }
 
-impl Kind {
-    pub(crate) const ALL: [Kind; 9] = [
-        Kind::Directory,
-        Kind::Nonce,
-        Kind::Account,
-        Kind::NewOrder,
-        Kind::Order,
-        Kind::Authorization,
-        Kind::Challenge,
-        Kind::Finalize,
-        Kind::Certificate,
+impl Endpoint {
+    pub(crate) const ALL: [Endpoint; 9] = [
+        Endpoint::Directory,
+        Endpoint::Nonce,
+        Endpoint::Account,
+        Endpoint::NewOrder,
+        Endpoint::Order,
+        Endpoint::Authorization,
+        Endpoint::Challenge,
+        Endpoint::Finalize,
+        Endpoint::Certificate,
     ];
 }
 
 /// An injected fault.
 #[derive(Clone, Debug)]
-pub(crate) enum Fault {
+pub(crate) enum InjectedFault {
     /// A problem document with this status, kind and headers.
     Problem(u16, &'static str, Vec<(&'static str, String)>),
     /// A status with a body that is not JSON.
@@ -64,31 +64,31 @@ pub(crate) enum Fault {
 /// Injects a fault into the next `left` requests to an endpoint.
 #[derive(Clone, Debug)]
 struct Rule {
-    kind: Kind,
+    kind: Endpoint,
     left: u32,
-    fault: Fault,
+    fault: InjectedFault,
 }
 
 /// The state that the mock CA shares with its test.
 #[derive(Debug, Default)]
 struct Shared {
     rules: Mutex<Vec<Rule>>,
-    ledger: Mutex<Ledger>,
+    state: Mutex<CaState>,
     /// Milliseconds by which the test's time is ahead.
     ahead: Arc<AtomicU64>,
 }
 
 /// A running mock CA. Its threads end with the process.
 #[derive(Debug)]
-pub(crate) struct Authority {
+pub(crate) struct MockCa {
     shared: Arc<Shared>,
     address: SocketAddr,
     names: Names,
     dir: tempfile::TempDir,
 }
 
-impl Authority {
-    pub(crate) fn start() -> Authority {
+impl MockCa {
+    pub(crate) fn start() -> MockCa {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(dir.path());
         let somewhere = loopback();
@@ -97,8 +97,8 @@ impl Authority {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared::default());
-        wire::serve(listener, Arc::new(pki), shared.clone());
-        Authority { shared, address, names, dir }
+        server::serve(listener, Arc::new(pki), shared.clone());
+        MockCa { shared, address, names, dir }
     }
 
     pub(crate) fn directory(&self) -> String {
@@ -120,38 +120,38 @@ impl Authority {
     }
 
     /// Injects a fault into the next `times` requests to an endpoint.
-    pub(crate) fn fail(&self, kind: Kind, times: u32, fault: Fault) {
+    pub(crate) fn fail(&self, kind: Endpoint, times: u32, fault: InjectedFault) {
         self.shared.rules.lock().unwrap().push(Rule { kind, left: times, fault });
     }
 
-    pub(crate) fn behave(&self) {
+    pub(crate) fn clear_faults(&self) {
         self.shared.rules.lock().unwrap().clear();
     }
 
     /// Rejects all orders that set `replaces` with `alreadyReplaced`.
-    pub(crate) fn refuse_replacements(&self) {
-        self.shared.ledger.lock().unwrap().refuses_replacements = true;
+    pub(crate) fn reject_replacements(&self) {
+        self.shared.state.lock().unwrap().rejects_replacements = true;
     }
 
     /// Enables ARI (RFC 9773 §4.2). `body` maps the current time to the response body.
-    pub(crate) fn advise(&self, body: impl Fn(u64) -> String + Send + Sync + 'static) {
-        self.shared.ledger.lock().unwrap().advice = Some(Arc::new(body));
+    pub(crate) fn set_renewal_info(&self, body: impl Fn(u64) -> String + Send + Sync + 'static) {
+        self.shared.state.lock().unwrap().renewal_info = Some(Arc::new(body));
     }
 
     /// Returns the number of requests to an endpoint.
-    pub(crate) fn count(&self, kind: Kind) -> usize {
-        let ledger = self.shared.ledger.lock().unwrap();
-        ledger.requests.iter().filter(|seen| **seen == kind).count()
+    pub(crate) fn count(&self, kind: Endpoint) -> usize {
+        let state = self.shared.state.lock().unwrap();
+        state.requests.iter().filter(|seen| **seen == kind).count()
     }
 
     /// Returns the payloads of all accepted new-order requests.
     pub(crate) fn orders(&self) -> Vec<serde_json::Value> {
-        self.shared.ledger.lock().unwrap().wishes.clone()
+        self.shared.state.lock().unwrap().order_payloads.clone()
     }
 
     /// Returns the number of certificate downloads.
     pub(crate) fn n_issued(&self) -> usize {
-        self.shared.ledger.lock().unwrap().n_issued
+        self.shared.state.lock().unwrap().n_issued
     }
 
     /// Milliseconds since 1970, in the test's time.
@@ -166,7 +166,7 @@ impl Shared {
     }
 
     /// Consumes the next injected fault for an endpoint.
-    fn fault(&self, kind: Kind) -> Option<Fault> {
+    fn fault(&self, kind: Endpoint) -> Option<InjectedFault> {
         let mut rules = self.rules.lock().unwrap();
         let rule = rules.iter_mut().find(|rule| rule.kind == kind && rule.left > 0)?;
         rule.left -= 1;

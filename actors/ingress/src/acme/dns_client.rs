@@ -18,9 +18,9 @@ pub(super) const NOT_IMPLEMENTED: &str = "NOTIMP";
 /// Number of UDP attempts before falling back to TCP.
 const TRIES: u32 = 2;
 /// Timeout of one UDP attempt.
-const DATAGRAM_WAIT: Duration = Duration::from_secs(2);
+const UDP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a whole TCP exchange.
-const STREAM_WAIT: Duration = Duration::from_secs(5);
+const TCP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The advertised EDNS size in bytes, which avoids IP fragmentation.
 const DATAGRAM_MAX: u16 = 1_232;
 
@@ -54,13 +54,17 @@ impl Resolvers {
     }
 
     /// Tries the resolvers in order and returns the first answer.
-    pub(super) async fn ask(&self, name: &Name, kind: RecordType) -> Result<Message, LookupError> {
+    pub(super) async fn query(
+        &self,
+        name: &Name,
+        kind: RecordType,
+    ) -> Result<Message, LookupError> {
         let mut failure = LookupError::NoServer;
         for server in self.servers() {
-            match ask(server, name, kind, true).await {
+            match query(server, name, kind, true).await {
                 Ok(answer) => return Ok(answer),
                 // An error rcode is more informative than another server's timeout.
-                Err(LookupError::Silent { .. })
+                Err(LookupError::NoAnswer { .. })
                     if matches!(failure, LookupError::Refused { .. }) => {}
                 Err(error) => failure = error,
             }
@@ -75,22 +79,28 @@ impl Resolvers {
     /// Fails if no address was found and a lookup failed.
     pub async fn resolve(&self, host: &str) -> Result<BTreeSet<IpAddr>, LookupError> {
         let host = name(host)?;
-        let asked = tokio::join!(self.ask(&host, RecordType::A), self.ask(&host, RecordType::AAAA));
-        let (four, six) = (asked.0.map(|a| addresses_in(&a)), asked.1.map(|a| addresses_in(&a)));
+        let results =
+            tokio::join!(self.query(&host, RecordType::A), self.query(&host, RecordType::AAAA));
+        let (ipv4, ipv6) =
+            (results.0.map(|a| addresses_in(&a)), results.1.map(|a| addresses_in(&a)));
         let found: BTreeSet<IpAddr> =
-            [&four, &six].into_iter().flatten().flatten().copied().collect();
-        if found.is_empty() { four.and(six).map(|_| found) } else { Ok(found) }
+            [&ipv4, &ipv6].into_iter().flatten().flatten().copied().collect();
+        if found.is_empty() { ipv4.and(ipv6).map(|_| found) } else { Ok(found) }
     }
 
     /// Returns the addresses to connect to: IPv4, or IPv6 if there are none.
     pub(super) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
-        let four = self.ask(host, RecordType::A).await.map(|answer| addresses_in(&answer));
-        match four {
+        let ipv4 = self.query(host, RecordType::A).await.map(|answer| addresses_in(&answer));
+        match ipv4 {
             Ok(found) if !found.is_empty() => Ok(found),
             _ => {
-                let six = self.ask(host, RecordType::AAAA).await;
-                let six = six.map(|answer| addresses_in(&answer));
-                if six.as_ref().is_ok_and(|found| !found.is_empty()) { six } else { four.and(six) }
+                let ipv6 = self.query(host, RecordType::AAAA).await;
+                let ipv6 = ipv6.map(|answer| addresses_in(&answer));
+                if ipv6.as_ref().is_ok_and(|found| !found.is_empty()) {
+                    ipv6
+                } else {
+                    ipv4.and(ipv6)
+                }
             }
         }
     }
@@ -112,10 +122,7 @@ pub enum LookupError {
     NoServer,
     /// The server sent no valid answer.
     #[error("name server {server} does not answer: {detail}")]
-    Silent {
-        server: SocketAddr,
-        detail: String,
-    },
+    NoAnswer { server: SocketAddr, detail: String },
     /// The server answered with an error rcode.
     #[error("name server {server} answers {code} when asked for {kind} of {name}")]
     Refused {
@@ -127,12 +134,12 @@ pub enum LookupError {
         code: String,
     },
     #[error("{0:?} is not a valid domain name")]
-    NotAName(String),
+    InvalidName(String),
 }
 
 /// Parses a fully qualified name and converts it to lower case.
 pub(super) fn name(text: &str) -> Result<Name, LookupError> {
-    let name = Name::from_ascii(text).map_err(|_| LookupError::NotAName(text.to_owned()));
+    let name = Name::from_ascii(text).map_err(|_| LookupError::InvalidName(text.to_owned()));
     name.map(|mut name| {
         name.set_fqdn(true);
         name.to_lowercase()
@@ -160,27 +167,27 @@ pub(super) fn code(code: ResponseCode) -> String {
 }
 
 /// Queries one server. `recursive` sets the RD bit.
-pub(super) async fn ask(
+pub(super) async fn query(
     server: SocketAddr,
     name: &Name,
     kind: RecordType,
     recursive: bool,
 ) -> Result<Message, LookupError> {
-    let silent = |detail: String| LookupError::Silent { server, detail };
+    let no_answer = |detail: String| LookupError::NoAnswer { server, detail };
     let mut question = Message::query();
     question.metadata.recursion_desired = recursive;
     question.add_query(Query::query(name.clone(), kind));
     let mut edns = Edns::new();
     edns.set_max_payload(DATAGRAM_MAX);
     question.set_edns(edns);
-    let packet = question.to_vec().map_err(|error| silent(error.to_string()))?;
-    let answer = exchange(server, &packet).await.map_err(silent)?;
-    let answer = Message::from_vec(&answer).map_err(|error| silent(error.to_string()))?;
+    let packet = question.to_vec().map_err(|error| no_answer(error.to_string()))?;
+    let answer = exchange(server, &packet).await.map_err(no_answer)?;
+    let answer = Message::from_vec(&answer).map_err(|error| no_answer(error.to_string()))?;
     let is_ours = answer.queries.iter().any(|query| query.name() == name);
     match answer.metadata.response_code {
         ResponseCode::NoError | ResponseCode::NXDomain if is_ours => Ok(answer),
         ResponseCode::NoError | ResponseCode::NXDomain => {
-            Err(silent("the answer does not match the query".to_owned()))
+            Err(no_answer("the answer does not match the query".to_owned()))
         }
         other => Err(LookupError::Refused {
             server,
@@ -194,7 +201,7 @@ pub(super) async fn ask(
 /// Sends a message over UDP and returns the answer. Falls back to TCP on truncation or timeout.
 pub(super) async fn exchange(server: SocketAddr, packet: &[u8]) -> Result<Vec<u8>, String> {
     for _ in 0..TRIES {
-        match timeout(DATAGRAM_WAIT, by_datagram(server, packet)).await {
+        match timeout(UDP_TIMEOUT, exchange_udp(server, packet)).await {
             Ok(Ok(answer)) if is_truncated(&answer) => break,
             Ok(Ok(answer)) => return Ok(answer),
             // For example ICMP port unreachable, where a retry does not help.
@@ -202,13 +209,13 @@ pub(super) async fn exchange(server: SocketAddr, packet: &[u8]) -> Result<Vec<u8
             Err(_) => {}
         }
     }
-    match timeout(STREAM_WAIT, by_stream(server, packet)).await {
+    match timeout(TCP_TIMEOUT, exchange_tcp(server, packet)).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
         Err(_) => Err("timed out".to_owned()),
     }
 }
 
-async fn by_datagram(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u8>> {
+async fn exchange_udp(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u8>> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -227,7 +234,7 @@ async fn by_datagram(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u
     }
 }
 
-async fn by_stream(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u8>> {
+async fn exchange_tcp(server: SocketAddr, packet: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     let length = u16::try_from(packet.len()).map_err(|_| std::io::ErrorKind::InvalidInput)?;
     stream.write_all(&[&length.to_be_bytes()[..], packet].concat()).await?;

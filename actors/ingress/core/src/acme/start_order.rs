@@ -2,12 +2,12 @@
 //!
 //! Tested in `tests/acme/limits.rs` and `tests/acme/renewal.rs`.
 
+use super::ari::current_renewal_info;
 use super::core::AcmeCore;
 use super::effect::Effect;
+use super::in_flight::Subject;
 use super::input::Settings;
-use super::lanes::Subject;
-use super::renewal::advice_of;
-use super::times;
+use super::schedule;
 use jaco_kit_core::Now;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
@@ -15,7 +15,7 @@ use jaco_model::entity::{CaKind, Certificate};
 use jaco_state::{AcmeWish, order_allowed_at};
 
 /// Maximum number of concurrent orders.
-const LIVE_MAX: usize = 10;
+const CONCURRENT_ORDERS_MAX: usize = 10;
 /// Prefix of the account URLs at [`Settings::PRODUCTION`].
 const PRODUCTION_ACCOUNTS: &str = "https://acme-v02.api.letsencrypt.org/acme/acct/";
 
@@ -31,33 +31,37 @@ struct Candidate {
 
 impl AcmeCore {
     /// Starts orders for the domains that are due, in the given sequence, up to the limit.
-    pub(super) fn begin(&mut self, now: Now, wanted: Vec<(String, AcmeWish)>) -> Vec<Effect> {
+    pub(super) fn start_orders(
+        &mut self,
+        now: Now,
+        wanted: Vec<(String, AcmeWish)>,
+    ) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let mut n_live = self.state.acme_orders.len() + self.n_beginning();
-        for (domain, wish) in wanted {
-            if n_live >= LIVE_MAX {
+        let mut n_live = self.state.acme_orders.len() + self.n_starting();
+        for (domain, request) in wanted {
+            if n_live >= CONCURRENT_ORDERS_MAX {
                 break;
             }
             let subject = Subject::Domain(domain.clone());
-            if self.state.acme_orders.contains_key(&domain) || !self.is_free(now, &subject) {
+            if self.state.acme_orders.contains_key(&domain) || !self.is_idle(now, &subject) {
                 continue;
             }
-            let Some(candidate) = self.candidate(now, &domain, &wish) else { continue };
+            let Some(candidate) = self.candidate(now, &domain, &request) else { continue };
             match self.account(now, &candidate.directory, &candidate.contact) {
                 Err(effect) => effects.extend(effect.map(|effect| *effect)),
                 Ok(_) => {
-                    let begin = AcmeChange::Begin {
+                    let change = AcmeChange::Begin {
                         domain,
                         directory: candidate.directory,
                         contact: candidate.contact,
                         kind: candidate.kind,
-                        challenge: wish.challenge,
+                        challenge: request.challenge,
                         // ARI renewals are exempt from the CA's rate limits.
                         counted: candidate.replaces.is_none(),
                         replaces: candidate.replaces,
                         preflight: candidate.is_new,
                     };
-                    effects.push(self.propose(now, subject, begin));
+                    effects.push(self.propose(now, subject, change));
                     n_live += 1;
                 }
             }
@@ -66,32 +70,32 @@ impl AcmeCore {
     }
 
     /// Counts the orders that are proposed but not yet in the state.
-    fn n_beginning(&self) -> usize {
+    fn n_starting(&self) -> usize {
         let begins = |change| matches!(change, Some(&AcmeChange::Begin { .. }));
-        self.lanes.values().filter(|lane| begins(lane.change())).count()
+        self.in_flight.values().filter(|entry| begins(entry.change())).count()
     }
 
     /// Returns the order that a domain needs now, or sets a timer if it needs one later.
-    fn candidate(&mut self, now: Now, domain: &str, wish: &AcmeWish) -> Option<Candidate> {
+    fn candidate(&mut self, now: Now, domain: &str, request: &AcmeWish) -> Option<Candidate> {
         let wall = self.wall(now);
-        let known = self.state.certificates.get(domain).cloned();
-        let known = known.as_deref();
-        let contact = self.contact(wish);
-        let has_one = known.is_some_and(|known| known.issued.is_some());
+        let stored = self.state.certificates.get(domain).cloned();
+        let stored = stored.as_deref();
+        let contact = self.contact(request);
+        let has_certificate = stored.is_some_and(|stored| stored.issued.is_some());
         let (directory, kind) = self.select_ca(domain);
-        if self.is_suspect(&directory) || self.is_being_held(&directory, &contact) {
+        if self.has_clock_skew(&directory) || self.is_hold_pending(&directory, &contact) {
             return None;
         }
-        let replaces = known.and_then(|known| replaced(known, &directory));
+        let replaces = stored.and_then(|stored| replaced(stored, &directory));
         let account = (directory.clone(), contact.clone());
         let held = self.state.acme_accounts.get(&account).and_then(|account| account.held_until);
         let held = held.max(self.state.domain_held_until(domain));
-        let retry = match known.and_then(|known| known.failure.as_ref()) {
+        let retry = match stored.and_then(|stored| stored.failure.as_ref()) {
             Some(failure) => Some(self.retry_at(domain, failure)?),
             None => None,
         };
-        let due = match known {
-            Some(known) if has_one => Some(self.due(now, known)?),
+        let due = match stored {
+            Some(stored) if has_certificate => Some(self.renewal_time(now, stored)?),
             _ => None,
         };
         let allowed =
@@ -99,51 +103,51 @@ impl AcmeCore {
         // The renewal time, the back-off, any hold and the order budget must all allow it.
         let at = [due, retry, held, allowed].into_iter().flatten().max();
         if let Some(at) = at.filter(|at| *at > wall) {
-            self.look_at_wall(now, at);
+            self.wake_by_wall(now, at);
             return None;
         }
-        Some(Candidate { contact, directory, kind, replaces, is_new: !has_one })
+        Some(Candidate { contact, directory, kind, replaces, is_new: !has_certificate })
     }
 
     /// Returns the renewal time, or `None` while waiting for the first ARI result.
-    fn due(&mut self, now: Now, known: &Certificate) -> Option<WallMs> {
-        let issued = known.issued.as_ref()?;
-        let last = times::last_renewal(issued);
-        let Some(advice) = advice_of(known) else {
+    fn renewal_time(&mut self, now: Now, stored: &Certificate) -> Option<WallMs> {
+        let issued = stored.issued.as_ref()?;
+        let last = schedule::latest_renewal(issued);
+        let Some(advice) = current_renewal_info(stored) else {
             if last > self.wall(now) {
-                self.look_at_wall(now, last);
+                self.wake_by_wall(now, last);
                 return None;
             }
             return Some(last);
         };
-        let draw = times::hash(&known.domain, self.settings.seed) >> 8;
-        let own = || times::renew_at(issued, draw);
-        let first = times::first_renewal(issued);
+        let random = schedule::hash(&stored.domain, self.settings.seed) >> 8;
+        let own = || schedule::default_renewal(issued, random);
+        let first = schedule::earliest_renewal(issued);
         let advised = |at: WallMs| at.max(first).min(last);
         Some(advice.window.as_ref().map_or_else(own, |window| advised(window.chosen_at)))
     }
 
     /// Returns the contact address for a domain's orders. With an external account binding, a
     /// contact without an account reuses an existing or pending account.
-    pub(super) fn contact(&self, wish: &AcmeWish) -> String {
+    pub(super) fn contact(&self, request: &AcmeWish) -> String {
         let Settings { directory, contact, has_binding, .. } = &self.settings;
-        let own = if wish.contact.is_empty() { contact } else { &wish.contact };
+        let own = if request.contact.is_empty() { contact } else { &request.contact };
         if !has_binding {
             return own.clone();
         }
         let made = self.state.acme_accounts.keys().map(|key| (&key.0, &key.1));
-        let begun = self.lanes.iter().filter_map(|(subject, lane)| match subject {
-            Subject::Account(at, contact) if lane.waiting.is_some() => Some((at, contact)),
+        let begun = self.in_flight.iter().filter_map(|(subject, entry)| match subject {
+            Subject::Account(at, contact) if entry.waiting.is_some() => Some((at, contact)),
             _ => None,
         });
-        let known = made.chain(begun).filter(|(at, _)| *at == directory).map(|(_, known)| known);
-        known.min_by_key(|known| *known != own).unwrap_or(own).clone()
+        let stored = made.chain(begun).filter(|(at, _)| *at == directory).map(|(_, stored)| stored);
+        stored.min_by_key(|stored| *stored != own).unwrap_or(own).clone()
     }
 
     /// Selects the CA for the next order. With Let's Encrypt, a domain's first order is a dry run
     /// against the staging environment.
     pub(super) fn select_ca(&self, domain: &str) -> (String, CaKind) {
-        let is_known = self.state.certificates.get(domain).is_some_and(|it| skips_rehearsal(it));
+        let is_known = self.state.certificates.get(domain).is_some_and(|it| skips_staging(it));
         let settings = &self.settings;
         match settings.directory.as_str() {
             Settings::PRODUCTION if is_known || settings.skip_staging => {
@@ -157,17 +161,18 @@ impl AcmeCore {
 
 /// Returns true if a domain has passed staging or cannot use it. A CAA record that names a
 /// production account (RFC 8657) excludes the staging account; the preflight error quotes it.
-fn skips_rehearsal(known: &Certificate) -> bool {
-    let is_bound = known.failure.as_ref().is_some_and(|it| it.detail.contains(PRODUCTION_ACCOUNTS));
-    known.issued.is_some() || known.staged_at.is_some() || is_bound
+fn skips_staging(stored: &Certificate) -> bool {
+    let is_bound =
+        stored.failure.as_ref().is_some_and(|it| it.detail.contains(PRODUCTION_ACCOUNTS));
+    stored.issued.is_some() || stored.staged_at.is_some() || is_bound
 }
 
 /// Returns the ARI id of the certificate that the next order at `directory` replaces. Returns
 /// `None` after a lost order, which may already have replaced it.
-fn replaced(known: &Certificate, directory: &str) -> Option<String> {
-    let issued = known.issued.as_ref()?;
-    let is_lost = known.failure.as_ref().is_some_and(|failure| failure.class == "order_lost");
-    let id = &advice_of(known)?.id;
+fn replaced(stored: &Certificate, directory: &str) -> Option<String> {
+    let issued = stored.issued.as_ref()?;
+    let is_lost = stored.failure.as_ref().is_some_and(|failure| failure.class == "order_lost");
+    let id = &current_renewal_info(stored)?.id;
     let is_replaced = issued.directory == directory && !is_lost && !id.is_empty();
     is_replaced.then(|| id.clone())
 }

@@ -4,7 +4,7 @@
 
 use super::core::AcmeCore;
 use super::effect::{Call, Effect, Record};
-use super::lanes::Subject;
+use super::in_flight::Subject;
 use jaco_kit_core::Now;
 use jaco_model::entity::{AcmeOrder, ChallengeToken};
 use jaco_model::name::challenge_name;
@@ -16,8 +16,8 @@ impl AcmeCore {
     pub(super) fn record_call(&self, subject: &Subject, live: &AcmeOrder) -> Option<Call> {
         let key = (live.domain.clone(), live.token.clone().unwrap_or_default());
         let record = self.record(self.state.challenge_tokens.get(&key)?)?;
-        let lane = self.lanes.get(subject);
-        match lane.map(|lane| (lane.is_published, lane.is_visible)) {
+        let entry = self.in_flight.get(subject);
+        match entry.map(|entry| (entry.is_published, entry.is_visible)) {
             Some((true, true)) => None,
             Some((true, false)) => Some(Call::Propagated(record)),
             _ => Some(Call::Publish(record)),
@@ -27,8 +27,8 @@ impl AcmeCore {
     /// Returns true if the same record is being removed for an earlier order. CAs may reuse tokens.
     pub(super) fn is_being_removed(&self, live: &AcmeOrder) -> bool {
         let token = live.token.clone().unwrap_or_default();
-        let lane = self.lanes.get(&Subject::Record(live.domain.clone(), token));
-        lane.is_some_and(|lane| lane.waiting.is_some())
+        let entry = self.in_flight.get(&Subject::Record(live.domain.clone(), token));
+        entry.is_some_and(|entry| entry.waiting.is_some())
     }
 
     /// Removes the records of orders that have ended.
@@ -43,8 +43,8 @@ impl AcmeCore {
                 continue;
             }
             let subject = Subject::Record(token.domain.clone(), token.token.clone());
-            if self.is_free(now, &subject) {
-                effects.push(self.ask(now, subject, Call::Unpublish(record)));
+            if self.is_idle(now, &subject) {
+                effects.push(self.start_call(now, subject, Call::Unpublish(record)));
             }
         }
         effects

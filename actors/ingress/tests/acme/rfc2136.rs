@@ -2,7 +2,7 @@
 
 use crate::knot::{KEY, KEY_NAME, Knot, OTHER_KEY, ZONE};
 use jaco_ingress::acme::Resolvers;
-use jaco_ingress::acme::dns::{DnsError, Outside, Publisher, Visibility, challenge_name};
+use jaco_ingress::acme::dns::{DnsError, Propagation, Publisher, PublisherContext, challenge_name};
 use jaco_kit::Clock;
 use jaco_lab::loopback;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText, TsigAlgorithm};
@@ -10,17 +10,17 @@ use std::net::SocketAddr;
 
 const NAME: &str = "_acme-challenge.shop.example.test";
 
-pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(future)
 }
 
-fn outside(resolver: SocketAddr) -> Outside {
+fn context(resolver: SocketAddr) -> PublisherContext {
     let resolvers = Resolvers::Listed(vec![resolver]);
-    Outside { resolvers, roots: None, api_origin: None, clock: Clock::new() }
+    PublisherContext { resolvers, roots: None, api_origin: None, clock: Clock::new() }
 }
 
-pub(crate) fn updates(server: SocketAddr, algorithm: TsigAlgorithm) -> DnsProvider {
+pub(crate) fn rfc2136_provider(server: SocketAddr, algorithm: TsigAlgorithm) -> DnsProvider {
     DnsProvider::new(DnsMethod::Rfc2136 {
         server: server.to_string(),
         zone: None,
@@ -31,56 +31,59 @@ pub(crate) fn updates(server: SocketAddr, algorithm: TsigAlgorithm) -> DnsProvid
 }
 
 pub(crate) fn publisher(knot: &Knot, provider: &DnsProvider, key: &str) -> Publisher {
-    Publisher::new(provider, Some(&SecretText::new(key)), &outside(knot.server())).unwrap()
+    Publisher::new(provider, Some(&SecretText::new(key)), &context(knot.server())).unwrap()
 }
 
-pub(crate) fn is_everywhere(publisher: &Publisher, name: &str, value: &str) -> bool {
-    wait(publisher.is_visible(name, value)).unwrap() == Visibility::Everywhere
+pub(crate) fn has_propagated(publisher: &Publisher, name: &str, value: &str) -> bool {
+    block_on(publisher.check_propagation(name, value)).unwrap() == Propagation::Complete
 }
 
 #[test]
 fn a_signed_update_adds_and_removes_one_record_of_several() {
     for algorithm in TsigAlgorithm::ALL {
         let knot = Knot::start(algorithm.name());
-        let publisher = publisher(&knot, &updates(knot.server(), algorithm), KEY);
-        assert!(!is_everywhere(&publisher, NAME, "one"));
+        let publisher = publisher(&knot, &rfc2136_provider(knot.server(), algorithm), KEY);
+        assert!(!has_propagated(&publisher, NAME, "one"));
         // A domain and its wildcard use the same record name, and a step may be repeated.
         for value in ["one", "two", "one"] {
-            wait(publisher.publish(NAME, value)).unwrap_or_else(|e| panic!("{e}: {}", knot.log()));
+            block_on(publisher.publish(NAME, value))
+                .unwrap_or_else(|e| panic!("{e}: {}", knot.log()));
         }
-        assert!(is_everywhere(&publisher, NAME, "one") && is_everywhere(&publisher, NAME, "two"));
-        wait(publisher.remove(NAME, "one")).unwrap();
-        wait(publisher.remove(NAME, "one")).unwrap();
-        assert!(!is_everywhere(&publisher, NAME, "one") && is_everywhere(&publisher, NAME, "two"));
+        assert!(has_propagated(&publisher, NAME, "one") && has_propagated(&publisher, NAME, "two"));
+        block_on(publisher.remove(NAME, "one")).unwrap();
+        block_on(publisher.remove(NAME, "one")).unwrap();
+        assert!(
+            !has_propagated(&publisher, NAME, "one") && has_propagated(&publisher, NAME, "two")
+        );
     }
 }
 
 #[test]
-fn an_alias_is_followed_unless_told_otherwise() {
+fn a_cname_is_followed_unless_disabled() {
     let knot = Knot::start("hmac-sha256");
-    let provider = updates(knot.server(), TsigAlgorithm::HmacSha256);
+    let provider = rfc2136_provider(knot.server(), TsigAlgorithm::HmacSha256);
     let following = publisher(&knot, &provider, KEY);
     let (alias, target) =
         ("_acme-challenge.alias.example.test", "_acme-challenge.target.example.test");
-    wait(following.publish(alias, "one")).unwrap();
-    assert!(is_everywhere(&following, alias, "one") && is_everywhere(&following, target, "one"));
+    block_on(following.publish(alias, "one")).unwrap();
+    assert!(has_propagated(&following, alias, "one") && has_propagated(&following, target, "one"));
     let literal = DnsProvider { follow_cname: false, ..provider };
     let literal = publisher(&knot, &literal, KEY);
     // Knot ignores a record next to a CNAME and reports success.
-    wait(literal.publish(alias, "two")).unwrap();
-    assert!(!is_everywhere(&following, target, "two"));
+    block_on(literal.publish(alias, "two")).unwrap();
+    assert!(!has_propagated(&following, target, "two"));
 }
 
 #[test]
-fn what_a_server_refuses_is_told() {
+fn rejected_updates_are_reported() {
     let knot = Knot::start("hmac-sha256");
-    let provider = updates(knot.server(), TsigAlgorithm::HmacSha256);
-    let refusal = |provider: &DnsProvider, key: &str, name: &str| {
-        let error = wait(publisher(&knot, provider, key).publish(name, "one")).unwrap_err();
-        assert!(matches!(error, DnsError::Refused(_)), "{error:?}");
+    let provider = rfc2136_provider(knot.server(), TsigAlgorithm::HmacSha256);
+    let rejection = |provider: &DnsProvider, key: &str, name: &str| {
+        let error = block_on(publisher(&knot, provider, key).publish(name, "one")).unwrap_err();
+        assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
         error.to_string()
     };
-    let wrong = refusal(&provider, OTHER_KEY, NAME);
+    let wrong = rejection(&provider, OTHER_KEY, NAME);
     assert!(wrong.contains("rejects the signature: wrong secret for key jaco"), "{wrong}");
     let stranger = DnsProvider::new(DnsMethod::Rfc2136 {
         server: knot.server().to_string(),
@@ -89,26 +92,27 @@ fn what_a_server_refuses_is_told() {
         key_secret: "key".to_owned(),
         algorithm: TsigAlgorithm::HmacSha256,
     });
-    let unknown = refusal(&stranger, KEY, NAME);
+    let unknown = rejection(&stranger, KEY, NAME);
     assert!(unknown.contains("does not know the key stranger"), "{unknown}");
     let literal = DnsProvider { follow_cname: false, ..provider };
-    let elsewhere = refusal(&literal, KEY, "_acme-challenge.a.other.test");
+    let elsewhere = rejection(&literal, KEY, "_acme-challenge.a.other.test");
     assert!(elsewhere.contains("has no zone for _acme-challenge.a.other.test"), "{elsewhere}");
     let stranger = DnsProvider { follow_cname: false, ..stranger };
-    let odd = wait(publisher(&knot, &stranger, KEY).publish("_acme-challenge.x.org", "one"));
+    let odd = block_on(publisher(&knot, &stranger, KEY).publish("_acme-challenge.x.org", "one"));
     assert!(matches!(odd, Err(DnsError::Settings(_))), "{odd:?}");
 }
 
 #[test]
-fn a_server_that_is_away_is_told() {
+fn an_unreachable_server_is_reported() {
     let knot = Knot::start("hmac-sha256");
-    let provider = updates(SocketAddr::new(loopback().into(), 53), TsigAlgorithm::HmacSha256);
-    let error = wait(publisher(&knot, &provider, KEY).publish(NAME, "one")).unwrap_err();
+    let provider =
+        rfc2136_provider(SocketAddr::new(loopback().into(), 53), TsigAlgorithm::HmacSha256);
+    let error = block_on(publisher(&knot, &provider, KEY).publish(NAME, "one")).unwrap_err();
     assert!(error.to_string().contains("does not answer"), "{error}");
     let server = knot.server();
-    let publisher = publisher(&knot, &updates(server, TsigAlgorithm::HmacSha256), KEY);
+    let publisher = publisher(&knot, &rfc2136_provider(server, TsigAlgorithm::HmacSha256), KEY);
     drop(knot);
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err().to_string();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err().to_string();
     assert!(error.contains(&server.to_string()) && error.contains("does not answer"), "{error}");
 }
 
@@ -117,16 +121,18 @@ fn a_record_is_visible_when_the_last_server_of_its_zone_shows_it() {
     let servers = [(); 2].map(|()| SocketAddr::new(loopback().into(), 53));
     let primary = Knot::start_at(servers[0], &servers, "hmac-sha256");
     let second = Knot::start_at(servers[1], &servers, "hmac-sha256");
-    let of = |knot: &Knot| publisher(knot, &updates(knot.server(), TsigAlgorithm::HmacSha256), KEY);
-    wait(of(&primary).publish(NAME, "one")).unwrap();
-    let seen = wait(of(&primary).is_visible(NAME, "one")).unwrap();
-    let Visibility::NotYet { detail } = seen else { panic!("the second server knows nothing") };
+    let of = |knot: &Knot| {
+        publisher(knot, &rfc2136_provider(knot.server(), TsigAlgorithm::HmacSha256), KEY)
+    };
+    block_on(of(&primary).publish(NAME, "one")).unwrap();
+    let seen = block_on(of(&primary).check_propagation(NAME, "one")).unwrap();
+    let Propagation::Pending { detail } = seen else { panic!("the second server knows nothing") };
     assert!(detail.contains(&second.server().to_string()), "{detail}");
-    wait(of(&second).publish(NAME, "one")).unwrap();
-    assert!(is_everywhere(&of(&primary), NAME, "one"));
+    block_on(of(&second).publish(NAME, "one")).unwrap();
+    assert!(has_propagated(&of(&primary), NAME, "one"));
     let only_first = of(&primary);
     drop(second);
-    assert!(!is_everywhere(&only_first, NAME, "one"), "a silent server shows nothing");
+    assert!(!has_propagated(&only_first, NAME, "one"), "a silent server shows nothing");
 }
 
 #[test]

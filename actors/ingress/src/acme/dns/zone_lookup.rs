@@ -1,7 +1,7 @@
 //! Follows CNAMEs and finds the zone and the authoritative servers of a record.
 
 use super::DnsError;
-use crate::acme::lookup::{self, LookupError, PORT, Resolvers};
+use crate::acme::dns_client::{self, LookupError, PORT, Resolvers};
 use hickory_proto::op::Message;
 use hickory_proto::rr::{Name, RData, RecordType};
 use std::net::SocketAddr;
@@ -10,16 +10,16 @@ use std::net::SocketAddr;
 const ALIASES_MAX: usize = 8;
 
 /// Follows CNAMEs and returns the final name.
-pub(super) async fn canonical(resolvers: &Resolvers, name: Name) -> Result<Name, DnsError> {
+pub(super) async fn follow_cnames(resolvers: &Resolvers, name: Name) -> Result<Name, DnsError> {
     let mut at = name.clone();
     for _ in 0..ALIASES_MAX {
-        let answer = resolvers.ask(&at, RecordType::CNAME).await?;
+        let answer = resolvers.query(&at, RecordType::CNAME).await?;
         match alias(&answer, &at) {
             Some(next) => at = next,
             None => return Ok(at),
         }
     }
-    let name = lookup::text(&name);
+    let name = dns_client::text(&name);
     Err(DnsError::Settings(format!("{name} has a chain of more than {ALIASES_MAX} aliases")))
 }
 
@@ -34,9 +34,9 @@ fn alias(answer: &Message, name: &Name) -> Option<Name> {
 pub(super) async fn zone_at(server: SocketAddr, name: &Name) -> Result<Option<Name>, LookupError> {
     let mut at = name.clone();
     while !at.is_root() {
-        match lookup::ask(server, &at, RecordType::SOA, false).await {
+        match dns_client::query(server, &at, RecordType::SOA, false).await {
             Ok(answer) => {
-                if let Some(zone) = start_of_zone(&answer, name) {
+                if let Some(zone) = soa_owner(&answer, name) {
                     return Ok(Some(zone));
                 }
             }
@@ -50,23 +50,23 @@ pub(super) async fn zone_at(server: SocketAddr, name: &Name) -> Result<Option<Na
 }
 
 /// Returns the authoritative servers for a name; empty if no zone or no server is found.
-pub(super) async fn authoritative(
+pub(super) async fn authoritative_servers(
     resolvers: &Resolvers,
     name: &Name,
 ) -> Result<Vec<SocketAddr>, LookupError> {
     let mut at = name.clone();
     let mut zone = None;
     while !at.is_root() && zone.is_none() {
-        zone = match resolvers.ask(&at, RecordType::SOA).await {
-            Ok(answer) => start_of_zone(&answer, name),
+        zone = match resolvers.query(&at, RecordType::SOA).await {
+            Ok(answer) => soa_owner(&answer, name),
             // Minimal resolvers may not implement SOA queries.
-            Err(LookupError::Refused { code, .. }) if code == lookup::NOT_IMPLEMENTED => None,
+            Err(LookupError::Refused { code, .. }) if code == dns_client::NOT_IMPLEMENTED => None,
             Err(error) => return Err(error),
         };
         at = at.base_name();
     }
     let Some(zone) = zone else { return Ok(Vec::new()) };
-    let answer = resolvers.ask(&zone, RecordType::NS).await?;
+    let answer = resolvers.query(&zone, RecordType::NS).await?;
     let mut servers = Vec::new();
     for record in &answer.answers {
         let RData::NS(host) = &record.data else { continue };
@@ -82,7 +82,7 @@ pub(super) async fn authoritative(
 
 /// Returns the owner of an SOA record above `name` from the answer or authority section. The root
 /// zone is ignored.
-fn start_of_zone(answer: &Message, name: &Name) -> Option<Name> {
+fn soa_owner(answer: &Message, name: &Name) -> Option<Name> {
     let mut records = answer.answers.iter().chain(&answer.authorities);
     let found = records.find(|record| {
         let is_start = matches!(record.data, RData::SOA(_));

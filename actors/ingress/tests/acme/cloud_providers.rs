@@ -1,9 +1,9 @@
 //! Tests of the Cloudflare and Route 53 providers against mocks of their documented APIs.
 
-use crate::dns::wait;
 use crate::hooks::serve;
+use crate::rfc2136::block_on;
 use jaco_ingress::acme::Resolvers;
-use jaco_ingress::acme::dns::{DnsError, Outside, Publisher};
+use jaco_ingress::acme::dns::{DnsError, Publisher, PublisherContext};
 use jaco_kit::Clock;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
 use serde_json::{Value, json};
@@ -13,9 +13,9 @@ const NAME: &str = "_acme-challenge.shop.example.test";
 const TOKEN: &str = "letmein\n";
 const CREDENTIALS: &str = "[default]\naws_access_key_id = letmein\naws_secret_access_key = hush\n";
 
-type Answer = (&'static str, String);
+type Response = (&'static str, String);
 /// A mock API. It gets the TXT values of [`NAME`] and the head and body of a request.
-type Api = fn(&mut Vec<String>, &str, &str) -> Answer;
+type Api = fn(&mut Vec<String>, &str, &str) -> Response;
 
 struct Mock {
     publisher: Publisher,
@@ -29,14 +29,14 @@ impl Mock {
         let shared = values.clone();
         let port =
             serve(dir.path(), move |head, body| api(&mut shared.lock().unwrap(), head, body));
-        let outside = Outside {
+        let context = PublisherContext {
             resolvers: Resolvers::Listed(Vec::new()),
             roots: Some(dir.path().join("service.pem")),
             api_origin: Some(format!("https://localhost:{port}")),
             clock: Clock::new(),
         };
         let provider = DnsProvider { follow_cname: false, ..DnsProvider::new(method) };
-        let publisher = Publisher::new(&provider, Some(&SecretText::new(secret)), &outside)?;
+        let publisher = Publisher::new(&provider, Some(&SecretText::new(secret)), &context)?;
         Ok(Mock { publisher, values })
     }
 
@@ -55,8 +55,8 @@ impl Mock {
         values
     }
 
-    fn refusal(&self, name: &str) -> String {
-        wait(self.publisher.publish(name, "one")).unwrap_err().to_string()
+    fn rejection(&self, name: &str) -> String {
+        block_on(self.publisher.publish(name, "one")).unwrap_err().to_string()
     }
 }
 
@@ -64,12 +64,12 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> Vec<&'a str> {
     text.split(start).skip(1).map(|rest| rest.split(end).next().unwrap()).collect()
 }
 
-fn cloudflare(values: &mut Vec<String>, head: &str, body: &str) -> Answer {
+fn cloudflare(values: &mut Vec<String>, head: &str, body: &str) -> Response {
     let token = between(head, "authorization: Bearer ", "\r")[0];
     if token != "letmein" {
         let errors = json!([{"code": 9109, "message": format!("Invalid token {token}")}]);
-        let answer = json!({"success": false, "errors": errors, "result": null});
-        return ("403 Forbidden", answer.to_string());
+        let response = json!({"success": false, "errors": errors, "result": null});
+        return ("403 Forbidden", response.to_string());
     }
     let line = head.split(" HTTP/").next().unwrap().replace("/client/v4/zones", "");
     let result = match line.split_once(' ').unwrap() {
@@ -96,7 +96,7 @@ fn cloudflare(values: &mut Vec<String>, head: &str, body: &str) -> Answer {
     ("200 OK", json!({"success": true, "errors": [], "result": result}).to_string())
 }
 
-fn route53(values: &mut Vec<String>, head: &str, body: &str) -> Answer {
+fn route53(values: &mut Vec<String>, head: &str, body: &str) -> Response {
     let key = between(head, "Credential=", "/")[0];
     if key != "letmein" {
         let error =
@@ -105,7 +105,7 @@ fn route53(values: &mut Vec<String>, head: &str, body: &str) -> Answer {
     }
     assert!(head.contains("/us-east-1/route53/aws4_request") && head.contains("x-amz-date: "));
     let line = head.split(" HTTP/").next().unwrap().replace(" /2013-04-01/", " ");
-    let answer = match line.as_str() {
+    let response = match line.as_str() {
         "GET hostedzone" => {
             zones(&[("Z0", "example.test", false), ("Z2", "shop.example.test", true)])
                 + "<IsTruncated>true</IsTruncated><NextMarker>Z1</NextMarker>"
@@ -123,7 +123,7 @@ fn route53(values: &mut Vec<String>, head: &str, body: &str) -> Answer {
             }
         }
     };
-    ("200 OK", answer)
+    ("200 OK", response)
 }
 
 fn zones(zones: &[(&str, &str, bool)]) -> String {
@@ -146,7 +146,7 @@ fn record_set(name: &str, values: &[String]) -> String {
 }
 
 /// Applies a batch atomically. DELETE must match the set exactly; CREATE requires that none exists.
-fn change_sets(values: &mut Vec<String>, body: &str) -> Answer {
+fn change_sets(values: &mut Vec<String>, body: &str) -> Response {
     let mut next = values.clone();
     for change in between(&body.replace('"', "&quot;"), "<Change>", "</Change>") {
         let named = between(change, "<Value>&quot;", "&quot;</Value>");
@@ -180,13 +180,13 @@ async fn a_wildcard_and_its_base_share_a_name_and_calls_may_be_repeated() {
 }
 
 #[test]
-fn the_closest_public_zone_is_found_or_the_reason_is_told() {
+fn the_closest_public_zone_is_found_or_an_error_is_reported() {
     let mock = Mock::route53(CREDENTIALS, None, route53).unwrap();
-    wait(mock.publisher.publish(NAME, "one")).unwrap();
+    block_on(mock.publisher.publish(NAME, "one")).unwrap();
     assert_eq!(mock.values(), ["one"]);
-    assert!(mock.refusal("a.example.test").contains("several zones example.test"));
-    assert!(mock.refusal("a.other.test").contains("no public zone"));
-    assert!(Mock::cloudflare(TOKEN).unwrap().refusal("a.other.test").contains("no zone"));
+    assert!(mock.rejection("a.example.test").contains("several zones example.test"));
+    assert!(mock.rejection("a.other.test").contains("no public zone"));
+    assert!(Mock::cloudflare(TOKEN).unwrap().rejection("a.other.test").contains("no zone"));
 }
 
 #[test]
@@ -198,23 +198,23 @@ fn a_value_that_somebody_else_wrote_meanwhile_is_kept() {
         route53(values, head, body)
     };
     let mock = Mock::route53(CREDENTIALS, Some("/hostedzone/Z1"), racing).unwrap();
-    assert!(mock.refusal(NAME).contains("InvalidChangeBatch"));
-    wait(mock.publisher.publish(NAME, "one")).unwrap();
+    assert!(mock.rejection(NAME).contains("InvalidChangeBatch"));
+    block_on(mock.publisher.publish(NAME, "one")).unwrap();
     assert_eq!(mock.values(), ["foreign", "one"]);
 }
 
 #[test]
-fn wrong_credentials_are_told_and_not_shown() {
+fn wrong_credentials_are_reported_and_redacted() {
     let wrong = CREDENTIALS.replace("letmein", "hushed");
     for mock in [Mock::cloudflare("hush"), Mock::route53(&wrong, None, route53)] {
         let mock = mock.unwrap();
-        let told = mock.refusal(NAME);
-        assert!(told.contains("403 Forbidden") && told.ends_with("Invalid token ***"), "{told}");
+        let error = mock.rejection(NAME);
+        assert!(error.contains("403 Forbidden") && error.ends_with("Invalid token ***"), "{error}");
         assert!(!format!("{:?}", mock.publisher).contains("hush"));
     }
     for secret in ["", "token = hush", &CREDENTIALS.repeat(2)] {
         for mock in [Mock::cloudflare(secret), Mock::route53(secret, None, route53)] {
-            assert!(matches!(mock, Err(DnsError::Settings(told)) if !told.contains("hush")));
+            assert!(matches!(mock, Err(DnsError::Settings(error)) if !error.contains("hush")));
         }
     }
 }
