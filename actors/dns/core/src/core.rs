@@ -1,11 +1,13 @@
-//! The core: from the state and the suspects to tables and sockets.
+//! [`DnsCore`]: derives zones and listeners from the replicated state and the suspected nodes.
+//!
+//! Tested in `tests/dns/cluster.rs`.
 
-use crate::describe::Description;
-use crate::desired::{Extra, bridges, describe};
 use crate::effect::Effect;
+use crate::from_state::{LocalFacts, bridges, zone_input};
 use crate::input::Input;
 use crate::listeners::Listeners;
 use crate::settings::Settings;
+use crate::zone_input::Description;
 use crate::zones::Zones;
 use jaco_kit_core::{Core, Mono, Now, OpIds};
 use jaco_model::NodeId;
@@ -13,16 +15,16 @@ use jaco_state::State;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Decides what this node answers, and where.
+/// Decides which records this node serves and on which bridges it listens.
 #[derive(Debug)]
 pub struct DnsCore {
     me: NodeId,
     settings: Settings,
     state: Arc<State>,
-    extra: Extra,
-    /// What the tables in use were made of.
+    facts: LocalFacts,
+    /// The input from which the current zones were built.
     served: Option<Description>,
-    /// For SOA records; grows with each change.
+    /// The SOA serial; increases with each change.
     serial: u32,
     listeners: Listeners,
     ops: OpIds,
@@ -30,13 +32,13 @@ pub struct DnsCore {
 }
 
 impl DnsCore {
-    /// The core of a node that has seen no state yet.
+    /// Creates a core with an empty state.
     pub fn new(me: NodeId, settings: Settings) -> DnsCore {
         DnsCore {
             me,
             settings,
             state: Arc::new(State::default()),
-            extra: Extra::default(),
+            facts: LocalFacts::default(),
             served: None,
             serial: 0,
             listeners: Listeners::default(),
@@ -45,48 +47,48 @@ impl DnsCore {
         }
     }
 
-    /// Gateways where nobody answers now: address, bridge, and why.
+    /// Returns the gateway, bridge and last error of each listener that is not open.
     pub fn closed(&self) -> impl Iterator<Item = (Ipv4Addr, &str, Option<&str>)> {
         self.listeners.closed()
     }
 
-    fn take(&mut self, input: Input) -> Vec<Effect> {
+    fn handle_input(&mut self, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {
                 self.state = state;
                 let mut effects = self.refresh();
                 let wanted = bridges(&self.state, &self.me);
-                effects.extend(self.listeners.want(self.now, &wanted, &self.settings));
+                effects.extend(self.listeners.set_bridges(self.now, &wanted, &self.settings));
                 effects
             }
             Input::Suspects(suspects) => {
-                self.extra.suspects = suspects;
+                self.facts.suspects = suspects;
                 self.refresh()
             }
-            Input::Seated(seated) => {
-                self.extra.seated = seated;
+            Input::Seated(local_addresses) => {
+                self.facts.local_addresses = local_addresses;
                 self.refresh()
             }
             Input::LinksChanged => {
-                self.listeners.look(self.now);
+                self.listeners.recheck_all(self.now);
                 Vec::new()
             }
             Input::Listening { op, result } => {
-                self.listeners.heard(self.now, op, result, &self.settings);
+                self.listeners.on_result(self.now, op, result, &self.settings);
                 Vec::new()
             }
         }
     }
 
-    /// New tables, if they would differ.
+    /// Rebuilds the zones if their input has changed.
     fn refresh(&mut self) -> Vec<Effect> {
-        let description = describe(&self.state, &self.me, &self.extra, self.settings.ttl);
-        if self.served.as_ref() == Some(&description) {
+        let input = zone_input(&self.state, &self.me, &self.facts, self.settings.ttl);
+        if self.served.as_ref() == Some(&input) {
             return Vec::new();
         }
         self.serial = self.serial.wrapping_add(1).max(self.state.applied_index as u32);
-        let zones = Zones::build(&description, self.serial);
-        self.served = Some(description);
+        let zones = Zones::build(&input, self.serial);
+        self.served = Some(input);
         vec![Effect::Serve(Arc::new(zones))]
     }
 }
@@ -97,14 +99,14 @@ impl Core for DnsCore {
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.now = now.mono;
-        let mut effects = self.take(input);
-        effects.extend(self.listeners.order_due(self.now, &mut self.ops));
+        let mut effects = self.handle_input(input);
+        effects.extend(self.listeners.start_due(self.now, &mut self.ops));
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
         self.now = now.mono;
-        self.listeners.order_due(self.now, &mut self.ops)
+        self.listeners.start_due(self.now, &mut self.ops)
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -1,43 +1,49 @@
-//! Who gets which answer to which name.
+//! DNS for containers, as a pure core.
 //!
-//! Decides what the containers of this node may know and where they can ask: from the replicated
-//! state to tables of names, from the bytes of a question to the bytes of its answer, and which
-//! upstream is believed about names of the world outside. It opens no socket: the driver moves
-//! messages and asks [`respond`], and carries out the [`Effect`]s of [`DnsCore`].
+//! Builds zones from the replicated state, turns query bytes into answer bytes, and holds the
+//! forwarding policy for external names. It opens no sockets: the driver calls [`respond`] for each
+//! message and performs the [`Effect`]s of [`DnsCore`].
+//!
+//! Tested in `tests/dns/`.
 
 #![forbid(unsafe_code)]
 
-mod answer;
 mod core;
-mod describe;
-mod desired;
-mod dice;
 mod effect;
+mod explain;
 mod forward;
+mod from_state;
 mod input;
-mod limits;
 mod listeners;
-mod message;
+mod lookup;
 mod name;
+mod parse;
+mod rate_limit;
 mod respond;
 mod settings;
-mod tell;
+mod shuffle;
 mod tlds;
 mod view;
+mod zone_input;
 mod zones;
 
 pub use crate::core::DnsCore;
-pub use answer::{Answer, Question, answer, kind};
-pub use describe::{Attachment, ContainerEntry, Description, PortName, ServiceEntry};
-pub use dice::Dice;
 pub use effect::Effect;
-pub use forward::{Cache, CacheKey, Chain, Health, Query, Rejected, Reply, Unfit, Verdict, usable};
+pub use explain::{Told, tell};
+pub use forward::{
+    Cache, CacheKey, Query, Reply, ReplyAction, ReplyError, UnusableUpstream, UpstreamHealth,
+    UpstreamOrder, check_upstream,
+};
 pub use input::Input;
-pub use limits::{CONNECTIONS_PER_SOURCE, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, InFlight, Rates};
-pub use message::{Request, rcode};
+pub use lookup::{Answer, Question, answer, kind};
 pub use name::QueryName;
+pub use parse::{Request, rcode};
+pub use rate_limit::{
+    CONNECTIONS_PER_SOURCE, ConcurrencyLimiter, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, RateLimiter,
+};
 pub use respond::{Response, Transport, respond, respond_alone};
 pub use settings::Settings;
-pub use tell::{Told, tell};
+pub use shuffle::RecordShuffler;
 pub use view::Target;
-pub use zones::{Source, Zones};
+pub use zone_input::{Attachment, ContainerEntry, Description, NamedPort, ServiceEntry};
+pub use zones::{Client, Zones};

@@ -1,41 +1,43 @@
-//! From the bytes of a question to the bytes of its answer.
+//! Turns a query packet into an answer packet: encoding, EDNS and truncation.
+//!
+//! Tested in `tests/dns/protocol.rs`.
 
-use crate::answer::{Answer, Question, answer, kind};
-use crate::dice::Dice;
-use crate::message::{CLASS_IN, Edns, HEADER, Request, Unreadable, flag, rcode};
+use crate::lookup::{Answer, Question, answer, kind};
+use crate::parse::{CLASS_IN, Edns, HEADER_LEN, InvalidQuery, Request, flag, rcode};
+use crate::shuffle::RecordShuffler;
 use crate::view::Target;
-use crate::zones::{Source, Zones};
+use crate::zones::{Client, Zones};
 use std::net::Ipv4Addr;
 
-/// Records in one answer, so that one without EDNS fits into 512 bytes.
+/// Maximum records per answer, chosen so that A records fit into 512 bytes without EDNS.
 pub(crate) const RECORDS_MAX: usize = 25;
-/// The largest UDP message sent, and said to be taken, in bytes.
+/// The largest UDP payload that is sent and advertised, in bytes.
 pub(crate) const EDNS_SIZE: u16 = 1_232;
-/// The largest UDP message to one who says nothing about it, in bytes.
+/// The largest UDP payload for a client without EDNS, in bytes.
 const PLAIN_SIZE: usize = 512;
-/// Seconds that the absence of a name or record may be remembered.
+/// TTL of NXDOMAIN and NODATA answers, in seconds.
 const NEGATIVE_TTL: u32 = 1;
-/// Where a name of the question is, as a compressed name.
+/// The bits that mark a compression pointer (RFC 1035 §4.1.4).
 const POINTER: u16 = 0xc000;
 
-/// How a question came.
+/// The transport of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// One datagram; the answer may have to be cut.
+    /// Large answers are truncated.
     Udp,
-    /// A stream, without its length prefix.
+    /// The caller handles the length prefix.
     Tcp,
 }
 
-/// What became of a question.
+/// The result of [`respond`].
 #[derive(Debug)]
 pub enum Response<'z> {
-    /// Nobody of this node asked, or nothing was asked: no answer.
-    Silence,
-    /// The answer was written.
+    /// Send nothing: the sender is not a local container, or the message is not a query.
+    Ignore,
+    /// The answer is in the output buffer.
     Written,
-    /// Others are to be asked, by the container at this source.
-    Forward(&'z Source),
+    /// Forward the query to an upstream resolver on behalf of this client.
+    Forward(&'z Client),
 }
 
 /// Answers a message from the container at `source`; `out` is replaced by the answer.
@@ -44,38 +46,39 @@ pub fn respond<'z>(
     source: Ipv4Addr,
     packet: &[u8],
     transport: Transport,
-    dice: &mut Dice,
+    shuffler: &mut RecordShuffler,
     out: &mut Vec<u8>,
 ) -> Response<'z> {
     out.clear();
-    let Some(asker) = zones.source(source) else { return Response::Silence };
+    let Some(client) = zones.source(source) else { return Response::Ignore };
     let request = match Request::read(packet) {
         Ok(request) => request,
-        Err(Unreadable::Silence) => return Response::Silence,
-        Err(Unreadable::Refuse { id, flags, rcode }) => {
+        Err(InvalidQuery::Ignore) => return Response::Ignore,
+        Err(InvalidQuery::Reject { id, flags, rcode }) => {
             write_header(out, id, response_flags(flags) | rcode, [0; 4]);
             return Response::Written;
         }
     };
-    if let Some(rcode) = request.refusal() {
+    if let Some(rcode) = request.unsupported() {
         request.write_error(rcode, out);
         return Response::Written;
     }
     let question = Question { name: &request.name, kind: request.kind };
     match answer(zones, source, question) {
-        Answer::Dropped => return Response::Silence,
+        Answer::Dropped => return Response::Ignore,
         Answer::Forward(source) => return Response::Forward(source),
         Answer::Refused => request.write_error(rcode::REFUSED, out),
         found => {
-            let room = request.room(transport);
-            Writer { out, request: &request, zones, asker, dice }.write(&found, room);
+            let max_len = request.max_len(transport);
+            Writer { out, request: &request, zones, client, shuffler }.write(&found, max_len);
         }
     }
     Response::Written
 }
 
-/// The answer to a message from names of this cluster alone, in a buffer of its own: `None` for
-/// silence and for names that others would be asked about.
+/// Like [`respond`], but allocates the buffer. Returns `None` if the message would be ignored or
+/// forwarded.
+//~ respond_locally
 pub fn respond_alone(
     zones: &Zones,
     source: Ipv4Addr,
@@ -83,17 +86,19 @@ pub fn respond_alone(
     transport: Transport,
 ) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(PLAIN_SIZE);
-    let mut dice =
-        Dice::new(packet.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31) ^ u64::from(*byte)));
-    match respond(zones, source, packet, transport, &mut dice, &mut out) {
+    // Seeding from the packet keeps this function deterministic.
+    let mut shuffler = RecordShuffler::new(
+        packet.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31) ^ u64::from(*byte)),
+    );
+    match respond(zones, source, packet, transport, &mut shuffler, &mut out) {
         Response::Written => Some(out),
-        Response::Silence | Response::Forward(_) => None,
+        Response::Ignore | Response::Forward(_) => None,
     }
 }
 
 impl Request<'_> {
-    /// Why it gets no answer whatever its name is.
-    fn refusal(&self) -> Option<u16> {
+    /// Returns an error rcode if the EDNS version or the class is not supported.
+    fn unsupported(&self) -> Option<u16> {
         match self.edns {
             Some(edns) if edns.version > 0 => Some(rcode::BADVERS),
             _ if self.class != CLASS_IN => Some(rcode::REFUSED),
@@ -101,8 +106,8 @@ impl Request<'_> {
         }
     }
 
-    /// Bytes that an answer may have.
-    pub(crate) fn room(&self, transport: Transport) -> usize {
+    /// Returns the maximum length of the answer in bytes.
+    pub(crate) fn max_len(&self, transport: Transport) -> usize {
         let largest = usize::from(EDNS_SIZE);
         match (transport, self.edns) {
             (Transport::Tcp, _) => usize::from(u16::MAX),
@@ -111,12 +116,12 @@ impl Request<'_> {
         }
     }
 
-    /// Whether it asks for answers by asking others.
+    /// Returns true if the RD bit is set.
     pub fn wants_recursion(&self) -> bool {
         self.flags & flag::RECURSION_DESIRED != 0
     }
 
-    /// An answer that only says what went wrong.
+    /// Writes an answer with `rcode` and no records.
     pub fn write_error(&self, rcode: u16, out: &mut Vec<u8>) {
         out.clear();
         let additional = u16::from(self.edns.is_some());
@@ -126,7 +131,7 @@ impl Request<'_> {
         self.write_edns(rcode, out);
     }
 
-    /// The OPT record of an answer, if the question had one.
+    /// Appends an OPT record if the query had one.
     pub(crate) fn write_edns(&self, rcode: u16, out: &mut Vec<u8>) {
         if let Some(edns) = self.edns {
             write_opt(out, rcode, edns);
@@ -134,8 +139,8 @@ impl Request<'_> {
     }
 }
 
-/// What of a question's flags comes back: recursion is offered, RD and CD are copied (RFC 4035
-/// §3.2.2), AD and the reserved bit are not.
+/// Derives the flags of an answer from those of the query: RA is set, RD and CD are copied (RFC
+/// 4035 §3.2.2), AD and the reserved bit are cleared.
 pub(crate) fn response_flags(flags: u16) -> u16 {
     let copied = flag::OPCODE | flag::RECURSION_DESIRED | flag::CHECKING_DISABLED;
     flags & copied | flag::RESPONSE | flag::RECURSION_AVAILABLE
@@ -149,7 +154,7 @@ pub(crate) fn write_header(out: &mut Vec<u8>, id: u16, flags: u16, counts: [u16;
     }
 }
 
-/// An OPT record without options. Of the flags only DO is known, and copied.
+/// Appends an OPT record without options. DO is the only flag that is copied.
 pub(crate) fn write_opt(out: &mut Vec<u8>, rcode: u16, edns: Edns) {
     out.push(0);
     out.extend_from_slice(&kind::OPT.to_be_bytes());
@@ -157,28 +162,29 @@ pub(crate) fn write_opt(out: &mut Vec<u8>, rcode: u16, edns: Edns) {
     out.extend_from_slice(&[(rcode >> 4) as u8, 0, u8::from(edns.dnssec_ok) << 7, 0, 0, 0]);
 }
 
-/// An answer under way.
+/// Encodes one authoritative answer.
 struct Writer<'a, 'p> {
     out: &'a mut Vec<u8>,
     request: &'a Request<'p>,
     zones: &'a Zones,
 
-    asker: &'a Source,
-    dice: &'a mut Dice,
+    client: &'a Client,
+    shuffler: &'a mut RecordShuffler,
 }
 
 impl Writer<'_, '_> {
-    /// Writes the answer, or only its beginning with the sign to ask by TCP.
-    fn write(&mut self, answer: &Answer<'_>, room: usize) {
+    /// Writes the answer. If it exceeds `max_len`, omits the records and sets TC.
+    fn write(&mut self, answer: &Answer<'_>, max_len: usize) {
         let is_missing = matches!(answer, Answer::Missing { .. });
         let rcode = if is_missing { rcode::NXDOMAIN } else { rcode::NOERROR };
         let flags = response_flags(self.request.flags) | flag::AUTHORITATIVE | rcode;
         write_header(self.out, self.request.id, flags, [1, 0, 0, 0]);
         self.out.extend_from_slice(self.request.question);
         let start = self.out.len();
+        // An OPT record without options takes 11 bytes.
         let opt = if self.request.edns.is_some() { 11 } else { 0 };
-        let mut counts = self.sections(answer, room.saturating_sub(opt));
-        if self.out.len() + opt > room {
+        let mut counts = self.sections(answer, max_len.saturating_sub(opt));
+        if self.out.len() + opt > max_len {
             self.out.truncate(start);
             counts = [0; 3];
             let flags = flags | flag::TRUNCATED;
@@ -191,58 +197,60 @@ impl Writer<'_, '_> {
         self.request.write_edns(rcode, self.out);
     }
 
-    /// Writes the records and counts them: answer, authority, additional.
-    fn sections(&mut self, answer: &Answer<'_>, room: usize) -> [u16; 3] {
+    /// Writes the records and returns the counts of the answer, authority and additional sections.
+    fn sections(&mut self, answer: &Answer<'_>, max_len: usize) -> [u16; 3] {
         match answer {
             Answer::Addresses(addresses) => {
-                let picked = self.dice.pick::<RECORDS_MAX>(addresses.len());
+                let picked = self.shuffler.pick::<RECORDS_MAX>(addresses.len());
                 for at in picked.as_slice() {
-                    self.address(&POINTER_TO_NAME, self.asker.sees(addresses[*at]));
+                    self.address(&POINTER_TO_NAME, self.client.visible_address(addresses[*at]));
                 }
                 [picked.as_slice().len() as u16, 0, 0]
             }
-            Answer::Services(targets) => self.services(targets, room),
+            Answer::Services(targets) => self.services(targets, max_len),
             Answer::Pointer(name) => {
                 self.record(&POINTER_TO_NAME, kind::PTR, self.zones.ttl);
-                self.content(&[name, &[0]]);
+                self.rdata(&[name, &[0]]);
                 [1, 0, 0]
             }
-            Answer::Start => {
-                self.start_of_zone(&POINTER_TO_NAME, self.zones.ttl);
+            Answer::Soa => {
+                self.soa(&POINTER_TO_NAME, self.zones.ttl);
                 [1, 0, 0]
             }
-            Answer::Minimal => {
+            Answer::MinimalAny => {
                 self.record(&POINTER_TO_NAME, kind::HINFO, self.zones.ttl);
-                self.content(&[b"\x07RFC8482", &[0]]);
+                self.rdata(&[b"\x07RFC8482", &[0]]);
                 [1, 0, 0]
             }
             Answer::Empty { apex } | Answer::Missing { apex } => {
-                let apex = HEADER + self.request.name.tail_start(*apex);
-                self.start_of_zone(&(POINTER | apex as u16).to_be_bytes(), NEGATIVE_TTL);
+                let apex = HEADER_LEN + self.request.name.tail_start(*apex);
+                self.soa(&(POINTER | apex as u16).to_be_bytes(), NEGATIVE_TTL);
                 [0, 1, 0]
             }
             Answer::Dropped | Answer::Refused | Answer::Forward(_) => [0; 3],
         }
     }
 
-    /// SRV records, and the addresses of their targets as far as there is room.
-    fn services(&mut self, targets: &[Target], room: usize) -> [u16; 3] {
-        let picked = self.dice.pick::<RECORDS_MAX>(targets.len());
+    /// Writes SRV records, followed by as many A records of their targets as fit.
+    fn services(&mut self, targets: &[Target], max_len: usize) -> [u16; 3] {
+        let picked = self.shuffler.pick::<RECORDS_MAX>(targets.len());
         let mut names = [0; RECORDS_MAX];
         for (at, name_at) in picked.as_slice().iter().zip(&mut names) {
             let target = &targets[*at];
             self.record(&POINTER_TO_NAME, kind::SRV, self.zones.ttl);
+            // Priority 0, weight 1, port.
             let fixed = [0, 0, 0, 1, (target.port >> 8) as u8, target.port as u8];
             *name_at = self.out.len() + 2 + fixed.len();
-            // Not compressed: RFC 2782.
-            self.content(&[&fixed, &target.name, &[0]]);
+            // RFC 2782 forbids compressing the target.
+            self.rdata(&[&fixed, &target.name, &[0]]);
         }
         let mut additional = 0;
         for (at, name_at) in picked.as_slice().iter().zip(names) {
-            // A pointer reaches 16 KiB far; 25 records never get there.
-            if self.out.len() + 16 > room {
+            // An A record with a compressed owner takes 16 bytes.
+            if self.out.len() + 16 > max_len {
                 break;
             }
+            // A pointer can address 16 KiB, which 25 records never reach.
             let owner = (POINTER | name_at as u16).to_be_bytes();
             self.address(&owner, targets[*at].address);
             additional += 1;
@@ -252,20 +260,20 @@ impl Writer<'_, '_> {
 
     fn address(&mut self, owner: &[u8], address: Ipv4Addr) {
         self.record(owner, kind::A, self.zones.ttl);
-        self.content(&[&address.octets()]);
+        self.rdata(&[&address.octets()]);
     }
 
-    fn start_of_zone(&mut self, owner: &[u8], ttl: u32) {
+    fn soa(&mut self, owner: &[u8], ttl: u32) {
         self.record(owner, kind::SOA, ttl);
         let mut numbers = [0; 20];
-        // Serial, refresh, retry, expire, and how long the absence of a name may be remembered.
+        // SERIAL, REFRESH, RETRY, EXPIRE and MINIMUM.
         let values = [self.zones.serial, 5, 5, 60, NEGATIVE_TTL];
         for (bytes, value) in numbers.chunks_exact_mut(4).zip(values) {
             bytes.copy_from_slice(&value.to_be_bytes());
         }
         let server = b"\x02ns\x04jaco\x08internal\0";
         let mailbox = b"\x0ahostmaster\x04jaco\x08internal\0";
-        self.content(&[server, mailbox, &numbers]);
+        self.rdata(&[server, mailbox, &numbers]);
     }
 
     fn record(&mut self, owner: &[u8], kind: u16, ttl: u32) {
@@ -275,7 +283,7 @@ impl Writer<'_, '_> {
         self.out.extend_from_slice(&ttl.to_be_bytes());
     }
 
-    fn content(&mut self, parts: &[&[u8]]) {
+    fn rdata(&mut self, parts: &[&[u8]]) {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         self.out.extend_from_slice(&(length as u16).to_be_bytes());
         for part in parts {
@@ -284,5 +292,5 @@ impl Writer<'_, '_> {
     }
 }
 
-/// The name of the question, which begins right after the header.
-const POINTER_TO_NAME: [u8; 2] = (POINTER | HEADER as u16).to_be_bytes();
+/// Compression pointer to the query name, which directly follows the header.
+const POINTER_TO_NAME: [u8; 2] = (POINTER | HEADER_LEN as u16).to_be_bytes();

@@ -1,8 +1,8 @@
-//! All that containers with the same networks may know.
+//! Builds the A, SRV and PTR records of a view: the names visible from one set of networks.
 
-use crate::describe::{ContainerEntry, PortName, ServiceEntry};
 use crate::name::{Key, key};
 use crate::tlds::is_top_level;
+use crate::zone_input::{ContainerEntry, NamedPort, ServiceEntry};
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 use jaco_model::spec::Protocol;
@@ -10,17 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// The zone under which every name of ours also exists.
+/// The suffix under which every internal name also exists.
 pub(crate) const ZONE: &str = "jaco.internal";
 
-/// Names and reverse names of one deployment's containers with one set of networks.
+/// The records visible to those containers of a deployment that have the same set of networks.
 #[derive(Debug)]
 pub(crate) struct View {
     names: BTreeMap<Key, Records>,
     pointers: BTreeMap<Ipv4Addr, Key>,
 }
 
-/// What a name has. A name without either exists all the same.
+/// The records of one name. A name without records still exists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Records {
     /// A records.
@@ -34,9 +34,8 @@ pub(crate) struct Records {
 pub struct Target {
     /// Port in the container.
     pub(crate) port: u16,
-    /// The replica's name, complete but for the root.
+    /// The replica's fully qualified name, as a key.
     pub(crate) name: Arc<[u8]>,
-    /// Its address.
     pub(crate) address: Ipv4Addr,
 }
 
@@ -47,46 +46,47 @@ impl View {
         services: impl Iterator<Item = &'d ServiceEntry>,
         containers: impl Iterator<Item = &'d ContainerEntry>,
     ) -> View {
-        let mut names = Names { deployment, own: BTreeMap::new(), guests: BTreeMap::new() };
+        let mut names =
+            ViewBuilder { deployment, own: BTreeMap::new(), other_deployments: BTreeMap::new() };
         for service in services {
-            names.declare(service, scopes);
+            names.add_service(service, scopes);
         }
         let mut pointers = BTreeMap::new();
         for container in containers {
-            names.enter(container, scopes, &mut pointers);
+            names.add_container(container, scopes, &mut pointers);
         }
         View { names: names.finish(), pointers }
     }
 
-    /// What a name in lower case has; `None` when it does not exist here.
+    /// Returns the records of a key, or `None` if the name does not exist in this view.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Records> {
         self.names.get(name)
     }
 
-    /// The name that an address has.
+    /// Returns the PTR target of an address.
     pub(crate) fn reverse(&self, address: Ipv4Addr) -> Option<&[u8]> {
         self.pointers.get(&address).map(|name| &**name)
     }
 }
 
-/// Records of one name while they are gathered.
+/// The records of one name while the view is being built.
 #[derive(Default)]
-struct Gathered {
+struct RecordsBuilder {
     addresses: BTreeSet<Ipv4Addr>,
     services: BTreeSet<Target>,
 }
 
-/// A view under construction. Names without a deployment in them belong to the own deployment
-/// first; those of deployments that share a network fill the gaps.
-struct Names<'d> {
+/// A view under construction. An unqualified name resolves to the view's own deployment first, and
+/// otherwise to a deployment that shares a network.
+struct ViewBuilder<'d> {
     deployment: &'d DeploymentName,
-    own: BTreeMap<Key, Gathered>,
-    guests: BTreeMap<Key, Gathered>,
+    own: BTreeMap<Key, RecordsBuilder>,
+    other_deployments: BTreeMap<Key, RecordsBuilder>,
 }
 
-impl Names<'_> {
-    /// The names of a service exist, also without a replica.
-    fn declare(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>) {
+impl ViewBuilder<'_> {
+    /// Creates the names of a service, which exist even if it has no replica.
+    fn add_service(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>) {
         let shared = service.networks.iter().filter(|(scope, _)| scopes.contains(scope));
         let aliases: BTreeSet<&str> =
             shared.flat_map(|(_, names)| names).map(String::as_str).collect();
@@ -99,14 +99,14 @@ impl Names<'_> {
         self.add(&format!("tasks.{}", service.name), &service.deployment, |_| {});
     }
 
-    fn enter(
+    fn add_container(
         &mut self,
         container: &ContainerEntry,
         scopes: &BTreeSet<&Scope>,
         pointers: &mut BTreeMap<Ipv4Addr, Key>,
     ) {
         let ContainerEntry { replica, deployment, service, .. } = container;
-        // The name of a replica exists as long as the replica.
+        // The name of a replica exists even while it has no address or does not run.
         self.add(replica, deployment, |_| {});
         let full_name = key(&format!("{replica}.{deployment}.{ZONE}"));
         for (scope, attachment) in &container.networks {
@@ -126,13 +126,15 @@ impl Names<'_> {
                 pointers.insert(address, name.clone());
             }
             if let Some(slot) = attachment.slot_address.filter(|_| !container.is_lodger) {
-                // Servers that look a caller up expect its name to lead back to the same address.
+                // Servers that use forward-confirmed reverse DNS need a PTR target that resolves
+                // back to the slot address.
                 let name = format!("{replica}.{service}.{deployment}.{ZONE}");
                 if let Some(name) = key(&name) {
                     self.own.entry(name.clone()).or_default().addresses.insert(slot);
                     pointers.insert(slot, name);
                 }
             }
+            // Unlike replica and `tasks.` names, service names resolve only to ready replicas.
             if !container.is_ready {
                 continue;
             }
@@ -152,11 +154,11 @@ impl Names<'_> {
         }
     }
 
-    /// Adds to every spelling of a name.
-    fn add(&mut self, name: &str, deployment: &DeploymentName, add: impl Fn(&mut Gathered)) {
+    /// Applies `add` to every form of a name: with and without the deployment and the zone.
+    fn add(&mut self, name: &str, deployment: &DeploymentName, add: impl Fn(&mut RecordsBuilder)) {
         let bare = match deployment == self.deployment {
             true => &mut self.own,
-            false => &mut self.guests,
+            false => &mut self.other_deployments,
         };
         for spelling in [name.to_owned(), format!("{name}.{ZONE}")] {
             if let Some(key) = key(&spelling) {
@@ -166,35 +168,35 @@ impl Names<'_> {
         let short = (!is_top_level(deployment.as_str())).then(|| format!("{name}.{deployment}"));
         for spelling in short.into_iter().chain([format!("{name}.{deployment}.{ZONE}")]) {
             if let Some(key) = key(&spelling) {
-                // A spelling with the deployment in it is the same for everybody.
+                // A name qualified by its deployment means the same in every view.
                 add(self.own.entry(key).or_default());
             }
         }
     }
 
     fn finish(self) -> BTreeMap<Key, Records> {
-        let mut all = self.guests;
+        let mut all = self.other_deployments;
+        // Own names replace equal names of other deployments.
         all.extend(self.own);
         let zone = key(ZONE).unwrap_or_default();
         let mut names: BTreeMap<Key, Records> = BTreeMap::new();
-        for (name, gathered) in all {
+        for (name, builder) in all {
             if name.ends_with(&zone) {
-                exist_above(&name, &zone, &mut names);
+                add_empty_non_terminals(&name, &zone, &mut names);
             }
             let records = Records {
-                addresses: gathered.addresses.into_iter().collect(),
-                services: gathered.services.into_iter().collect(),
+                addresses: builder.addresses.into_iter().collect(),
+                services: builder.services.into_iter().collect(),
             };
             names.insert(name, records);
         }
-        exist_above(&zone, &zone, &mut names);
+        add_empty_non_terminals(&zone, &zone, &mut names);
         names
     }
 }
 
-/// Makes the names between `name` and the zone exist: a name that others lie under is there, if
-/// empty (RFC 8020 §2).
-fn exist_above(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
+/// Adds the empty non-terminals from `name` up to the zone apex (RFC 8020 §2).
+fn add_empty_non_terminals(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
     let mut above = name;
     while above.len() >= zone.len() {
         if !names.contains_key(above) {
@@ -207,7 +209,7 @@ fn exist_above(name: &[u8], zone: &[u8], names: &mut BTreeMap<Key, Records>) {
     }
 }
 
-fn srv_name(port: &PortName, name: &str) -> String {
+fn srv_name(port: &NamedPort, name: &str) -> String {
     let protocol = match port.protocol {
         Protocol::Tcp => "tcp",
         Protocol::Udp => "udp",

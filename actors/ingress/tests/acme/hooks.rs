@@ -1,8 +1,8 @@
-//! Records of challenges that a program or a web service of the user publishes.
+//! Tests of the exec and webhook DNS providers.
 
-use crate::dns::wait;
+use crate::rfc2136::block_on;
 use jaco_ingress::acme::Resolvers;
-use jaco_ingress::acme::dns::{DnsError, Outside, Publisher, Visibility};
+use jaco_ingress::acme::dns::{DnsError, Propagation, Publisher, PublisherContext};
 use jaco_kit::Clock;
 use jaco_lab::{Names, loopback, until};
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const NAME: &str = "_acme-challenge.shop.example.test";
 
-/// A program, which is a script here and gets its words as they are.
+/// Creates an exec provider that runs `text` as a shell script.
 pub(crate) fn script(dir: &Path, text: &str) -> DnsProvider {
     use std::os::unix::fs::PermissionsExt;
     let path = dir.join("hook");
@@ -29,8 +29,8 @@ pub(crate) fn script(dir: &Path, text: &str) -> DnsProvider {
     DnsProvider::new(DnsMethod::Exec { command })
 }
 
-/// What tells the test's name server about records.
-pub(crate) fn teller(dir: &Path, names: &Names) -> DnsProvider {
+/// Creates an exec provider that updates the test's name server.
+pub(crate) fn name_server_hook(dir: &Path, names: &Names) -> DnsProvider {
     let management = names.management();
     script(
         dir,
@@ -42,9 +42,9 @@ pub(crate) fn teller(dir: &Path, names: &Names) -> DnsProvider {
     )
 }
 
-fn outside(names: &Names) -> Outside {
+fn context(names: &Names) -> PublisherContext {
     let resolvers = Resolvers::Listed(vec![names.server()]);
-    Outside { resolvers, roots: None, api_origin: None, clock: Clock::new() }
+    PublisherContext { resolvers, roots: None, api_origin: None, clock: Clock::new() }
 }
 
 fn names(dir: &Path) -> Names {
@@ -55,24 +55,26 @@ fn names(dir: &Path) -> Names {
 fn a_program_publishes_and_removes() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
-    let publisher = Publisher::new(&teller(dir.path(), &names), None, &outside(&names)).unwrap();
-    let is_there = || wait(publisher.is_visible(NAME, "one")).unwrap() == Visibility::Everywhere;
+    let publisher =
+        Publisher::new(&name_server_hook(dir.path(), &names), None, &context(&names)).unwrap();
+    let is_there =
+        || block_on(publisher.check_propagation(NAME, "one")).unwrap() == Propagation::Complete;
     assert!(!is_there());
-    wait(publisher.publish(NAME, "one")).unwrap();
+    block_on(publisher.publish(NAME, "one")).unwrap();
     assert!(is_there());
-    wait(publisher.remove(NAME, "one")).unwrap();
+    block_on(publisher.remove(NAME, "one")).unwrap();
     assert!(!is_there());
 }
 
 #[test]
-fn a_program_gets_words_and_no_shell() {
+fn a_program_gets_its_arguments_without_a_shell() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let seen = dir.path().join("seen");
     let provider = script(dir.path(), &format!("printf '%s|' \"$@\" >>{}", seen.display()));
-    let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
-    wait(publisher.publish(NAME, "$(id) ; 'x'")).unwrap();
-    wait(publisher.remove(NAME, "v")).unwrap();
+    let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
+    block_on(publisher.publish(NAME, "$(id) ; 'x'")).unwrap();
+    block_on(publisher.remove(NAME, "v")).unwrap();
     let expected = format!("first|present|{NAME}|$(id) ; 'x'|first|cleanup|{NAME}|v|");
     assert_eq!(fs::read_to_string(&seen).unwrap(), expected);
 }
@@ -87,16 +89,16 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
          echo 'the zone is locked' >&2; exit 3",
         pid.display()
     );
-    let publisher = Publisher::new(&script(dir.path(), &text), None, &outside(&names)).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Refused(_)), "{error:?}");
+    let publisher = Publisher::new(&script(dir.path(), &text), None, &context(&names)).unwrap();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
+    assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
     let error = error.to_string();
     assert!(error.contains("hook present: exit status: 3"), "{error}");
     assert!(error.ends_with("the zone is locked") && error.len() < 2_000, "{error}");
     let pid = fs::read_to_string(pid).unwrap();
     let ends = || {
         let state = fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
-        // Killed; whoever adopted it may not have noticed yet.
+        // The killed process may still be a zombie.
         let is_gone = state.map_or(true, |state| state.contains(") Z "));
         Ok(is_gone.then_some(()))
     };
@@ -104,22 +106,22 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn programs_without_a_path_are_refused() {
+fn programs_without_an_absolute_path_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     for command in [vec![], vec!["hook".to_owned()], vec!["./hook".to_owned()]] {
         let provider = DnsProvider::new(DnsMethod::Exec { command });
-        let made = Publisher::new(&provider, None, &outside(&names));
+        let made = Publisher::new(&provider, None, &context(&names));
         assert!(matches!(made, Err(DnsError::Settings(_))), "{made:?}");
     }
     let command = vec![dir.path().join("nothing").display().to_string()];
     let provider = DnsProvider::new(DnsMethod::Exec { command });
-    let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err().to_string();
+    let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err().to_string();
     assert!(error.contains("cannot be started"), "{error}");
 }
 
-/// A web service that answers each request with a status and hands on what it got.
+/// Starts a webhook that responds with `status` and sends each request to the returned channel.
 fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
     let (sender, receiver) = channel();
     let port = serve(dir, move |head, body| {
@@ -129,11 +131,11 @@ fn service(dir: &Path, status: &'static str) -> (u16, Receiver<String>) {
     (port, receiver)
 }
 
-/// Serves HTTPS on the returned port, with the certificate `service.pem`. `answer` gets the head and
-/// the body of each request, and gives a status and a body.
+/// Serves HTTPS on the returned port, with the certificate `service.pem`. `respond` maps the head
+/// and body of a request to a status and a body.
 pub(crate) fn serve(
     dir: &Path,
-    answer: impl Fn(&str, &str) -> (&'static str, String) + Send + 'static,
+    respond: impl Fn(&str, &str) -> (&'static str, String) + Send + 'static,
 ) -> u16 {
     let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::new(["localhost".to_owned()]).unwrap();
@@ -165,7 +167,7 @@ pub(crate) fn serve(
                 .and_then(|rest| rest.split("\r\n").next().unwrap().parse().ok());
             let mut body = vec![0; length.unwrap_or(0)];
             drop(stream.read_exact(&mut body));
-            let (status, body) = answer(&head, &String::from_utf8_lossy(&body));
+            let (status, body) = respond(&head, &String::from_utf8_lossy(&body));
             let answer =
                 format!("Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
             drop(write!(stream.get_mut(), "HTTP/1.1 {status}\r\n{answer}"));
@@ -176,21 +178,21 @@ pub(crate) fn serve(
 }
 
 #[test]
-fn a_web_service_gets_one_request_for_each_change() {
+fn a_webhook_gets_one_request_per_change() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let (port, requests) = service(dir.path(), "204 No Content");
     let url = format!("https://localhost:{port}/dns?a=b");
     let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret: None });
     let roots = Some(dir.path().join("service.pem"));
-    let outside = Outside { roots, ..outside(&names) };
+    let context = PublisherContext { roots, ..context(&names) };
     let secret = SecretText::new("Authorization: Bearer letmein\n");
-    let publisher = Publisher::new(&provider, Some(&secret), &outside).unwrap();
+    let publisher = Publisher::new(&provider, Some(&secret), &context).unwrap();
     assert!(!format!("{publisher:?}").contains("letmein"));
     for (action, change) in [("present", true), ("cleanup", false)] {
         match change {
-            true => wait(publisher.publish(NAME, "one")).unwrap(),
-            false => wait(publisher.remove(NAME, "one")).unwrap(),
+            true => block_on(publisher.publish(NAME, "one")).unwrap(),
+            false => block_on(publisher.remove(NAME, "one")).unwrap(),
         }
         let request = requests.recv().unwrap();
         assert!(request.starts_with("post /dns?a=b http/1.1\r\n"), "{request}");
@@ -206,20 +208,20 @@ fn a_web_service_gets_one_request_for_each_change() {
 }
 
 #[test]
-fn a_web_service_that_refuses_is_quoted() {
+fn a_webhooks_error_is_quoted() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let (port, _requests) = service(dir.path(), "403 Forbidden");
     let url = format!("https://localhost:{port}/");
     let provider = DnsProvider::new(DnsMethod::Webhook { url, headers_secret: None });
     let roots = Some(dir.path().join("service.pem"));
-    let trusting = Outside { roots, ..outside(&names) };
+    let trusting = PublisherContext { roots, ..context(&names) };
     let publisher = Publisher::new(&provider, None, &trusting).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Refused(_)), "{error:?}");
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
+    assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
     assert!(error.to_string().contains("403 Forbidden: no such"), "{error}");
-    // The host's own roots do not know it.
-    let publisher = Publisher::new(&provider, None, &outside(&names)).unwrap();
-    let error = wait(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Away(_)), "{error:?}");
+    // The host's trust store does not contain the webhook's certificate.
+    let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
+    let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
+    assert!(matches!(error, DnsError::Unreachable(_)), "{error:?}");
 }

@@ -1,33 +1,37 @@
-//! Who of the cluster is up, as a pure core and without raft.
+//! Failure detection for nodes, as a pure core. Probes do not go through raft.
 //!
-//! Every node probes some others twice a second and tells them in a [`Word`] whom it cannot reach.
-//! [`LivenessCore`] turns that into two things: the set of peers that routing should avoid at once,
-//! on every node and also without a leader, and, on the leader alone, the command that declares a
-//! node down or up once more than one observer agrees. It deliberately moves no replica: that
-//! follows from the declared state, elsewhere.
+//! Every node probes some peers twice a second with a [`Heartbeat`], which lists the peers that it
+//! cannot reach. [`LivenessCore`] derives two results:
+//!
+//! - On every node, even without a leader: the peers that routing should avoid immediately.
+//! - On the leader: commands that declare a node down, once several observers agree, or up again.
+//!
+//! The core moves no replicas; the scheduler does that based on the declared state.
+//!
+//! Tested in `tests/liveness/`.
 
 #![forbid(unsafe_code)]
 
 mod core;
 mod effect;
+mod heartbeat;
 mod input;
 mod settings;
 mod view;
-mod word;
 
-mod roster;
+mod observers;
 
-mod paths;
+mod probes;
 mod reports;
 mod stall;
 mod witness;
 
-mod judge;
+mod failure_detector;
 mod proposals;
 
 pub use crate::core::LivenessCore;
 pub use effect::Effect;
+pub use heartbeat::{Checkpoint, ClockReading, HeartbeatError, Word};
 pub use input::{Input, Peer};
 pub use settings::Settings;
 pub use view::PeerView;
-pub use word::{Checkpoint, ClockReading, NotAWord, Word};

@@ -1,13 +1,15 @@
-//! Names of the world outside: whom to ask, what to believe, what to keep.
+//! Forwarding of external names: resolver selection, reply validation and caching.
+//!
+//! Tested in `tests/dns/forward.rs`.
 
 mod cache;
-mod chain;
-mod guard;
+mod loop_guard;
 mod query;
 mod reply;
+mod upstream_order;
 
 pub use cache::{Cache, CacheKey};
-pub use chain::{Chain, Health};
-pub use guard::{Rejected, usable};
+pub use loop_guard::{UnusableUpstream, check_upstream};
 pub use query::Query;
-pub use reply::{Reply, Unfit, Verdict};
+pub use reply::{Reply, ReplyAction, ReplyError};
+pub use upstream_order::{UpstreamHealth, UpstreamOrder};

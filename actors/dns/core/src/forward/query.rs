@@ -1,10 +1,10 @@
-//! What an upstream is asked.
+//! Encodes queries to upstream resolvers.
 
-use crate::answer::kind;
-use crate::message::{Edns, HEADER, Request, flag};
+use crate::lookup::kind;
+use crate::parse::{Edns, HEADER_LEN, Request, flag};
 use crate::respond::{write_header, write_opt};
 
-/// A question to an upstream, and what its answer must repeat.
+/// An encoded upstream query. A reply must echo its id and question.
 #[derive(Clone, Debug)]
 pub struct Query {
     bytes: Vec<u8>,
@@ -12,17 +12,17 @@ pub struct Query {
 }
 
 impl Query {
-    /// The same question with an id and letter case of our own, which an answer must repeat: what
-    /// a stranger would have to guess. `case` has one bit for each letter, used again and again.
+    /// Copies the client's question with a new id and randomised letter case (DNS 0x20), both of
+    /// which a spoofed reply would have to guess. `case` supplies one bit per letter and repeats.
     pub fn new(request: &Request<'_>, id: u16, case: u128) -> Query {
-        let mut bytes = Vec::with_capacity(HEADER + request.question.len() + 11);
+        let mut bytes = Vec::with_capacity(HEADER_LEN + request.question.len() + 11);
         let checking = request.flags & flag::CHECKING_DISABLED;
         write_header(&mut bytes, id, flag::RECURSION_DESIRED | checking, [1, 0, 0, 1]);
         bytes.extend_from_slice(request.question);
         let question_end = bytes.len();
-        let mut at = HEADER;
+        let mut at = HEADER_LEN;
         let mut bit = 0;
-        // The question was read before, so its labels are whole.
+        // The question has already been parsed, so its labels are complete.
         while let Some(length) = bytes.get(at).map(|length| usize::from(*length)) {
             let Some(label) = bytes.get_mut(at + 1..at + 1 + length).filter(|_| length > 0) else {
                 break;
@@ -41,17 +41,17 @@ impl Query {
         Query { bytes, question_end }
     }
 
-    /// The same question in small letters, for an upstream that makes them small.
+    /// Returns the query in lower case, for resolvers that do not preserve letter case.
     #[must_use]
-    pub fn lowered(&self) -> Query {
-        let mut lowered = self.clone();
-        // The name; what follows it, four bytes of type and class, holds no letter of a name.
-        let name_end = self.question_end.saturating_sub(4).max(HEADER);
-        lowered.bytes[HEADER..name_end].make_ascii_lowercase();
-        lowered
+    pub fn to_lowercase_name(&self) -> Query {
+        let mut query = self.clone();
+        // Exclude the four bytes of type and class, which may look like letters.
+        let name_end = self.question_end.saturating_sub(4).max(HEADER_LEN);
+        query.bytes[HEADER_LEN..name_end].make_ascii_lowercase();
+        query
     }
 
-    /// A question for the addresses of a name that must never come back here.
+    /// Builds the A query used for loop detection.
     pub fn probe(name: &str, id: u16) -> Option<Query> {
         let name = crate::name::key(name)?;
         let mut bytes = Vec::new();
@@ -59,12 +59,11 @@ impl Query {
         bytes.extend_from_slice(&name);
         bytes.push(0);
         bytes.extend_from_slice(&kind::A.to_be_bytes());
-        bytes.extend_from_slice(&crate::message::CLASS_IN.to_be_bytes());
+        bytes.extend_from_slice(&crate::parse::CLASS_IN.to_be_bytes());
         let question_end = bytes.len();
         Some(Query { bytes, question_end })
     }
 
-    /// The message.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -74,6 +73,6 @@ impl Query {
     }
 
     pub(crate) fn question(&self) -> &[u8] {
-        &self.bytes[HEADER..self.question_end]
+        &self.bytes[HEADER_LEN..self.question_end]
     }
 }

@@ -1,10 +1,10 @@
-//! A small cluster, and a way to ask as one of its containers.
+//! Test fixture: the zones of a small cluster, and helpers to query them as a container.
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use jaco_dns_core::{
-    Attachment, ContainerEntry, Description, Dice, PortName, Response, ServiceEntry, Transport,
-    Zones, respond,
+    Attachment, ContainerEntry, Description, NamedPort, RecordShuffler, Response, ServiceEntry,
+    Transport, Zones, respond,
 };
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 
 /// `webshop`, container `web` 0, on the networks `default` and `back`.
 pub(crate) const WEB: Ipv4Addr = Ipv4Addr::new(10, 80, 1, 2);
-/// `webshop`, container `db` 0, on `back` alone.
+/// `webshop`, container `db` 0, only on `back`.
 pub(crate) const DB: Ipv4Addr = Ipv4Addr::new(10, 80, 2, 3);
 /// `ledger`, a container with its own network and `webshop/front`, which is shared.
 pub(crate) const LEDGER: Ipv4Addr = Ipv4Addr::new(10, 80, 3, 2);
@@ -26,9 +26,8 @@ pub(crate) fn scope(text: &str) -> Scope {
     Scope::new(DeploymentName::new(deployment), network)
 }
 
-/// One container: `(replica, networks with addresses, how it is)`, where `how` holds `r` for
-/// ready, `u` for running and `l` for local.
-pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> ContainerEntry {
+/// Builds a container. `flags` holds `r` for ready, `u` for running and `l` for local.
+pub(crate) fn container(replica: &str, networks: &[(&str, &str)], flags: &str) -> ContainerEntry {
     let (service, _) = replica.rsplit_once('-').unwrap();
     let (deployment, service) = service.split_once('-').unwrap();
     let attach = |(name, address): &(&str, &str)| {
@@ -41,9 +40,9 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], how: &str) -> 
         service: service.to_owned(),
         networks: networks.iter().map(attach).collect(),
         ports: Vec::new(),
-        is_running: how.contains(['r', 'u']),
-        is_ready: how.contains('r'),
-        is_local: how.contains('l'),
+        is_running: flags.contains(['r', 'u']),
+        is_ready: flags.contains('r'),
+        is_local: flags.contains('l'),
         is_lodger: false,
         manages_routes: false,
         forwarders: Vec::new(),
@@ -60,11 +59,11 @@ pub(crate) fn service(name: &str, networks: &[&str]) -> ServiceEntry {
     }
 }
 
-fn port(name: &str, protocol: Protocol, port: u16) -> PortName {
-    PortName { name: name.to_owned(), protocol, port }
+fn port(name: &str, protocol: Protocol, port: u16) -> NamedPort {
+    NamedPort { name: name.to_owned(), protocol, port }
 }
 
-pub(crate) fn description() -> Description {
+pub(crate) fn zone_input() -> Description {
     let mut services = vec![
         service("webshop/web", &["webshop/default", "webshop/back"]),
         service("webshop/db", &["webshop/back"]),
@@ -117,10 +116,10 @@ pub(crate) fn description() -> Description {
 }
 
 pub(crate) fn zones() -> Zones {
-    Zones::build(&description(), 77)
+    Zones::build(&zone_input(), 77)
 }
 
-/// A question in the form `name TYPE`.
+/// Builds a query from `name TYPE`.
 pub(crate) fn question(text: &str) -> Message {
     let (name, kind) = text.split_once(' ').unwrap();
     let kind = match kind.strip_prefix("TYPE") {
@@ -135,7 +134,7 @@ pub(crate) fn question(text: &str) -> Message {
     message
 }
 
-/// The answer's bytes; `None` for silence, an error for what others are asked about.
+/// Returns the answer's bytes, `None` if the query is ignored, or an error if it is forwarded.
 pub(crate) fn raw(
     zones: &Zones,
     source: Ipv4Addr,
@@ -143,8 +142,8 @@ pub(crate) fn raw(
     transport: Transport,
 ) -> Option<Result<Vec<u8>, String>> {
     let mut out = Vec::new();
-    match respond(zones, source, packet, transport, &mut Dice::new(1), &mut out) {
-        Response::Silence => None,
+    match respond(zones, source, packet, transport, &mut RecordShuffler::new(1), &mut out) {
+        Response::Ignore => None,
         Response::Written => Some(Ok(out)),
         Response::Forward(source) => Some(Err(match source.forwarders() {
             Some(list) => format!("forward {list:?}"),
@@ -153,17 +152,17 @@ pub(crate) fn raw(
     }
 }
 
-/// Asks and tells the answer in one line: code, flags, records in order of their text.
-pub(crate) fn ask(zones: &Zones, source: Ipv4Addr, text: &str) -> String {
+/// Sends a query and formats the answer as one line: rcode, flags and sorted records.
+pub(crate) fn resolve(zones: &Zones, source: Ipv4Addr, text: &str) -> String {
     let packet = question(text).to_vec().unwrap();
     match raw(zones, source, &packet, Transport::Udp) {
         None => "silence".to_owned(),
         Some(Err(forward)) => forward,
-        Some(Ok(bytes)) => tell(&Message::from_vec(&bytes).unwrap()),
+        Some(Ok(bytes)) => format_answer(&Message::from_vec(&bytes).unwrap()),
     }
 }
 
-pub(crate) fn tell(message: &Message) -> String {
+pub(crate) fn format_answer(message: &Message) -> String {
     let code = match message.metadata.response_code {
         ResponseCode::NoError => "NOERROR".to_owned(),
         ResponseCode::NXDomain => "NXDOMAIN".to_owned(),

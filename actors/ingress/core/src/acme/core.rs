@@ -1,10 +1,12 @@
-//! The core: takes facts and outcomes in, keeps at most one thing under way per subject.
+//! [`AcmeCore`]: dispatches inputs and keeps at most one call or proposal in flight per subject.
+//!
+//! Tested in `tests/acme/main.rs`.
 
 use super::effect::{Call, Effect};
+use super::in_flight::{InFlightMap, Subject, SubjectState, Waiting};
 use super::input::{Input, PeerProgress, Settings};
-use super::lanes::{Lanes, Subject, View, Waiting};
 use super::name_checks::NameWatch;
-use super::times;
+use super::schedule;
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds};
 use jaco_model::command::{AcmeChange, AcmeStep};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
@@ -13,25 +15,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Wait before a proposal without an outcome, or a refused step, is tried again.
-const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
+/// Delay before retrying a proposal that was rejected or has an unknown result.
+const PROPOSE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Decides on the leader which certificates are ordered, and step by step how.
+/// Decides which certificates to order and drives each order. Acts only on the leader.
 #[derive(Debug)]
 pub struct AcmeCore {
     pub(super) settings: Settings,
     pub(super) state: Arc<State>,
+    /// The raft term while this node is the leader.
     pub(super) term: Option<u64>,
     pub(super) progress: BTreeMap<NodeId, PeerProgress>,
-    pub(super) lanes: Lanes,
-    /// Names that are looked at because an order failed for them; `None` until this leader has begun.
+    pub(super) in_flight: InFlightMap,
+    /// Domains that are rechecked after a failed order; `None` until this leader's first pass.
     pub(super) names: Option<BTreeMap<String, NameWatch>>,
     pub(super) wake_at: Option<Mono>,
     ops: OpIds,
 }
 
 impl AcmeCore {
-    /// The core of a node that has seen no state yet.
+    /// Creates a core with an empty state.
     pub fn new(settings: Settings) -> AcmeCore {
         AcmeCore {
             ops: OpIds::of_epoch(settings.epoch),
@@ -39,25 +42,25 @@ impl AcmeCore {
             state: Arc::new(State::default()),
             term: None,
             progress: BTreeMap::new(),
-            lanes: Lanes::new(),
+            in_flight: InFlightMap::new(),
             names: None,
             wake_at: None,
         }
     }
 
-    /// Cluster time: never before that of the state.
+    /// Returns cluster time, which is never earlier than the time in the state.
     pub(super) fn wall(&self, now: Now) -> WallMs {
         WallMs(now.wall.0).max(self.state.cluster_time())
     }
 
-    /// Sends a step and holds the subject until the state shows it.
+    /// Proposes a change and blocks the subject until the change is applied.
     pub(super) fn propose(&mut self, now: Now, subject: Subject, change: AcmeChange) -> Effect {
         let op = self.ops.next_id();
         let due = is_acme_due(&self.state, self.wall(now));
-        let seen = View::of(&self.state, &subject, due);
+        let seen = SubjectState::of(&self.state, &subject, due);
         let step = AcmeStep { term: self.term.unwrap_or(0), change: change.clone() };
-        let lane = self.lanes.entry(subject).or_default();
-        lane.waiting =
+        let entry = self.in_flight.entry(subject).or_default();
+        entry.waiting =
             Some(Waiting::Step { change: Box::new(change), op: Some(op), accepted: false, seen });
         Effect::Propose { op, step }
     }
@@ -66,20 +69,20 @@ impl AcmeCore {
         self.ops.next_id()
     }
 
-    /// Sends a call about a subject.
-    pub(super) fn ask(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
+    /// Starts a call and blocks the subject until the result arrives.
+    pub(super) fn start_call(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
         let (op, at) = (self.ops.next_id(), self.wall(now));
-        self.lanes.entry(subject).or_default().waiting = Some(Waiting::Call(op));
+        self.in_flight.entry(subject).or_default().waiting = Some(Waiting::Call(op));
         Effect::Ask { op, at, call }
     }
 
-    /// Frees the subjects whose step is in the state.
-    fn settle(&mut self, now: Now) {
+    /// Clears the in-flight entries whose change has been applied.
+    fn clear_applied(&mut self, now: Now) {
         let due = is_acme_due(&self.state, self.wall(now));
         let (state, term) = (&self.state, self.term);
-        for (subject, lane) in &mut self.lanes {
-            let Some(Waiting::Step { seen, change, .. }) = &lane.waiting else { continue };
-            if *seen == View::of(state, subject, due) {
+        for (subject, entry) in &mut self.in_flight {
+            let Some(Waiting::Step { seen, change, .. }) = &entry.waiting else { continue };
+            if *seen == SubjectState::of(state, subject, due) {
                 continue;
             }
             let is_ours = match subject {
@@ -89,80 +92,87 @@ impl AcmeCore {
                 }
                 _ => false,
             };
+            // Only the leader that started an order can be sure that the CA has not seen it.
             let is_unsent = match change.as_ref() {
                 AcmeChange::Begin { .. } => is_ours,
                 AcmeChange::Preflighted { .. }
                 | AcmeChange::NotReplacing { .. }
-                | AcmeChange::Wait { .. } => is_ours && lane.is_unsent,
+                | AcmeChange::Wait { .. } => is_ours && entry.is_unsent,
                 _ => false,
             };
-            lane.settle(is_unsent);
+            entry.reset(is_unsent);
         }
     }
 
-    fn proposed(&mut self, now: Now, op: OpId, result: Result<(), Fault>) {
-        let is_it = |waiting: &Option<Waiting>| matches!(waiting, Some(Waiting::Step { op: Some(sent), .. }) if *sent == op);
-        let Some(lane) = self.lanes.values_mut().find(|lane| is_it(&lane.waiting)) else { return };
+    fn on_proposed(&mut self, now: Now, op: OpId, result: Result<(), Fault>) {
+        let matches_op = |waiting: &Option<Waiting>| matches!(waiting, Some(Waiting::Step { op: Some(sent), .. }) if *sent == op);
+        let Some(entry) = self.in_flight.values_mut().find(|entry| matches_op(&entry.waiting))
+        else {
+            return;
+        };
         match result {
             Ok(()) => {
-                match &mut lane.waiting {
-                    // It may change nothing, and then nothing would show that it is done.
+                match &mut entry.waiting {
+                    // A sweep may leave the state unchanged, so do not wait for a change.
                     Some(Waiting::Step { change, .. }) if **change == AcmeChange::Sweep => {
-                        lane.waiting = None;
-                        lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
+                        entry.waiting = None;
+                        entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
                     }
                     Some(Waiting::Step { op, accepted, .. }) => (*op, *accepted) = (None, true),
                     Some(Waiting::Call(_)) | None => {}
                 }
             }
-            Err(fault) if is_refusal(&fault) => {
-                lane.waiting = None;
-                lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
+            Err(fault) if is_rejection(&fault) => {
+                entry.waiting = None;
+                entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
             }
             Err(_) => {
-                if let Some(Waiting::Step { op, .. }) = &mut lane.waiting {
+                // The result is unknown. Keep the change, so that it is proposed again.
+                if let Some(Waiting::Step { op, .. }) = &mut entry.waiting {
                     *op = None;
                 }
-                lane.rest_until = Some(now.mono.plus(PROPOSE_AGAIN));
+                entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
             }
         }
     }
 
-    /// Does nothing about a subject for a while.
-    pub(super) fn rest(&mut self, now: Now, subject: &Subject, wait: fn(u32) -> Duration) {
-        let lane = self.lanes.entry(subject.clone()).or_default();
-        let own = wait(lane.misses);
-        lane.misses = lane.misses.saturating_add(1);
-        lane.rest_until = Some(now.mono.plus(own));
+    /// Delays the subject's next step. `wait` maps the number of retries to the delay.
+    pub(super) fn back_off(&mut self, now: Now, subject: &Subject, wait: fn(u32) -> Duration) {
+        let entry = self.in_flight.entry(subject.clone()).or_default();
+        let own = wait(entry.retries);
+        entry.retries = entry.retries.saturating_add(1);
+        entry.backoff_until = Some(now.mono.plus(own));
     }
 
-    /// Whether nothing is under way about a subject; else looks again when its rest is over.
-    pub(super) fn is_free(&mut self, now: Now, subject: &Subject) -> bool {
-        let Some(lane) = self.lanes.get(subject) else { return true };
-        if lane.waiting.is_some() {
+    /// Returns true if the subject is neither in flight nor backing off. During a back-off, sets a
+    /// timer for its end.
+    pub(super) fn is_idle(&mut self, now: Now, subject: &Subject) -> bool {
+        let Some(entry) = self.in_flight.get(subject) else { return true };
+        if entry.waiting.is_some() {
             return false;
         }
-        match lane.rest_until {
+        match entry.backoff_until {
             Some(until) if until > now.mono => {
-                self.look_at(until);
+                self.wake_by(until);
                 false
             }
             _ => true,
         }
     }
 
-    pub(super) fn look_at(&mut self, at: Mono) {
+    /// Requests a wake-up no later than `at`.
+    pub(super) fn wake_by(&mut self, at: Mono) {
         self.wake_at = Some(self.wake_at.map_or(at, |wake| wake.min(at)));
     }
 
-    pub(super) fn look_at_wall(&mut self, now: Now, at: WallMs) {
+    pub(super) fn wake_by_wall(&mut self, now: Now, at: WallMs) {
         let wait = Duration::from_millis(at.0.saturating_sub(self.wall(now).0).max(1));
-        self.look_at(now.mono.plus(wait.min(times::LOOK_AGAIN)));
+        self.wake_by(now.mono.plus(wait.min(schedule::SLEEP_MAX)));
     }
 }
 
-/// Whether the state said no, rather than nobody said anything.
-fn is_refusal(fault: &Fault) -> bool {
+/// Returns true if the state machine rejected the command, as opposed to a timeout.
+fn is_rejection(fault: &Fault) -> bool {
     matches!(fault.code, ErrorCode::Conflict | ErrorCode::NotFound | ErrorCode::Forbidden)
 }
 
@@ -174,12 +184,13 @@ impl Core for AcmeCore {
         let mut effects = match input {
             Input::StateChanged(state) => {
                 self.state = state;
-                self.settle(now);
+                self.clear_applied(now);
                 Vec::new()
             }
             Input::Leadership(term) => {
                 if self.term != term {
-                    self.lanes.clear();
+                    // Another leader may have advanced the orders; resume from the state.
+                    self.in_flight.clear();
                     self.names = None;
                 }
                 self.term = term;
@@ -190,17 +201,17 @@ impl Core for AcmeCore {
                 Vec::new()
             }
             Input::Proposed { op, result } => {
-                self.proposed(now, op, result);
+                self.on_proposed(now, op, result);
                 Vec::new()
             }
-            Input::Answered { op, result } => self.answered(now, op, result),
+            Input::Answered { op, result } => self.on_call_finished(now, op, result),
         };
-        effects.extend(self.drive(now));
+        effects.extend(self.reconcile(now));
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
-        self.drive(now)
+        self.reconcile(now)
     }
 
     fn deadline(&self) -> Option<Mono> {

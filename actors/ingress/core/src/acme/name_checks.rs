@@ -1,23 +1,25 @@
-//! Names that an order failed for because of where they lead. They are looked at each minute and
-//! at each apply, which costs the authority nothing. Nothing is written while a look finds the same.
+//! Rechecks domains whose order failed because of their DNS records, to retry as soon as they
+//! change. A check runs every minute and after each apply. It uses none of the CA's rate limits,
+//! and nothing is written while its result stays the same.
 //!
-//! | last failure | a look finds | what follows |
+//! | last failure | result of the check | action |
 //! |---|---|---|
-//! | preflight | nothing in the way | an order |
-//! | preflight | another reason | an order: its preflight writes the reason down |
-//! | validation | the name leads here, and did not | an order |
-//! | validation | other addresses than before | an order |
-//! | any | the same, or nobody could say | none before the time that was written down, if any |
+//! | preflight | passes | new order |
+//! | preflight | fails for another reason | new order, whose preflight stores the reason |
+//! | validation | the domain newly points to this cluster | new order |
+//! | validation | the addresses have changed | new order |
+//! | any | unchanged or unknown | wait for the stored retry time, if any |
 //!
-//! Addresses count because the leader may not reach its own public one.
-//! Names that change back and forth would use up the limits of the authority, so that the first
-//! orders follow at once and later ones after a while.
+//! Addresses are compared because the leader may be unable to reach its own public address. A
+//! flapping domain would exhaust the CA's rate limits, so only the first retries are immediate.
+//!
+//! Tested in `tests/acme/name_checks.rs`.
 
 use super::core::AcmeCore;
 use super::effect::{Call, Effect};
 use super::preflight::NameCheck;
-use super::reach::ReachProbe;
-use super::times;
+use super::reachability::ReachProbe;
+use super::schedule;
 use crate::build::ticket_secret;
 use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
@@ -27,38 +29,38 @@ use jaco_state::{AcmeWish, last_apply_at, next_name_check};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// Most looks at a time.
+/// Maximum number of concurrent checks.
 const CHECKS_MAX: usize = 20;
 
-/// The looks at a name since the last order for it failed.
+/// The results of checking one domain since its last order failed.
 #[derive(Debug)]
 pub(super) struct NameWatch {
     failure: CertificateFailure,
-    /// Since when this leader looks.
+    /// The time at which this leader started checking.
     since: WallMs,
-    asked: Option<OpId>,
+    pending: Option<OpId>,
     checked_at: Option<WallMs>,
-    /// Addresses of the last look.
+    /// The addresses from the last check.
     last: BTreeSet<IpAddr>,
-    /// Addresses that two looks on end found. Names whose addresses change all the time have none.
-    settled: Option<BTreeSet<IpAddr>>,
-    /// A look found that the name does not lead here.
-    led_elsewhere: bool,
-    /// An order may succeed now.
+    /// The first addresses that two consecutive checks returned; `None` if they always change.
+    stable: Option<BTreeSet<IpAddr>>,
+    /// A check found that the domain does not point to this cluster.
+    pointed_elsewhere: bool,
+    /// Something has changed, so a new order may succeed.
     has_changed: bool,
 }
 
 impl NameWatch {
-    /// A failure under an earlier leader may be over since then: `is_inherited`.
+    /// `is_inherited` marks a failure under an earlier leader, whose cause may already be fixed.
     fn new(failure: &CertificateFailure, since: WallMs, is_inherited: bool) -> NameWatch {
         NameWatch {
             failure: failure.clone(),
             since,
-            asked: None,
+            pending: None,
             checked_at: None,
             last: BTreeSet::new(),
-            settled: None,
-            led_elsewhere: is_inherited,
+            stable: None,
+            pointed_elsewhere: is_inherited,
             has_changed: false,
         }
     }
@@ -75,36 +77,36 @@ impl NameWatch {
         }
     }
 
-    fn take(&mut self, found: NameCheck) {
+    fn record(&mut self, found: NameCheck) {
         self.has_changed = match found {
             NameCheck::Unknown => return,
             NameCheck::Blocked { detail } => self.is_preflight() && detail != self.failure.detail,
             NameCheck::Clear { .. } if self.is_preflight() => true,
             NameCheck::Clear { addresses, leads_here } => {
                 let has_moved =
-                    self.settled.as_ref().is_some_and(|settled| settled.is_disjoint(&addresses));
-                if self.settled.is_none() && self.last == addresses {
-                    self.settled = Some(addresses.clone());
+                    self.stable.as_ref().is_some_and(|stable| stable.is_disjoint(&addresses));
+                if self.stable.is_none() && self.last == addresses {
+                    self.stable = Some(addresses.clone());
                 }
                 self.last = addresses;
-                self.led_elsewhere |= !leads_here;
-                has_moved || (leads_here && self.led_elsewhere)
+                self.pointed_elsewhere |= !leads_here;
+                has_moved || (leads_here && self.pointed_elsewhere)
             }
         };
     }
 }
 
 impl AcmeCore {
-    /// Looks at the names that are due for it.
+    /// Starts the checks that are due.
     pub(super) fn check_names(&mut self, now: Now, wanted: &[(String, AcmeWish)]) -> Vec<Effect> {
         let wall = self.wall(now);
         let is_inherited = self.names.is_none();
         let mut before = self.names.take().unwrap_or_default();
         let mut names = BTreeMap::new();
-        for (domain, wish) in wanted {
-            let known = self.state.certificates.get(domain);
-            let failure = known.and_then(|known| known.failure.as_ref());
-            let Some(failure) = failure.filter(|failure| is_about_name(failure, wish)) else {
+        for (domain, request) in wanted {
+            let stored = self.state.certificates.get(domain);
+            let failure = stored.and_then(|stored| stored.failure.as_ref());
+            let Some(failure) = failure.filter(|failure| depends_on_dns(failure, request)) else {
                 continue;
             };
             if self.state.acme_orders.contains_key(domain) {
@@ -115,71 +117,71 @@ impl AcmeCore {
             names.insert(domain.clone(), kept.unwrap_or_else(new));
         }
         let applied_at = if names.is_empty() { None } else { last_apply_at(&self.state) };
-        let n_asked = names.values().filter(|watch| watch.asked.is_some()).count();
+        let n_pending = names.values().filter(|watch| watch.pending.is_some()).count();
         let mut due = Vec::new();
-        for (domain, wish) in wanted {
-            let watch = names.get(domain).filter(|watch| watch.asked.is_none());
+        for (domain, request) in wanted {
+            let watch = names.get(domain).filter(|watch| watch.pending.is_none());
             match watch.map(|watch| watch.next_check(applied_at)) {
-                Some(next) if next > wall => self.look_at_wall(now, next),
-                Some(_) => due.push((domain, wish)),
+                Some(next) if next > wall => self.wake_by_wall(now, next),
+                Some(_) => due.push((domain, request)),
                 None => {}
             }
         }
         self.names = Some(names);
-        // Answers make room for the others.
-        due.truncate(CHECKS_MAX.saturating_sub(n_asked));
-        due.into_iter().map(|(domain, wish)| self.check_name(now, domain, wish)).collect()
+        // The remaining checks start as results arrive.
+        due.truncate(CHECKS_MAX.saturating_sub(n_pending));
+        due.into_iter().map(|(domain, request)| self.check_name(now, domain, request)).collect()
     }
 
-    fn check_name(&mut self, now: Now, domain: &str, wish: &AcmeWish) -> Effect {
+    fn check_name(&mut self, now: Now, domain: &str, request: &AcmeWish) -> Effect {
         let (op, at) = (self.next_op(), self.wall(now));
-        let (directory, _) = self.authority(domain);
-        let account = (directory.clone(), self.contact(wish));
+        let (directory, _) = self.select_ca(domain);
+        let account = (directory.clone(), self.contact(request));
         let account = self.state.acme_accounts.get(&account).map(|account| account.url.clone());
         let mut probe = None;
         if let Some(watch) = self.names.as_mut().and_then(|names| names.get_mut(domain)) {
-            (watch.asked, watch.checked_at) = (Some(op), Some(at));
+            (watch.pending, watch.checked_at) = (Some(op), Some(at));
             if !watch.is_preflight() {
                 let secret = ticket_secret(&self.state);
-                let once = format!("{domain} {} {}", at.0, op.0);
-                // Without a secret no node could answer, and the addresses say enough.
+                let unique = format!("{domain} {} {}", at.0, op.0);
+                // Without a secret no node can produce the proof; the addresses must suffice.
                 let unanswered = || ReachProbe { path: "/".to_owned(), proof: String::new() };
-                let asked = secret.map(|secret| ReachProbe::new(&secret, &once));
-                probe = Some(asked.unwrap_or_else(unanswered));
+                let keyed = secret.map(|secret| ReachProbe::new(&secret, &unique));
+                probe = Some(keyed.unwrap_or_else(unanswered));
             }
         }
-        let (domain, challenge) = (domain.to_owned(), wish.challenge.clone());
+        let (domain, challenge) = (domain.to_owned(), request.challenge.clone());
         let call = Call::CheckName { directory, account, domain, challenge, probe };
         Effect::Ask { op, at, call }
     }
 
-    /// Takes what a look found; `false` when the answer is to something else.
-    pub(super) fn name_checked(&mut self, op: OpId, found: Option<NameCheck>) -> bool {
+    /// Records the result of a check. Returns false if `op` is not a pending check.
+    pub(super) fn on_name_checked(&mut self, op: OpId, found: Option<NameCheck>) -> bool {
         let mut all = self.names.iter_mut().flat_map(BTreeMap::values_mut);
-        let Some(watch) = all.find(|watch| watch.asked == Some(op)) else { return false };
-        watch.asked = None;
-        watch.take(found.unwrap_or(NameCheck::Unknown));
+        let Some(watch) = all.find(|watch| watch.pending == Some(op)) else { return false };
+        watch.pending = None;
+        watch.record(found.unwrap_or(NameCheck::Unknown));
         true
     }
 
-    /// When a domain is tried again whose last order failed; `None` while its name is waited for.
+    /// Returns the retry time after a failed order, or `None` while waiting for a DNS change.
     pub(super) fn retry_at(&self, domain: &str, failure: &CertificateFailure) -> Option<WallMs> {
         let watch = self.names.as_ref().and_then(|names| names.get(domain));
         let Some(watch) = watch else { return Some(failure.retry_at) };
-        let written = (!watch.is_preflight()).then_some(failure.retry_at);
+        let stored_at = (!watch.is_preflight()).then_some(failure.retry_at);
         if !watch.has_changed {
-            return written;
+            return stored_at;
         }
-        let early = times::after(watch.since, times::early_retry(failure));
-        Some(written.map_or(early, |written| written.min(early)))
+        let early = schedule::after(watch.since, schedule::early_retry(failure));
+        Some(stored_at.map_or(early, |stored_at| stored_at.min(early)))
     }
 }
 
-/// Whether an order failed for what DNS says of the name, or for where that leads.
-fn is_about_name(failure: &CertificateFailure, wish: &AcmeWish) -> bool {
+/// Returns true if a change of the domain's DNS records could fix the failure.
+fn depends_on_dns(failure: &CertificateFailure, request: &AcmeWish) -> bool {
     match failure.class.as_str() {
         "preflight" => true,
-        "validation" => wish.challenge == Challenge::Http,
+        "validation" => request.challenge == Challenge::Http,
         _ => false,
     }
 }

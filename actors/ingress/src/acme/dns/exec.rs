@@ -1,4 +1,4 @@
-//! A program of the node publishes: `COMMAND… present|cleanup FQDN VALUE`, through no shell.
+//! DNS provider that runs `COMMAND… present|cleanup FQDN VALUE` on the node, without a shell.
 
 use super::{Action, DnsError};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -8,12 +8,12 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// Longest run, as manifests.md §2.6 promises.
-const LIMIT: Duration = Duration::from_secs(60);
-/// Wait for the end of its output once it has ended; others may have it open.
+/// Maximum run time of the command.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum wait for stderr to close after the command has exited.
 const OUTPUT_WAIT: Duration = Duration::from_secs(1);
-/// Bytes of its complaints that are kept: the last ones.
-const COMPLAINT_MAX: usize = 1_024;
+/// Number of trailing bytes of stderr that are kept.
+const STDERR_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(super) struct Exec {
@@ -27,10 +27,10 @@ impl Exec {
         match command {
             [program, arguments @ ..] if program.starts_with('/') => {
                 let (program, arguments) = (program.clone(), arguments.to_vec());
-                Ok(Exec { program, arguments, limit: LIMIT })
+                Ok(Exec { program, arguments, limit: TIMEOUT })
             }
             [program, ..] => {
-                Err(DnsError::Settings(format!("the program {program:?} is no absolute path")))
+                Err(DnsError::Settings(format!("the program {program:?} is not an absolute path")))
             }
             [] => Err(DnsError::Settings("the command is empty".to_owned())),
         }
@@ -50,72 +50,72 @@ impl Exec {
         let child = command.spawn();
         let mut child = child
             .map_err(|error| DnsError::Settings(format!("{program} cannot be started: {error}")))?;
-        // Ends all that it started, also when nobody waits for it any more.
-        let group = Group(child.id());
-        let mut complaint = Complaint::default();
+        // Kills the command's children too, also on timeout or cancellation.
+        let group = ProcessGroupGuard(child.id());
+        let mut stderr_tail = StderrTail::default();
         let ended = async {
             let Some(stderr) = child.stderr.take() else { return child.wait().await };
-            let reading = complaint.read(stderr);
+            let reading = stderr_tail.read(stderr);
             tokio::pin!(reading);
             let status = tokio::select! {
                 () = &mut reading => return child.wait().await,
                 status = child.wait() => status,
             };
             drop(group);
-            // What it left behind may hold its output open.
+            // A child that left the process group may keep stderr open.
             let _ = timeout(OUTPUT_WAIT, reading).await;
             status
         };
         let ended = timeout(self.limit, ended).await;
-        let complaint = complaint.text();
+        let stderr_tail = stderr_tail.text();
         match ended {
             Ok(Ok(status)) if status.success() => Ok(()),
-            Ok(Ok(status)) => Err(DnsError::Refused(self.failed(action, status, &complaint))),
-            Ok(Err(error)) => Err(DnsError::Away(format!("{program}: {error}"))),
+            Ok(Ok(status)) => Err(DnsError::Rejected(self.failed(action, status, &stderr_tail))),
+            Ok(Err(error)) => Err(DnsError::Unreachable(format!("{program}: {error}"))),
             Err(_) => {
                 let seconds = self.limit.as_secs();
                 let action = action.name();
-                let text = format!("{program} {action} has not ended in {seconds} s{complaint}");
-                Err(DnsError::Away(text))
+                let text = format!("{program} {action} timed out after {seconds} s{stderr_tail}");
+                Err(DnsError::Unreachable(text))
             }
         }
     }
 
-    fn failed(&self, action: Action, status: ExitStatus, complaint: &str) -> String {
-        format!("{} {}: {status}{complaint}", self.program, action.name())
+    fn failed(&self, action: Action, status: ExitStatus, stderr_tail: &str) -> String {
+        format!("{} {}: {status}{stderr_tail}", self.program, action.name())
     }
 }
 
-/// A process group that ends with its guard.
-struct Group(Option<u32>);
+/// Kills a process group on drop.
+struct ProcessGroupGuard(Option<u32>);
 
-impl Drop for Group {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
         let id = self.0.and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         if let Some(id) = id {
-            // It is gone already when all of it has ended.
+            // This fails harmlessly if all processes have already exited.
             let _ = kill_process_group(id, Signal::KILL);
         }
     }
 }
 
-/// The end of what a program complains about.
+/// The last bytes that the command wrote to stderr.
 #[derive(Default)]
-struct Complaint {
+struct StderrTail {
     tail: Vec<u8>,
 }
 
-impl Complaint {
+impl StderrTail {
     async fn read(&mut self, mut from: impl AsyncRead + Unpin) {
-        let mut part = [0; COMPLAINT_MAX];
+        let mut part = [0; STDERR_MAX];
         while let Ok(length @ 1..) = from.read(&mut part).await {
             self.tail.extend_from_slice(&part[..length]);
-            let surplus = self.tail.len().saturating_sub(COMPLAINT_MAX);
+            let surplus = self.tail.len().saturating_sub(STDERR_MAX);
             self.tail.drain(..surplus);
         }
     }
 
-    /// As the end of an error's text; control characters would break the line.
+    /// Formats the output as a single-line suffix for an error message.
     fn text(&self) -> String {
         let text = String::from_utf8_lossy(&self.tail);
         let words: Vec<&str> = text.split(|c: char| c.is_whitespace() || c.is_control()).collect();

@@ -1,4 +1,4 @@
-//! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and what followed from them.
+//! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and the expected output.
 //! `UPDATE_GOLDEN=1` rewrites the outputs. Every message takes 1 ms.
 
 use crate::world::World;
@@ -25,7 +25,7 @@ fn scripts_end_as_written() {
     }
 }
 
-/// The script with the output of each block made anew.
+/// Runs a script and returns it with the actual output of each block.
 fn play(script: &str) -> String {
     let mut world = World::new(1, 1);
     let mut text = String::new();
@@ -40,7 +40,7 @@ fn play(script: &str) -> String {
         }
         text.push_str("----\n");
         for line in input.lines().filter(|line| !line.starts_with('#')) {
-            obey(&mut world, line);
+            run_command(&mut world, line);
         }
         for line in world.lines.drain(..) {
             writeln!(text, "{line}").unwrap();
@@ -49,7 +49,7 @@ fn play(script: &str) -> String {
     text
 }
 
-fn obey(world: &mut World, line: &str) {
+fn run_command(world: &mut World, line: &str) {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
         ["nodes", count] => *world = World::new(count.parse().unwrap(), 1),
@@ -73,10 +73,10 @@ fn obey(world: &mut World, line: &str) {
             world.network.cut(index(from), index(to));
         }
         ["shutdown", node] => world.step(index(node), Input::Leaving),
-        ["witness", word] => world.witness = *word == "on",
+        ["witness", value] => world.witness = *value == "on",
         ["heal"] => world.network.heal(),
-        ["refuse", word] => world.raft.refuses = *word == "on",
-        ["chatty", word] => world.chatty = *word == "on",
+        ["refuse", value] => world.raft.refuses = *value == "on",
+        ["chatty", value] => world.log_probes = *value == "on",
         ["join", node] => join(world, node),
         ["show", node] => show(world, index(node)),
         _ => panic!("no such command: {line}"),
@@ -87,7 +87,7 @@ fn index(node: &str) -> usize {
     usize::from(node.as_bytes()[0] - b'a')
 }
 
-/// A node that was a member all the time for the script becomes one for the cluster.
+/// Makes a node appear newly joined, by removing it from and adding it to each peer's members.
 fn join(world: &mut World, node: &str) {
     let gone: Vec<Peer> = world.raft.members.clone();
     let without: Vec<Peer> =

@@ -1,12 +1,12 @@
-//! The core in a cluster of its own in virtual time: golden scripts, bounds and random faults.
+//! Tests of the liveness core in a simulated cluster: golden scripts, timing and random faults.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod alone;
-mod bounds;
+mod arbitrary_inputs;
+mod detection_times;
 mod golden;
-mod hostile;
 mod network;
 mod raft;
-mod random;
+mod random_faults;
+mod single_core;
 mod world;

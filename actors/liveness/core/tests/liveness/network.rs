@@ -1,13 +1,13 @@
-//! Links between nodes: cut, one-way, lossy, slow. And the one source of chance.
+//! The simulated network, with cut, one-way, lossy and slow links, and the tests' RNG.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// SplitMix64 (Steele, Lea, Flood 2014).
+/// A seeded RNG (SplitMix64).
 #[derive(Clone, Debug)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
-    pub(crate) fn throw(&mut self, sides: u64) -> u64 {
+impl Rng {
+    pub(crate) fn below(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -16,18 +16,18 @@ impl Dice {
     }
 
     pub(crate) fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.throw(len as u64)).unwrap()
+        usize::try_from(self.below(len as u64)).unwrap()
     }
 }
 
-/// Every direction of every link.
+/// The state of each link, per direction.
 #[derive(Debug)]
 pub(crate) struct Network {
     cut: BTreeSet<(usize, usize)>,
     loss: BTreeMap<(usize, usize), u64>,
-    /// Messages lost of a hundred, where no link says otherwise.
+    /// Loss in percent on links without their own setting.
     pub(crate) loss_everywhere: u64,
-    /// Longest time of one message, in milliseconds.
+    /// Maximum delay of a message in milliseconds.
     pub(crate) delay_max: u64,
 }
 
@@ -55,10 +55,10 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// How long a message takes; `None` when it never arrives.
-    pub(crate) fn delay(&self, dice: &mut Dice, from: usize, to: usize) -> Option<u64> {
+    /// Returns the delay of a message, or `None` if it is lost.
+    pub(crate) fn delay(&self, rng: &mut Rng, from: usize, to: usize) -> Option<u64> {
         let loss = self.loss.get(&(from, to)).copied().unwrap_or(self.loss_everywhere);
-        let lost = loss > 0 && dice.throw(100) < loss;
-        (!lost && !self.is_cut(from, to)).then(|| 1 + dice.throw(self.delay_max))
+        let lost = loss > 0 && rng.below(100) < loss;
+        (!lost && !self.is_cut(from, to)).then(|| 1 + rng.below(self.delay_max))
     }
 }

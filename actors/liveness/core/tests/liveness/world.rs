@@ -1,6 +1,6 @@
-//! N cores in virtual time: kills, pauses, late timers, and messages that take their time.
+//! Test fixture: several cores in virtual time, with kills, pauses, late timers and message delays.
 
-use crate::network::{Dice, Network};
+use crate::network::{Network, Rng};
 use crate::raft::{Declared, Raft};
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_liveness_core::{Effect, Input, LivenessCore, Peer, Settings, Word};
@@ -8,41 +8,40 @@ use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When the world begins; not zero, so that differences with zero are seen.
+/// The start time. It is not zero, so that a time mistakenly measured from zero is noticed.
 pub(crate) const START: u64 = 1_000;
 
-/// How long the disks of a majority take.
+/// Commit latency in milliseconds.
 const COMMIT: u64 = 20;
 
-/// One host.
+/// A simulated node.
 #[derive(Debug)]
 pub(crate) struct Node {
     id: NodeId,
-    /// None while it is dead.
+    /// `None` while the node is dead.
     pub(crate) core: Option<LivenessCore>,
-    /// Which life; answers to an earlier one are lost.
-    life: u64,
-    /// Stopped as by SIGSTOP: what arrives waits.
+    /// Increases with each start. Events for an earlier incarnation are dropped.
+    incarnation: u64,
+    /// Stopped as by SIGSTOP; incoming events go to `backlog`.
     pub(crate) paused: bool,
     backlog: Vec<Event>,
-    /// Its core's deadline.
     deadline: Option<u64>,
-    /// How late its timer is, in milliseconds.
+    /// Delay of the node's timer in milliseconds.
     pub(crate) late: u64,
-    /// The state it has applied, which is still there when it starts again.
+    /// The applied state version, which survives a restart.
     pub(crate) version: u64,
     pub(crate) members: Vec<Peer>,
-    /// Whether a dead host still refuses connections.
+    /// While dead, the node refuses connections instead of dropping packets.
     refuses: bool,
-    /// What its core told routing last.
+    /// The set from the last `Effect::Suspects`.
     pub(crate) suspects: BTreeSet<usize>,
 }
 
 #[derive(Clone, Debug)]
 enum Event {
-    Probe { from: usize, life: u64, op: OpId, to: usize, word: Word },
-    Input { to: usize, life: u64, input: Input },
-    Propose { by: usize, life: u64, op: OpId, command: Command },
+    Probe { from: usize, incarnation: u64, op: OpId, to: usize, word: Word },
+    Input { to: usize, incarnation: u64, input: Input },
+    Propose { by: usize, incarnation: u64, op: OpId, command: Command },
     Tick,
 }
 
@@ -53,22 +52,22 @@ pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) raft: Raft,
-    pub(crate) dice: Dice,
-    /// What happened, for people.
+    pub(crate) rng: Rng,
+    /// A human-readable event log.
     pub(crate) lines: Vec<String>,
     pub(crate) declared: Vec<Declared>,
-    /// Every proposal, also those that came to nothing: when, by whom, about whom, up.
+    /// Every proposal, including failed ones, as (time, proposer, node, up).
     pub(crate) proposed: Vec<(u64, usize, usize, bool)>,
     pub(crate) probes: u64,
-    /// Whether probes are noted too.
-    pub(crate) chatty: bool,
-    /// The witness answers.
+    /// Also log probes.
+    pub(crate) log_probes: bool,
+    /// The witness is reachable.
     pub(crate) witness: bool,
     events: BTreeMap<(u64, u64), Event>,
     sequence: u64,
 }
 
-/// Voters of a cluster of so many nodes.
+/// Returns the number of voters for a cluster size.
 pub(crate) fn voters(nodes: usize) -> usize {
     match nodes {
         0..=2 => 1,
@@ -79,7 +78,7 @@ pub(crate) fn voters(nodes: usize) -> usize {
 }
 
 impl World {
-    /// Nodes `a`, `b`, …, of which `a` leads and the first are voters.
+    /// Creates the nodes `a`, `b`, …. The first ones are voters, and `a` is the leader.
     pub(crate) fn new(count: usize, seed: u64) -> World {
         let ids: Vec<NodeId> =
             (0..count).map(|n| NodeId::new(format!("{:032x}", n + 10))).collect();
@@ -94,7 +93,7 @@ impl World {
         let node = |id| Node {
             id,
             core: None,
-            life: 0,
+            incarnation: 0,
             paused: false,
             backlog: Vec::new(),
             deadline: None,
@@ -109,12 +108,12 @@ impl World {
             nodes: ids.iter().cloned().map(node).collect(),
             network: Network::new(),
             raft: Raft::new(members.clone()),
-            dice: Dice(seed),
+            rng: Rng(seed),
             lines: Vec::new(),
             declared: Vec::new(),
             proposed: Vec::new(),
             probes: 0,
-            chatty: false,
+            log_probes: false,
             witness: true,
             events: BTreeMap::new(),
             sequence: 0,
@@ -141,17 +140,17 @@ impl World {
         self.events.insert((self.now + delay, self.sequence), event);
     }
 
-    /// Hands an input to a node; a dead one never gets it.
+    /// Queues an input for a node. It is dropped if the node is dead.
     pub(crate) fn deliver(&mut self, to: usize, input: Input) {
-        let life = self.nodes[to].life;
-        self.after(1, Event::Input { to, life, input });
+        let incarnation = self.nodes[to].incarnation;
+        self.after(1, Event::Input { to, incarnation, input });
     }
 
     pub(crate) fn start(&mut self, node: usize) {
-        let seed = self.dice.throw(u64::MAX);
+        let seed = self.rng.below(u64::MAX);
         let host = &mut self.nodes[node];
         assert!(host.core.is_none(), "{} runs already", name(node));
-        host.life += 1;
+        host.incarnation += 1;
         host.paused = false;
         host.suspects.clear();
         host.core = Some(LivenessCore::new(host.id.clone(), Settings::default(), seed));
@@ -160,7 +159,7 @@ impl World {
         self.deliver(node, Input::Roster(members));
     }
 
-    /// Ends a process; one that ends silently takes its host with it.
+    /// Kills a daemon. With `silently`, the host is gone too and probes time out.
     pub(crate) fn kill(&mut self, node: usize, silently: bool) {
         let host = &mut self.nodes[node];
         host.core = None;
@@ -174,11 +173,11 @@ impl World {
         self.nodes[node].paused = true;
     }
 
-    /// What came meanwhile and the timer are seen in either order.
+    /// Resumes a node. Its timer fires before or after the backlog, at random.
     pub(crate) fn resume(&mut self, node: usize) {
         self.nodes[node].paused = false;
         let backlog = std::mem::take(&mut self.nodes[node].backlog);
-        if self.dice.throw(2) == 0 {
+        if self.rng.below(2) == 0 {
             self.wake(node);
         }
         for event in backlog {
@@ -186,7 +185,7 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + millis;
         loop {
@@ -198,7 +197,7 @@ impl World {
             let wake = wakes.min();
             let at = event.into_iter().chain(wake.map(|(at, _)| at)).min();
             let Some(at) = at.filter(|at| *at <= end) else { break };
-            // Something may have been put off into the past by a pause.
+            // After a pause, a deadline may be in the past.
             self.now = self.now.max(at);
             if event == Some(at) {
                 let (_, event) = self.events.pop_first().unwrap();
@@ -211,10 +210,10 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
-        let (to, life) = match &event {
+        let (to, incarnation) = match &event {
             Event::Probe { to, .. } => (*to, None),
-            Event::Input { to, life, .. } => (*to, Some(*life)),
-            Event::Propose { by, life, .. } => (*by, Some(*life)),
+            Event::Input { to, incarnation, .. } => (*to, Some(*incarnation)),
+            Event::Propose { by, incarnation, .. } => (*by, Some(*incarnation)),
             Event::Tick => {
                 self.raft_tick();
                 return self.after(100, Event::Tick);
@@ -224,24 +223,26 @@ impl World {
         if host.paused && host.core.is_some() {
             return host.backlog.push(event);
         }
-        if life.is_some_and(|life| life != host.life) {
+        if incarnation.is_some_and(|incarnation| incarnation != host.incarnation) {
             return;
         }
         match event {
-            Event::Probe { from, life, op, to, word } => self.probed(from, life, op, to, word),
+            Event::Probe { from, incarnation, op, to, word } => {
+                self.probed(from, incarnation, op, to, word)
+            }
             Event::Input { to, input, .. } => self.step(to, input),
             Event::Propose { by, op, command, .. } => {
                 let result = self.decide(by, &command);
                 let delay = if result.is_ok() { COMMIT } else { 500 };
-                let life = self.nodes[by].life;
+                let incarnation = self.nodes[by].incarnation;
                 let input = Input::Proposed { op, result };
-                self.after(delay, Event::Input { to: by, life, input });
+                self.after(delay, Event::Input { to: by, incarnation, input });
             }
             Event::Tick => {}
         }
     }
 
-    fn probed(&mut self, from: usize, life: u64, op: OpId, to: usize, word: Word) {
+    fn probed(&mut self, from: usize, incarnation: u64, op: OpId, to: usize, word: Word) {
         let word = Word::decode(&word.encode()).unwrap();
         let is_alive = self.nodes[to].core.is_some();
         if is_alive {
@@ -253,8 +254,8 @@ impl World {
             None if self.nodes[to].refuses => Input::Failed { op },
             None => return,
         };
-        if let Some(delay) = self.network.delay(&mut self.dice, to, from) {
-            self.after(delay, Event::Input { to: from, life, input });
+        if let Some(delay) = self.network.delay(&mut self.rng, to, from) {
+            self.after(delay, Event::Input { to: from, incarnation, input });
         }
     }
 
@@ -281,17 +282,17 @@ impl World {
     }
 
     fn perform(&mut self, by: usize, effects: Vec<Effect>) {
-        let life = self.nodes[by].life;
+        let incarnation = self.nodes[by].incarnation;
         for effect in effects {
             match effect {
                 Effect::Probe { op, peer, word } => {
                     let to = self.raft.index(&peer);
                     self.probes += 1;
-                    if self.chatty {
+                    if self.log_probes {
                         self.note(&format!("{} probes {}", name(by), name(to)));
                     }
-                    if let Some(delay) = self.network.delay(&mut self.dice, by, to) {
-                        self.after(delay, Event::Probe { from: by, life, op, to, word });
+                    if let Some(delay) = self.network.delay(&mut self.rng, by, to) {
+                        self.after(delay, Event::Probe { from: by, incarnation, op, to, word });
                     }
                 }
                 Effect::ProbeWitness => {
@@ -310,16 +311,16 @@ impl World {
                         panic!("{command:?}")
                     };
                     let about = self.raft.index(node);
-                    let word = if *up { "up" } else { "down" };
+                    let value = if *up { "up" } else { "down" };
                     let seen = evidence.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
                     let text = format!(
-                        "{} proposes {} {word}, change {epoch}, seen by {seen}",
+                        "{} proposes {} {value}, change {epoch}, seen by {seen}",
                         name(by),
                         name(about)
                     );
                     self.note(&text);
                     self.proposed.push((self.now, by, about, *up));
-                    self.after(1, Event::Propose { by, life, op, command });
+                    self.after(1, Event::Propose { by, incarnation, op, command });
                 }
             }
         }

@@ -1,0 +1,186 @@
+//! Derives the zone input and the bridges to listen on from the replicated state.
+//!
+//! Only services and containers that share a network with a local container are included, so a node
+//! of a large cluster builds no records for unrelated deployments.
+
+use crate::zone_input::{Attachment, ContainerEntry, Description, NamedPort, ServiceEntry};
+use jaco_model::entity::{Block, Instance, InstanceState, NodeStatus, Scope};
+use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
+use jaco_model::{InstanceId, NodeId};
+use jaco_state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// Facts that this node has in addition to the replicated state.
+#[derive(Debug, Default)]
+pub(crate) struct LocalFacts {
+    /// Nodes suspected to be down.
+    pub(crate) suspects: BTreeSet<NodeId>,
+    /// Addresses of local containers by network key, available before they reach the state.
+    pub(crate) local_addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
+}
+
+/// Returns the node's bridges by gateway address. Idle bridges are omitted: they are removed.
+pub(crate) fn bridges(state: &State, me: &NodeId) -> BTreeMap<Ipv4Addr, String> {
+    let used = state.blocks_on(me).filter(|(_, block)| block.idle_since.is_none());
+    let named = |(scope, block): (&Scope, &Block)| {
+        Some((block.gateway(), state.scope(scope)?.bridge.clone()))
+    };
+    used.filter_map(named).collect()
+}
+
+/// Collects the services and containers that are visible to this node's containers.
+pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u32) -> Description {
+    let mut local = BTreeSet::new();
+    for instance in state.instances_on(me) {
+        if let Some((spec, service)) = state.specs_of(instance) {
+            local.extend(scopes_of(spec, service));
+        }
+    }
+    let mut input = Description {
+        pool: Some(state.pool()),
+        ttl,
+        deployments: state.deployments.keys().cloned().collect(),
+        ..Description::default()
+    };
+    if local.is_empty() {
+        return input;
+    }
+    for deployment in state.deployments.values() {
+        let Some(record) = state.revision(&deployment.name, deployment.revision) else { continue };
+        for service in record.spec.services.values() {
+            let entry = service_entry(&record.spec, service);
+            if entry.networks.keys().any(|scope| local.contains(scope)) {
+                input.services.push(entry);
+            }
+        }
+    }
+    for instance in state.instances.values() {
+        let Some((spec, service)) = state.specs_of(instance) else { continue };
+        if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
+            input.containers.push(container_entry(state, me, facts, instance, spec, service));
+        }
+    }
+    fall_back_to_running(&mut input.containers);
+    input
+}
+
+/// Lets a service without a ready replica resolve to its running replicas, because the replicas of
+/// a clustered application become healthy only after they have found each other.
+fn fall_back_to_running(containers: &mut [ContainerEntry]) {
+    let service = |entry: &ContainerEntry| (entry.deployment.clone(), entry.service.clone());
+    let served: BTreeSet<_> =
+        containers.iter().filter(|entry| entry.is_ready).map(service).collect();
+    for entry in containers {
+        entry.is_ready |= entry.is_running && !served.contains(&service(entry));
+    }
+}
+
+/// Returns the service that owns the network namespace of `service`.
+fn namespace_owner<'s>(spec: &'s DeploymentSpec, service: &'s ServiceSpec) -> &'s ServiceSpec {
+    match &service.container.network_mode {
+        NetworkMode::Service(other) => spec.services.get(other).unwrap_or(service),
+        _ => service,
+    }
+}
+
+fn scopes_of(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Scope> {
+    spec.scopes_of(namespace_owner(spec, service))
+}
+
+/// Returns the aliases by network. A service that joins another's namespace has no aliases.
+fn aliases_of(spec: &DeploymentSpec, service: &ServiceSpec) -> BTreeMap<Scope, Vec<String>> {
+    let scopes = scopes_of(spec, service).into_iter();
+    let mut aliases: BTreeMap<Scope, Vec<String>> =
+        scopes.map(|scope| (scope, Vec::new())).collect();
+    for attachment in &service.container.networks {
+        if let Some(names) = aliases.get_mut(&spec.scope_of(&attachment.network)) {
+            names.extend(attachment.aliases.iter().cloned());
+        }
+    }
+    aliases
+}
+
+fn ports_of(ports: &[PortSpec]) -> Vec<NamedPort> {
+    let named = |port: &PortSpec| {
+        let name = port.name.clone()?;
+        Some(NamedPort { name, protocol: port.protocol, port: port.target })
+    };
+    ports.iter().filter_map(named).collect()
+}
+
+fn service_entry(spec: &DeploymentSpec, service: &ServiceSpec) -> ServiceEntry {
+    ServiceEntry {
+        deployment: spec.name.clone(),
+        name: service.name.to_string(),
+        networks: aliases_of(spec, service),
+        ports: ports_of(&service.ports),
+    }
+}
+
+fn container_entry(
+    state: &State,
+    me: &NodeId,
+    facts: &LocalFacts,
+    instance: &Instance,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> ContainerEntry {
+    let is_local = instance.node == *me;
+    let local_addresses = facts.local_addresses.get(&instance.id).filter(|_| is_local);
+
+    let host = match &service.container.network_mode {
+        NetworkMode::Service(name) => state.host_of(instance, name),
+        _ => None,
+    };
+    let holder = host.unwrap_or(instance);
+    let attach = |(scope, aliases)| {
+        let slot_address = state.slot_address(holder, &scope);
+        (scope, Attachment { address: None, slot_address, aliases })
+    };
+    let mut networks: BTreeMap<_, _> = aliases_of(spec, service).into_iter().map(attach).collect();
+    let reported = &holder.status.addresses;
+    // Local addresses come last and win, because the state may lag behind them.
+    for (key, address) in reported.iter().chain(local_addresses.into_iter().flatten()) {
+        if let Some(attachment) = networks.get_mut(&spec.scope_of(key)) {
+            attachment.address = address.parse().ok();
+        }
+    }
+    let status = instance.status.state;
+    // A node keeps serving its own containers' records even if others consider it down.
+    let is_up = is_local || is_alive(state, &instance.node, &facts.suspects);
+    ContainerEntry {
+        replica: instance.id.replica.to_string(),
+        deployment: instance.deployment.clone(),
+        service: instance.service.to_string(),
+        networks,
+        ports: ports_of(&service.ports),
+        is_running: is_up && status.has_process(),
+        is_ready: is_up && status.is_ready(),
+        is_local: is_local && (local_addresses.is_some() || !has_ended(status)),
+        is_lodger: matches!(service.container.network_mode, NetworkMode::Service(_)),
+        manages_routes: is_local && spec.manages_routes(service),
+        forwarders: forwarders(&service.container.dns),
+    }
+}
+
+/// Returns true if the node is neither declared down nor suspected.
+fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
+    let is_up = state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down);
+    is_up && !suspects.contains(node)
+}
+
+/// Returns true if the container has ended, so that its address may have been reused.
+fn has_ended(state: InstanceState) -> bool {
+    use InstanceState::{Completed, Failed, Lost, Stopped};
+    matches!(state, Completed | Failed | Lost | Stopped)
+}
+
+/// Parses the addresses of `dns:`. Invalid ones were already rejected by the apply.
+fn forwarders(dns: &[String]) -> Vec<SocketAddr> {
+    let read = |text: &String| {
+        let address = text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, 53));
+        address.or_else(|_| text.parse::<SocketAddr>()).ok()
+    };
+    dns.iter().filter_map(read).collect()
+}

@@ -1,0 +1,91 @@
+//! The input from which zones are built: services, containers and their networks.
+//!
+//! A [`ZoneInput`] is a plain value. Equal inputs produce equal zones, so the core compares inputs
+//! to skip a rebuild.
+
+use ipnet::Ipv4Net;
+use jaco_model::DeploymentName;
+use jaco_model::entity::Scope;
+use jaco_model::spec::Protocol;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// All data needed to build the zones of one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+//~ ZoneInput
+pub struct Description {
+    /// The pool of container addresses. Reverse lookups within it are never forwarded.
+    pub pool: Option<Ipv4Net>,
+    /// TTL of answers in seconds, 0 to 5.
+    pub ttl: u32,
+    /// All deployments of the cluster.
+    pub deployments: BTreeSet<DeploymentName>,
+    /// Services that share a network with a container of this node.
+    pub services: Vec<ServiceEntry>,
+    /// Containers that share a network with a container of this node.
+    pub containers: Vec<ContainerEntry>,
+}
+
+impl Default for Description {
+    fn default() -> Description {
+        Description {
+            pool: None,
+            ttl: 5,
+            deployments: BTreeSet::new(),
+            services: Vec::new(),
+            containers: Vec::new(),
+        }
+    }
+}
+
+/// A service, with or without replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceEntry {
+    pub deployment: DeploymentName,
+    pub name: String,
+    /// The networks of the service, with its aliases in each.
+    pub networks: BTreeMap<Scope, Vec<String>>,
+    pub ports: Vec<NamedPort>,
+}
+
+/// A named port, which gets an SRV record.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NamedPort {
+    pub name: String,
+    pub protocol: Protocol,
+    /// Port in the container.
+    pub port: u16,
+}
+
+/// A container on any node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerEntry {
+    pub replica: String,
+    pub deployment: DeploymentName,
+    pub service: String,
+    pub networks: BTreeMap<Scope, Attachment>,
+    pub ports: Vec<NamedPort>,
+    /// The process is running and its node is not down.
+    pub is_running: bool,
+    /// The container is running and accepts new connections.
+    pub is_ready: bool,
+    /// The container is on this node and may therefore send queries.
+    pub is_local: bool,
+    /// The container uses the network namespace, and so the addresses, of another container.
+    //~ shares_namespace
+    pub is_lodger: bool,
+    /// The container may change its routes, so its answers never contain slot addresses.
+    pub manages_routes: bool,
+    /// Upstream resolvers from the service's `dns:` key; empty to use those of the node.
+    pub forwarders: Vec<SocketAddr>,
+}
+
+/// A container's attachment to one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Attachment {
+    /// `None` until the address is known.
+    pub address: Option<Ipv4Addr>,
+    /// The address of the slot, to which the service's names resolve.
+    pub slot_address: Option<Ipv4Addr>,
+    pub aliases: Vec<String>,
+}
