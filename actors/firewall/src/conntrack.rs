@@ -1,6 +1,6 @@
-//! Forgets connections: reads what the kernel tracks, and deletes what a filter matches.
+//! Deletes the conntrack entries that match a filter.
 //!
-//! Attributes are those of linux/netfilter/nfnetlink_conntrack.h.
+//! The attributes are defined in linux/netfilter/nfnetlink_conntrack.h.
 
 use crate::error::Error;
 use crate::numbers::{family, subsystem};
@@ -27,16 +27,16 @@ const SOURCE: u16 = 1;
 const DESTINATION: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
 
-/// The destination was replaced: `IPS_DST_NAT`.
+/// `IPS_DST_NAT`.
 const STATUS_REDIRECTED: u32 = 1 << 5;
 
-/// The source was replaced: `IPS_SRC_NAT`.
+/// `IPS_SRC_NAT`.
 const STATUS_MASQUERADED: u32 = 1 << 4;
 
-/// The attribute holds others: `NLA_F_NESTED`.
+/// `NLA_F_NESTED`.
 const NESTED: u16 = 0x8000;
 
-/// Forgets all connections that any of the filters matches; how many there were.
+/// Deletes all entries that match any of `filters` and returns their number.
 pub(crate) fn forget(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usize, Error> {
     let all = socket.list(subsystem::CONNTRACK, GET, family::IPV4, |_| {})?;
     let mut forgotten = 0;
@@ -49,8 +49,8 @@ pub(crate) fn forget(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usiz
     Ok(forgotten)
 }
 
-/// What a connection is to us. Who answers is known from the answers' source, whatever address
-/// the connection was opened to.
+/// Converts a conntrack entry. The server address comes from the reply tuple, because DNAT may have
+/// changed the original destination.
 fn flow(entry: &[u8]) -> Option<Flow> {
     let (original, reply) = (find(entry, ORIGINAL)?, find(entry, REPLY)?);
     let address = |tuple, end| -> Option<Ipv4Addr> {
@@ -67,7 +67,7 @@ fn flow(entry: &[u8]) -> Option<Flow> {
     Some(Flow { source, destination, port, redirected_from, masqueraded })
 }
 
-/// Deletes exactly this connection, not a later one of the same addresses.
+/// Deletes one entry. Passing its id protects a newer connection with the same tuple.
 fn delete(socket: &mut Socket, entry: &[u8]) -> Result<bool, Error> {
     let Some(original) = find(entry, ORIGINAL) else { return Ok(false) };
     socket.order(subsystem::CONNTRACK, DELETE, family::IPV4, |body| {

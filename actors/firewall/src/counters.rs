@@ -1,4 +1,4 @@
-//! How much was dropped, and why.
+//! Reads the counters of dropped packets.
 
 use crate::error::Error;
 use crate::numbers::{ANY_TABLE, family, object, operation, subsystem};
@@ -7,20 +7,19 @@ use crate::wire::{find, text};
 use jaco_firewall_core::TABLE;
 use std::collections::BTreeMap;
 
-/// What a counter has counted since the table was last written in full.
+/// The value of a drop counter. A full write of the table resets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counted {
-    /// Packets.
     pub packets: u64,
-    /// Bytes, with their headers.
+    /// Includes headers.
     pub bytes: u64,
 }
 
-/// The counters of our table by reason, such as `cross_scope`; none without a table. Takes well
-/// under a millisecond.
+/// Returns the drop counters by reason, such as `cross_scope`. The map is empty if the table does
+/// not exist. Takes well under a millisecond.
 ///
 /// # Errors
-/// When the kernel does not answer.
+/// Fails if the netlink request fails.
 pub fn drop_counters() -> Result<BTreeMap<String, Counted>, Error> {
     let objects =
         Socket::open()?.list(subsystem::NFTABLES, operation::GET_OBJECT, family::INET, |body| {

@@ -1,4 +1,4 @@
-//! Carries out the core's orders on a thread of its own, and listens on another.
+//! Executes the core's operations on one thread and monitors nftables on another.
 
 use crate::conntrack;
 use crate::encode;
@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// The packet filter driver, before it runs.
+/// Entry point for starting the firewall driver.
 #[derive(Debug)]
 pub struct Driver;
 
-/// A running driver. Cloning shares it; when the last clone goes, its threads end after the orders
-/// that were given.
+/// A shared handle to the running driver. After the last clone is dropped, the threads finish the
+/// queued operations and exit.
 #[derive(Clone, Debug)]
 pub struct DriverHandle {
     orders: Sender<Effect>,
@@ -26,18 +26,18 @@ pub struct DriverHandle {
 }
 
 impl Driver {
-    /// Starts the driver for the network namespace of the calling thread. Inputs go to `deliver`,
-    /// from two threads; it must not block.
+    /// Starts the driver in the network namespace of the calling thread. `deliver` is called from
+    /// two threads and must not block.
     ///
     /// # Errors
-    /// When the kernel gives no netlink socket or the system no thread.
+    /// Fails if a netlink socket or a thread cannot be created.
     pub fn spawn(deliver: impl Fn(Input) + Send + Sync + 'static) -> Result<DriverHandle, Error> {
         let deliver: Arc<dyn Fn(Input) + Send + Sync> = Arc::new(deliver);
         let socket = Socket::open()?;
         let watch = Watch::open(socket.port())?;
         let failed = |what| move |source| Error::Socket { what, source };
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
-            .map_err(|error| failed("make an event")(error.into()))?;
+            .map_err(|error| failed("create an eventfd")(error.into()))?;
         let stop = Arc::new(Stop(stop));
         let (orders, received) = channel();
         let answer = deliver.clone();
@@ -45,7 +45,7 @@ impl Driver {
             .name("firewall".to_owned())
             .spawn(move || work(socket, &received, &*answer))
             .map_err(failed("start a thread"))?;
-        let stopped = stop.0.try_clone().map_err(failed("share an event"))?;
+        let stopped = stop.0.try_clone().map_err(failed("duplicate an eventfd"))?;
         thread::Builder::new()
             .name("firewall-watch".to_owned())
             .spawn(move || watch.run(&stopped, &*deliver))
@@ -55,16 +55,16 @@ impl Driver {
 }
 
 impl DriverHandle {
-    /// Carries out one order in the background, after those given before. Its outcome arrives as
-    /// exactly one input. Reports are not for the kernel: they are ignored.
+    /// Queues an operation. Operations run in order, and each yields exactly one input. Reports are
+    /// ignored.
     pub fn run(&self, effect: Effect) {
         if self.orders.send(effect).is_err() {
-            tracing::error!("the packet filter driver has ended");
+            tracing::error!("the firewall driver has stopped");
         }
     }
 }
 
-/// Wakes the listening thread when dropped.
+/// An eventfd that stops the monitor thread when dropped.
 #[derive(Debug)]
 struct Stop(OwnedFd);
 
@@ -106,14 +106,14 @@ fn execute(socket: &mut Socket, effect: Effect) -> Option<Input> {
     })
 }
 
-/// Writes against the present generation, so that the next one is known to be ours.
+/// Makes the write conditional on the current generation, so that the next one is known to be ours.
 fn write(socket: &mut Socket, batch: Batch) -> Result<Written, Fault> {
     let generation = socket.generation()?;
     socket.transact(Some(generation), batch)?;
     Ok(Written { generation: after(generation) })
 }
 
-/// The kernel counts transactions and leaves out zero.
+/// The kernel increments the generation for each transaction and skips zero.
 fn after(generation: u32) -> u32 {
     generation.wrapping_add(1).max(1)
 }

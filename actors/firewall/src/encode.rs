@@ -1,4 +1,4 @@
-//! Rulesets and changes of elements as transactions.
+//! Encodes rulesets and element updates as nftables transactions.
 
 use crate::expr;
 use crate::numbers::{ANY_TABLE, LIST_ITEM, chain, element, flag, object, operation, rule, set};
@@ -10,19 +10,19 @@ use jaco_firewall_core::{
 };
 use std::collections::BTreeSet;
 
-/// Elements in one message: its length is a number of 16 bits.
+/// Maximum number of elements per message, because the length of an attribute has 16 bits.
 const ELEMENTS_AT_ONCE: usize = 1_000;
 
-/// Types of fields that `nft` shows; the kernel does not look at them.
+/// Data type ids that `nft` uses to display elements. The kernel does not interpret them.
 pub(crate) mod shown {
     pub(crate) const ADDRESS: u32 = 7;
     pub(crate) const PORT: u32 = 13;
     pub(crate) const INTERFACE: u32 = 41;
-    /// Bits of each type in that of a concatenation.
+    /// Bits per field in the type id of a concatenation.
     pub(crate) const BITS: u32 = 6;
 }
 
-/// Replaces the whole table, whether it is there or not, without a moment in between.
+/// Creates or replaces the whole table atomically.
 pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
     let mut batch = Batch::default();
     let mut on_table = |operation, flags, what: &str| {
@@ -30,10 +30,11 @@ pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
             body.text(ANY_TABLE, TABLE).number(table::FLAGS, 0);
         });
     };
-    // Only what is there can be deleted.
-    on_table(operation::NEW_TABLE, flag::CREATE, "make");
+    // Deleting a missing table fails, so create it first.
+    on_table(operation::NEW_TABLE, flag::CREATE, "create");
     on_table(operation::DEL_TABLE, 0, "delete");
-    on_table(operation::NEW_TABLE, flag::CREATE, "make");
+    on_table(operation::NEW_TABLE, flag::CREATE, "create");
+    // Counters and sets must exist before the rules that refer to them.
     for name in &ruleset.counters {
         batch.add(operation::NEW_OBJECT, flag::CREATE, format!("counter {name}"), |body| {
             body.text(ANY_TABLE, TABLE).text(object::NAME, name);
@@ -53,7 +54,7 @@ pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
     batch
 }
 
-/// Deletes the table; refused when there is none.
+/// Deletes the table. The kernel rejects this if the table does not exist.
 pub(crate) fn nothing() -> Batch {
     let mut batch = Batch::default();
     batch.add(operation::DEL_TABLE, 0, format!("delete table {TABLE}"), |body| {
@@ -65,6 +66,7 @@ pub(crate) fn nothing() -> Batch {
 /// Deletes and adds elements.
 pub(crate) fn elements(delta: &Delta) -> Batch {
     let mut batch = Batch::default();
+    // Delete first: a map key whose value changes is in both lists.
     for (set, elements) in &delta.removed {
         add_elements(&mut batch, operation::DEL_ELEMENT, set, elements);
     }
@@ -88,7 +90,7 @@ fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
     });
 }
 
-/// Keys of several fields need no flag unless they are ranges, and Linux before 5.7 refuses it.
+/// `NFT_SET_CONCAT` is omitted: only ranges need it, and Linux before 5.7 rejects it.
 pub(crate) fn set_flags(name: &str) -> u32 {
     if is_map(name) { set::FLAG_MAP } else { 0 }
 }
@@ -164,7 +166,7 @@ pub(crate) fn hook_number(hook: Hook) -> u32 {
     }
 }
 
-/// What the kernel calls a kind of chain.
+/// Returns the kernel's name of a chain type.
 pub(crate) fn kind_name(kind: ChainKind) -> &'static str {
     match kind {
         ChainKind::Filter => "filter",

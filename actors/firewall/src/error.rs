@@ -1,4 +1,4 @@
-//! What can go wrong between us and the kernel.
+//! Errors of the firewall driver.
 
 use jaco_firewall_core::{Fault, FaultKind};
 use std::io;
@@ -9,39 +9,34 @@ pub enum Error {
     /// The socket failed.
     #[error("netlink: cannot {what}")]
     Socket {
-        /// What was tried.
         what: &'static str,
-        /// The system's word.
         #[source]
         source: io::Error,
     },
-    /// The kernel refused a part of a transaction, and with it all of it.
+    /// The kernel rejected a request. In a transaction, none of the parts takes effect.
     #[error("{part}: {source}{detail}")]
-    Refused {
-        /// Which part.
+    Rejected {
+        /// The part of the request that failed.
         part: String,
-        /// What the kernel explained, in brackets, or nothing.
+        /// The kernel's extended error message in parentheses, or an empty string.
         detail: String,
-        /// Its error.
         source: io::Error,
     },
-    /// Somebody else changed nftables in between.
-    #[error("another program changed nftables in between")]
-    Overtaken,
-    /// The engine's own filter program refuses a rule.
-    #[error("iptables refuses the rule that lets the mesh through: {said}")]
+    /// Another process changed nftables during the operation.
+    #[error("another program changed nftables concurrently")]
+    Conflict,
+    /// `iptables` exited with an error.
+    #[error("iptables rejected the rule that accepts mesh traffic: {said}")]
     Exempt {
-        /// What it said.
         said: String,
     },
-    /// The engine's own filter program cannot be run.
+    /// `iptables` could not be started.
     #[error("cannot run iptables")]
     Program {
-        /// The system's word.
         #[source]
         source: io::Error,
     },
-    /// An answer that is not understood.
+    /// A netlink response is missing or invalid.
     #[error("netlink: {0}")]
     Malformed(&'static str),
 }

@@ -1,24 +1,29 @@
-//! Lets our traffic through the packet filters of the engine and of the host.
+//! Adds iptables rules that accept our traffic in the chains of the engine and of the host
+//! firewall.
 //!
-//! Docker Engine up to 27 drops what it did not publish itself: the forward policy and its
-//! isolation chains. `DOCKER-USER` comes before both and is kept for others' rules. From 28.2 on it
-//! also drops, in the raw table, whatever does not come from a container's own bridge, unless the
-//! network was made with options that older releases refuse: one that was made before the engine
-//! was upgraded lacks them. What is allowed in both places is decided by our own table, in which a
-//! drop always wins. The same holds for `INPUT`, which firewalls such as ufw close: containers ask
-//! for names there, and nodes probe the mesh. Nothing is opened to the outside.
+//! - `DOCKER-USER`: Docker Engine up to 27 drops traffic to unpublished ports, through the forward
+//!   policy and its isolation chains. This chain precedes both and is meant for third-party rules.
+//! - Raw `PREROUTING`: from 28.2 on, the engine drops packets that do not come from the container's
+//!   own bridge, unless the network has options that older releases reject. Networks created before
+//!   an engine upgrade lack these options.
+//! - `INPUT`: host firewalls such as ufw close it, but DNS queries of containers and mesh probes
+//!   must pass.
+//!
+//! These rules open nothing to the outside. Our own table still filters the traffic, because a drop
+//! in any table is final.
 
 use crate::error::Error;
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use std::io::ErrorKind;
 use std::process::{Command, Stdio};
 
-/// Puts our rules at the top of `DOCKER-USER`, of an `INPUT` that filters and, where containers of
-/// ours are closed to the mesh there, of the raw table's `PREROUTING`, with the program that the
-/// engine itself uses. Tells how many were missing; a host without `iptables` needs none.
+/// Inserts our rules at the top of `DOCKER-USER`, of `INPUT` if it filters, and of raw `PREROUTING`
+/// if it drops mesh traffic to our containers. Uses `iptables`, as the engine does. Returns the
+/// number of added rules, which is zero on a host without `iptables`.
 ///
 /// # Errors
-/// When `iptables` refuses.
+/// Fails if `iptables` exits with an error.
+//~ add_exemptions
 pub fn exempt() -> Result<usize, Error> {
     let listed = match list_host_filter() {
         Err(Error::Program { source }) if source.kind() == ErrorKind::NotFound => return Ok(0),
@@ -29,9 +34,10 @@ pub fn exempt() -> Result<usize, Error> {
     Ok(missing.len() + exempt_raw()?)
 }
 
-/// Removes our rules from the filter table, as far as they are there.
+/// Removes our rules from the iptables `filter` table, if they exist.
 pub fn remove_exemptions() {
     for rule in rules() {
+        // Each call deletes only one copy of the rule.
         while change("-D", &rule).is_ok() {}
     }
 }
@@ -39,12 +45,12 @@ pub fn remove_exemptions() {
 /// Lists the filter table as `iptables -S` does.
 ///
 /// # Errors
-/// When `iptables` is missing or refuses.
+/// Fails if `iptables` is missing or exits with an error.
 pub fn list_host_filter() -> Result<String, Error> {
     iptables(&["-S"])?.done()
 }
 
-/// Our rules in the filter table, spelled as they are listed.
+/// Returns our rules for the `filter` table, spelled as `iptables -S` prints them.
 fn rules() -> [String; 4] {
     [
         format!("DOCKER-USER -i {MESH_INTERFACE} -o {BRIDGE_PREFIX}+ -j ACCEPT"),
@@ -74,15 +80,14 @@ fn exempt_raw() -> Result<usize, Error> {
         return Ok(0);
     }
     let rule = ["PREROUTING", "-i", MESH_INTERFACE, "-j", "ACCEPT"];
-    // It may be there, below the engine's.
+    // The rule may exist below the engine's drop rules, where it has no effect.
     while iptables(&[&["-t", "raw", "-D"], &rule[..]].concat())?.is_done {}
     let insert = [&["-t", "raw", "-I", rule[0], "1"], &rule[1..]].concat();
     iptables(&insert)?.done()?;
     Ok(1)
 }
 
-/// Whether a rule drops what comes to a container of ours by another way than its bridge before
-/// ours lets the mesh in.
+/// Returns true if one of the engine's drop rules for our containers precedes our accept rule.
 fn is_closed(listed: &str) -> bool {
     let accepts = format!("-A PREROUTING -i {MESH_INTERFACE} -j ACCEPT");
     let from_elsewhere = format!("! -i {BRIDGE_PREFIX}");
@@ -91,7 +96,7 @@ fn is_closed(listed: &str) -> bool {
     before.any(|rule| rule.contains(&from_elsewhere) && rule.ends_with("-j DROP"))
 }
 
-/// What came of a call.
+/// The result of running `iptables`.
 struct Answer {
     is_done: bool,
     out: String,
@@ -104,7 +109,7 @@ impl Answer {
     }
 }
 
-/// Waits for others that hold the lock.
+/// Runs `iptables`, waiting up to 5 s for the xtables lock.
 fn iptables(args: &[&str]) -> Result<Answer, Error> {
     let output = Command::new("iptables")
         .args(["--wait", "5"])

@@ -1,7 +1,8 @@
-//! Expressions of rules, to and from netlink.
+//! Encodes and decodes rule expressions as netlink attributes.
 //!
-//! Reading is strict: an expression with an attribute or a value that we never write is foreign,
-//! so that no rule can pass for one of ours.
+//! Decoding is strict: an expression with an attribute or value that we never write is foreign, so
+//! a different rule is never mistaken for ours. Literal attribute numbers are those of `enum
+//! nft_<expression>_attributes` in linux/netfilter/nf_tables.h.
 
 use crate::field::Fields;
 use crate::numbers::family;
@@ -38,7 +39,7 @@ const TO_NETWORK: u32 = 1;
 const TCP_OPTION: u32 = 1;
 const COUNTER: u32 = 1;
 
-/// The largest-segment option and where its value is: RFC 9293.
+/// Kind of the TCP MSS option, and offset and length of its value (RFC 9293).
 const SEGMENT_OPTION: u8 = 2;
 const SEGMENT_AT: u32 = 2;
 const SEGMENT_LEN: u32 = 2;
@@ -46,14 +47,14 @@ const SEGMENT_LEN: u32 = 2;
 /// `NF_NAT_RANGE_PROTO_RANDOM_FULLY`.
 const RANDOM: u32 = 16;
 
-/// `NF_NAT_RANGE_MAP_IPS`, which newer kernels add to a translation by themselves.
+/// `NF_NAT_RANGE_MAP_IPS`, which newer kernels add to NAT expressions automatically.
 const MAP_ADDRESSES: u32 = 1;
 
 /// The attributes of [`Expr::StoreDscp`]: base, offset, length, `NFT_PAYLOAD_CSUM_INET`, and the
 /// offset of the checksum.
 const STORE_DSCP: [(u16, u32); 5] = [(2, NETWORK), (3, 0), (4, 2), (6, 1), (7, 10)];
 
-/// The register that ends a rule: `NFT_REG_VERDICT`.
+/// `NFT_REG_VERDICT`.
 const REGISTER_VERDICT: u32 = 0;
 
 /// Adds an expression to a list.
@@ -61,7 +62,7 @@ pub(crate) fn write(list: &mut Body, expr: &Expr) {
     list.nest(ITEM, |item| _ = item.text(NAME, name(expr)).nest(DATA, |data| fill(data, expr)));
 }
 
-/// What the kernel calls an expression.
+/// Returns the kernel's name of an expression.
 fn name(expr: &Expr) -> &str {
     match expr {
         Expr::Meta { .. } => "meta",
@@ -77,7 +78,7 @@ fn name(expr: &Expr) -> &str {
         Expr::ToNetworkOrder { .. } => "byteorder",
         Expr::ClampSegment { .. } => "exthdr",
         Expr::Verdict(_) => "immediate",
-        // Never written; the kernel knows no expression of such a name and refuses it.
+        // Never written. The kernel would reject the unknown name.
         Expr::Foreign(what) => what,
     }
 }
@@ -91,6 +92,7 @@ fn fill(data: &mut Body, expr: &Expr) {
         }
         Expr::Ct { key, to } => _ = data.number(1, register(*to)).number(2, ct_number(*key)),
         Expr::Mask { at, mask } => write_bitwise(data, *at, mask, &vec![0; mask.len()]),
+        // The kernel computes `(x & mask) ^ xor`, so OR is `(x & !bits) ^ bits`.
         Expr::SetBits { at, bits } => write_bitwise(data, *at, &inverted(bits), bits),
         Expr::StoreDscp { at } => {
             data.number(5, register(*at));
@@ -155,7 +157,7 @@ fn read(item: &[u8]) -> Expr {
     })
 }
 
-/// The expression, if it is one that we write.
+/// Decodes an expression; `None` if it is not one that we write.
 fn known(name: &str, data: &[u8]) -> Option<Expr> {
     let mut fields = Fields::new(data);
     let expr = match name {
@@ -207,6 +209,7 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
 }
 
 fn read_payload(fields: &mut Fields<'_>) -> Option<Expr> {
+    // A source register (attribute 5) distinguishes a store from a load.
     let Some(source) = fields.number(5) else {
         let (to, base) = (slot(fields.number(1)?)?, base_key(fields.number(2)?)?);
         return Some(Expr::Payload { to, base, offset: fields.number(3)?, len: fields.number(4)? });
@@ -229,7 +232,7 @@ fn read_bitwise(fields: &mut Fields<'_>) -> Option<Expr> {
     let mask = find(fields.bytes(4)?, VALUE)?.to_vec();
     let bits = find(fields.bytes(5)?, VALUE)?.to_vec();
     fields.expect(3, u32::try_from(mask.len()).ok()?)?;
-    // Older kernels have no operation but this one and do not name it.
+    // Older kernels support only mask-and-xor and omit the operation attribute.
     if fields.number(6).unwrap_or(0) != 0 || slot(fields.number(2)?)? != at {
         return None;
     }
@@ -257,7 +260,7 @@ fn read_exthdr(fields: &mut Fields<'_>) -> Option<Expr> {
     Some(Expr::ClampSegment { at: slot(fields.number(7)?)? })
 }
 
-/// Whether a bit is set; `None` when any other is.
+/// Returns `Some(true)` if only `bit` is set, and `None` if any other bit is set.
 fn flag(value: u32, bit: u32) -> Option<bool> {
     match value {
         0 => Some(false),
@@ -266,19 +269,20 @@ fn flag(value: u32, bit: u32) -> Option<bool> {
     }
 }
 
-/// The kernel counts registers of 16 bytes from 1 and those of 4 from 8, over the same memory.
-fn register(slot: Slot) -> u32 {
-    let slot = u32::from(slot.0);
-    if slot % 4 == 0 { 1 + slot / 4 } else { 8 + slot }
+/// The kernel numbers 16-byte registers from 1 and 4-byte registers from 8. Both cover the same
+/// memory.
+fn register(at: Slot) -> u32 {
+    let index = u32::from(at.0);
+    if index % 4 == 0 { 1 + index / 4 } else { 8 + index }
 }
 
-fn slot(register: u32) -> Option<Slot> {
-    let slot = match register {
-        1..=4 => (register - 1) * 4,
-        8..=23 => register - 8,
+fn slot(number: u32) -> Option<Slot> {
+    let index = match number {
+        1..=4 => (number - 1) * 4,
+        8..=23 => number - 8,
         _ => return None,
     };
-    u8::try_from(slot).ok().map(Slot)
+    u8::try_from(index).ok().map(Slot)
 }
 
 fn meta_number(key: MetaKey) -> u32 {
@@ -382,7 +386,7 @@ mod tests {
         };
         assert!(foreign("limit", &|_| {}));
         assert!(foreign("meta", &|data| _ = data.number(1, 1).number(2, 3)));
-        // A lookup that takes a verdict out of a map, a comparison by order, a jump.
+        // A verdict map lookup, a greater-than comparison and a jump.
         assert!(foreign("lookup", &|data| _ = data.text(1, "s").number(2, 1).number(3, 0)));
         assert!(foreign("cmp", &|data| {
             data.number(1, 1).number(2, 4).nest(3, |inner| _ = inner.bytes(VALUE, &[1]));

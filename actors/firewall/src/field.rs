@@ -1,14 +1,13 @@
-//! Attributes that are taken one by one, so that what is left over shows.
+//! A reader that consumes netlink attributes, so that unexpected ones can be detected.
 
 use crate::wire::{attributes, number};
 use std::collections::BTreeMap;
 
-/// The attributes of one thing that were not asked for yet.
+/// The attributes that have not been consumed yet.
 #[derive(Debug)]
 pub(crate) struct Fields<'a>(BTreeMap<u16, &'a [u8]>);
 
 impl<'a> Fields<'a> {
-    /// All attributes.
     pub(crate) fn new(bytes: &'a [u8]) -> Fields<'a> {
         Fields(attributes(bytes).collect())
     }
@@ -23,19 +22,19 @@ impl<'a> Fields<'a> {
         self.bytes(kind).and_then(number)
     }
 
-    /// Takes a number that has to be this one.
+    /// Takes a number and returns `None` unless it equals `value`.
     pub(crate) fn expect(&mut self, kind: u16, value: u32) -> Option<()> {
         (self.number(kind)? == value).then_some(())
     }
 
-    /// Takes what says nothing.
+    /// Ignores these attributes.
     pub(crate) fn skip(&mut self, kinds: &[u16]) {
         for kind in kinds {
             self.0.remove(kind);
         }
     }
 
-    /// Nothing is left.
+    /// Returns `None` if any attribute has not been consumed.
     pub(crate) fn end(&self) -> Option<()> {
         self.0.is_empty().then_some(())
     }

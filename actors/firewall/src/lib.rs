@@ -1,9 +1,9 @@
-//! Packet filter driver: nftables by netlink.
+//! Firewall driver: nftables over netlink.
 //!
-//! Carries out the orders of the firewall core in the network namespace it was started in: writes
-//! our table in one transaction, reads it back into the same value it was written from, forgets
-//! connections, and tells when somebody else touches the table. It translates and never decides:
-//! no retry and no back-off. Why the codec is our own is in `docs/adr/0017-own-nftables-codec.md`.
+//! Executes the operations of the firewall core in the network namespace in which it was started.
+//! It writes our table in one transaction, reads it back, deletes conntrack entries, and reports
+//! changes by other processes. Retries and back-off are left to the core.
+//! `docs/adr/0017-own-nftables-codec.md` explains why the crate has its own codec.
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,7 @@
-//! Notices when somebody else changes our table.
+//! Detects changes to our table by other processes.
 //!
-//! The kernel tells every transaction to all who listen: first its parts, each with the socket
-//! that asked for it, then the new generation with the name of the program.
+//! The kernel multicasts every transaction: first its parts, each with the port id of the
+//! requesting socket, then the new generation with the name of the process.
 
 use crate::error::Error;
 use crate::numbers::{ANY_TABLE, GROUP_NFTABLES, family, generation, operation, subsystem};
@@ -12,26 +12,26 @@ use rustix::event::{PollFd, PollFlags, poll};
 use std::io;
 use std::os::fd::OwnedFd;
 
-/// The system's word for notifications that were lost: there was no room for them.
+/// Notifications were lost because the receive buffer was full.
 const ENOBUFS: i32 = 105;
 
-/// Listens for changes that others make.
+/// A subscription to nftables notifications.
 pub(crate) struct Watch {
     socket: Socket,
     own_port: u32,
-    /// Our table was part of the transaction that is being told.
+    /// The transaction being received has touched our table.
     is_ours: bool,
 }
 
 impl Watch {
-    /// Subscribes; `own_port` is the socket whose changes are our own.
+    /// Subscribes. Changes made through the socket `own_port` are ignored.
     pub(crate) fn open(own_port: u32) -> Result<Watch, Error> {
         let socket = Socket::open()?;
         socket.join(GROUP_NFTABLES)?;
         Ok(Watch { socket, own_port, is_ours: false })
     }
 
-    /// Tells of changes until `stop` is readable.
+    /// Delivers `Input::Drifted` for each change until `stop` becomes readable.
     pub(crate) fn run(mut self, stop: &OwnedFd, deliver: &dyn Fn(Input)) {
         loop {
             let mut ready =
@@ -46,10 +46,10 @@ impl Watch {
                 Ok(None) => {}
                 Err(error) => {
                     if !is_overflow(&error) {
-                        tracing::warn!(%error, "cannot hear of nftables changes");
+                        tracing::warn!(%error, "cannot receive nftables notifications");
                         return;
                     }
-                    // What was lost may have been about us.
+                    // The lost notifications may have concerned our table.
                     deliver(Input::Drifted { by: None });
                 }
             }
@@ -67,7 +67,7 @@ impl Watch {
         }
     }
 
-    /// A transaction of somebody else has been told.
+    /// Handles the generation message, which ends a transaction of another process.
     fn end(&mut self, frame: &Frame<'_>, deliver: &dyn Fn(Input)) {
         if std::mem::take(&mut self.is_ours) {
             let by = find(frame.body(), generation::PROCESS_NAME).map(text);

@@ -1,5 +1,5 @@
-//! The numbers of nftables' netlink interface, as linux/netfilter/nf_tables.h, nfnetlink.h and
-//! netfilter.h give them. Each module is named after the enum it is from.
+//! Constants of the nftables netlink interface, from linux/netfilter/nf_tables.h, nfnetlink.h and
+//! netfilter.h. Each module corresponds to an enum in these headers.
 
 /// Subsystems of netfilter, in the upper byte of a message's type.
 pub(crate) mod subsystem {
@@ -7,7 +7,7 @@ pub(crate) mod subsystem {
     pub(crate) const NFTABLES: u16 = 10;
 }
 
-/// The group of sockets that hears of changes.
+/// Multicast group of nftables notifications.
 pub(crate) const GROUP_NFTABLES: u32 = 7;
 
 /// Protocol families of tables and packets.
@@ -16,7 +16,7 @@ pub(crate) mod family {
     pub(crate) const IPV4: u8 = 2;
 }
 
-/// Messages that netlink itself has.
+/// Types of control messages.
 pub(crate) mod control {
     pub(crate) const ERROR: u16 = 2;
     pub(crate) const DONE: u16 = 3;
@@ -57,7 +57,7 @@ pub(crate) mod operation {
     pub(crate) const GET_OBJECT: u16 = 19;
 }
 
-/// The attribute that names the table, in every message about a part of one.
+/// The table name attribute, which has the same number in all message types.
 pub(crate) const ANY_TABLE: u16 = 1;
 
 /// An item of any list.
@@ -94,7 +94,7 @@ pub(crate) mod chain {
     pub(crate) const FLAGS: u16 = 10;
     pub(crate) const HOOK_NUMBER: u16 = 1;
     pub(crate) const HOOK_PRIORITY: u16 = 2;
-    /// The chain hangs at a hook; the kernel sets it.
+    /// Set by the kernel for chains that are attached to a hook.
     pub(crate) const FLAG_BASE: u32 = 1;
 }
 

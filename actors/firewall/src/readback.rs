@@ -1,7 +1,6 @@
-//! Reads our table into the value that it was written from.
+//! Reads our table from the kernel and decodes it into a [`Ruleset`].
 //!
-//! Whatever cannot be part of such a value ends up among its foreign parts, so that it shows as a
-//! difference.
+//! Parts that a ruleset cannot represent go into `Ruleset::foreign`, so they count as differences.
 
 use crate::encode::{hook_number, kind_name, set_flags, shown};
 use crate::error::Error;
@@ -16,10 +15,11 @@ use jaco_firewall_core::{
 };
 use std::collections::BTreeSet;
 
-/// Reads the whole table, in one generation.
+/// Reads the whole table. Fails with `Error::Conflict` if the generation changes meanwhile.
 pub(crate) fn read(socket: &mut Socket) -> Result<Found, Error> {
     let generation = socket.generation()?;
     let found = read_table(socket);
+    // Checked before `found`, because a concurrent write may have caused its error.
     if socket.generation()? != generation {
         return Err(Error::Overtaken);
     }
@@ -74,7 +74,7 @@ fn read_object(body: &[u8], ruleset: &mut Ruleset) {
     }
 }
 
-/// Reads a set without its elements; its name if it can be one of ours.
+/// Decodes a set without its elements. Returns its name unless the set is foreign.
 fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
     let name = find(body, set::NAME).map(text).unwrap_or_default();
     let flags = find(body, set::FLAGS).and_then(number).unwrap_or(0);
@@ -84,7 +84,7 @@ fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
     let key_len = find(body, set::KEY_LEN).and_then(number).unwrap_or(0);
 
     let has_len = usize::try_from(key_len).is_ok_and(|len| len == set.key_len());
-    // A table that an earlier version wrote has this flag.
+    // `FLAG_CONCAT` is ignored, because tables written by older JACO releases have it.
     if flags & !set::FLAG_CONCAT != set_flags(&name) || !has_len || set.fields.is_empty() {
         ruleset.foreign.insert(format!("set {name} of flags {flags:#x}, type {key_type:#x}"));
         return None;
@@ -93,7 +93,7 @@ fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
     Some(name)
 }
 
-/// The fields behind the type of a key.
+/// Splits the type id of a key into its fields.
 fn fields(mut key_type: u32) -> Option<Vec<Field>> {
     let mut fields = Vec::new();
     while key_type != 0 {
@@ -129,7 +129,7 @@ fn read_elements(socket: &mut Socket, name: &str, ruleset: &mut Ruleset) -> Resu
     Ok(())
 }
 
-/// An element that is nothing but a key, or a key and a value.
+/// Decodes an element that has only a key and an optional value; `None` for any other.
 fn plain_element(item: &[u8]) -> Option<Element> {
     let mut fields = Fields::new(item);
     let mut key = find(fields.bytes(element::KEY)?, element::VALUE)?.to_vec();

@@ -1,17 +1,17 @@
-//! The table as it is now, for people: the core reads it by orders of its own.
+//! Reads the table for diagnostics such as `jaco why`. The core uses `Effect::ReadBack` instead.
 
 use crate::error::Error;
 use crate::readback;
 use crate::socket::Socket;
 use jaco_firewall_core::Ruleset;
 
-/// Times that a reading is begun anew when somebody writes meanwhile.
+/// Maximum number of attempts if other processes write concurrently.
 const TRIES: usize = 5;
 
 /// Reads our table in the network namespace of the calling thread; `None` when there is none.
 ///
 /// # Errors
-/// When the kernel does not answer, or somebody keeps writing.
+/// Fails if a netlink request fails or every attempt conflicts with a write.
 pub fn read_table() -> Result<Option<Ruleset>, Error> {
     let mut socket = Socket::open()?;
     let mut found = readback::read(&mut socket);

@@ -1,15 +1,16 @@
-//! The end of the filter: only when the node leaves the cluster or the product goes.
+//! Deletes the table when the node leaves the cluster or JACO is uninstalled.
 //!
-//! The driver never does this by itself. Whoever calls it has stopped the containers and the core.
+//! The driver never does this on its own. The caller must have stopped the containers and the core.
 
 use crate::encode;
 use crate::error::Error;
 use crate::socket::{Socket, is_absent};
 
-/// Deletes our table in the network namespace of the calling thread; false when there is none.
+/// Deletes our table in the network namespace of the calling thread. Returns false if it did not
+/// exist.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub fn remove_table() -> Result<bool, Error> {
     match Socket::open()?.transact(None, encode::nothing()) {
         Ok(()) => Ok(true),

@@ -1,4 +1,4 @@
-//! One netlink socket to netfilter: transactions, questions, and who we are.
+//! A netfilter netlink socket with transactions, dumps and single requests.
 
 use crate::error::Error;
 use crate::numbers::{ack, batch, control, family, flag, generation, operation, subsystem};
@@ -10,19 +10,19 @@ use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Room for what one receive returns; the kernel puts at most 32 KiB into one.
+/// Size of the read buffer. The kernel returns at most 32 KiB per read.
 const RECEIVE_BYTES: usize = 128 << 10;
 
-/// Room in the kernel for answers to a transaction.
+/// Size of the socket's receive buffer, which must hold all responses to a transaction.
 const QUEUE_BYTES: usize = 8 << 20;
 
-/// From here on the kernel wants more room to be reserved for one send.
+/// Messages above this size need a larger send buffer.
 const LARGE_SEND: usize = 64 << 10;
 
-/// How long an answer may take that the kernel gives at once.
+/// Timeout for responses. The kernel normally responds immediately.
 const ANSWER: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
-/// Linux's number for a transaction that was made for another generation.
+/// Returned for a transaction whose generation id is out of date.
 const ERESTART: i32 = 85;
 const ENOENT: i32 = 2;
 
@@ -41,7 +41,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Adds a part; `name` says in errors what it was about.
+    /// Adds a part. `name` identifies it in error messages.
     pub(crate) fn add(
         &mut self,
         operation: u16,
@@ -66,29 +66,29 @@ impl Socket {
             .map_err(failed("open a socket to netfilter"))?;
         let address = socket.bind_auto().map_err(failed("bind"))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(failed("connect"))?;
-        socket.set_non_blocking(true).map_err(failed("stop blocking"))?;
-        // Both only make errors better.
+        socket.set_non_blocking(true).map_err(failed("set non-blocking mode"))?;
+        // Both options only improve error messages, so failures are ignored.
         let _explained = socket.set_ext_ack(true);
         let _short = socket.set_cap_ack(true);
         sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES)
-            .map_err(|error| failed("reserve room for answers")(error.into()))?;
+            .map_err(|error| failed("enlarge the receive buffer")(error.into()))?;
         let port = address.port_number();
         Ok(Socket { socket, port, sequence: 0, buffer: vec![0; RECEIVE_BYTES] })
     }
 
-    /// Also receives what is told to a group.
+    /// Subscribes to a multicast group.
     pub(crate) fn join(&self, group: u32) -> Result<(), Error> {
         self.socket
             .add_membership(group)
             .map_err(|source| Error::Socket { what: "subscribe to changes", source })
     }
 
-    /// The number under which the kernel knows this socket.
+    /// Returns the netlink port id of this socket.
     pub(crate) fn port(&self) -> u32 {
         self.port
     }
 
-    /// Writes all parts or none. With a generation, only if the kernel is still at it.
+    /// Applies `batch` atomically. If `generation` is given, fails unless it is still current.
     pub(crate) fn transact(&mut self, generation: Option<u32>, batch: Batch) -> Result<(), Error> {
         let mut bytes = Vec::new();
         let first = self.reserve(batch.parts.len() + 2);
@@ -101,7 +101,7 @@ impl Socket {
         let last = batch.parts.len();
         for (place, (name, mut message)) in (1..).zip(batch.parts) {
             sequence = sequence.wrapping_add(1);
-            // One acknowledgement means that all was taken.
+            // Errors are always reported, so only the last part needs an acknowledgement.
             message.flags |= if place == last { flag::ACK } else { 0 };
             message.write(sequence, &mut bytes);
             names.push(name);
@@ -111,7 +111,8 @@ impl Socket {
         self.outcome(first, sequence, &names)
     }
 
-    /// The kernel has dealt with a transaction before the send returns, so all answers are here.
+    /// Collects the result of a transaction. The kernel processes it within the send call, so all
+    /// responses are already queued.
     fn outcome(&mut self, first: u32, last: u32, names: &[String]) -> Result<(), Error> {
         let mut refused: Option<Error> = None;
         let mut is_taken = false;
@@ -125,6 +126,7 @@ impl Socket {
                     0 => is_taken |= frame.sequence == last,
                     ERESTART => return self.drained(Error::Overtaken),
                     code => {
+                        // Position 0 is the begin marker of the batch, which has no name.
                         let index = usize::try_from(place).unwrap_or(0).checked_sub(1);
                         let part = index.and_then(|index| names.get(index)).cloned();
                         let part = part.unwrap_or_else(|| "transaction".to_owned());
@@ -147,7 +149,7 @@ impl Socket {
         Err(error)
     }
 
-    /// Asks for a list; the bodies of its items.
+    /// Sends a dump request and returns the body of each item.
     pub(crate) fn list(
         &mut self,
         subsystem: u16,
@@ -158,7 +160,7 @@ impl Socket {
         self.ask(subsystem, operation, family, flag::DUMP, fill)
     }
 
-    /// Asks for one thing of nftables; `None` when it is not there.
+    /// Gets one nftables object; `None` if it does not exist.
     pub(crate) fn one(
         &mut self,
         operation: u16,
@@ -172,7 +174,7 @@ impl Socket {
         }
     }
 
-    /// Does one thing that is not part of a transaction; false when there is nothing to do it to.
+    /// Executes a request outside a transaction. Returns false if its target does not exist.
     pub(crate) fn order(
         &mut self,
         subsystem: u16,
@@ -187,7 +189,7 @@ impl Socket {
         }
     }
 
-    /// The number that changes with every transaction in this namespace.
+    /// Returns the generation id, which changes with every transaction in this namespace.
     pub(crate) fn generation(&mut self) -> Result<u32, Error> {
         let answer = self.one(operation::GET_GENERATION, |_| {})?;
         let id = answer.as_deref().and_then(|body| find(body, generation::ID)).and_then(number);
@@ -213,9 +215,10 @@ impl Socket {
         let mut is_torn = false;
         loop {
             let Some(received) = self.receive_soon()? else {
-                return Err(Error::Malformed("no answer"));
+                return Err(Error::Malformed("no response"));
             };
             for frame in frames(&received).filter(|frame| frame.sequence == sequence) {
+                // An interrupted dump is still read to its end, so that the socket stays usable.
                 is_torn |= frame.flags & flag::DUMP_INTERRUPTED != 0;
                 let is_end = match frame.kind {
                     control::DONE => true,
@@ -223,7 +226,7 @@ impl Socket {
                         0 => true,
                         code => {
                             let source = io::Error::from_raw_os_error(code);
-                            let part = "question".to_owned();
+                            let part = "request".to_owned();
                             let detail = explanation(&frame);
                             return Err(Error::Refused { part, detail, source });
                         }
@@ -240,6 +243,7 @@ impl Socket {
         }
     }
 
+    /// Reserves `count` sequence numbers and returns the first.
     fn reserve(&mut self, count: usize) -> u32 {
         let first = self.sequence.wrapping_add(1);
         self.sequence = self.sequence.wrapping_add(u32::try_from(count).unwrap_or(u32::MAX));
@@ -256,11 +260,11 @@ impl Socket {
         let sent = rustix::io::retry_on_intr(|| send(&self.socket, bytes, SendFlags::empty()));
         match sent.map_err(failed)? {
             len if len == bytes.len() => Ok(()),
-            _ => Err(Error::Malformed("a message was sent in part")),
+            _ => Err(Error::Malformed("a message was only partly sent")),
         }
     }
 
-    /// What has arrived; `None` when there is nothing.
+    /// Receives one datagram without blocking; `None` if the queue is empty.
     pub(crate) fn receive(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let buffer = self.buffer.as_mut_slice();
         match recv(&self.socket, buffer, RecvFlags::DONTWAIT) {
@@ -288,25 +292,25 @@ impl AsFd for Socket {
     }
 }
 
-/// Whether the kernel has nothing of the kind that was asked for.
+/// Returns true if the requested object does not exist (`ENOENT`).
 pub(crate) fn is_absent(error: &Error) -> bool {
     matches!(error, Error::Refused { source, .. } if source.raw_os_error() == Some(ENOENT))
 }
 
-/// The begin or end of a batch.
+/// Builds the begin or end marker of a batch.
 fn limit(kind: u16) -> Message {
     let body = Body::default();
     Message { kind, flags: flag::REQUEST, family: 0, resource: subsystem::NFTABLES, body }
 }
 
-/// The error of an acknowledgement; zero for none.
+/// Returns the errno of an acknowledgement, or zero for success.
 fn error_code(frame: &Frame<'_>) -> Result<i32, Error> {
     let code = frame.payload.get(..4).and_then(|bytes| bytes.try_into().ok());
     let code = code.map(i32::from_ne_bytes).ok_or(Error::Malformed("a short acknowledgement"))?;
     Ok(code.checked_neg().unwrap_or(i32::MAX))
 }
 
-/// What the kernel adds to an error.
+/// Formats the extended acknowledgement (`NETLINK_EXT_ACK`) of an error.
 fn explanation(frame: &Frame<'_>) -> String {
     // The error and the header of the message that caused it.
     const BEFORE: usize = 4 + 16;

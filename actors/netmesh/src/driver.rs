@@ -1,4 +1,4 @@
-//! Carries out the core's orders and returns their outcomes.
+//! Executes the core's operations and delivers their results.
 
 use crate::keys::KeyPair;
 use crate::pool::is_ours;
@@ -17,32 +17,32 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// Where things are.
+/// Configuration of the mesh driver.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The daemon's data directory; the key and the helper's files are below it.
     pub data_dir: PathBuf,
     /// Name of the tunnel's interface: `wg-jaco`.
     pub interface: String,
-    /// Which kind of tunnel; `None` to take the kernel's where there is one.
+    /// The WireGuard implementation; `None` selects the kernel's if it is available.
     pub kind: Option<MeshKind>,
-    /// What starts a helper.
+    /// The command that starts the userspace helper.
     pub helper: HelperCommand,
 }
 
-/// A program that ends up in [`crate::helper::run`] with the words that are added after `args`.
+/// A command that calls [`crate::helper::run`] with the arguments appended after `args`.
 #[derive(Clone, Debug)]
 pub struct HelperCommand {
-    /// The program.
     pub program: PathBuf,
-    /// Its name as the program sees it.
+    /// Overrides `argv[0]`.
     pub name: Option<OsString>,
-    /// Words before those of the helper.
+    /// Arguments that precede the helper's own.
     pub args: Vec<OsString>,
 }
 
 impl HelperCommand {
-    /// The running program as `jacod mesh-helper`, also when its file has been replaced.
+    /// Runs the current executable as `jacod mesh-helper`, even if its file has been replaced.
+    //~ current_exe
     pub fn own() -> HelperCommand {
         HelperCommand {
             program: PathBuf::from("/proc/self/exe"),
@@ -52,15 +52,15 @@ impl HelperCommand {
     }
 }
 
-/// Hands an input to the core; must not block.
+/// Delivers an input to the core. Must not block.
 type Deliver = Arc<dyn Fn(Input) + Send + Sync>;
 
-/// The mesh driver, before it runs.
+/// Entry point for starting the mesh driver.
 #[derive(Debug)]
 pub struct Driver;
 
-/// A running driver. Cloning shares it; the last clone to go ends the watch over the kernel, while
-/// the tunnel stays.
+/// A shared handle to the running driver. Dropping the last clone stops the netlink monitor but
+/// leaves the tunnel up.
 #[derive(Clone)]
 pub struct DriverHandle {
     hands: Arc<Hands>,
@@ -69,14 +69,14 @@ pub struct DriverHandle {
 }
 
 impl Driver {
-    /// Reads or makes the key, chooses the kind of tunnel and starts to watch the kernel. Inputs
-    /// go to `deliver`, which must not block. The tunnel itself is made when the core orders it.
+    /// Loads or generates the key, selects the WireGuard implementation and starts the netlink
+    /// monitor. `deliver` must not block. The tunnel is created later, when the core requests it.
     ///
     /// # Errors
-    /// When the private key cannot be read or made.
+    /// Fails if the private key cannot be read or created.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics outside a tokio runtime.
     pub async fn spawn(
         config: Config,
         deliver: impl Fn(Input) + Send + Sync + 'static,
@@ -94,25 +94,21 @@ impl Driver {
             Hands { interface: config.interface, key, tunnel, probes: Mutex::new(None), deliver };
         Ok(DriverHandle { hands: Arc::new(hands), runtime, _watch: watch })
     }
-}
 
-impl Driver {
-    /// Makes another private key. The driver has to be spawned again after it: it then replaces
-    /// the tunnel, and the node's facts have to say the new public key.
+    /// Generates a new private key. The caller must then respawn the driver, which replaces the
+    /// tunnel, and publish the new public key in the node's facts.
     ///
     /// # Errors
-    /// When the key cannot be written; the old one then stays.
+    /// Fails if the key cannot be written. The old key is then kept.
     pub fn rotate_key(data_dir: &Path) -> Result<PublicKey, Error> {
         KeyPair::make(data_dir).map(|pair| pair.public)
     }
 }
 
 impl DriverHandle {
-    /// Carries out one order. What takes time runs in the background; its outcome arrives as
-    /// exactly one input.
+    /// Executes an effect. Operations run in the background, and each yields exactly one input.
     ///
-    /// `Notify` and `Show` are not for the driver and are left alone: whoever runs the core keeps
-    /// them.
+    /// `Notify` and `PublishStatus` are ignored; the caller handles them.
     pub fn run(&self, effect: Effect) {
         let hands = self.hands.clone();
         match effect {
@@ -120,13 +116,13 @@ impl DriverHandle {
             Effect::Notify(_) | Effect::Show(_) => {}
             Effect::Observe { op, towards } => {
                 self.runtime.spawn(async move {
-                    let result = hands.observe(&towards).await.map_err(|e| e.fault("look"));
+                    let result = hands.observe(&towards).await.map_err(|e| e.fault("observe"));
                     (hands.deliver)(Input::Observed { op, result });
                 });
             }
             Effect::Apply { op, changes } => {
                 self.runtime.spawn(async move {
-                    let result = hands.apply(changes).await.map_err(|e| e.fault("change"));
+                    let result = hands.apply(changes).await.map_err(|e| e.fault("apply"));
                     (hands.deliver)(Input::Applied { op, result });
                 });
             }
@@ -139,26 +135,26 @@ impl DriverHandle {
         }
     }
 
-    /// Reads what is installed, without telling the core.
+    /// Reads the installed configuration without involving the core.
     ///
     /// # Errors
-    /// When the kernel or the helper does not answer.
+    /// Fails if a request to the kernel or the helper fails.
+    //~ observe
     pub async fn look(&self) -> Result<Installed, Error> {
         self.hands.observe(&BTreeSet::new()).await
     }
 
-    /// Which kind of tunnel this host has.
+    /// Returns the WireGuard implementation in use.
     pub fn kind(&self) -> MeshKind {
         self.hands.tunnel.kind()
     }
 
-    /// The node's public key.
     pub fn public_key(&self) -> PublicKey {
         self.hands.key
     }
 
-    /// What the node says of its mesh in the replicated state. `path_mtu` comes from the core's
-    /// `MeshView::path_mtu`; before the first one, say nothing.
+    /// Returns this node's mesh facts for the replicated state. `path_mtu` is the core's
+    /// `MeshView::path_mtu`; no facts should be published before it is known.
     pub fn facts(&self, port: u16, path_mtu: u16) -> MeshFacts {
         MeshFacts { public_key: self.key_text(), port, kind: self.kind(), mtu: path_mtu }
     }
@@ -167,14 +163,15 @@ impl DriverHandle {
         self.hands.key.to_string()
     }
 
-    /// Takes the tunnel and our routes down: for a node that was removed, after its containers
-    /// have stopped, and without a core that would make them again.
+    /// Removes the tunnel and our routes from a node that left the cluster. Its containers must
+    /// have stopped, and so must the core, which would recreate both.
     ///
     /// # Errors
-    /// When the helper does not end or the interface cannot be deleted.
+    /// Fails if the helper does not exit or the interface cannot be deleted.
     pub async fn remove(&self) -> Result<(), Error> {
         *lock(&self.hands.probes) = None;
         self.hands.tunnel.remove().await?;
+        // The tunnel route went with the interface; the unreachable route remains.
         let netlink = links::connect()?;
         for route in links::our_routes(&links::routes(&netlink).await?, None) {
             links::remove_route(&netlink, route, 0).await?;
@@ -192,7 +189,7 @@ impl fmt::Debug for DriverHandle {
     }
 }
 
-/// Ends the watch when dropped.
+/// Aborts the monitor task when dropped.
 struct Watch(AbortHandle);
 
 impl Drop for Watch {
@@ -251,17 +248,17 @@ impl Hands {
         self.change_peers(&mut peers).await
     }
 
-    /// Changes of peers that stand together are made together.
+    /// Applies consecutive peer changes as one batch.
     async fn change_peers(&self, peers: &mut Vec<PeerChange>) -> Result<(), Error> {
         if peers.is_empty() {
             return Ok(());
         }
-        tracing::debug!(count = peers.len(), "mesh peers change");
+        tracing::debug!(count = peers.len(), "changing mesh peers");
         self.tunnel.change(std::mem::take(peers)).await
     }
 
     async fn change(&self, netlink: &Netlink, change: Change) -> Result<(), Error> {
-        tracing::debug!(?change, "mesh changes");
+        tracing::debug!(?change, "applying a mesh change");
         let index = match &change {
             Change::EnsureDevice { port } => return self.tunnel.ensure(*port).await,
             Change::SetSysctl(sysctl) => return sysctls::set(*sysctl, &self.interface),
@@ -276,6 +273,7 @@ impl Hands {
             Change::SetUp(is_up) => links::set_up(netlink, there()?, is_up).await,
             Change::AddAddress(address) => links::add_address(netlink, there()?, address).await,
             Change::RemoveAddress(net) => links::remove_address(netlink, there()?, net).await,
+            // The unreachable route needs no interface and is added before the tunnel exists.
             Change::AddRoute(route) => links::add_route(netlink, route, index.unwrap_or(0)).await,
             Change::RemoveRoute(route) => {
                 links::remove_route(netlink, route, index.unwrap_or(0)).await
@@ -285,7 +283,7 @@ impl Hands {
     }
 
     async fn listen(&self, address: Ipv4Addr) -> Result<(), Error> {
-        // The old socket goes first: it may hold the same address.
+        // Drop the old socket first, because it may be bound to the same address.
         *lock(&self.probes) = None;
         let deliver = self.deliver.clone();
         let heard = move |from, probe| deliver(Input::Probed { from, probe });

@@ -1,4 +1,4 @@
-//! What can go wrong in the driver of the mesh.
+//! Errors of the mesh driver.
 
 use jaco_netmesh_core::MeshFault;
 use std::io;
@@ -6,31 +6,27 @@ use std::io;
 /// A failure of the tunnel, the kernel or the helper.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file, socket or process.
-    #[error("{what}")]
+    /// An operation on a file, socket or process failed.
+    #[error("cannot {what}")]
     Io {
-        /// What was tried.
         what: &'static str,
-        /// Why it failed.
         #[source]
         source: io::Error,
     },
-    /// The kernel refused a request about links, addresses or routes.
-    #[error("{what}")]
+    /// The kernel rejected a request about links, addresses or routes.
+    #[error("cannot {what}")]
     Netlink {
-        /// What was tried.
         what: &'static str,
-        /// Why it failed.
         #[source]
         source: rtnetlink::Error,
     },
-    /// The private key's file holds something else.
-    #[error("{0} holds no private key")]
+    /// The key file at this path is malformed.
+    #[error("{0} does not contain a valid private key")]
     NotAKey(String),
-    /// The helper process speaks nonsense or said that it failed.
+    /// The helper process reported an error or violated the protocol.
     #[error("mesh helper: {0}")]
     Helper(String),
-    /// The built-in tunnel.
+    /// The WireGuard device failed.
     #[error("tunnel: {0}")]
     Tunnel(String),
     /// Neither the kernel's WireGuard nor `/dev/net/tun` can be used.
@@ -47,7 +43,7 @@ impl Error {
         move |source| Error::Netlink { what, source }
     }
 
-    /// As an outcome for the core.
+    /// Converts the error and its sources into a result for the core.
     pub(crate) fn fault(&self, op: &'static str) -> MeshFault {
         let mut reason = self.to_string();
         let mut cause = std::error::Error::source(self);

@@ -1,7 +1,7 @@
-//! The kernel's word that something about the tunnel changed.
+//! Monitors rtnetlink for changes that may affect the mesh.
 //!
-//! Only what concerns the tunnel's interface, our routes, or addresses and routes that people make
-//! is passed on, once for a burst of messages. What changed is found out by looking.
+//! Only events about the tunnel interface, addresses, and our own or static routes are reported,
+//! once per burst. The core then reads the configuration to find the change.
 
 use crate::links;
 use futures_util::StreamExt;
@@ -13,20 +13,20 @@ use rtnetlink::packet_route::route::RouteProtocol;
 use rtnetlink::{MulticastGroup, new_multicast_connection};
 use std::time::Duration;
 
-/// A burst is over when nothing came for this long.
+/// A burst ends after this long without a message.
 const BURST: Duration = Duration::from_millis(50);
-/// Before the next try when the kernel gives no socket.
+/// Delay before subscribing again after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Calls `changed` after each change, for ever.
+/// Calls `changed` after each burst of changes. Never returns.
 pub(crate) async fn watch(interface: String, changed: impl Fn()) {
     loop {
         match follow(&interface, &changed).await {
-            Ok(()) => tracing::warn!(interface, "lost the kernel's events"),
-            Err(error) => tracing::warn!(interface, %error, "no events from the kernel"),
+            Ok(()) => tracing::warn!(interface, "the netlink event stream ended"),
+            Err(error) => tracing::warn!(interface, %error, "cannot subscribe to netlink events"),
         }
         tokio::time::sleep(AGAIN).await;
-        // Whatever happened meanwhile was not seen.
+        // Events may have been missed in the meantime.
         changed();
     }
 }
@@ -64,7 +64,7 @@ fn concerns(
 ) -> bool {
     let inner = match &message.payload {
         NetlinkPayload::InnerMessage(inner) => inner,
-        // The kernel had more to say than there was room for.
+        // Events were lost, and any of them may have been relevant.
         NetlinkPayload::Overrun(_) | NetlinkPayload::Error(_) => return true,
         _ => return false,
     };
@@ -82,7 +82,7 @@ fn concerns(
     }
 }
 
-/// Whether a route is ours or one that stays: what routing daemons make comes and goes all day.
+/// Returns true for our own, static and DHCP routes. Those of routing daemons change too often.
 fn is_settled(protocol: RouteProtocol) -> bool {
     use RouteProtocol::{Boot, Dhcp, Other, Static};
     matches!(protocol, Other(ROUTE_PROTOCOL) | Boot | Static | Dhcp)

@@ -1,6 +1,6 @@
-//! WireGuard of the kernel, by generic netlink.
+//! The kernel's WireGuard implementation, configured over generic netlink.
 //!
-//! `wireguard-control` asks and waits on the calling thread, so every call has one of its own.
+//! `wireguard-control` blocks, so every call runs on a blocking thread.
 
 use crate::keys::KeyPair;
 use crate::tunnel::{Figures, Tunnel};
@@ -17,22 +17,22 @@ use wireguard_control::{
     Backend, Device, DeviceUpdate, InterfaceName, Key, PeerConfigBuilder, PeerInfo,
 };
 
-/// ENOENT: the family of WireGuard's messages is not known.
+/// ENOENT: the WireGuard netlink family is not registered.
 const NO_FAMILY: i32 = 2;
 /// ENODEV: no such interface.
 const NO_INTERFACE: i32 = 19;
-/// EOPNOTSUPP: an interface of another kind, or a kind that the kernel cannot make.
+/// EOPNOTSUPP: the interface is not WireGuard, or the kernel cannot create that type.
 const OTHER_KIND: i32 = 95;
-/// Prefixes in one message. A message has 8 KiB, a prefix 28 bytes in it.
+/// Maximum prefixes per message. A message holds 8 KiB, and a prefix takes 28 bytes.
 const PREFIXES: usize = 200;
 
-/// A tunnel whose packets the kernel carries.
+/// A tunnel that uses the kernel's WireGuard.
 #[derive(Debug)]
 pub(crate) struct Kernel {
     interface: String,
     data_dir: PathBuf,
     key: PublicKey,
-    /// The helper that may have been here before: it holds the interface's name and the port.
+    /// Used to stop a helper from an earlier run, which would hold the interface name and the port.
     before: Userspace,
 }
 
@@ -43,11 +43,11 @@ impl Kernel {
         Kernel { interface, data_dir, key, before }
     }
 
-    /// Whether the kernel has WireGuard. Asking loads the module where there is one.
+    /// Returns true if the kernel supports WireGuard. The query loads the module if necessary.
     pub(crate) async fn answers() -> bool {
-        // The loopback interface is no tunnel: with the module that is the answer, without it the
-        // family is not found.
-        let asked = blocking("ask for WireGuard", || {
+        // Querying the loopback interface fails with EOPNOTSUPP if the module is present, and with
+        // ENOENT if it is not.
+        let asked = blocking("detect WireGuard support", || {
             let name: InterfaceName = "lo".parse()?;
             Device::get(&name, Backend::Kernel).map(|_| ())
         });
@@ -58,7 +58,7 @@ impl Kernel {
         }
     }
 
-    /// The interface's device; `None` when there is none of this kind.
+    /// Reads the device; `None` if there is no WireGuard interface of this name.
     async fn device(&self) -> Result<Option<Device>, Error> {
         let name = self.interface.clone();
         blocking("read the tunnel", move || {
@@ -95,7 +95,7 @@ impl Tunnel for Kernel {
     async fn ensure(&self, port: u16) -> Result<(), Error> {
         self.before.dismiss().await?;
         if self.device().await?.is_none() {
-            // An interface of this name that is no WireGuard is in the way.
+            // An interface of another type may occupy the name.
             links::delete(&self.interface).await?;
         }
         let data_dir = self.data_dir.clone();
@@ -104,6 +104,7 @@ impl Tunnel for Kernel {
             Ok(Key(pair.secret.to_bytes()))
         });
         let mut update = DeviceUpdate::new().set_private_key(secret.await?).set_listen_port(port);
+        // A device with a different key is treated as new, so its peers are discarded.
         if self.figures().await?.is_none() {
             update = update.replace_peers();
         }
@@ -118,7 +119,7 @@ impl Tunnel for Kernel {
     }
 
     async fn change(&self, changes: Vec<PeerChange>) -> Result<(), Error> {
-        // One update each: within one a peer must not appear twice.
+        // One update per change, because a peer must not appear twice in an update.
         for peer in changes.into_iter().flat_map(updates) {
             self.update(DeviceUpdate::new().add_peer(peer)).await?;
         }
@@ -130,7 +131,7 @@ impl Tunnel for Kernel {
     }
 }
 
-/// What one change is for the kernel: several updates where it has more prefixes than fit into one.
+/// Converts a change into kernel updates, several if its prefixes do not fit into one message.
 fn updates(change: PeerChange) -> Vec<PeerConfigBuilder> {
     let key = Key(change.key().0);
     let peer = PeerConfigBuilder::new(&key);
@@ -155,12 +156,12 @@ fn updates(change: PeerChange) -> Vec<PeerConfigBuilder> {
     }
 }
 
-/// The first update with as many prefixes as fit, and more updates that add the rest.
+/// Adds as many prefixes as fit to `first`, and creates further updates for the rest.
 fn with_nets(first: PeerConfigBuilder, allowed: &BTreeSet<Ipv4Net>) -> Vec<PeerConfigBuilder> {
     let key = Key(first.public_key().0);
     let nets: Vec<&Ipv4Net> = allowed.iter().collect();
     let mut first = Some(first);
-    // Without any prefix there is still what the first update says besides.
+    // `first` carries other settings, so it must be sent even without prefixes.
     let parts = if nets.is_empty() { vec![&nets[..]] } else { nets.chunks(PREFIXES).collect() };
     let update = |part: &[&Ipv4Net]| {
         let peer = first.take().unwrap_or_else(|| PeerConfigBuilder::new(&key));
@@ -171,7 +172,7 @@ fn with_nets(first: PeerConfigBuilder, allowed: &BTreeSet<Ipv4Net>) -> Vec<PeerC
     parts.into_iter().map(update).collect()
 }
 
-/// A peer with many prefixes is told in parts, of which only the first has more than prefixes.
+/// Merges peers that the kernel split over several messages. Later parts contain only prefixes.
 fn merged(
     parts: impl Iterator<Item = (PublicKey, InstalledPeer)>,
 ) -> BTreeMap<PublicKey, InstalledPeer> {
@@ -196,7 +197,7 @@ fn peer(info: PeerInfo) -> (PublicKey, InstalledPeer) {
         endpoint: info.config.endpoint,
         allowed: allowed.collect(),
         keepalive_seconds: info.config.persistent_keepalive_interval.unwrap_or(0),
-        // The kernel says when, by its clock on the wall.
+        // The kernel reports a wall-clock time.
         handshake_age: info.stats.last_handshake_time.map(age),
         received: info.stats.rx_bytes,
         sent: info.stats.tx_bytes,
@@ -208,7 +209,7 @@ fn age(at: SystemTime) -> std::time::Duration {
     at.elapsed().unwrap_or_default()
 }
 
-/// Runs `ask` on a thread of its own.
+/// Runs `call` on a blocking thread.
 async fn blocking<T: Send + 'static>(
     what: &'static str,
     ask: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -251,7 +252,7 @@ mod tests {
         assert_eq!([0, 1, 200, 201, 401].map(count), [1, 1, 1, 2, 3]);
         let add =
             PeerChange::Add { key, endpoint: None, allowed: nets(0..201), keepalive_seconds: 25 };
-        // What was there under this key goes first.
+        // The first update removes any existing peer with this key.
         assert_eq!(updates(add).len(), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! The node's private key, on the node and nowhere else.
+//! Stores the node's WireGuard private key, which never leaves the node.
 
 use crate::Error;
 use gotatun::x25519::{PublicKey as Point, StaticSecret};
@@ -31,14 +31,14 @@ impl KeyPair {
         let path = key_path(data_dir);
         let mut text = String::new();
         let file = File::open(&path).map_err(Error::io("open the mesh key"))?;
-        // A longer file is no key, and is not read to its end.
+        // A key is much shorter; the limit avoids reading a large file.
         file.take(256).read_to_string(&mut text).map_err(Error::io("read the mesh key"))?;
         let key: PublicKey =
             text.trim_end().parse().map_err(|_| Error::NotAKey(path.display().to_string()))?;
         Ok(KeyPair::new(StaticSecret::from(key.0)))
     }
 
-    /// Reads the key, or makes it when there is none.
+    /// Reads the key, or generates it if the file does not exist.
     pub(crate) fn read_or_make(data_dir: &Path) -> Result<KeyPair, Error> {
         match KeyPair::read(data_dir) {
             Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {}
@@ -47,36 +47,38 @@ impl KeyPair {
         KeyPair::make(data_dir)
     }
 
-    /// Makes a key in place of the one that may be there.
+    /// Generates a key and replaces any existing one.
     ///
-    /// It is written beside and renamed, so a crash leaves no half of one.
+    /// The key is written to a temporary file and renamed, so a crash cannot leave a partial key.
     pub(crate) fn make(data_dir: &Path) -> Result<KeyPair, Error> {
         let path = key_path(data_dir);
         let directory = path.parent().unwrap_or(data_dir);
         private_directory(directory)?;
-        let bytes = jaco_kit::Seeds.bytes().map_err(Error::io("draw a mesh key"))?;
+        let bytes = jaco_kit::Seeds.bytes().map_err(Error::io("generate a mesh key"))?;
         let pair = KeyPair::new(StaticSecret::from(bytes));
         let next = path.with_extension("key.new");
         write_private(&next, &pair.secret.to_bytes()).map_err(Error::io("write the mesh key"))?;
-        std::fs::rename(&next, &path).map_err(Error::io("keep the mesh key"))?;
-        let kept = File::open(directory).and_then(|directory| directory.sync_all());
-        kept.map_err(Error::io("keep the mesh key"))?;
+        std::fs::rename(&next, &path).map_err(Error::io("save the mesh key"))?;
+        // The rename is durable only after the directory is synced.
+        let synced = File::open(directory).and_then(|directory| directory.sync_all());
+        synced.map_err(Error::io("save the mesh key"))?;
         Ok(pair)
     }
 }
 
-/// Makes a directory for its owner alone, unless it is there.
+/// Creates a directory with mode 0700 unless it exists.
 pub(crate) fn private_directory(path: &Path) -> Result<(), Error> {
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-    made.map_err(Error::io("make a private directory"))
+    made.map_err(Error::io("create a private directory"))
 }
 
-/// Writes 32 bytes as base64, readable by the owner alone from the first moment.
+/// Writes 32 bytes as base64 to a file with mode 0600.
 fn write_private(path: &Path, bytes: &[u8; 32]) -> std::io::Result<()> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
     let mut file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
+    // The mode passed to `open` does not apply to an existing file.
     rustix::fs::fchmod(&file, Mode::RUSR | Mode::WUSR)?;
-    // The text form of keys is the same for secrets.
+    // Private keys use the same base64 form as public keys.
     writeln!(file, "{}", PublicKey(*bytes))?;
     file.sync_all()
 }
@@ -105,7 +107,7 @@ mod tests {
     fn a_key_of_the_first_release_is_read() {
         let home =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/a6b64f8/node-1");
-        // As its peers knew it.
+        // The public key that its peers recorded.
         let public = "A3YIR8Sw5FJRmmuYxgxxY0lPWCLAN7ZhG5o/RbxRChU=";
         assert_eq!(KeyPair::read(&home).unwrap().public.to_string(), public);
     }

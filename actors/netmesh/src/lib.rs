@@ -1,8 +1,7 @@
-//! WireGuard, links, routes and probes of the mesh: what carries out the orders of its core.
+//! Mesh driver: executes the core's operations on WireGuard, links, routes and the probe socket.
 //!
-//! The tunnel is the kernel's where it has WireGuard, else a helper process of the same binary
-//! ([`helper`]). The driver decides nothing: what should be there and when to try again is said by
-//! `jaco-netmesh-core`.
+//! It uses the kernel's WireGuard if available, and otherwise a [`helper`] process of the same
+//! binary. The desired configuration and all retries are decided by `jaco-netmesh-core`.
 
 #![deny(unsafe_code)]
 

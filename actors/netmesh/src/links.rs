@@ -1,7 +1,7 @@
-//! Interfaces, addresses and routes, by rtnetlink.
+//! Interfaces, addresses and routes, managed over rtnetlink.
 //!
-//! Each call opens a socket of its own, in the network namespace of the calling thread, so none
-//! can be broken by what another one left.
+//! Each operation opens its own socket in the calling thread's network namespace, so leftovers of
+//! one cannot affect another.
 
 use crate::Error;
 use futures_util::{StreamExt, TryStreamExt};
@@ -16,12 +16,12 @@ use rtnetlink::{Handle, LinkUnspec, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// ENODEV, ESRCH, EADDRNOTAVAIL: what should go is gone.
+/// ENODEV, ESRCH, EADDRNOTAVAIL: the object does not exist.
 const GONE: [i32; 3] = [-19, -3, -99];
-/// EEXIST: what should be there is there.
+/// EEXIST: the object already exists.
 const EXISTS: i32 = -17;
 
-/// A socket to the kernel.
+/// Opens an rtnetlink socket.
 pub(crate) fn connect() -> Result<Handle, Error> {
     let (connection, handle, _) =
         rtnetlink::new_connection().map_err(Error::io("open a netlink socket"))?;
@@ -30,7 +30,7 @@ pub(crate) fn connect() -> Result<Handle, Error> {
     Ok(handle)
 }
 
-/// Fine when `done` says that there was nothing to do.
+/// Treats the error codes in `ignored` as success.
 fn settled(
     what: &'static str,
     result: Result<(), rtnetlink::Error>,
@@ -46,14 +46,12 @@ fn settled(
     }
 }
 
-/// An interface as the kernel shows it.
+/// A network interface.
 #[derive(Clone, Copy, Debug)]
 pub struct Link {
-    /// Its number.
     pub index: u32,
-    /// Largest packet, in bytes.
     pub mtu: u32,
-    /// Whether it is set up.
+    /// The administrative state (`IFF_UP`).
     pub is_up: bool,
 }
 
@@ -68,7 +66,7 @@ impl Link {
     }
 }
 
-/// The interface of a name; `None` when there is none.
+/// Looks up an interface by name.
 pub(crate) async fn find(handle: &Handle, interface: &str) -> Result<Option<Link>, Error> {
     let mut found = Box::pin(handle.link().get().match_name(interface).execute());
     match found.next().await {
@@ -81,28 +79,25 @@ pub(crate) async fn find(handle: &Handle, interface: &str) -> Result<Option<Link
     }
 }
 
-/// The interface of a name, in the network namespace of the calling thread; `None` when there is
-/// none.
+/// Looks up an interface by name in the network namespace of the calling thread.
 ///
 /// # Errors
-/// When the kernel does not answer.
+/// Fails if the netlink request fails.
 pub async fn link(interface: &str) -> Result<Option<Link>, Error> {
     find(&connect()?, interface).await
 }
 
-/// The index of an interface.
 pub(crate) async fn index(interface: &str) -> Result<Option<u32>, Error> {
     Ok(find(&connect()?, interface).await?.map(|link| link.index))
 }
 
-/// Deletes an interface; fine when it is gone.
+/// Deletes an interface if it exists.
 pub(crate) async fn delete(interface: &str) -> Result<(), Error> {
     let handle = connect()?;
     let Some(link) = find(&handle, interface).await? else { return Ok(()) };
     settled("delete the interface", handle.link().del(link.index).execute().await, &GONE)
 }
 
-/// Sets the largest packet, in bytes.
 pub(crate) async fn set_mtu(handle: &Handle, index: u32, mtu: u16) -> Result<(), Error> {
     let message = LinkUnspec::new_with_index(index).mtu(u32::from(mtu)).build();
     handle.link().change(message).execute().await.map_err(Error::netlink("set the MTU"))
@@ -125,7 +120,7 @@ pub(crate) async fn addresses(handle: &Handle, index: u32) -> Result<BTreeSet<Ip
     Ok(here.filter_map(local_net).collect())
 }
 
-/// An IPv4 address of a host, with the length of its network.
+/// Returns the local IPv4 address with its prefix length.
 fn local_net(message: &AddressMessage) -> Option<Ipv4Net> {
     let local = message.attributes.iter().find_map(|attribute| match attribute {
         AddressAttribute::Local(IpAddr::V4(ip)) => Some(*ip),
@@ -140,7 +135,7 @@ pub(crate) async fn add_address(handle: &Handle, index: u32, ip: Ipv4Addr) -> Re
     settled("add the address", added, &[EXISTS])
 }
 
-/// Removes an address; fine when it is gone.
+/// Removes an address if it exists.
 pub(crate) async fn remove_address(handle: &Handle, index: u32, net: Ipv4Net) -> Result<(), Error> {
     let message = rtnetlink::AddressMessageBuilder::<Ipv4Addr>::new()
         .index(index)
@@ -155,12 +150,12 @@ pub(crate) async fn routes(handle: &Handle) -> Result<Vec<RouteMessage>, Error> 
     request.execute().try_collect().await.map_err(Error::netlink("list routes"))
 }
 
-/// Those of the routes that have our mark.
+/// Selects the routes that the mesh manages. `tunnel` is the index of the tunnel interface.
 pub(crate) fn our_routes(routes: &[RouteMessage], tunnel: Option<u32>) -> BTreeSet<Route> {
     routes.iter().filter_map(|message| route(message, tunnel)).collect()
 }
 
-/// Where a route leads and by what.
+/// Destination, preferred source and output interface of a route.
 #[derive(Default)]
 struct Ends {
     to: Option<Ipv4Addr>,
@@ -183,7 +178,7 @@ impl Ends {
     }
 }
 
-/// A route with our mark, if it is one of the two kinds.
+/// Decodes one of our routes; `None` for any other route.
 fn route(message: &RouteMessage, tunnel: Option<u32>) -> Option<Route> {
     if message.header.protocol != RouteProtocol::Other(ROUTE_PROTOCOL) {
         return None;
@@ -200,8 +195,8 @@ fn route(message: &RouteMessage, tunnel: Option<u32>) -> Option<Route> {
     }
 }
 
-/// The networks of addresses and the destinations of these routes, all of the host's, on interfaces
-/// that are not ours.
+/// Returns the addresses, subnets and route destinations of all interfaces that are not ours.
+/// `routes` must contain all routes of the host.
 pub(crate) async fn in_use(
     handle: &Handle,
     routes: &[RouteMessage],
@@ -232,6 +227,7 @@ pub(crate) async fn in_use(
         .map_err(Error::netlink("list addresses"))?;
     for message in &addresses {
         add(message.header.index, local_net(message));
+        // `connected_peers` needs the address itself as a /32.
         add(message.header.index, local_net(message).map(|net| net.addr().into()));
     }
     for message in routes.iter().filter(|message| message.header.kind == RouteType::Unicast) {
@@ -260,30 +256,31 @@ fn message(route: Route, tunnel: u32) -> RouteMessage {
     }
 }
 
-/// Adds a route, in place of one to the same destination with the same metric.
+/// Adds a route, replacing any with the same destination and metric.
 pub(crate) async fn add_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
     let added = handle.route().add(message(route, tunnel)).replace().execute().await;
     settled("add a route", added, &[EXISTS])
 }
 
-/// Removes a route; fine when it is gone.
+/// Removes a route if it exists.
 pub(crate) async fn remove_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
     settled("remove a route", handle.route().del(message(route, tunnel)).execute().await, &GONE)
 }
 
-/// The smallest MTU on the first hop to any of these, or by the default route without any; `None`
-/// when there is no way.
+/// Returns the smallest first-hop MTU to any address in `towards`, or that of the default route if
+/// the set is empty. `None` if there is no route.
 pub(crate) async fn underlay_mtu(
     handle: &Handle,
     towards: &BTreeSet<IpAddr>,
     tunnel: Option<u32>,
 ) -> Result<Option<u32>, Error> {
-    // Any address outside will do to find the default route; no packet is sent to it.
+    // Any external address selects the default route. No packet is sent.
     let anywhere = BTreeSet::from([IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1))]);
     let towards = if towards.is_empty() { &anywhere } else { towards };
     let mut smallest: Option<u32> = None;
     for ip in towards {
         let Some((out, cached)) = way(handle, *ip).await else { continue };
+        // The tunnel is not its own underlay.
         if Some(out) == tunnel {
             continue;
         }
@@ -295,7 +292,7 @@ pub(crate) async fn underlay_mtu(
     Ok(smallest)
 }
 
-/// The interface on the way to an address, and the MTU that the kernel has learned of it.
+/// Returns the output interface for `ip` and the route's MTU, if the kernel has one.
 async fn way(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)> {
     let message = match ip {
         IpAddr::V4(ip) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(ip, 32).build(),

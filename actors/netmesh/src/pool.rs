@@ -1,4 +1,4 @@
-//! Which addresses the host uses besides ours.
+//! Lists the prefixes that the host uses outside JACO.
 
 use crate::{Error, links};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
@@ -6,13 +6,13 @@ use jaco_netmesh_core::InUse;
 use std::collections::BTreeSet;
 use std::io;
 
-/// The networks of the host's addresses and the destinations of its routes, without those of the
-/// mesh and of our bridges. Blocks for as long as the kernel takes to answer.
+/// Returns the host's subnets and route destinations, except those of the mesh and our bridges.
+/// Blocks until the kernel responds.
 ///
 /// # Errors
-/// When the kernel does not answer.
+/// Fails if a netlink request fails.
 pub fn in_use() -> Result<BTreeSet<InUse>, Error> {
-    // The caller's thread may have an event loop already, and one within another is an error.
+    // The calling thread may already run a tokio runtime, and runtimes cannot be nested.
     let asked = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Error::io("start an event loop"))?;
@@ -25,7 +25,7 @@ pub fn in_use() -> Result<BTreeSet<InUse>, Error> {
     asked.join().map_err(panicked)?
 }
 
-/// Whether an interface belongs to a mesh or a scope.
+/// Returns true for the mesh interface and our bridges.
 pub(crate) fn is_ours(interface: &str) -> bool {
     interface == MESH_INTERFACE || interface.starts_with(BRIDGE_PREFIX)
 }

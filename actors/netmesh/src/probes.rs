@@ -1,4 +1,4 @@
-//! The socket of the probes, bound to the mesh address alone.
+//! The UDP socket for probes, bound only to the mesh address.
 
 use crate::Error;
 use jaco_netmesh_core::{PROBE_PORT, Probe};
@@ -20,21 +20,21 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// Opens the socket and hands on each probe with its sender's address.
+    /// Binds the socket and calls `on_probe` with the sender and content of each probe.
     pub(crate) async fn open(
         address: Ipv4Addr,
         heard: impl Fn(Ipv4Addr, Probe) + Send + 'static,
     ) -> Result<Probes, Error> {
         let socket = UdpSocket::bind((address, PROBE_PORT)).await;
-        let socket = Arc::new(socket.map_err(Error::io("open the socket of probes"))?);
-        // Whole or not at all: a full-size probe in two parts would prove nothing.
+        let socket = Arc::new(socket.map_err(Error::io("bind the probe socket"))?);
+        // Set DF, because a fragmented MTU probe would prove nothing.
         set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE)
-            .map_err(|error| Error::io("forbid fragments")(error.into()))?;
+            .map_err(|error| Error::io("disable fragmentation")(error.into()))?;
         let receiving = tokio::spawn(receive(socket.clone(), heard)).abort_handle();
         Ok(Probes { socket, receiving })
     }
 
-    /// Sends a probe; one that does not go is lost like any other.
+    /// Sends a probe. A failed send counts as packet loss.
     pub(crate) fn send(&self, to: Ipv4Addr, probe: &Probe, size: Option<u16>) {
         let sent = self.socket.try_send_to(&probe.to_bytes(size), (to, PROBE_PORT).into());
         if let Err(error) = sent {
@@ -60,9 +60,9 @@ async fn receive(socket: Arc<UdpSocket>, heard: impl Fn(Ipv4Addr, Probe)) {
                 }
             }
             Ok(_) => {}
-            // An answer of the network to an earlier probe, such as "unreachable".
+            // An ICMP error for an earlier probe, such as "unreachable".
             Err(error) => {
-                tracing::trace!(%error, "probes");
+                tracing::trace!(%error, "cannot receive a probe");
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }

@@ -1,4 +1,4 @@
-//! The two kinds of tunnel behind one trait, and which one this host gets.
+//! The [`Tunnel`] trait, and the selection of kernel or userspace WireGuard.
 
 use crate::kernel::Kernel;
 use crate::userspace::Userspace;
@@ -8,27 +8,26 @@ use jaco_netmesh_core::{InstalledPeer, PeerChange, PublicKey};
 use std::collections::BTreeMap;
 use std::future::Future;
 
-/// What a tunnel has.
+/// The current configuration of a tunnel.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
-    /// UDP port it listens on.
+    /// UDP listen port.
     pub(crate) port: u16,
-    /// Its peers.
     pub(crate) peers: BTreeMap<PublicKey, InstalledPeer>,
 }
 
-/// A WireGuard interface of this node's key.
+/// A WireGuard interface with this node's key.
 pub(crate) trait Tunnel {
-    /// What it has; `None` when the interface is missing, of another kind, or of another key.
+    /// Reads the configuration; `None` if the interface is missing or has another type or key.
     fn figures(&self) -> impl Future<Output = Result<Option<Figures>, Error>> + Send;
 
-    /// Makes it unless it is there, listening on this port.
+    /// Creates the interface if necessary and sets its listen port.
     fn ensure(&self, port: u16) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Changes peers, in this order.
     fn change(&self, changes: Vec<PeerChange>) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Removes it; fine when it is gone.
+    /// Removes the interface if it exists.
     fn remove(&self) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
@@ -40,7 +39,7 @@ pub(crate) enum AnyTunnel {
 }
 
 impl AnyTunnel {
-    /// The kernel's where its module answers, else the helper's.
+    /// Selects the configured implementation, or else the kernel's if it is supported.
     pub(crate) async fn choose(config: &Config, key: PublicKey) -> AnyTunnel {
         let wants_kernel = match config.kind {
             Some(kind) => kind == MeshKind::Kernel,
@@ -53,7 +52,6 @@ impl AnyTunnel {
         }
     }
 
-    /// Which kind it is.
     pub(crate) fn kind(&self) -> MeshKind {
         match self {
             AnyTunnel::Kernel(_) => MeshKind::Kernel,

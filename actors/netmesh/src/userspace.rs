@@ -1,4 +1,4 @@
-//! The tunnel in a helper process: adopted when one lives, else started.
+//! Controls the userspace helper from the daemon: adopts a running helper or starts a new one.
 
 use crate::helper::protocol::{Answer, Hello, Request, VERSION, receive, send};
 use crate::helper::{Arguments, Files};
@@ -18,16 +18,16 @@ use tokio::net::UnixStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// The helper answers from memory; longer than this it hangs.
+/// The helper responds from memory, so a longer delay means that it hangs.
 const ANSWER: Duration = Duration::from_secs(5);
-/// A helper that starts or stops does it within this on the slowest host.
+/// Maximum startup time of the helper, sized for slow hosts.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Between two looks while it does.
+/// Time between checks while the helper starts or stops.
 const STEP: Duration = Duration::from_millis(20);
-/// A larger log of the helper is begun anew.
+/// A larger log is truncated when a helper starts.
 const LOG_LIMIT: u64 = 1 << 20;
 
-/// A tunnel whose packets a helper carries.
+/// A tunnel that runs in the helper process.
 #[derive(Debug)]
 pub(crate) struct Userspace {
     files: Files,
@@ -50,14 +50,14 @@ impl Client {
         let stream = UnixStream::connect(&files.socket).await;
         let stream = stream.map_err(Error::io("reach the mesh helper"))?;
         let other = rustix::net::sockopt::socket_peercred(&stream)
-            .map_err(|error| Error::io("ask who the mesh helper is")(error.into()))?;
+            .map_err(|error| Error::io("read the mesh helper's user id")(error.into()))?;
         if other.uid != rustix::process::geteuid() && !other.uid.is_root() {
             return Err(Error::Helper("its socket belongs to another user".to_owned()));
         }
         let mut stream = BufReader::new(stream);
         match ask(&mut stream, &Request::Hello { version: VERSION }).await? {
             Answer::Hello(hello) => Ok(Client { stream, hello }),
-            other => Err(Error::Helper(format!("unexpected answer {other:?}"))),
+            other => Err(Error::Helper(format!("unexpected response {other:?}"))),
         }
     }
 }
@@ -65,9 +65,9 @@ impl Client {
 async fn ask(stream: &mut BufReader<UnixStream>, request: &Request) -> Result<Answer, Error> {
     let talk = async {
         send(stream, request).await?;
-        receive(stream).await?.ok_or_else(|| Error::Helper("it hung up".to_owned()))
+        receive(stream).await?.ok_or_else(|| Error::Helper("connection closed".to_owned()))
     };
-    let silent = || Error::Helper("it does not answer".to_owned());
+    let silent = || Error::Helper("request timed out".to_owned());
     match timeout(ANSWER, talk).await.map_err(|_| silent())?? {
         Answer::Failed { reason } => Err(Error::Helper(reason)),
         answer => Ok(answer),
@@ -86,7 +86,7 @@ impl Userspace {
         }
     }
 
-    /// Asks the helper; `None` when there is none of this daemon's version and key.
+    /// Sends a request to the helper; `None` if no helper with this version and key is running.
     async fn ask(&self, request: Request) -> Result<Option<Answer>, Error> {
         let mut client = self.client.lock().await;
         if client.is_none() {
@@ -99,7 +99,7 @@ impl Userspace {
         match ask(stream, &request).await {
             Ok(answer) => Ok(Some(answer)),
             Err(error) => {
-                // What is still under way on this connection must not answer the next question.
+                // Reconnect, so that a late response is not taken for that of the next request.
                 *client = None;
                 if matches!(error, Error::Io { .. }) { Ok(None) } else { Err(error) }
             }
@@ -112,23 +112,23 @@ impl Userspace {
             && hello.interface == self.interface
     }
 
-    /// Ends whatever helper holds the lock: by asking, then by force.
+    /// Stops the helper that holds the lock: first with a request, then with SIGKILL.
     pub(crate) async fn dismiss(&self) -> Result<(), Error> {
         *self.client.lock().await = None;
         let is_told = match Client::connect(&self.files).await {
             Ok(mut client) => {
-                tracing::info!(pid = client.hello.pid, "mesh helper is replaced");
+                tracing::info!(pid = client.hello.pid, "stopping the mesh helper");
                 ask(&mut client.stream, &Request::Stop).await.is_ok()
             }
             Err(_) => false,
         };
         for by_force in [false, true] {
-            // One that cannot be told is only waited for after it was killed.
+            // A helper that did not accept the request will not exit, so skip the wait.
             if !by_force && !is_told && self.is_held()? {
                 continue;
             }
             if by_force && let Some(pid) = self.holder() {
-                tracing::warn!(pid = pid.as_raw_nonzero().get(), "mesh helper hangs and is killed");
+                tracing::warn!(pid = pid.as_raw_nonzero().get(), "killing the hung mesh helper");
                 let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
             }
             let freed = async {
@@ -141,10 +141,10 @@ impl Userspace {
                 return freed;
             }
         }
-        Err(Error::Helper("it does not end".to_owned()))
+        Err(Error::Helper("the process did not exit".to_owned()))
     }
 
-    /// Whether a helper lives.
+    /// Returns true if a helper holds the lock.
     fn is_held(&self) -> Result<bool, Error> {
         let opened =
             rustix::fs::open(&self.files.lock, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
@@ -156,8 +156,8 @@ impl Userspace {
         Ok(rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).is_err())
     }
 
-    /// The process that holds the lock, if it is a helper of this data directory: a process id
-    /// may have gone to somebody else.
+    /// Returns the process id from the lock file. Ids are reused, so the process must have this
+    /// data directory on its command line.
     fn holder(&self) -> Option<rustix::process::Pid> {
         let text = std::fs::read_to_string(&self.files.lock).ok()?;
         let pid = text.trim().parse().ok().and_then(rustix::process::Pid::from_raw)?;
@@ -168,7 +168,7 @@ impl Userspace {
         words.split(|byte| *byte == 0).any(|word| word == ours).then_some(pid)
     }
 
-    /// Starts a helper and waits until it answers.
+    /// Starts a helper and waits until it responds.
     async fn start(&self, port: u16) -> Result<(), Error> {
         private_directory(&self.files.directory)?;
         let is_full = self.files.log.metadata().is_ok_and(|log| log.len() > LOG_LIMIT);
@@ -184,6 +184,7 @@ impl Userspace {
         command.args(&self.command.args).args(arguments.to_words()).current_dir("/");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let mut command = tokio::process::Command::from(command);
+        // The helper must outlive the daemon.
         let mut child =
             command.kill_on_drop(false).spawn().map_err(Error::io("start the mesh helper"))?;
         let ready = async {
@@ -195,21 +196,20 @@ impl Userspace {
                 }
                 if let Ok(Some(status)) = child.try_wait() {
                     return Err(Error::NoTunnel(format!(
-                        "it ended at once, {status}: {}",
+                        "it exited during startup, {status}: {}",
                         self.last_words()
                     )));
                 }
                 tokio::time::sleep(STEP).await;
             }
         };
-        let late = || Error::NoTunnel("it does not start".to_owned());
+        let late = || Error::NoTunnel("it did not start in time".to_owned());
         let client = timeout(PATIENCE, ready).await.map_err(|_| late())??;
         tracing::info!(pid = client.hello.pid, "mesh helper started");
         *self.client.lock().await = Some(client);
         Ok(())
     }
 
-    /// The last line of the helper's log.
     fn last_words(&self) -> String {
         let text = std::fs::read(&self.files.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -221,14 +221,14 @@ impl Tunnel for Userspace {
     async fn figures(&self) -> Result<Option<Figures>, Error> {
         match self.ask(Request::Peers).await? {
             Some(Answer::Peers { port, peers }) => Ok(Some(Figures { port, peers })),
-            Some(other) => Err(Error::Helper(format!("unexpected answer {other:?}"))),
+            Some(other) => Err(Error::Helper(format!("unexpected response {other:?}"))),
             None => Ok(None),
         }
     }
 
     async fn ensure(&self, port: u16) -> Result<(), Error> {
         let has_link = links::index(&self.interface).await?.is_some();
-        // A helper whose interface is gone has noticed or will; it is of no use.
+        // A helper without its interface is about to exit and cannot be adopted.
         if has_link && let Some(figures) = self.figures().await? {
             if figures.port != port {
                 self.ask(Request::Listen { port }).await?;
@@ -243,7 +243,7 @@ impl Tunnel for Userspace {
     async fn change(&self, changes: Vec<PeerChange>) -> Result<(), Error> {
         match self.ask(Request::Change { changes }).await? {
             Some(_) => Ok(()),
-            None => Err(Error::Helper("it is gone".to_owned())),
+            None => Err(Error::Helper("not running".to_owned())),
         }
     }
 

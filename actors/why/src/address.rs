@@ -1,4 +1,4 @@
-//! The way of packets from a replica to an address that no container has.
+//! Explains the path from a replica to an address that does not belong to a container.
 
 use crate::chain::{Broken, Chain, Link};
 use crate::links::View;
@@ -10,10 +10,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// Ports of nodes that containers never reach.
 const CONTROL_PORTS: [u16; 6] = [7000, 7001, 51820, 2375, 2376, 2377];
-/// Port of the responder on the gateway of each network.
+/// Port of the DNS responder on the gateway of each network.
 const NAMES_PORT: u16 = 53;
 
-/// Adds the links from the target on.
+/// Adds the target's link and all links after it.
 pub(crate) fn explain(
     view: View<'_>,
     chain: &mut Chain,
@@ -33,15 +33,15 @@ pub(crate) fn explain(
         if chain.holds() {
             let host = view.host(source.node());
             let detail = format!(
-                "{host} sends it on with its own address; what is behind it JACO does not see"
+                "{host} forwards it with its own source address; JACO cannot check further"
             );
             chain.add("way_out", "state", Ok(detail));
         }
     }
 }
 
-/// Adds the address of a domain, and returns it. Of several, that of the source's own node is taken:
-/// the strictest rules hold there.
+/// Adds the DNS link for `domain` and returns its address. Of several addresses, that of the
+/// source's own node is preferred, because the strictest rules apply to it.
 pub(crate) fn resolve(
     view: View<'_>,
     chain: &mut Chain,
@@ -54,14 +54,15 @@ pub(crate) fn resolve(
     });
     let found = all.min_by_key(|at| node_at(view, *at).map(|owner| &owner.id) != node);
     let link = found.map(|at| format!("{domain} resolves to {at}")).ok_or_else(|| {
-        let detail = format!("{domain} is no replica, and has no public IPv4 address");
-        Broken::new("dns", detail, "name a replica, or a domain with an A record")
+        let detail = format!("{domain} is not a replica and has no public IPv4 address");
+        Broken::new("dns", detail, "specify a replica, or a domain with an A record")
     });
     chain.add("dns", "dns", link);
     found
 }
 
-/// Adds the links to a port that the filter of the source's own node opens; `false` for any other.
+/// Adds the links for a port that the source's own node opens to containers. Returns false, and
+/// adds nothing, for any other target.
 fn open_on_own_node(
     view: View<'_>,
     chain: &mut Chain,
@@ -79,10 +80,10 @@ fn open_on_own_node(
         if port.protocol == "udp" { &table.published_udp } else { &table.published_tcp };
     let host = view.host(node);
     if table.host_ports.contains(&number) {
-        let detail = format!("{at} is {host}, whose `isolation.host_ports` has {number}");
+        let detail = format!("{at} is {host}, which lists {number} in `isolation.host_ports`");
         chain.add("target", &host, Ok(detail));
     } else if published.contains(&number) {
-        chain.add("target", &host, Ok(format!("{at} is {host}, where {number} is public")));
+        chain.add("target", &host, Ok(format!("{at} is {host}, which publishes port {number}")));
         chain.add("network", "state", way_out(view, source));
     } else {
         return false;
@@ -97,15 +98,15 @@ fn target(view: View<'_>, source: &Seat<'_>, at: Ipv4Addr, port: Option<&Port>) 
         return of_node(view, source, node, at, number);
     }
     if !state.pool().contains(&at) {
-        return Ok(format!("{at} is outside of the cluster's networks"));
+        return Ok(format!("{at} is outside the cluster network"));
     }
     if state.mesh_range().contains(&at) {
-        let detail = format!("{at} is an address of the mesh, which is for nodes alone");
+        let detail = format!("{at} is a mesh address, which only nodes may reach");
         return Err(Broken::new("cross_scope", detail, "use the name of a service instead"));
     }
     let found = state.blocks.values().map(AsRef::as_ref);
     let Some(block) = found.into_iter().find(|block: &&Block| block.net.contains(&at)) else {
-        let detail = format!("{at} is in the pool {} and belongs to nobody", state.pool());
+        let detail = format!("{at} is in the pool {} but is not allocated", state.pool());
         return Err(stale(detail));
     };
     if block.gateway() == at {
@@ -113,36 +114,36 @@ fn target(view: View<'_>, source: &Seat<'_>, at: Ipv4Addr, port: Option<&Port>) 
     }
     let scope = &block.scope;
     Err(stale(format!(
-        "no container of {scope} has {at} now, whose block is on {}",
+        "{at} is in the block of {scope} on {}, but no container has it",
         view.host(&block.node)
     )))
 }
 
-/// Addresses come and go with containers.
+/// The caller probably cached the address of a container that no longer exists.
 fn stale(detail: String) -> Broken {
-    Broken::new("no_address", detail, "look the address up by name for each connection")
+    Broken::new("no_address", detail, "resolve the service's name for each connection")
 }
 
-/// The gateway of a network answers names and pings, to its own containers alone.
+/// A gateway serves DNS and ping, and only to the containers on its own bridge.
 fn gateway(view: View<'_>, source: &Seat<'_>, block: &Block, port: Option<u16>) -> Link {
     let (scope, host) = (&block.scope, view.host(&block.node));
     let is_own = source.networks.contains_key(scope) && *source.node() == block.node;
     let what = format!("{} is the gateway of {scope} on {host}", block.gateway());
     match port {
         _ if !is_own => {
-            let fix = "only containers of that network on that node reach it";
+            let fix = "only containers in that network on that node can reach it";
             Err(Broken::new("host", what, fix))
         }
-        None | Some(NAMES_PORT) => Ok(format!("{what}, which answers names on port 53")),
+        None | Some(NAMES_PORT) => Ok(format!("{what}, which serves DNS on port 53")),
         Some(port) => {
-            let detail = format!("{what}, and {port} is not the port for names, 53");
-            let fix = "`isolation.host_ports` of the node opens ports of the host to containers";
+            let detail = format!("{what}, which allows DNS on port 53 but not port {port}");
+            let fix = "add the port to `isolation.host_ports` of the node to open it to containers";
             Err(Broken::new("host", detail, fix))
         }
     }
 }
 
-/// Nodes are reached as any host outside, but for the ports of the cluster itself.
+/// Other nodes are reachable like any external host, except on the control ports.
 fn of_node(
     view: View<'_>,
     source: &Seat<'_>,
@@ -154,16 +155,16 @@ fn of_node(
     if node.id == *source.node() {
         let detail = format!("{what}, the node that {} runs on", source.name());
         let fix = format!(
-            "list the port under `isolation.host_ports` of {}, if containers may reach it",
+            "add the port to `isolation.host_ports` of {} to open it to containers",
             view.host(&node.id)
         );
         return Err(Broken::new("host", detail, fix));
     }
     if let Some(port) = port.filter(|port| CONTROL_PORTS.contains(port)) {
-        let detail = format!("{what}, and {port} is a port of the cluster itself");
-        return Err(Broken::new("control", detail, "containers never reach it"));
+        let detail = format!("{what}, and {port} is a control port of the cluster");
+        return Err(Broken::new("control", detail, "control ports are always closed to containers"));
     }
-    Ok(format!("{what}, reached as any host outside"))
+    Ok(format!("{what}, which is reachable like any external host"))
 }
 
 fn node_at<'a>(view: View<'a>, at: Ipv4Addr) -> Option<&'a Node> {
@@ -175,12 +176,12 @@ fn node_at<'a>(view: View<'a>, at: Ipv4Addr) -> Option<&'a Node> {
     view.state.nodes.values().map(AsRef::as_ref).find(has)
 }
 
-/// Whether any network of a container has a way out.
+/// Checks that at least one network of the container is not internal.
 fn way_out(view: View<'_>, source: &Seat<'_>) -> Link {
     let is_closed = |scope: &&Scope| view.state.scope(scope).is_some_and(|record| record.internal);
     let open: Vec<&Scope> = source.networks.keys().filter(|scope| !is_closed(scope)).collect();
     match open.first() {
-        Some(scope) => Ok(format!("{scope} has a way out")),
+        Some(scope) => Ok(format!("{scope} allows outbound traffic")),
         None => {
             let detail = format!("all networks of {} are internal", source.instance.id.replica);
             let fix = "give the service a network without `internal: true`, and apply";

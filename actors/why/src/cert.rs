@@ -1,7 +1,7 @@
-//! Why a host has the certificate it has, or none.
+//! `jaco why cert`: explains the state of a host's certificate.
 //!
-//! dns → listener of each node → orders at all → certificate → last error → order → hold → loaded
-//! by each node.
+//! dns → listener of each node → ACME enabled → certificate → last error → order → rate limits →
+//! loaded by each node.
 
 use crate::chain::{Broken, Chain, Link};
 use crate::door::{dns_link, door_links};
@@ -16,25 +16,24 @@ use jaco_state::{
 };
 use std::collections::BTreeSet;
 
-/// The chain.
 pub(crate) fn explain(view: View<'_>, host: &str) -> WhyView {
     let mut chain = Chain::new("cert", host.to_owned());
     let routes = routes_of_host(view.state, host);
     let Some((owner, first)) = owner_of(&routes) else {
         dns_link(view, &mut chain, host);
-        let detail = format!("no route has the domain {host}, so nobody wants a certificate");
-        let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all";
+        let detail = format!("no route has the domain {host}, so no certificate is requested");
+        let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all certificates";
         chain.add("route", "state", Err(Broken::new("no_route", detail, fix)));
         return chain.end("");
     };
     dns_link(view, &mut chain, host);
     door_links(view, &mut chain, Some(&first.tls));
-    let detail = format!("{} is of {}", first.domain, owner.name);
+    let detail = format!("{} belongs to {}", first.domain, owner.name);
     chain.add("route", "state", Ok(detail));
     links(view, &mut chain, host, &routes);
     chain.end(match first.tls {
-        TlsMode::Off => "none is wanted",
-        _ => "it is served and in date",
+        TlsMode::Off => "no certificate is needed",
+        _ => "the certificate is valid and in use",
     })
 }
 
@@ -43,7 +42,7 @@ pub(crate) fn links(view: View<'_>, chain: &mut Chain, host: &str, routes: &[Rou
     let Some((owner, route)) = owner_of(routes) else { return };
     match &route.tls {
         TlsMode::Off => {
-            let detail = "none: `tls: off`, it is served in clear on the HTTP port";
+            let detail = "none: the route has `tls: off` and is served over plain HTTP";
             chain.add("certificate", "state", Ok(detail.to_owned()));
             return;
         }
@@ -56,7 +55,7 @@ pub(crate) fn links(view: View<'_>, chain: &mut Chain, host: &str, routes: &[Rou
     }
 }
 
-/// Adds nodes that do not have the certificate although the state does.
+/// Adds a broken link for each node that has not loaded the certificate from the state.
 fn loaded(view: View<'_>, chain: &mut Chain, host: &str) {
     for id in view.state.nodes.keys() {
         let Some(door) = view.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
@@ -64,42 +63,47 @@ fn loaded(view: View<'_>, chain: &mut Chain, host: &str) {
             continue;
         }
         let node = view.host(id);
-        let detail = format!("{node} does not have the certificate of {host} yet");
-        let fix = format!("it comes with the state; `jaco why node {node}` if it stays so");
+        let detail = format!("{node} has not loaded the certificate of {host} yet");
+        let fix = format!("wait for replication; if this persists, run `jaco why node {node}`");
         chain.add("loaded", &node, Err(Broken::new("cert_not_loaded", detail, fix)));
     }
 }
 
-/// Adds the wildcard whose certificate serves the domain, or will; `false` when none does.
+/// Adds the wildcard certificate that covers or will cover `domain`. Returns false if there is
+/// none.
 fn wildcard(view: View<'_>, chain: &mut Chain, domain: &str, owner: &DeploymentName) -> bool {
     let (state, now) = (view.state, view.known.now);
     let wildcards = Wildcards::of(state);
     let Some(found) = wildcards.instead(state, domain, owner, now) else { return false };
     let above = found.domain;
     let detail = match found.validity {
-        Some(_) => format!("the certificate of {above} serves {domain} too"),
-        None => format!("{domain} waits for the certificate of {above}, which will serve it too"),
+        Some(_) => format!("the certificate of {above} also covers {domain}"),
+        None => format!("{domain} is waiting for the certificate of {above}, which will cover it"),
     };
     chain.add("wildcard", "state", Ok(detail));
     match (found.tls, found.validity) {
         (TlsMode::Own(secret), Some((_, end))) => {
             let detail = format!("from the secret {secret}, valid until {end}");
-            let fix = format!("give the secret {secret} a new chain and key, and apply");
+            let fix = replace_secret_fix(secret);
             let alarm = own_certificate_alarm(end, now);
             chain.add("certificate", "state", dated(alarm, detail, fix));
         }
         _ => auto(view, chain, above),
     }
-    // Its renewal is late: the domain gets one of its own.
+    // The wildcard's renewal is overdue, so the domain orders its own certificate.
     if !found.suffices(now) {
         trouble(chain, &certificate(state, domain), now);
     }
     true
 }
 
+fn replace_secret_fix(secret: &str) -> String {
+    format!("put a new certificate chain and key into the secret {secret}, and apply")
+}
+
 fn own(view: View<'_>, chain: &mut Chain, secret: &str) {
     let now = view.known.now;
-    let fix = format!("give the secret {secret} a new chain and key, and apply");
+    let fix = replace_secret_fix(secret);
     let link: Link = match &view.known.own_certificate {
         None => Ok(format!("from the secret {secret}")),
         Some(Err(why)) => {
@@ -114,7 +118,7 @@ fn own(view: View<'_>, chain: &mut Chain, secret: &str) {
     chain.add("certificate", "state", link);
 }
 
-/// A certificate that is there, with what is to be said of its time.
+/// Returns the link of an existing certificate, which is broken if it has an expiry alarm.
 fn dated(alarm: Option<CertificateAlarm>, detail: String, fix: String) -> Link {
     let code = match alarm {
         None => return Ok(detail),
@@ -130,33 +134,32 @@ fn auto(view: View<'_>, chain: &mut Chain, domain: &str) {
     let (state, now) = (view.state, view.known.now);
     if !acme_domains(state).contains_key(domain) {
         let detail = format!("{domain} cannot have an automatic certificate");
-        let fix = "a wildcard needs the challenge dns-01, or a certificate of your own";
+        let fix = "a wildcard needs the dns-01 challenge or your own certificate";
         chain.add("certificate", "state", Err(Broken::new("cert_unavailable", detail, fix)));
         return;
     }
     let row = certificate(state, domain);
     let has_failed = row.last_error.is_some();
     if row.not_after.is_none() {
-        // What is behind it is told first: a certificate that is missing is only what one sees.
+        // The missing certificate is only a symptom, so the possible causes come first.
         disabled(view, chain);
         trouble(chain, &row, now);
-        order(chain, &row);
-        holds(view, chain, domain);
+        order_link(chain, &row);
+        rate_limit_links(view, chain, domain);
         if row.order.is_none() && chain.holds() {
-            let detail = "no order was begun yet: the leader does within a minute";
-            let fix = "look again; plain HTTP is served meanwhile";
+            let detail = "no order has started yet; the leader starts one within a minute";
+            let fix = "try again shortly; plain HTTP is served in the meantime";
             chain.add("order", "state", Err(Broken::new("pending", detail, fix)));
         }
         return;
     }
     let end = row.not_after.map(|end| end.to_string()).unwrap_or_default();
     let by = row.environment.unwrap_or("unknown");
-    let detail = format!("of a {by} authority, valid until {end}");
+    let detail = format!("issued by the {by} CA, valid until {end}");
     let fix = match has_failed {
-        true => "see the links below; it is served on meanwhile".to_owned(),
-        false => {
-            "the leader renews it; `jaco audit --type certificate_failed` if it stays so".to_owned()
-        }
+        true => "see the failure below; the current certificate is still served".to_owned(),
+        false => "the leader renews it; if this persists, run \
+                  `jaco audit --type certificate_failed`".to_owned(),
     };
     let alarm = row.alarm(now);
     if alarm.is_some() {
@@ -164,15 +167,15 @@ fn auto(view: View<'_>, chain: &mut Chain, domain: &str) {
     }
     chain.add_since("certificate", "state", row.issued_at, dated(alarm, detail, fix));
     trouble(chain, &row, now);
-    order(chain, &row);
-    // While nothing is due, it does not matter that an order would have to wait.
+    order_link(chain, &row);
+    // Rate limits matter only if an order is due.
     if alarm.is_some() || has_failed {
-        holds(view, chain, domain);
+        rate_limit_links(view, chain, domain);
     }
 }
 
-/// Adds nodes whose configuration says that no certificate is ordered: nothing is while one of them
-/// leads.
+/// Adds a broken link if ACME is disabled on any node, because no certificate is ordered while such
+/// a node is the leader.
 fn disabled(view: View<'_>, chain: &mut Chain) {
     let nodes = view.state.nodes.keys();
     let told: Vec<_> =
@@ -185,7 +188,7 @@ fn disabled(view: View<'_>, chain: &mut Chain) {
     let detail = match off.len() == told.len() {
         true => "`acme_enabled` is false: no certificate is ordered or renewed".to_owned(),
         false => format!(
-            "`acme_enabled` is false on {}: no certificate is ordered while it leads",
+            "`acme_enabled` is false on {}: no certificate is ordered while it is the leader",
             off.join(", ")
         ),
     };
@@ -194,23 +197,23 @@ fn disabled(view: View<'_>, chain: &mut Chain) {
     chain.add("orders", "state", Err(Broken::new("acme_disabled", detail, fix)));
 }
 
-/// Adds the order under way.
-fn order(chain: &mut Chain, row: &CertificateRow) {
+/// Adds the order in progress.
+fn order_link(chain: &mut Chain, row: &CertificateRow) {
     let Some(kind) = row.order else { return };
     let (kind, step) = (kind.as_str(), row.state);
     let attempt = row.attempts + 1;
-    let detail = format!("attempt {attempt} at the {kind} authority is {step}");
+    let detail = format!("attempt {attempt} at the {kind} CA is {step}");
     let link = match row.not_after {
         Some(_) => Ok(detail),
         None => {
-            let fix = "wait: it is told to the authority when every node can answer its check";
+            let fix = "wait: validation starts once every node can answer the CA's challenge";
             Err(Broken::new("pending", detail, fix))
         }
     };
     chain.add("order", "state", link);
 }
 
-/// Adds why the last order failed.
+/// Adds the error of the last order.
 fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
     if let Some(error) = &row.last_error {
         let class = row.class.as_deref().unwrap_or("refused");
@@ -220,9 +223,9 @@ fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
         };
         let next = row.next_attempt_at(now).filter(|at| *at > now);
         let next = next.map(|at| match class {
-            "preflight" => format!("; the name is looked at each minute, next at {at}"),
+            "preflight" => format!("; DNS is checked every minute, next at {at}"),
             "validation" => format!(
-                "; next attempt at {at}, or within a minute after the name has come to lead here"
+                "; next attempt at {at}, or within a minute after DNS points to the cluster"
             ),
             _ => format!("; next attempt at {at}"),
         });
@@ -233,8 +236,8 @@ fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
     }
 }
 
-/// Accounts that the domain's orders may go by, (directory, contact). Without a contact of its own
-/// the domain has that of the cluster, which is not in the state.
+/// Returns the (directory, contact) of the accounts that may order for `domain`. A domain without a
+/// contact uses the cluster's, which is not in the state, so every account is a candidate.
 fn accounts(view: View<'_>, domain: &str) -> BTreeSet<(String, String)> {
     let Some(wish) = acme_domains(view.state).remove(domain) else { return BTreeSet::new() };
     let state = view.state;
@@ -243,45 +246,44 @@ fn accounts(view: View<'_>, domain: &str) -> BTreeSet<(String, String)> {
     all.filter(ours).cloned().collect()
 }
 
-/// Adds what keeps orders of a domain from being begun: the authority, the clocks, or limits that
-/// are kept so that the authority's own are not met.
-fn holds(view: View<'_>, chain: &mut Chain, domain: &str) {
+/// Adds everything that delays new orders: rate limits of the CA, clock skew, and JACO's own
+/// budget, which stays below the CA's limits.
+fn rate_limit_links(view: View<'_>, chain: &mut Chain, domain: &str) {
     let (state, now) = (view.state, view.known.now);
     if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
-        let detail = format!("its registered domain gets no new certificate before {until}");
+        let detail = format!("its registered domain is rate limited until {until}");
         let fix = fix_of("rate_limited", domain);
         chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
     }
     for key in accounts(view, domain) {
-        let authority = &key.0;
+        let ca = &key.0;
         let held = state.acme_accounts.get(&key).and_then(|account| account.held_until);
         if let Some(until) = held.filter(|until| *until > now) {
-            let detail = format!("{authority} wants no order of this account before {until}");
-            let fix = "wait: orders go on by themselves then; certificates that are there are \
-                       served";
+            let detail = format!("{ca} has rate limited this account until {until}");
+            let fix = "wait: orders resume automatically; existing certificates are still served";
             chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
         }
         let clock = state.acme_standings.get(&key).and_then(|standing| standing.clock);
         if let Some(ClockSuspicion { authority: theirs, cluster }) = clock {
-            let detail = format!("{authority} had {theirs} when the cluster had {cluster}");
-            let fix = "set the clocks of the nodes right (`timedatectl`, chrony); nothing is \
-                       ordered until they are";
+            let detail = format!("the time at {ca} was {theirs} when cluster time was {cluster}");
+            let fix = "synchronise the nodes' clocks (`timedatectl`, chrony); orders are paused \
+                       until then";
             chain.add("clock", "state", Err(Broken::new(ErrorCode::ClockSkew, detail, fix)));
         }
-        chain.add("budget", "state", budget(&acme_budget(state, &key, domain, now), authority));
+        chain.add("budget", "state", budget(&acme_budget(state, &key, domain, now), ca));
     }
 }
 
-fn budget(left: &AcmeBudget, authority: &str) -> Link {
+fn budget(left: &AcmeBudget, ca: &str) -> Link {
     let AcmeBudget { orders, certificates, duplicates } = left;
     let detail = format!(
-        "left at {authority}: {orders} orders in 3 h, {certificates} certificates of the domain \
-         and {duplicates} of the name in a week"
+        "remaining at {ca}: {orders} orders per 3 h; per week, {certificates} certificates for the \
+         domain and {duplicates} for this name"
     );
     if *orders.min(certificates).min(duplicates) > 0 {
         return Ok(detail);
     }
-    let fix = "wait: it goes on by itself when the first of them is old enough";
+    let fix = "wait: orders resume automatically when the oldest one leaves the time window";
     Err(Broken::new("budget", detail, fix))
 }
 
@@ -293,37 +295,25 @@ fn code_of(class: &str) -> String {
     }
 }
 
-/// What to do about a class of failures.
+/// Returns the suggested fix for a class of order failures.
 fn fix_of(class: &str, domain: &str) -> String {
     match class {
         "validation" => format!(
-            "let the authority reach port 80 of every address that {domain} resolves to; try \
-             `curl -i http://{domain}/.well-known/acme-challenge/x` from outside: a 404 with \
-             `Server: jaco` is right"
+            "let the CA reach port 80 of every address that {domain} resolves to; run \
+             `curl -i http://{domain}/.well-known/acme-challenge/x` from outside and expect a 404 \
+             with `Server: jaco`"
         ),
         "preflight" => format!(
-            "give {domain} an A record that leads to the nodes, and let its CAA record, if it has \
-             one, name the authority"
+            "give {domain} an A record that points to the nodes; if it has a CAA record, that must \
+             allow the CA"
         ),
-        "dns" => "see whether the provider under `acme_dns` takes the record, and whether the \
-                  zone's own servers show it"
-            .to_owned(),
-        "operator" => "this needs you: the authority refuses the name or the account for good; \
-                       change what it names, and apply again"
-            .to_owned(),
-        "account" => {
-            "see what the authority says; `acme_email`, `acme_ca` and `acme_eab` are what \
-                      it judges"
-                .to_owned()
-        }
-        "rate_limited" => {
-            "wait: the authority says how long; it is tried by itself then".to_owned()
-        }
-        "refused" => {
-            "see what the authority says; `acme_email` and `acme_ca` are what it judges".to_owned()
-        }
-        _ => {
-            "it is tried again by itself; look whether the leader reaches the authority".to_owned()
-        }
+        "dns" => "check that the provider in `acme_dns` accepts the record and that the zone's \
+                  name servers return it".to_owned(),
+        "operator" => "the CA permanently rejected the name or the account; correct the reported \
+                       problem and apply again".to_owned(),
+        "account" => "read the CA's error and check `acme_email`, `acme_ca` and `acme_eab`".to_owned(),
+        "rate_limited" => "wait: the order is retried when the CA's rate limit ends".to_owned(),
+        "refused" => "read the CA's error and check `acme_email` and `acme_ca`".to_owned(),
+        _ => "the order is retried automatically; check that the leader can reach the CA".to_owned(),
     }
 }

@@ -1,15 +1,15 @@
-//! A chain under construction: links are added in the order of cause and effect.
+//! Builds an explanation as a chain of links. Each link is one check, and causes precede effects.
 
 use jaco_model::view::{WhyStep, WhyView};
 use jaco_model::{Fault, WallMs};
 
-/// The links so far.
+/// An explanation under construction. Its first broken link becomes the summary.
 #[derive(Debug)]
 pub(crate) struct Chain {
     view: WhyView,
 }
 
-/// One link that is broken: what scripts branch on, what was found, and what to do.
+/// A failed check: a stable code for scripts, the finding, and a suggested fix.
 pub(crate) struct Broken {
     pub(crate) code: String,
     pub(crate) detail: String,
@@ -25,14 +25,14 @@ impl Broken {
         Broken { code: code.to_string(), detail: detail.into(), fix: fix.into() }
     }
 
-    /// A fault with the fix that its code stands for.
+    /// Creates a broken link from an error. The error's own hint takes precedence over `fix`.
     pub(crate) fn of(fault: &Fault, detail: impl Into<String>, fix: impl Into<String>) -> Broken {
         let fix = fault.detail("hint").map_or_else(|| fix.into(), str::to_owned);
         Broken::new(fault.code, detail, fix)
     }
 }
 
-/// What a link turned out to be.
+/// The result of one check, with its description.
 pub(crate) type Link = Result<String, Broken>;
 
 impl Chain {
@@ -41,12 +41,12 @@ impl Chain {
         Chain { view: WhyView { kind, subject, ok, ..WhyView::default() } }
     }
 
-    /// Adds a link; whether it holds.
+    /// Adds a link and returns true if it is intact. `source` names the origin of the data.
     pub(crate) fn add(&mut self, step: &str, source: &str, link: Link) -> bool {
         self.add_since(step, source, None, link)
     }
 
-    /// Adds a link with the moment since which it is so; whether it holds.
+    /// Like [`Chain::add`], with the time since which the finding has applied.
     pub(crate) fn add_since(
         &mut self,
         step: &str,
@@ -67,14 +67,14 @@ impl Chain {
                 (Some(broken.code), broken.detail)
             }
         };
-        // A moment of zero is one that nobody has noted.
+        // Zero means that the time was never recorded.
         let ts = since.filter(|at| at.0 > 0).map(|at| at.to_string());
         let (step, source) = (step.to_owned(), source.to_owned());
         self.view.chain.push(WhyStep { step, ok, ts, code, detail, source });
         ok
     }
 
-    /// Adds a link that, if it is broken, is worse than whatever came before: it is the answer.
+    /// Adds a link that, if broken, replaces any earlier broken link as the summary.
     pub(crate) fn add_above_all(&mut self, step: &str, source: &str, link: Link) {
         if link.is_err() {
             self.view.ok = true;
@@ -82,12 +82,12 @@ impl Chain {
         self.add(step, source, link);
     }
 
-    /// Whether every link so far holds.
+    /// Returns true if no link is broken so far.
     pub(crate) fn holds(&self) -> bool {
         self.view.ok
     }
 
-    /// The whole chain; `well` is said when every link holds.
+    /// Returns the explanation. `summary` is used only if no link is broken.
     pub(crate) fn end(mut self, well: impl Into<String>) -> WhyView {
         if self.view.ok {
             self.view.summary = well.into();
@@ -96,19 +96,19 @@ impl Chain {
     }
 }
 
-/// What a broken link means: a rule that denies, a way that is not over, or a defect. Only the
-/// state knows rules; what a node misses although the state wants it is a defect.
+/// Classifies a broken link as a policy denial, work in progress, unknown, or a failure. Only the
+/// state defines policy; a node that drops traffic which the state allows has failed.
 fn verdict(code: &str, source: &str) -> &'static str {
     match code {
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
-        "pending" | "pulling" | "starting" | "updating" | "draining" => "not yet past",
-        // Its containers may run on, and packets may pass.
-        "node_unreachable" => "not known past",
+        "pending" | "pulling" | "starting" | "updating" | "draining" => "waiting at",
+        // The node's containers may still be running and reachable.
+        "node_unreachable" => "unknown beyond",
         _ => "broken at",
     }
 }
 
-/// A list for people: `a`, `a and b`, `a, b and c`.
+/// Formats a list as `a`, `a and b`, or `a, b and c`.
 pub(crate) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     match (items.pop(), items.is_empty()) {

@@ -1,5 +1,4 @@
-//! Links that chains about routes and certificates have in common: what the host resolves to, and
-//! whether every node that a client may reach listens.
+//! Checks shared by route and certificate explanations: public DNS and the ingress listeners.
 
 use crate::chain::{Broken, Chain, Link, list};
 use crate::facts::{Door, Look, Resolved};
@@ -12,13 +11,13 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// Whom to ask what: every node serves every host.
+/// Queries all nodes, because every node serves every host.
 pub(crate) fn looks(state: &State, host: &str) -> BTreeMap<NodeId, Look> {
     let look = Look { host: Some(host.to_owned()), ..Look::default() };
     state.nodes.keys().map(|node| (node.clone(), look.clone())).collect()
 }
 
-/// Adds what the host resolves to.
+/// Adds the addresses that `host` resolves to.
 pub(crate) fn dns_link(view: View<'_>, chain: &mut Chain, host: &str) {
     if let Some(resolved) = &view.known.resolved {
         chain.add("dns", "dns", dns(view, host, resolved));
@@ -31,9 +30,9 @@ fn dns(view: View<'_>, host: &str, resolved: &Resolved) -> Link {
         other => {
             let why = other.as_ref().err().map(|why| format!(": {why}")).unwrap_or_default();
             let nodes: BTreeSet<IpAddr> = view.state.nodes.values().filter_map(|n| at(n)).collect();
-            let detail = format!("{host} resolves to nothing{why}");
+            let detail = format!("{host} does not resolve{why}");
             let fix = format!(
-                "give {host} an A record that leads to the nodes; they know themselves as {}",
+                "give {host} an A record that points to the nodes; they advertise {}",
                 list(nodes)
             );
             return Err(Broken::new("dns", detail, fix));
@@ -49,7 +48,7 @@ fn dns(view: View<'_>, host: &str, resolved: &Resolved) -> Link {
     let nodes = view.state.nodes.values().filter(|node| leads_to(view, node));
     Ok(match (nodes.count(), all.len()) {
         (0, _) => format!(
-            "{host} resolves to {told}: no node calls itself so, something in front must lead here"
+            "{host} resolves to {told}: not a node address, so NAT or a proxy must forward it"
         ),
         (known, total) if known < total => {
             format!("{host} resolves to {told}; not all of them are nodes of this cluster")
@@ -58,19 +57,20 @@ fn dns(view: View<'_>, host: &str, resolved: &Resolved) -> Link {
     })
 }
 
-/// The address that other nodes know a node by.
+/// Returns the address that a node advertises to its peers.
 fn at(node: &Node) -> Option<IpAddr> {
-    let told = node.facts.address.parse::<SocketAddr>().ok();
-    told.or(node.facts.endpoints.first().copied()).map(|address| address.ip())
+    let advertised = node.facts.address.parse::<SocketAddr>().ok();
+    advertised.or(node.facts.endpoints.first().copied()).map(|address| address.ip())
 }
 
-/// Whether the name leads to a node.
+/// Returns true if the host resolves to `node`.
 fn leads_to(view: View<'_>, node: &Node) -> bool {
     let resolved = view.known.resolved.as_ref().and_then(|resolved| resolved.as_ref().ok());
     resolved.zip(at(node)).is_some_and(|(all, address)| all.contains(&address))
 }
 
-/// Adds, for each node, whether it listens. A node that is down matters when the name leads to it.
+/// Adds the listeners of each node. A node that is down is reported only if the host resolves to
+/// it.
 pub(crate) fn door_links(view: View<'_>, chain: &mut Chain, tls: Option<&TlsMode>) {
     for (id, node) in &view.state.nodes {
         if is_down(node) {
@@ -90,8 +90,8 @@ pub(crate) fn door_links(view: View<'_>, chain: &mut Chain, tls: Option<&TlsMode
 }
 
 pub(crate) fn door_link(host: &str, door: &Door, tls: Option<&TlsMode>) -> Link {
-    // Of a route it is the proxy's sockets that matter; a node is asked about all of them. Another
-    // program may have a port for IPv6 while the proxy serves it for IPv4.
+    // For a route only the HTTP proxy's sockets matter; for a node (`tls` is `None`) all do. A
+    // route still works if another process holds only the IPv6 port.
     let has_ipv4 = |key: &str| {
         let port = key.split_once(" [::]:").map(|(_, port)| format!("0.0.0.0:{port}"));
         port.is_some_and(|address| door.http.contains(&address) || door.https.contains(&address))
@@ -101,17 +101,17 @@ pub(crate) fn door_link(host: &str, door: &Door, tls: Option<&TlsMode>) -> Link 
         let (why, port) = (&door.closed[key], key.rsplit(':').next().unwrap_or_default());
         let detail = format!("{host} cannot listen on {key}: {why}");
         let fix = format!(
-            "`ss -ltnp 'sport = :{port}'` on {host} shows who has it; end that or set \
-             `ingress.http_addr` and `ingress.https_addr`; it is tried again every 5 s"
+            "`ss -ltnp 'sport = :{port}'` on {host} shows the process; stop it or set \
+             `ingress.http_addr` and `ingress.https_addr`; the node retries every 5 s"
         );
         return Err(Broken::new("port_in_use", detail, fix));
     }
     if door.http.is_empty() && door.https.is_empty() {
-        return Ok(format!("{host} has no front door (`ingress.enabled`); others serve"));
+        return Ok(format!("{host} runs no ingress (`ingress.enabled`); other nodes serve"));
     }
     let needs_https = tls.is_some_and(|tls| *tls != TlsMode::Off);
     if needs_https && door.https.is_empty() {
-        let detail = format!("{host} listens for HTTP alone");
+        let detail = format!("{host} listens only for HTTP");
         let fix = format!("set `ingress.https_addr` on {host}");
         return Err(Broken::new("no_https", detail, fix));
     }
@@ -129,7 +129,7 @@ mod tests {
         let mut door = Door { closed: closed.into(), ..Door::default() };
         door.http.insert("0.0.0.0:80".to_owned());
         assert!(door_link("n1", &door, Some(&TlsMode::Off)).is_ok());
-        assert!(door_link("n1", &door, None).is_err(), "the node is asked about all");
+        assert!(door_link("n1", &door, None).is_err(), "all sockets count for a node");
         door.http.clear();
         assert!(door_link("n1", &door, Some(&TlsMode::Off)).is_err());
     }

@@ -1,171 +1,168 @@
-//! What a node is asked to look at, and what it saw.
+//! The request for a node's live facts, and its response.
 //!
-//! Both go between members as JSON. A field of a later version is left out by an older one, and
-//! what is missing says nothing: nobody is accused for an old daemon.
+//! Both are sent between nodes as JSON. An older version omits newer fields, so a missing field
+//! means "unknown" and must not be reported as a failure.
 
 use jaco_model::{NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// What one node is to look at, besides its filter, its mesh and its responder as such.
+/// The facts to collect on one node, in addition to its general firewall, mesh and DNS status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ FactsRequest
 pub struct Look {
-    /// Packets that its filter may let through, in this order.
+    /// Flows to check against the firewall and the tunnel. Results have the same order.
     pub flows: Vec<Flow>,
-    /// The node at the other end of the mesh.
+    /// The mesh peer to report on.
     pub peer: Option<NodeId>,
-    /// Bridges by the name of the interface.
+    /// Interface names of the bridges to report on.
     pub bridges: BTreeSet<String>,
-    /// What its responder would say to whom.
+    /// A query to evaluate with the node's DNS responder.
     pub ask: Option<Ask>,
-    /// A container by its name.
+    /// Name of the container to inspect.
     pub container: Option<String>,
-    /// What its front door does with requests for this host; empty for the sockets alone.
+    /// The host to look up in the ingress. An empty string requests only the listeners.
     pub host: Option<String>,
 }
 
 /// Packets from one address to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Flow {
-    /// Their source.
     pub from: Ipv4Addr,
-    /// Their destination.
     pub to: Ipv4Addr,
 }
 
-/// A question of a container.
+/// A DNS query on behalf of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
     /// The container's address.
     pub source: Ipv4Addr,
-    /// The name it asks for.
     pub name: String,
 }
 
-/// What one node saw.
+/// The live facts of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Facts {
-    /// The log index of the state that it works by.
+    /// The node's applied log index.
     pub index: u64,
-    /// Nodes that it takes for dead.
+    /// Peers that the node suspects to be down.
     pub suspects: BTreeSet<NodeId>,
-    /// Its packet filter.
     pub filter: Filter,
-    /// Its part of the mesh.
     pub mesh: Mesh,
-    /// Those of the bridges that are there, and up.
+    /// The requested bridges that exist.
     pub bridges: BTreeMap<String, Bridge>,
-    /// Its responder.
     pub names: Names,
-    /// The container; `None` when nobody asked for one.
+    /// `None` if not requested.
     pub container: Option<Container>,
-    /// Its front door; `None` when nobody asked, and from a version that does not tell.
+    /// The ingress; `None` if not requested or not reported by this node's version.
     pub door: Option<Door>,
 }
 
-/// The packet filter of a node.
+/// The firewall status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ FirewallFacts
 pub struct Filter {
-    /// Why it is not known to work; `None` when the last self-test passed.
+    /// The reason why isolation is unavailable; `None` if the last self-test passed.
     pub fault: Option<String>,
-    /// Why it could not be read just now.
+    /// The error from reading the table.
     pub unread: Option<String>,
-    /// The table as it was read just now; `None` without one.
+    /// `None` if the table does not exist.
     pub table: Option<Table>,
 }
 
-/// The table in the kernel.
+/// A summary of the nftables table in the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ TableFacts
 pub struct Table {
-    /// Rules in all chains.
+    /// Number of rules in all chains.
     pub rules: usize,
-    /// For each flow of the question, whether the pair of its blocks is among those allowed.
+    /// For each requested flow, true if its pair of blocks is allowed.
     pub allowed: Vec<bool>,
-    /// Addresses of the flows that are fenced off.
+    /// Addresses of the requested flows that are blocked.
     pub fenced: BTreeSet<Ipv4Addr>,
     /// Ports of the host that are open to all its containers.
     pub host_ports: BTreeSet<u16>,
-    /// TCP ports of the host that are open to containers with a way out.
+    /// Published TCP ports, which are open to containers with egress.
     pub published_tcp: BTreeSet<u16>,
-    /// UDP ports likewise.
+    /// Published UDP ports.
     pub published_udp: BTreeSet<u16>,
 }
 
-/// A node's part of the mesh.
+/// The mesh status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ MeshStatus
 pub struct Mesh {
     /// `kernel` or `userspace`; empty when the driver could not start.
     pub kind: String,
-    /// Why it is not as wanted.
+    /// The error that prevents the mesh from being configured.
     pub fault: Option<String>,
-    /// Why it could not be read just now.
+    /// The error from reading the tunnel.
     pub unread: Option<String>,
-    /// Whether the interface is there and up.
+    /// True if the interface exists and is up.
     pub is_up: bool,
-    /// Largest packet of the interface, in bytes.
     pub mtu: u32,
-    /// Whether the pool is routed into it.
+    /// True if the pool is routed into the tunnel.
     pub has_route: bool,
-    /// What probes say of the way to each other node: `ok`, `one_way` or `dead`.
+    /// Probe result for each peer: `ok`, `one_way` or `dead`.
     pub paths: BTreeMap<NodeId, String>,
-    /// The node that was asked about, as the tunnel has it; `None` when it does not.
+    /// The requested peer; `None` if the tunnel does not have it.
     pub peer: Option<Peer>,
 }
 
-/// Another node in the tunnel.
+/// A WireGuard peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ PeerFacts
 pub struct Peer {
-    /// Where its packets go.
     pub endpoint: Option<SocketAddr>,
     /// Seconds since the last handshake.
     pub handshake_seconds: Option<u64>,
-    /// For each flow of the question, whether the tunnel carries packets to its end that is on
-    /// that node.
+    /// For each requested flow, true if the peer's allowed IPs contain one of its addresses.
     pub carries: Vec<bool>,
 }
 
-/// A bridge that is there.
+/// The status of an existing bridge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ BridgeFacts
 pub struct Bridge {
-    /// Whether it is up.
     pub is_up: bool,
-    /// Largest packet, in bytes.
     pub mtu: u32,
 }
 
-/// The responder of a node.
+/// The status of a node's DNS responder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ DnsFacts
 pub struct Names {
-    /// Whether it could start.
+    /// True if the responder is running.
     pub is_there: bool,
-    /// Gateways on which it answers.
+    /// Gateway addresses on which it listens.
     pub listening: BTreeSet<Ipv4Addr>,
-    /// What it would answer; `None` when nobody asked.
+    /// The answer to the requested query, if there was one.
     pub told: Option<Told>,
 }
 
-/// The answer to a question.
+/// The responder's answer to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+//~ DnsAnswer
 pub enum Told {
-    /// Silence: it does not know who asks.
+    /// The query is dropped, because its source address is unknown.
     Stranger,
-    /// The text is no name.
+    /// The name is not a valid DNS name.
     NoName,
     /// A records.
     Addresses(Vec<Ipv4Addr>),
     /// SRV records: port and target.
     Services(Vec<(u16, String)>),
-    /// A name, for the name of an address.
+    /// A PTR record.
     Pointer(String),
     /// The name exists and has no such record: NOERROR without an answer.
     Empty,
@@ -173,67 +170,68 @@ pub enum Told {
     Missing,
     /// REFUSED.
     Refused,
-    /// It asks these, in this order.
+    /// The query is forwarded to these resolvers, in order.
     Forward(Vec<Upstream>),
 }
 
-/// Who is asked about names of the world outside.
+/// An upstream resolver for external names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+//~ UpstreamResolver
 pub struct Upstream {
-    /// Its address.
     pub address: SocketAddr,
-    /// Whether it failed the last time, or closes a circle.
+    /// True if its last query failed or it causes a forwarding loop.
     pub is_failing: bool,
 }
 
-/// A container as the engine of its node shows it.
+/// A container's status according to the engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ ContainerFacts
 pub struct Container {
-    /// Why the engine does not say.
+    /// The error from querying the engine.
     pub unread: Option<String>,
     /// `running`, `exited` and so on; `None` when there is no such container.
     pub state: Option<String>,
-    /// How far the pull of its image is.
+    /// Progress of the image pull.
     pub pull: Option<String>,
 }
 
-/// The front door of a node.
+/// The ingress status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+//~ IngressFacts
 pub struct Door {
-    /// Sockets for HTTP that are open, such as `0.0.0.0:80`.
+    /// Addresses of the HTTP listeners, such as `0.0.0.0:80`.
     pub http: BTreeSet<String>,
-    /// Sockets for HTTPS that are open.
+    /// Addresses of the HTTPS listeners.
     pub https: BTreeSet<String>,
-    /// Sockets that could not be opened, such as `http 0.0.0.0:80`, and why.
+    /// Bind errors by listener, such as `http 0.0.0.0:80`.
     pub closed: BTreeMap<String, String>,
-    /// Whether it knows the host.
+    /// True if the routing table contains the requested host.
     pub knows_host: bool,
-    /// Whether it has a certificate for the host.
+    /// True if a certificate for the host is loaded.
     pub has_certificate: bool,
-    /// Whether it orders certificates when it leads; `None` from a version that does not tell.
+    /// The node's `acme_enabled` setting; `None` if its version does not report it.
     pub orders: Option<bool>,
-    /// For each service that a route of the host leads to, `<dep>/<service>`, the replicas among
-    /// which it chooses.
+    /// Number of available upstreams for each service of the host, keyed by
+    /// `<deployment>/<service>`.
     pub upstreams: BTreeMap<String, usize>,
 }
 
-/// What a name of the world outside resolves to, or why it does not.
+/// The addresses of an external name, or the resolver's error.
 pub type Resolved = Result<BTreeSet<IpAddr>, String>;
 
-/// What the members that were asked saw. A member that was not asked says nothing.
+/// All data outside the replicated state that an explanation uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+//~ Observations
 pub struct Known {
-    /// By node; an error is why it did not answer.
+    /// The facts or the request error of each queried node.
     pub facts: BTreeMap<NodeId, Result<Facts, String>>,
-    /// Nodes that the member which explains takes for dead.
+    /// Peers that the local node suspects to be down.
     pub suspects: BTreeSet<NodeId>,
-    /// What the host of the question resolves to; `None` when it was not asked.
+    /// The addresses of the host in question; `None` if it was not resolved.
     pub resolved: Option<Resolved>,
-    /// Until when the certificate is valid that a user gave for the host, or why it cannot be
-    /// read; `None` when there is none.
+    /// Expiry or parse error of the host's user-supplied certificate, if it has one.
     pub own_certificate: Option<Result<WallMs, String>>,
-    /// The time.
     pub now: WallMs,
 }

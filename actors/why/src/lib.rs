@@ -1,9 +1,11 @@
-//! Why a replica, a node, a name, a path, a route or a certificate is as it is.
+//! `jaco why`: explains the state of a replica, node, DNS name, network path, route or certificate.
 //!
-//! The answer is a chain of links in the order of cause and effect. The state says what should be,
-//! and the nodes that have to do with it say what they see at that moment: [`Case::looks`] tells
-//! whom to ask what, [`Case::explain`] makes the chain of the answers. A node that does not answer
-//! is a link itself. Who asks the nodes, and how a node looks, is the daemon's.
+//! An explanation is a chain of links, one per check, ordered from cause to effect. It compares the
+//! replicated state with live facts from the nodes involved. [`Diagnosis::requests`] lists the
+//! facts to collect, the daemon collects them, and [`Diagnosis::explain`] builds the chain. A node
+//! that does not respond becomes a broken link.
+//!
+//! Covered by the golden files in `tests/testdata`.
 
 #![forbid(unsafe_code)]
 
@@ -36,25 +38,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use subject::{End, Subject};
 
-/// A question about one state.
+/// A question resolved against one snapshot of the state.
 #[derive(Clone, Debug)]
+//~ Diagnosis
 pub struct Case {
     state: Arc<State>,
     subject: Subject,
 }
 
 impl Case {
-    /// Opens the case of a question.
+    /// Resolves the subject of `question`.
     ///
     /// # Errors
-    /// `not_found`, with a suggestion, for what is not in the state; `usage` for what is no
-    /// question.
+    /// Returns `not_found`, with a suggestion, if the subject does not exist, and `usage` if the
+    /// question is malformed.
+    //~ new
     pub fn open(state: Arc<State>, question: &WhyQuestion) -> Result<Case, Fault> {
         let subject = Subject::read(&state, question)?;
         Ok(Case { state, subject })
     }
 
-    /// What each node should look at; a node that is not in it has nothing to say.
+    /// Returns the facts to request from each node involved.
+    //~ requests
     pub fn looks(&self) -> BTreeMap<NodeId, Look> {
         let state = &self.state;
         let mut looks = match &self.subject {
@@ -64,12 +69,12 @@ impl Case {
             Subject::Path { from, to, .. } => path::looks(state, from, to),
             Subject::Route { host, .. } | Subject::Cert { host } => door::looks(state, host),
         };
-        // A node that the state gave up, or never had, is not waited for.
+        // Do not wait for nodes that are down or unknown.
         looks.retain(|node, _| state.nodes.get(node).is_some_and(|node| !seat::is_down(node)));
         looks
     }
 
-    /// The host that a question is about: whoever explains resolves it.
+    /// Returns the hostname that the caller must resolve for [`Observations::resolved`].
     pub fn host(&self) -> Option<&str> {
         match &self.subject {
             Subject::Route { host, .. }
@@ -79,7 +84,7 @@ impl Case {
         }
     }
 
-    /// The chain.
+    /// Builds the explanation from the collected facts.
     pub fn explain(&self, known: &Known) -> WhyView {
         let view = links::View { state: &self.state, known };
         match &self.subject {

@@ -1,7 +1,7 @@
-//! Links that several kinds of chains have: a node, its filter, its mesh, its bridges.
+//! Checks that several explanations share: node status, firewall, mesh and bridges.
 
 use crate::chain::{Broken, Chain, Link, list};
-use crate::facts::{Facts, Filter, Flow, Known};
+use crate::facts::{Facts, Filter, Flow, Known, Table};
 use crate::seat::{hostname, is_down};
 use jaco_model::entity::{Block, Scope};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 /// A service by its deployment and its name.
 pub(crate) type Service<'s> = (&'s DeploymentName, &'s ServiceName);
 
-/// What every link is judged by.
+/// The data that every check reads.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub(crate) state: &'a State,
@@ -23,17 +23,16 @@ impl<'a> View<'a> {
         hostname(self.state, node)
     }
 
-    /// What a node saw, if it was asked and answered.
+    /// Returns the facts of a node that was queried and responded.
     pub(crate) fn facts(&self, node: &NodeId) -> Option<&'a Facts> {
         self.known.facts.get(node)?.as_ref().ok()
     }
 
-    /// The block of a scope on a node.
     pub(crate) fn block(&self, scope: &Scope, node: &NodeId) -> Option<&'a Block> {
         self.state.block(scope, node).map(AsRef::as_ref)
     }
 
-    /// Adds whether a node is up and answers.
+    /// Adds the check that a node is up and responds.
     pub(crate) fn node_link(&self, chain: &mut Chain, step: &str, node: &NodeId) {
         let link = self.node(node);
         let is_asked = self.known.facts.contains_key(node);
@@ -44,100 +43,95 @@ impl<'a> View<'a> {
     fn node(&self, node: &NodeId) -> Link {
         let host = self.host(node);
         let Some(member) = self.state.nodes.get(node) else {
-            let detail = format!("{host} is no member any more");
-            return Err(Broken::new(ErrorCode::NodeLost, detail, "its replicas are placed anew"));
+            let detail = format!("{host} is no longer in the cluster");
+            return Err(Broken::new(ErrorCode::NodeLost, detail, "wait: its replicas are rescheduled"));
         };
         if is_down(member) {
-            let detail = format!("{host} is down: it answers neither the leader nor others");
-            let fix = format!("bring {host} back; `jaco node list` shows when it was last heard");
+            let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
+            let fix = format!("bring {host} back; `jaco node list` shows when it was last seen");
             return Err(Broken::new("node_down", detail, fix));
         }
         match self.known.facts.get(node) {
             Some(Err(why)) => {
-                let detail = format!("{host} does not answer: {why}");
+                let detail = format!("{host} does not respond: {why}");
                 let fix = format!(
-                    "look whether the daemon of {host} runs, and let 7001/tcp through between the \
-                     nodes; its containers may run on meanwhile"
+                    "check that the daemon is running on {host} and that 7001/tcp is open between \
+                     the nodes; its containers may still be running"
                 );
                 Err(Broken::new(ErrorCode::NodeUnreachable, detail, fix))
             }
-            Some(Ok(_)) => Ok(format!("{host} answers")),
+            Some(Ok(_)) => Ok(format!("{host} is reachable")),
             None => Ok(format!("{host} is {}", member.status.as_str())),
         }
     }
 
-    /// Adds whether the filter of a node lets the first flow of its question through.
+    /// Adds the check that a node's firewall allows `flow`, the first flow of its request.
     pub(crate) fn filter_link(&self, chain: &mut Chain, step: &str, node: &NodeId, flow: Flow) {
         if let Some(facts) = self.facts(node) {
-            let link = self.filter(node, &facts.filter, flow);
+            let link = self.firewall(node, &facts.filter, flow);
             chain.add(step, &self.host(node), link);
         }
     }
 
-    fn filter(&self, node: &NodeId, filter: &Filter, flow: Flow) -> Link {
+    fn firewall(&self, node: &NodeId, filter: &Filter, flow: Flow) -> Link {
         let host = self.host(node);
         let (from, to) = (self.range(flow.from), self.range(flow.to));
-        let unavailable = |detail: String| Err(no_filter(&host, detail));
-        let Some(table) = filter_table(&host, filter)? else {
-            return unavailable(format!("there is no packet filter on {host}"));
-        };
-        if let Some(fenced) = [flow.from, flow.to].into_iter().find(|a| table.fenced.contains(a)) {
-            let detail = format!("{fenced} is fenced off on {host}");
+        let table = filter_table(&host, filter)?;
+        if let Some(blocked) = [flow.from, flow.to].into_iter().find(|a| table.fenced.contains(a)) {
+            let detail = format!("{blocked} is blocked by the firewall of {host}");
             return Err(Broken::new(
                 "fence",
                 detail,
-                "it ends when the replica has its lease again",
+                "it is unblocked when the replica regains its lease",
             ));
         }
         if table.allowed.first() == Some(&false) {
-            let detail = format!("{host} does not have {from} to {to} among the allowed pairs");
+            let detail = format!("the firewall of {host} lacks the entry for {from} to {to}");
             let fix = format!(
-                "the node repairs this by itself within a second; if it stays, see the log of {host}"
+                "the node repairs this within a second; if it persists, check the log of {host}"
             );
             return Err(Broken::new("cross_scope", detail, fix));
         }
         match &filter.fault {
-            Some(fault) => unavailable(fault.clone()),
+            Some(fault) => Err(no_filter(&host, fault.clone())),
             None => {
                 let rules = table.rules;
-                Ok(format!("in force with {rules} rules, {from} to {to} is allowed"))
+                Ok(format!("active with {rules} rules, {from} to {to} is allowed"))
             }
         }
     }
 
-    /// Adds whether the filter of a node holds a wall.
+    /// Adds the check that a node's firewall drops `flow`, which crosses isolated networks.
     pub(crate) fn wall_link(&self, chain: &mut Chain, step: &str, node: &NodeId, flow: Flow) {
         let Some(facts) = self.facts(node) else { return };
         let host = self.host(node);
         let (from, to) = (self.range(flow.from), self.range(flow.to));
         let link = match filter_table(&host, &facts.filter) {
             Err(broken) => Err(broken),
-            Ok(None) => Err(no_filter(&host, format!("there is no packet filter on {host}"))),
-            Ok(Some(table)) if table.allowed.first() == Some(&true) => Err(no_filter(
+            Ok(table) if table.allowed.first() == Some(&true) => Err(no_filter(
                 &host,
-                format!("{host} lets {from} to {to} through, which it should not"),
+                format!("{host} allows {from} to {to}, but should drop it"),
             )),
-            Ok(Some(_)) => Ok(format!("in force, {from} to {to} is dropped as cross_scope")),
+            Ok(_) => Ok(format!("active, {from} to {to} is dropped as cross_scope")),
         };
+        // A gap in the isolation matters more than the denial that is already in the chain.
         chain.add_above_all(step, &host, link);
     }
 
-    /// Adds whether a node's filter works at all.
+    /// Adds the check that a node's firewall is installed and verified.
     pub(crate) fn isolation_link(&self, chain: &mut Chain, node: &NodeId) {
         let Some(facts) = self.facts(node) else { return };
         let host = self.host(node);
-        let link = match (filter_table(&host, &facts.filter), &facts.filter.fault) {
-            (Err(broken), _) => Err(broken),
-            (Ok(_), Some(fault)) => Err(no_filter(&host, fault.clone())),
-            (Ok(None), None) => {
-                Err(no_filter(&host, format!("there is no packet filter on {host}")))
-            }
-            (Ok(Some(table)), None) => Ok(format!("in force with {} rules", table.rules)),
+        // A read error comes first, then the reported error, which explains a missing table.
+        let link = match &facts.filter.fault {
+            Some(fault) if facts.filter.unread.is_none() => Err(no_filter(&host, fault.clone())),
+            _ => filter_table(&host, &facts.filter)
+                .map(|table| format!("active with {} rules", table.rules)),
         };
         chain.add("filter", &host, link);
     }
 
-    /// Adds whether the mesh of `node` carries the first flow to or from `other`.
+    /// Adds the check that the tunnel of `node` carries the first flow to or from `other`.
     pub(crate) fn mesh_link(&self, chain: &mut Chain, step: &str, node: &NodeId, other: &NodeId) {
         if let Some(facts) = self.facts(node) {
             let link = self.mesh(node, facts, other);
@@ -147,14 +141,14 @@ impl<'a> View<'a> {
 
     fn mesh(&self, node: &NodeId, facts: &Facts, other: &NodeId) -> Link {
         let (host, there, mesh) = (self.host(node), self.host(other), &facts.mesh);
-        let log = format!("the log of the daemon on {host} says more: `journalctl -u jaco`");
+        let log = daemon_log_fix(&host);
         self.tunnel(node, facts)?;
         let Some(peer) = mesh.peer.as_ref() else {
             let detail = format!("the tunnel of {host} does not have {there} as a peer");
             return Err(Broken::new("mesh_no_peer", detail, log));
         };
         if peer.carries.first() == Some(&false) {
-            let detail = format!("the tunnel of {host} carries nothing of this network to {there}");
+            let detail = format!("the tunnel of {host} does not route this network to {there}");
             return Err(Broken::new("mesh_no_peer", detail, log));
         }
         let at = peer.endpoint.map_or_else(|| "no address".to_owned(), |at| at.to_string());
@@ -163,19 +157,19 @@ impl<'a> View<'a> {
             None => "no handshake yet".to_owned(),
         };
         let tunnel =
-            format!("{} tunnel of MTU {} to {there} at {at}, {shaken}", mesh.kind, mesh.mtu);
+            format!("{} tunnel with MTU {} to {there} at {at}, {shaken}", mesh.kind, mesh.mtu);
         let port = peer.endpoint.map_or(51820, |at| at.port());
         let fix = format!(
-            "let UDP {port} through between {host} and {there} in both directions; the mesh \
-             recovers by itself then"
+            "allow UDP {port} between {host} and {there} in both directions; the mesh then \
+             recovers automatically"
         );
         match mesh.paths.get(other).map(String::as_str) {
             Some("dead") => {
-                let detail = format!("{tunnel}: no probe of {there} arrives at {host}");
+                let detail = format!("{tunnel}: {host} receives no probes from {there}");
                 Err(Broken::new("mesh_dead", detail, fix))
             }
             Some("one_way") => {
-                let detail = format!("{tunnel}: {there} is heard and does not hear {host}");
+                let detail = format!("{tunnel}: probes pass from {there} to {host}, but not back");
                 Err(Broken::new("mesh_one_way", detail, fix))
             }
             Some(_) => Ok(format!("{tunnel}; probes pass both ways")),
@@ -183,10 +177,10 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether a node has a tunnel that the pool is routed into.
+    /// Checks that a node's tunnel is up and that the pool is routed into it.
     pub(crate) fn tunnel(&self, node: &NodeId, facts: &Facts) -> Result<(), Broken> {
         let (host, mesh) = (self.host(node), &facts.mesh);
-        let log = format!("the log of the daemon on {host} says more: `journalctl -u jaco`");
+        let log = daemon_log_fix(&host);
         let because = mesh.fault.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let broken = |code: &str, detail: String| Err(Broken::new(code, detail, log.clone()));
         if mesh.kind.is_empty() {
@@ -205,14 +199,14 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Adds whether the bridge of a scope is there.
+    /// Adds the check that the bridge of `scope` exists and is up.
     pub(crate) fn bridge_link(&self, chain: &mut Chain, step: &str, node: &NodeId, scope: &Scope) {
         let (Some(facts), Some(record)) = (self.facts(node), self.state.scope(scope)) else {
             return;
         };
         let (host, bridge) = (self.host(node), &record.bridge);
         let fix = format!(
-            "the node makes it anew with its next container; `docker network inspect {}` on {host}",
+            "it is recreated for the next container; run `docker network inspect {}` on {host}",
             record.engine_name
         );
         let link = match facts.bridges.get(bridge) {
@@ -227,7 +221,8 @@ impl<'a> View<'a> {
         chain.add(step, &host, link);
     }
 
-    /// What would bring two services into one network; `there` is in `scopes`.
+    /// Suggests how to put two services into a common network. `scopes` are the networks of
+    /// `there`.
     pub(crate) fn wall_fix<'s>(
         &self,
         here: &Service<'_>,
@@ -238,7 +233,7 @@ impl<'a> View<'a> {
         if guest == owner {
             let (here, there) = (here.1, there.1);
             return format!(
-                "name one network under `networks` of both {here} and {there}, and apply"
+                "add a common network to `networks` of both {here} and {there}, and apply"
             );
         }
         match scopes.into_iter().find(|scope| self.admits(scope, guest)) {
@@ -248,7 +243,7 @@ impl<'a> View<'a> {
                 here.1
             ),
             None => format!(
-                "if they are to talk, put `x-jaco: {{shared: [{guest}]}}` on a network of \
+                "to connect them, put `x-jaco: {{shared: [{guest}]}}` on a network of \
                  {owner}/{}, and join it from {guest} with `external: true` and \
                  `name: {owner}/<network>`",
                 there.1
@@ -256,46 +251,57 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the owner of a network shares it with a deployment.
+    /// Returns true if the owner of `scope` shares it with `guest`.
     fn admits(&self, scope: &Scope, guest: &DeploymentName) -> bool {
         let owner = self.state.current(&scope.deployment);
         let network = owner.and_then(|record| record.spec.networks.get(scope.key()));
         network.is_some_and(|network| network.external.is_none() && network.shared.admits(guest))
     }
 
-    /// The block that an address is in, else the address.
+    /// Formats the block that contains `address`, or else the address itself.
     fn range(&self, address: Ipv4Addr) -> String {
         let blocks = self.state.blocks.values();
         let found = blocks.map(AsRef::as_ref).find(|block: &&Block| block.net.contains(&address));
         found.map_or_else(|| address.to_string(), |block| block.net.to_string())
     }
 
-    /// Nodes that `facts` or the one that explains take for dead, as a remark.
+    /// Returns true if `node` is suspected in `facts`, or by the local node if there are no facts.
     pub(crate) fn doubts(&self, facts: Option<&Facts>, node: &NodeId) -> bool {
         facts.map_or(&self.known.suspects, |facts| &facts.suspects).contains(node)
     }
 }
 
-fn filter_table<'f>(
-    host: &str,
-    filter: &'f Filter,
-) -> Result<Option<&'f crate::facts::Table>, Broken> {
-    match &filter.unread {
-        Some(why) => {
-            Err(no_filter(host, format!("the packet filter of {host} cannot be read: {why}")))
-        }
-        None => Ok(filter.table.as_ref()),
-    }
+fn filter_table<'f>(host: &str, filter: &'f Filter) -> Result<&'f Table, Broken> {
+    let detail = match (&filter.unread, &filter.table) {
+        (None, Some(table)) => return Ok(table),
+        (None, None) => format!("the firewall is not installed on {host}"),
+        (Some(why), _) => format!("the firewall of {host} cannot be read: {why}"),
+    };
+    Err(no_filter(host, detail))
 }
 
 fn no_filter(host: &str, detail: String) -> Broken {
     let fix = format!(
-        "the node writes its filter anew by itself; if it does not come back, see the log of {host}, and `jaco doctor` there"
+        "the node restores its firewall automatically; if this persists, check the log of {host} \
+         and run `jaco doctor` there"
     );
     Broken::new(ErrorCode::IsolationUnavailable, detail, fix)
 }
 
-/// Networks for people.
-pub(crate) fn networks<'s>(scopes: impl IntoIterator<Item = &'s Scope>) -> String {
-    list(scopes)
+pub(crate) fn daemon_log_fix(host: &str) -> String {
+    format!("check the daemon's log on {host}: `journalctl -u jaco`")
+}
+
+/// Checks that the DNS responder of `host` is running and listens on all `gateways`.
+pub(crate) fn check_responder(host: &str, facts: &Facts, gateways: &[Ipv4Addr]) -> Result<(), Broken> {
+    let missing: Vec<_> = gateways.iter().filter(|at| !facts.names.listening.contains(*at)).collect();
+    let detail = if !facts.names.is_there {
+        format!("the DNS responder of {host} is not running")
+    } else if !missing.is_empty() {
+        format!("the DNS responder of {host} is not listening on {}", list(missing))
+    } else {
+        return Ok(());
+    };
+    let fix = format!("another process may be using port 53; {}", daemon_log_fix(host));
+    Err(Broken::new("dns_down", detail, fix))
 }

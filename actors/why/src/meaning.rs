@@ -1,4 +1,4 @@
-//! What a name means, by what is deployed: independent of what any responder says.
+//! Determines the target of a DNS name from the deployed specs, independently of any responder.
 
 use crate::seat::Seat;
 use jaco_model::DeploymentName;
@@ -11,27 +11,27 @@ use std::collections::BTreeSet;
 /// The zone under which every name of the cluster also exists.
 const ZONE: &str = "jaco.internal";
 
-/// What a name means to a container.
+/// The target of a name, as seen from one container.
 #[derive(Debug)]
 pub(crate) enum Meaning<'s> {
     /// A service by one of its names.
     Service(Named<'s>),
     /// One replica.
     Replica(&'s Replica),
-    /// The name of an address.
+    /// A reverse lookup.
     Reverse,
-    /// A name of the world outside.
+    /// An external name.
     Outside,
-    /// A name that would be the cluster's, and is nothing.
+    /// A name that has the form of a cluster name but matches nothing.
     Unknown {
-        /// The closest name that the container knows.
+        /// The most similar name that the container can resolve.
         near: Option<String>,
-        /// Deployments behind the wall that have such a name.
+        /// Deployments that have this name but share no network with the container.
         elsewhere: Vec<DeploymentName>,
     },
 }
 
-/// A service and by what it was named.
+/// A service that matches a name.
 #[derive(Debug)]
 pub(crate) struct Named<'s> {
     pub(crate) spec: &'s DeploymentSpec,
@@ -39,21 +39,21 @@ pub(crate) struct Named<'s> {
     pub(crate) by: By,
 }
 
-/// Which kind of name a service was found by.
+/// The kind of name that matched a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum By {
-    /// Its own.
+    /// The service name.
     Name,
-    /// A further name in some of its networks.
+    /// A network alias, valid only in the networks that declare it.
     Alias,
-    /// All that runs, ready or not.
+    /// `tasks.<service>`: all running replicas, ready or not.
     Tasks,
-    /// A named port.
+    /// The SRV name of a named port.
     Port,
 }
 
 impl Named<'_> {
-    /// The networks in which the name holds.
+    /// Returns the networks in which `name` resolves.
     pub(crate) fn scopes(&self, name: &str) -> Vec<Scope> {
         let all = scopes(self.spec, self.service);
         if self.by != By::Alias {
@@ -67,7 +67,7 @@ impl Named<'_> {
     }
 }
 
-/// The networks of a service's containers, also of one in another's namespace.
+/// Returns the networks of a service, following `network_mode: service:<name>`.
 pub(crate) fn scopes(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Scope> {
     match &service.container.network_mode {
         NetworkMode::Service(other) => spec.scopes_of(spec.services.get(other).unwrap_or(service)),
@@ -75,14 +75,14 @@ pub(crate) fn scopes(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Scope>
     }
 }
 
-/// A name without the zone and without the deployment at its end.
+/// Strips the zone and the deployment from the end of `name`.
 fn bare(deployment: &str, name: &str) -> String {
     let name = name.strip_suffix(ZONE).map_or(name, |rest| rest.trim_end_matches('.'));
     let short = name.strip_suffix(deployment).and_then(|rest| rest.strip_suffix('.'));
     short.unwrap_or(name).to_owned()
 }
 
-/// What `name`, in lower case, means to the container in a seat.
+/// Looks up `name`, which must be in lower case, as seen from `endpoint`.
 pub(crate) fn meaning<'s>(state: &'s State, seat: &Seat<'_>, name: &str) -> Meaning<'s> {
     if name.ends_with(".in-addr.arpa") {
         return Meaning::Reverse;
@@ -92,6 +92,7 @@ pub(crate) fn meaning<'s>(state: &'s State, seat: &Seat<'_>, name: &str) -> Mean
     let rest = rest.unwrap_or(name);
     let own = &seat.instance.deployment;
     let guests = guests(state, seat);
+    // The container's own deployment takes precedence over those it shares a network with.
     for deployment in std::iter::once(own).chain(&guests) {
         if let Some(found) = in_deployment(state, deployment, rest) {
             return found;
@@ -121,7 +122,7 @@ pub(crate) fn meaning<'s>(state: &'s State, seat: &Seat<'_>, name: &str) -> Mean
     Meaning::Unknown { near, elsewhere }
 }
 
-/// Other deployments whose containers share a network with a seat.
+/// Returns the other deployments that share a network with `endpoint`.
 fn guests(state: &State, seat: &Seat<'_>) -> BTreeSet<DeploymentName> {
     let shares = |name: &&DeploymentName| {
         **name != seat.instance.deployment
@@ -175,7 +176,7 @@ fn in_deployment<'s>(
     replicas.find(|one| one.id.as_str().eq_ignore_ascii_case(word)).map(Meaning::Replica)
 }
 
-/// Reads `_<port>._<tcp|udp>.<name>`.
+/// Parses `_<port>._<tcp|udp>.<name>`.
 fn srv(word: &str) -> Option<(&str, Protocol, &str)> {
     let (port, rest) = word.strip_prefix('_')?.split_once('.')?;
     let (protocol, name) = rest.split_once('.')?;
@@ -187,7 +188,7 @@ fn srv(word: &str) -> Option<(&str, Protocol, &str)> {
     Some((port, protocol, name))
 }
 
-/// Names that a deployment gives, for suggestions.
+/// Returns the service names and aliases of a deployment, for suggestions.
 fn names_of(state: &State, deployment: &DeploymentName) -> BTreeSet<String> {
     let Some(record) = state.current(deployment) else { return BTreeSet::new() };
     let mut names = BTreeSet::new();

@@ -1,11 +1,11 @@
-//! What a name is to a replica that asks for it.
+//! `jaco why name`: explains how a DNS name resolves for a replica.
 //!
-//! who asks → which networks it knows of → what the name is → whether they share a network →
-//! which replicas it stands for → the node that answers → its responder → the answer itself.
+//! client → its networks → target of the name → common network → replicas → the client's node → its
+//! responder → the answer.
 
 use crate::chain::{Broken, Chain, Link, list};
 use crate::facts::{Ask, Facts, Look, Told, Upstream};
-use crate::links::{View, networks};
+use crate::links::{View, check_responder, daemon_log_fix};
 use crate::meaning::{By, Meaning, Named, meaning};
 use crate::path::container_link;
 use crate::replica::fix_of;
@@ -18,10 +18,10 @@ use jaco_model::view::WhyView;
 use jaco_state::{State, shown_instance};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Replicas of a service that are told one by one.
+/// Maximum number of replicas that are listed individually.
 const REPLICAS_TOLD: usize = 10;
 
-/// Whom to ask what.
+/// Requests the answer of the responder on the client's node.
 pub(crate) fn looks(state: &State, name: &str, from: &Slot) -> BTreeMap<NodeId, Look> {
     let Some(instance) = from.instance(state) else { return BTreeMap::new() };
     let seat = Seat::of(state, instance);
@@ -29,7 +29,6 @@ pub(crate) fn looks(state: &State, name: &str, from: &Slot) -> BTreeMap<NodeId, 
     [(instance.node.clone(), Look { ask, ..Look::default() })].into()
 }
 
-/// The chain.
 pub(crate) fn explain(view: View<'_>, name: &str, from: &Slot) -> WhyView {
     let subject = format!("{name} from {}", from.replica);
     let mut chain = Chain::new("name", subject);
@@ -70,24 +69,24 @@ pub(crate) fn explain(view: View<'_>, name: &str, from: &Slot) -> WhyView {
                 chain.add("answer", &host, link);
             }
             None if seat.any_address().is_none() => {
-                let detail = format!("{} has no address yet to ask from", seat.name());
-                let fix = format!("`jaco why {}` says what it waits for", from.replica);
+                let detail = format!("{} has no address to query from yet", seat.name());
+                let fix = format!("run `jaco why {}` to see what it is waiting for", from.replica);
                 chain.add("answer", "state", Err(Broken::new("no_address", detail, fix)));
             }
             _ => {}
         }
     }
-    chain.end(said.unwrap_or_else(|| format!("{name} is what it should be")))
+    chain.end(said.unwrap_or_else(|| format!("{name} resolves as expected")))
 }
 
 fn known_networks(view: View<'_>, seat: &Seat<'_>) -> Link {
     let replica = &seat.instance.id.replica;
     let why = match seat.mode {
-        NetworkMode::Host => "uses the network of its host and asks the host's name servers",
-        NetworkMode::None => "has no network and can ask nobody",
-        _ if seat.networks.is_empty() => "is of a revision that is not known any more",
+        NetworkMode::Host => "uses the host's network and name servers",
+        NetworkMode::None => "has no network and cannot resolve names",
+        _ if seat.networks.is_empty() => "belongs to a revision that is no longer stored",
         _ => {
-            let detail = format!("knows names of {}", networks(seat.networks.keys()));
+            let detail = format!("resolves names in {}", networks(seat.networks.keys()));
             let gateways: Vec<String> = seat
                 .networks
                 .keys()
@@ -95,7 +94,7 @@ fn known_networks(view: View<'_>, seat: &Seat<'_>) -> Link {
                 .collect();
             return Ok(match gateways.is_empty() {
                 true => detail,
-                false => format!("{detail}; asks {}", list(gateways)),
+                false => format!("{detail}; queries {}", list(gateways)),
             });
         }
     };
@@ -123,24 +122,24 @@ fn what(name: &str, seat: &Seat<'_>, means: &Meaning<'_>) -> Link {
         Meaning::Replica(replica) => {
             Ok(format!("the replica {} of {}/{}", replica.id, replica.deployment, replica.service))
         }
-        Meaning::Reverse => Ok("the name of an address".to_owned()),
-        Meaning::Outside => Ok("a name of the world outside, asked elsewhere".to_owned()),
+        Meaning::Reverse => Ok("a reverse lookup".to_owned()),
+        Meaning::Outside => Ok("an external name, forwarded to the upstream resolvers".to_owned()),
         Meaning::Unknown { near, elsewhere } => {
-            let mut detail = format!("nothing that {own} knows is called {name}");
+            let mut detail = format!("nothing named {name} is visible to {own}");
             let fix = match near {
                 Some(near) => format!("did you mean {near}?"),
                 None => format!("`jaco get deployment {own}` lists the services"),
             };
             if !elsewhere.is_empty() {
-                let those = list(elsewhere);
-                detail = format!("{detail}; {those} has it, but names end at the wall");
+                let others = list(elsewhere);
+                detail = format!("{detail}; it exists in {others}, but no network is shared");
             }
             Err(Broken::new("unknown_name", detail, fix))
         }
     }
 }
 
-/// Whether a service has a network in common with the asker in which the name holds.
+/// Checks that the client is in one of the networks in which the name resolves.
 fn shares(
     view: View<'_>,
     seat: &Seat<'_>,
@@ -155,11 +154,11 @@ fn shares(
     }
     let there = match all {
         [] => format!("{service} has no networks"),
-        _ if named.by == By::Alias => format!("the alias holds in {}", networks(holds_in)),
+        _ if named.by == By::Alias => format!("the alias is defined in {}", networks(holds_in)),
         _ => format!("{service} is in {}", networks(all)),
     };
     let detail =
-        format!("no network in common: {there}, the asker in {}", networks(seat.networks.keys()));
+        format!("no network in common: {there}, the client in {}", networks(seat.networks.keys()));
     let here = (&seat.instance.deployment, &seat.instance.service);
     let fix = view.wall_fix(&here, &(owner, service), all);
     Err(Broken::new("cross_scope", detail, fix))
@@ -175,19 +174,19 @@ fn replica_shares(view: View<'_>, seat: &Seat<'_>, replica: &Replica) -> Link {
         return Ok(format!("both are in {}", networks(shared)));
     }
     let (there, here) = (networks(other.networks.keys()), networks(seat.networks.keys()));
-    let detail = format!("no network in common: {} is in {there}, the asker in {here}", replica.id);
+    let detail = format!("no network in common: {} is in {there}, the client in {here}", replica.id);
     let here = (&seat.instance.deployment, &seat.instance.service);
     let there = (&replica.deployment, &replica.service);
     let fix = view.wall_fix(&here, &there, other.networks.keys());
     Err(Broken::new("cross_scope", detail, fix))
 }
 
-/// Which replicas a service has, how each is, and whether any of them answers to the name.
+/// Lists the replicas of a service and checks that the name resolves to at least one.
 fn replicas(view: View<'_>, seat: &Seat<'_>, named: &Named<'_>) -> Link {
     let key = (named.spec.name.clone(), named.service.name.clone());
     let mut slots: Vec<&Replica> = view.state.replicas_of(&key).map(AsRef::as_ref).collect();
     slots.sort_by(|a, b| a.slot.cmp(&b.slot));
-    let mut told = Vec::new();
+    let mut listed = Vec::new();
     let (mut good, mut first_bad) = (0_usize, None);
     for slot in &slots {
         let shown = shown_instance(view.state, slot).map(AsRef::as_ref);
@@ -196,33 +195,33 @@ fn replicas(view: View<'_>, seat: &Seat<'_>, named: &Named<'_>) -> Link {
         if !serves && first_bad.is_none() {
             first_bad = Some((*slot, shown));
         }
-        told.push(told_of(view, seat, slot, shown));
+        listed.push(told_of(view, seat, slot, shown));
     }
-    let more = told.len().saturating_sub(REPLICAS_TOLD);
-    told.truncate(REPLICAS_TOLD);
+    let more = listed.len().saturating_sub(REPLICAS_TOLD);
+    listed.truncate(REPLICAS_TOLD);
     let more = if more > 0 { format!(", and {more} more") } else { String::new() };
-    let told = format!("{}{more}", told.join(", "));
+    let listed = format!("{}{more}", listed.join(", "));
     let word = if named.by == By::Tasks { "running" } else { "ready" };
     if good > 0 {
-        return Ok(format!("{good} of {} {word}: {told}", slots.len()));
+        return Ok(format!("{good} of {} {word}: {listed}", slots.len()));
     }
     let Some((slot, shown)) = first_bad else {
         let fix = format!("`jaco scale {}/{}=1`", named.spec.name, named.service.name);
         let detail = format!("{} has no replicas", named.service.name);
         return Err(Broken::new("no_replica", detail, fix));
     };
-    let detail = format!("none of {} is {word}: {told}", slots.len());
+    let detail = format!("none of {} is {word}: {listed}", slots.len());
     Err(because(view, detail, slot, shown))
 }
 
-/// Whether a replica's address is among the answers.
+/// Returns true if the DNS answer should include this instance.
 fn serves(view: View<'_>, seat: &Seat<'_>, instance: &Instance, any_running: bool) -> bool {
     let state = instance.status.state;
     let is_good = if any_running { state.has_process() } else { state.is_ready() };
     is_good && !is_dead(view, seat, instance)
 }
 
-/// Whether the asker's node takes the node of a replica for dead.
+/// Returns true if the client's node considers the node of `instance` to be down.
 fn is_dead(view: View<'_>, seat: &Seat<'_>, instance: &Instance) -> bool {
     let node = &instance.node;
     let is_lost = view.state.nodes.get(node).is_none_or(|node| is_down(node));
@@ -232,19 +231,19 @@ fn is_dead(view: View<'_>, seat: &Seat<'_>, instance: &Instance) -> bool {
 fn told_of(view: View<'_>, seat: &Seat<'_>, slot: &Replica, shown: Option<&Instance>) -> String {
     let Some(instance) = shown else {
         let why = slot.waiting.as_ref().map(|fault| format!(": {}", fault.code));
-        return format!("{} has no place{}", slot.id, why.unwrap_or_default());
+        return format!("{} is not scheduled{}", slot.id, why.unwrap_or_default());
     };
     let (host, status) = (view.host(&instance.node), &instance.status);
     if is_dead(view, seat, instance) {
-        return format!("{} was on {host}, which is taken for dead", slot.id);
+        return format!("{} was on {host}, which appears to be down", slot.id);
     }
     let why = status.fault.as_ref().map(|fault| format!(" ({})", fault.code));
     format!("{} {} on {host}{}", slot.id, status.state.as_str(), why.unwrap_or_default())
 }
 
-/// Why the first replica that does not serve does not.
+/// Explains why a replica is missing from the DNS answer.
 fn because(view: View<'_>, detail: String, slot: &Replica, shown: Option<&Instance>) -> Broken {
-    let look = format!("`jaco why {}` says why", slot.id);
+    let look = format!("run `jaco why {}` for details", slot.id);
     let node = shown.map(|instance| &instance.node);
     let lost = node.filter(|node| {
         view.state.nodes.get(*node).is_none_or(|node| is_down(node))
@@ -255,7 +254,7 @@ fn because(view: View<'_>, detail: String, slot: &Replica, shown: Option<&Instan
         return Broken::new(
             "node_down",
             detail,
-            format!("bring {host} back; `jaco why {host}` says more"),
+            format!("bring {host} back; run `jaco why {host}` for details"),
         );
     }
     let fault = shown.and_then(|instance| instance.status.fault.as_ref()).or(slot.waiting.as_ref());
@@ -283,26 +282,15 @@ fn one_replica(view: View<'_>, seat: &Seat<'_>, replica: &Replica) -> Link {
     }
 }
 
-/// Whether the responder answers on a gateway that the asker asks.
+/// Checks that the responder listens on the gateways of all the client's networks.
 fn listening(view: View<'_>, seat: &Seat<'_>, facts: &Facts) -> Link {
-    let host = view.host(seat.node());
-    let fix = format!(
-        "something else on {host} may have port 53; its log says more: `journalctl -u jaco`"
-    );
-    if !facts.names.is_there {
-        return Err(Broken::new("dns_down", format!("{host} has no responder"), fix));
-    }
     let blocks = seat.networks.keys().filter_map(|scope| view.block(scope, seat.node()));
     let gateways: Vec<_> = blocks.map(jaco_model::entity::Block::gateway).collect();
-    let deaf: Vec<_> = gateways.iter().filter(|at| !facts.names.listening.contains(*at)).collect();
-    if !deaf.is_empty() {
-        let detail = format!("{host} does not answer on {}", list(deaf));
-        return Err(Broken::new("dns_down", detail, fix));
-    }
-    Ok(format!("answers on {}", list(gateways)))
+    check_responder(&view.host(seat.node()), facts, &gateways)?;
+    Ok(format!("listening on {}", list(gateways)))
 }
 
-/// What the responder says, and whether that is what it should say.
+/// Checks the responder's answer against the expected target of the name.
 fn answer(
     view: View<'_>,
     seat: &Seat<'_>,
@@ -315,10 +303,8 @@ fn answer(
     let late = || {
         let (its, ours) = (facts.index, view.state.applied_index);
         match behind {
-            true => format!("{host} works by log index {its}, this node by {ours}: it is behind"),
-            false => {
-                format!("look again in a second; then see the log of {host}: `journalctl -u jaco`")
-            }
+            true => format!("{host} is lagging: it is at log index {its}, this node at {ours}"),
+            false => format!("try again in a second, then {}", daemon_log_fix(&host)),
         }
     };
     let is_outside = matches!(means, Meaning::Outside | Meaning::Reverse);
@@ -331,12 +317,12 @@ fn answer(
         Told::Pointer(name) => Ok(name.clone()),
         Told::Forward(upstreams) if is_outside => forwarded(&host, upstreams),
         Told::Forward(_) => {
-            let detail = "asked elsewhere: its last label is a top-level domain";
+            let detail = "forwarded upstream, because its last label is a top-level domain";
             let fix = "add .jaco.internal to the name";
             Err(Broken::new("dns_forwarded", detail, fix))
         }
         Told::Stranger => {
-            let detail = format!("silence: {host} does not know the address of the asker");
+            let detail = format!("no answer: {host} does not recognise the client's address");
             Err(Broken::new("dns_stranger", detail, late()))
         }
         Told::Empty => {
@@ -347,8 +333,8 @@ fn answer(
             Err(Broken::new("dns_no_name", "there is no such name (NXDOMAIN)", late()))
         }
         Told::NoName | Told::Refused => {
-            let detail = "refused: the text is no name that can be asked for";
-            Err(Broken::new("unknown_name", detail, "names are labels with dots between them"))
+            let detail = "refused: not a valid DNS name";
+            Err(Broken::new("unknown_name", detail, "use a name of dot-separated labels"))
         }
     }
 }
@@ -360,14 +346,14 @@ fn forwarded(host: &str, upstreams: &[Upstream]) -> Link {
     });
     let asked = list(asked);
     if upstreams.is_empty() {
-        let detail = format!("{host} has nobody to ask about names of the world outside");
+        let detail = format!("{host} has no upstream resolver for external names");
         let fix = "set `dns.forwarders` of the node, or a usable name server in its resolv.conf";
         return Err(Broken::new("dns_no_upstream", detail, fix));
     }
     if upstreams.iter().all(|one| one.is_failing) {
-        let detail = format!("{host} asks {asked}, and none answers");
+        let detail = format!("{host} forwards to {asked}, but gets no answer");
         let fix = format!("check from {host} that they answer on port 53, or set `dns.forwarders`");
         return Err(Broken::new("dns_upstream_down", detail, fix));
     }
-    Ok(format!("{host} asks {asked}"))
+    Ok(format!("{host} forwards to {asked}"))
 }

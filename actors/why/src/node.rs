@@ -1,21 +1,21 @@
-//! How a member is: whether it answers, its engine, its mesh, its filter, its responder.
+//! `jaco why node`: checks a node's reachability, engine, ingress, firewall, mesh and DNS
+//! responder.
 
 use crate::chain::{Broken, Chain, Link, list};
 use crate::door::door_link;
 use crate::facts::{Facts, Look};
-use crate::links::View;
+use crate::links::{View, check_responder, daemon_log_fix};
 use crate::seat::is_down;
 use jaco_model::entity::Node;
 use jaco_model::view::WhyView;
 use jaco_model::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 
-/// Whom to ask what. An empty host is none, and yet the question for the front door.
+/// Queries only the node itself. The empty `host` requests the ingress listeners without a route.
 pub(crate) fn looks(id: &NodeId) -> BTreeMap<NodeId, Look> {
     [(id.clone(), Look { host: Some(String::new()), ..Look::default() })].into()
 }
 
-/// The chain.
 pub(crate) fn explain(view: View<'_>, id: &NodeId) -> WhyView {
     let host = view.host(id);
     let mut chain = Chain::new("node", host.clone());
@@ -23,8 +23,8 @@ pub(crate) fn explain(view: View<'_>, id: &NodeId) -> WhyView {
     let Some(node) = view.state.nodes.get(id) else { return chain.end("") };
     if view.known.suspects.contains(id) {
         let detail =
-            format!("{host} is suspected: the node that answers cannot reach it, or most cannot");
-        let fix = "let 7001/tcp through between the nodes; routing avoids it meanwhile";
+            format!("{host} is suspected: this node or most other nodes cannot reach it");
+            let fix = "allow 7001/tcp between the nodes; until then, traffic is routed around it";
         chain.add("suspicion", "state", Err(Broken::new("suspect", detail, fix)));
     }
     if is_down(node) {
@@ -40,47 +40,46 @@ pub(crate) fn explain(view: View<'_>, id: &NodeId) -> WhyView {
         if view.state.nodes.len() > 1 {
             chain.add("mesh", &host, mesh(view, id, facts));
         }
-        chain.add("names", &host, names(view, id, facts));
+        chain.add("names", &host, dns_link(view, id, facts));
     }
-    chain.end(format!("{host} is as it should be"))
+    chain.end(format!("{host} is healthy"))
 }
 
 fn takes_work(node: &Node) -> Link {
     if node.leaving.is_some() {
-        let detail = "it is being removed: its replicas move away";
+        let detail = "it is being removed, and its replicas are moving to other nodes";
         return Err(Broken::new(
             "leaving",
             detail,
-            "nothing; `jaco node list` shows when it is out",
+            "no action is needed; `jaco node list` shows the progress",
         ));
     }
     if !node.schedulable {
         return Err(Broken::new(
             "cordoned",
-            "it is cordoned and gets no new work",
-            "`jaco node list` says why",
+            "it is cordoned and accepts no new replicas",
+            "run `jaco node list` for details",
         ));
     }
-    Ok(format!("{}, takes work", node.status.as_str()))
+    Ok(format!("{}, accepts new replicas", node.status.as_str()))
 }
 
 fn engine(node: &Node) -> Link {
     let facts = &node.facts;
-    // A port that something else has is told by the link of the listeners.
-    // A missing witness breaks nothing.
+    // The listener link reports a port in use, and a missing witness breaks nothing.
     let is_fault = |word: &&String| !matches!(word.as_str(), "port_in_use" | "witness_missing");
     let conditions: Vec<_> = facts.conditions.iter().filter(is_fault).collect();
     if let Some(first) = conditions.first() {
-        let detail = format!("it says of itself: {}", list(&conditions));
-        let fix = format!("`jaco doctor` on {} says more", node.name);
+        let detail = format!("the node reports {}", list(&conditions));
+        let fix = format!("run `jaco doctor` on {} for details", node.name);
         return Err(Broken::new(first, detail, fix));
     }
     if facts.engine_version.is_empty() {
         let fix = format!("`systemctl status docker` on {}", node.name);
-        let detail = "the Docker Engine does not answer";
+        let detail = "the Docker Engine does not respond";
         return Err(Broken::new(ErrorCode::DockerError, detail, fix));
     }
-    Ok(format!("Docker Engine {} answers", facts.engine_version))
+    Ok(format!("Docker Engine {} is running", facts.engine_version))
 }
 
 fn mesh(view: View<'_>, id: &NodeId, facts: &Facts) -> Link {
@@ -93,35 +92,22 @@ fn mesh(view: View<'_>, id: &NodeId, facts: &Facts) -> Link {
         .map(|(node, condition)| format!("{} ({condition})", view.host(node)))
         .collect();
     if !broken.is_empty() {
-        let detail = format!("packets of containers do not pass to and from {}", list(&broken));
+        let detail = format!("container traffic does not pass to and from {}", list(&broken));
         let fix =
-            "let the UDP port of the mesh, 51820, through between the nodes in both directions";
+            "allow the mesh port, UDP 51820, between the nodes in both directions";
         return Err(Broken::new("mesh_dead", detail, fix));
     }
     if let Some(fault) = &mesh.fault {
-        let fix = format!("the log of the daemon on {host} says more: `journalctl -u jaco`");
+        let fix = daemon_log_fix(&host);
         return Err(Broken::new("mesh_down", fault.clone(), fix));
     }
     let (kind, mtu) = (&mesh.kind, mesh.mtu);
-    Ok(format!("{kind} tunnel of MTU {mtu}, probes pass both ways to every other node"))
+    Ok(format!("{kind} tunnel with MTU {mtu}, probes pass both ways to every other node"))
 }
 
-fn names(view: View<'_>, id: &NodeId, facts: &Facts) -> Link {
-    let host = view.host(id);
-    let fix = format!(
-        "something else on {host} may have port 53; its log says more: `journalctl -u jaco`"
-    );
-    if !facts.names.is_there {
-        return Err(Broken::new("dns_down", format!("{host} has no responder"), fix));
-    }
+fn dns_link(view: View<'_>, id: &NodeId, facts: &Facts) -> Link {
     let used = view.state.blocks_on(id).filter(|(_, block)| block.idle_since.is_none());
     let gateways: Vec<_> = used.map(|(_, block)| block.gateway()).collect();
-    let deaf: Vec<_> = gateways.iter().filter(|at| !facts.names.listening.contains(*at)).collect();
-    match deaf.is_empty() {
-        true => Ok(format!("answered on {} bridges", gateways.len())),
-        false => {
-            let detail = format!("nobody answers names on {}", list(deaf));
-            Err(Broken::new("dns_down", detail, fix))
-        }
-    }
+    check_responder(&view.host(id), facts, &gateways)?;
+    Ok(format!("DNS is served on {} bridges", gateways.len()))
 }

@@ -1,13 +1,13 @@
-//! The way of packets from a replica to another one.
+//! `jaco why path`: explains the network path from one replica to another.
 //!
-//! source → target → network → addresses → the source's node, filter and mesh → the target's node,
-//! mesh, filter and bridge → its container → the port. Where a wall is in between, the chain ends
-//! at what shows that the wall stands.
+//! source → target → network → addresses → the source's node, firewall and mesh → the target's
+//! node, mesh, firewall and bridge → its container → the port. If the two share no network, the
+//! chain ends with the check that the firewalls drop the traffic.
 
 use crate::address;
-use crate::chain::{Broken, Chain, Link};
+use crate::chain::{Broken, Chain, Link, list};
 use crate::facts::{Flow, Look};
-use crate::links::{View, networks};
+use crate::links::View;
 use crate::replica::fix_of;
 use crate::seat::{Seat, seat_at};
 use crate::subject::{End, Port, Slot};
@@ -19,24 +19,26 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// Both ends, and what goes between them.
+/// A path between two containers.
 struct Way<'s> {
     source: Seat<'s>,
     target: Seat<'s>,
-    /// The network that both are in; `None` behind a wall.
+    /// A network that both are in; `None` if they are isolated from each other.
     scope: Option<Scope>,
-    /// `None` while one of them has no address.
+    /// `None` while either container has no address.
     flow: Option<Flow>,
 }
 
 impl<'s> Way<'s> {
     fn of(source: Seat<'s>, target: Seat<'s>, at: Option<Ipv4Addr>) -> Way<'s> {
         let address = |seat: &Seat<'_>, scope: &Scope| seat.networks.get(scope).copied().flatten();
+        // An explicit target address also selects the network.
         let wanted = at.and_then(|at| target.scope_at(at));
         let shared = |scope: &&Scope| wanted.is_none_or(|wanted| wanted == *scope);
         let mut scopes: Vec<&Scope> = source.shared(&target).filter(shared).collect();
         let has_both =
             |scope: &&Scope| address(&source, scope).is_some() && address(&target, scope).is_some();
+        // Prefer a network in which both containers already have an address.
         scopes.sort_by_key(|scope| !has_both(scope));
         let scope = scopes.first().map(|scope| (*scope).clone());
         let ends = match &scope {
@@ -47,21 +49,20 @@ impl<'s> Way<'s> {
         Way { source, target, scope, flow }
     }
 
-    /// Whether both are on one node.
+    /// Returns true if both containers are on the same node.
     fn is_local(&self) -> bool {
         self.source.node() == self.target.node()
     }
 }
 
-/// Where a path leads.
+/// A path with its target resolved.
 enum Leads<'s> {
-    /// To a container.
     To(Box<Way<'s>>),
-    /// To an address that no container has.
+    /// From a container to an address that no container has.
     Out(Seat<'s>, Ipv4Addr),
 }
 
-/// `None` while an end has no container or no address.
+/// Returns `None` if either replica has no container or the target is an unresolved domain.
 fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
     let source = Seat::of(state, from.instance(state)?);
     Some(match to {
@@ -71,6 +72,7 @@ fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
         }
         End::Domain(_) => return None,
         End::Address(called) => {
+            // Translate a slot address as the firewall of the source's node does.
             let at = state
                 .slot_targets(source.node(), &BTreeMap::new())
                 .get(called)
@@ -84,7 +86,7 @@ fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
     })
 }
 
-/// Whom to ask what.
+/// Requests facts from the nodes of the source and the target.
 pub(crate) fn looks(state: &State, from: &Slot, to: &End) -> BTreeMap<NodeId, Look> {
     if let (End::Domain(_), Some(source)) = (to, from.instance(state)) {
         return [(source.node.clone(), Look::default())].into();
@@ -114,7 +116,6 @@ pub(crate) fn looks(state: &State, from: &Slot, to: &End) -> BTreeMap<NodeId, Lo
     }
 }
 
-/// The chain.
 pub(crate) fn explain(view: View<'_>, from: &Slot, to: &End, port: Option<&Port>) -> WhyView {
     let end = match to {
         End::Slot(slot) => slot.replica.to_string(),
@@ -149,17 +150,17 @@ pub(crate) fn explain(view: View<'_>, from: &Slot, to: &End, port: Option<&Port>
     chain.end("allowed and open")
 }
 
-/// Adds whether a replica has a container that runs.
+/// Adds the check that a replica has a running container.
 pub(crate) fn container_link(view: View<'_>, chain: &mut Chain, step: &str, slot: &Slot) {
     let replica = &slot.replica;
-    let look = format!("`jaco why {replica}` says why");
+    let fix = format!("run `jaco why {replica}` for details");
     let Some(instance) = slot.instance(view.state) else {
         let waiting = view.state.replicas.get(replica).and_then(|slot| slot.waiting.clone());
         let broken = match waiting {
             Some(fault) => {
-                Broken::of(&fault, format!("{replica} has no place: {}", fault.message), look)
+                Broken::of(&fault, format!("{replica} is not scheduled: {}", fault.message), fix)
             }
-            None => Broken::new("pending", format!("{replica} has no container yet"), look),
+            None => Broken::new("pending", format!("{replica} has no container yet"), fix),
         };
         chain.add(step, "state", Err(broken));
         return;
@@ -172,12 +173,12 @@ pub(crate) fn container_link(view: View<'_>, chain: &mut Chain, step: &str, slot
     let link = match (&status.fault, status.state.has_process()) {
         (_, true) => Ok(detail),
         (Some(fault), false) => Err(Broken::of(fault, detail, fix_of(fault.code, replica))),
-        (None, false) => Err(Broken::new(status.state.as_str(), detail, look)),
+        (None, false) => Err(Broken::new(status.state.as_str(), detail, fix)),
     };
     chain.add_since(step, "state", Some(status.since), link);
 }
 
-/// `shop-web-0.g1 of shop/web on node-1, running`
+/// Formats a container as `shop-web-0.g1 of shop/web on node-1, running`.
 pub(crate) fn describe(view: View<'_>, seat: &Seat<'_>) -> String {
     let instance = seat.instance;
     let (name, host, state) = (seat.name(), view.host(&instance.node), instance.status.state);
@@ -219,7 +220,7 @@ fn between(view: View<'_>, chain: &mut Chain, way: &Way<'_>, port: Option<&Port>
     }
 }
 
-/// Adds what the engine of its node says of a container.
+/// Adds the container's status as reported by the engine of its node.
 pub(crate) fn engine_link(view: View<'_>, chain: &mut Chain, step: &str, seat: &Seat<'_>) {
     let Some(found) = view.facts(seat.node()).and_then(|facts| facts.container.as_ref()) else {
         return;
@@ -227,19 +228,19 @@ pub(crate) fn engine_link(view: View<'_>, chain: &mut Chain, step: &str, seat: &
     let (host, name) = (view.host(seat.node()), seat.name());
     let link = match (&found.unread, found.state.as_deref()) {
         (Some(why), _) => {
-            let detail = format!("the engine of {host} does not say how {name} is: {why}");
-            let fix = format!("look at Docker on {host}: `systemctl status docker`");
+            let detail = format!("the engine of {host} cannot inspect {name}: {why}");
+            let fix = format!("check Docker on {host}: `systemctl status docker`");
             Err(Broken::new(ErrorCode::DockerError, detail, fix))
         }
-        (None, Some("running")) => Ok(format!("the engine says that {name} is running")),
+        (None, Some("running")) => Ok(format!("the engine reports that {name} is running")),
         (None, Some(state)) => {
-            let detail = format!("the engine says that {name} is {state}");
-            let fix = format!("`jaco logs {} -p` has its last words", seat.instance.id.replica);
+            let detail = format!("the engine reports that {name} is {state}");
+            let fix = fix_of(ErrorCode::ContainerExited, &seat.instance.id.replica);
             Err(Broken::new(ErrorCode::ContainerExited, detail, fix))
         }
         (None, None) => {
             let detail = format!("the engine has no container {name}");
-            let fix = "the node makes it anew by itself; look again in a few seconds";
+            let fix = "the node recreates it automatically; try again in a few seconds";
             Err(Broken::new(ErrorCode::ContainerExited, detail, fix))
         }
     };
@@ -250,9 +251,9 @@ fn network(view: View<'_>, way: &Way<'_>) -> Link {
     let own_way = |seat: &Seat<'_>| {
         let name = &seat.instance.id.replica;
         let what = match seat.mode {
-            NetworkMode::Host => "uses the network of its host, where JACO filters nothing",
+            NetworkMode::Host => "uses the host's network, which JACO does not filter",
             NetworkMode::None => "has no network",
-            _ if seat.networks.is_empty() => "is of a revision that is not known any more",
+            _ if seat.networks.is_empty() => "belongs to a revision that is no longer stored",
             _ => return None,
         };
         let fix = "give the service networks instead of network_mode".to_owned();
@@ -271,7 +272,7 @@ fn network(view: View<'_>, way: &Way<'_>) -> Link {
     let both = format!("{}, {}", of(&way.source), of(&way.target));
     let what = match source.deployment == target.deployment {
         true => "no network in common",
-        false => "a wall between deployments",
+        false => "deployments are isolated",
     };
     let here = (&source.deployment, &source.service);
     let there = (&target.deployment, &target.service);
@@ -288,7 +289,7 @@ fn addresses(view: View<'_>, way: &Way<'_>, scope: &Scope) -> Link {
                 Ok(format!("{address} in {} of {}", block.net, view.host(seat.node())))
             }
             (Some(address), _) => Err(format!(
-                "{} has {address}, and {} has no such block of {scope}",
+                "{} has {address}, which is not in a block of {scope} on {}",
                 seat.name(),
                 view.host(seat.node())
             )),
@@ -297,27 +298,27 @@ fn addresses(view: View<'_>, way: &Way<'_>, scope: &Scope) -> Link {
     };
     let both = at(&way.source).and_then(|from| Ok((from, at(&way.target)?)));
     let (from, to) = both.map_err(|detail| {
-        let fix = "addresses come with the start of the container; `jaco why` of the replica says \
-                   what it waits for";
+        let fix = "addresses are assigned when the container starts; run `jaco why` on the replica \
+                   to see what it is waiting for";
         Broken::new("no_address", detail, fix)
     })?;
     Ok(format!("from {from} to {to}"))
 }
 
-/// JACO filters no ports within a network; what it cannot know is said.
+/// JACO does not filter ports within a network, so this checks only that the target is ready.
 fn port_link(way: &Way<'_>, port: Option<&Port>) -> Link {
     let status = &way.target.instance.status;
     let replica = &way.target.instance.id.replica;
     let what = match port {
-        Some(port) => format!("{}/{} is open as every port is", port.number, port.protocol),
+        Some(port) => format!("{}/{} is open, like every port", port.number, port.protocol),
         None => "every port is open".to_owned(),
     };
     if status.state.is_ready() {
-        return Ok(format!("{what}; whether {replica} listens there only its program knows"));
+        return Ok(format!("{what}; JACO does not check that {replica} is listening"));
     }
     let fault = status.fault.as_ref().map(|fault| format!(": {}", fault.message));
     let detail = format!(
-        "{what}, but {replica} is {} and may not listen yet{}",
+        "{what}, but {replica} is {} and may not be listening yet{}",
         status.state.as_str(),
         fault.unwrap_or_default()
     );
@@ -325,5 +326,5 @@ fn port_link(way: &Way<'_>, port: Option<&Port>) -> Link {
         .fault
         .as_ref()
         .map_or_else(|| status.state.as_str().to_owned(), |fault| fault.code.to_string());
-    Err(Broken::new(code, detail, format!("`jaco why {replica}` says what it waits for")))
+    Err(Broken::new(code, detail, format!("run `jaco why {replica}` for details")))
 }

@@ -1,7 +1,7 @@
-//! Why a replica is as it is, from the files to its name.
+//! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
 //! manifest → scheduling → node → dependencies → isolation → pull → start → health → addresses →
-//! filter → bridge → names. A link that is still to come is where the replica stands now.
+//! firewall → bridge → DNS. The first unfinished link is the replica's current stage.
 
 use crate::chain::{Broken, Chain, Link, list};
 use crate::facts::{Ask, Facts, Flow, Look, Told};
@@ -15,13 +15,14 @@ use jaco_model::{ErrorCode, Fault, NodeId, ReplicaId, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 
-/// Whom to ask what.
+/// Requests facts from the replica's node.
 pub(crate) fn looks(state: &State, slot: &Slot) -> BTreeMap<NodeId, Look> {
     let Some(instance) = slot.instance(state) else { return BTreeMap::new() };
     let seat = Seat::of(state, instance);
     let records = seat.networks.keys().filter_map(|scope| state.scope(scope));
     let name = instance.service.to_string();
     let look = Look {
+        // A flow to itself checks that the firewall has the container's block.
         flows: seat.any_address().map(|at| Flow { from: at, to: at }).into_iter().collect(),
         bridges: records.map(|record| record.bridge.clone()).collect(),
         ask: seat.any_address().map(|source| Ask { source, name }),
@@ -32,7 +33,6 @@ pub(crate) fn looks(state: &State, slot: &Slot) -> BTreeMap<NodeId, Look> {
     [(instance.node.clone(), look)].into()
 }
 
-/// The chain.
 pub(crate) fn explain(view: View<'_>, slot: &Slot) -> WhyView {
     let mut chain = Chain::new("replica", slot.replica.to_string());
     let Some(replica) = view.state.replicas.get(&slot.replica) else { return chain.end("") };
@@ -78,8 +78,8 @@ fn manifest(view: View<'_>, chain: &mut Chain, replica: &Replica, instance: Opti
             ))
         }
         _ => {
-            let detail = format!("{deployment} has no service {service} any more");
-            Err(Broken::new(ErrorCode::UnknownService, detail, "it is on its way out"))
+            let detail = format!("{deployment} no longer has the service {service}");
+            Err(Broken::new(ErrorCode::UnknownService, detail, "wait: the replica is being removed"))
         }
     };
     chain.add_since("manifest", "state", since, link);
@@ -87,8 +87,8 @@ fn manifest(view: View<'_>, chain: &mut Chain, replica: &Replica, instance: Opti
 
 fn waiting(replica: &Replica) -> Link {
     let Some(fault) = &replica.waiting else {
-        let detail = "it has no place yet; the leader decides within a second";
-        return Err(Broken::new("pending", detail, "look again"));
+        let detail = "not scheduled yet; the leader places it within a second";
+        return Err(Broken::new("pending", detail, "try again shortly"));
     };
     let reasons = fault.details.iter().filter(|(key, _)| *key != "hint");
     let reasons: Vec<String> = reasons.map(|(key, why)| format!("{key}: {why}")).collect();
@@ -99,7 +99,7 @@ fn waiting(replica: &Replica) -> Link {
     Err(Broken::of(fault, detail, fix_of(fault.code, &replica.id)))
 }
 
-/// What an instance goes through on its node, in this order.
+/// The startup stages of an instance, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Dependencies,
@@ -123,7 +123,7 @@ impl Stage {
         }
     }
 
-    /// The stage that a fault belongs to.
+    /// Returns the stage in which an error occurs.
     fn of(fault: &Fault) -> Stage {
         match fault.code {
             ErrorCode::DependsOnUnmet => Stage::Dependencies,
@@ -135,7 +135,7 @@ impl Stage {
     }
 }
 
-/// A link of a stage, with its moment; none for a stage that says nothing.
+/// Returns the timestamp and the link of a stage. The link is `None` if there is nothing to report.
 fn stage_link(
     view: View<'_>,
     stage: Stage,
@@ -157,22 +157,23 @@ fn stage_link(
     let at_fault = fault.map(Stage::of);
     let is_ahead = at_fault.is_some_and(|at| stage > at);
     let pending = |detail: String| {
-        let fix = format!("it is under way: `jaco wait {}`", replica.deployment);
+        let fix = format!("in progress; run `jaco wait {}`", replica.deployment);
         Some(Err(Broken::new(status.state.as_str(), detail, fix)))
     };
     match stage {
+        // Stages after the failed one have not been reached.
         _ if is_ahead => (None, None),
         Stage::Dependencies => (None, dependencies(view, instance)),
         Stage::Isolation => (None, None),
         Stage::Pull => match status.state {
             InstanceState::Pending => {
-                (Some(status.since), pending("waits for its turn".to_owned()))
+                (Some(status.since), pending("waiting to start".to_owned()))
             }
             InstanceState::Pulling => {
                 let far = pull.map(|far| format!(", {far}")).unwrap_or_default();
                 (Some(status.since), pending(format!("the image is being pulled{far}")))
             }
-            _ => (None, Some(Ok(format!("{} is there", instance.image.digest)))),
+            _ => (None, Some(Ok(format!("{} is present", instance.image.digest)))),
         },
         Stage::Start => started(instance, pending),
         Stage::Health => health(instance, pending),
@@ -184,6 +185,7 @@ fn dependencies(view: View<'_>, instance: &Instance) -> Option<Link> {
     if service.depends_on.is_empty() {
         return None;
     }
+    // Dependencies only gate the start, so they are not checked afterwards.
     let has_begun = !matches!(instance.status.state, InstanceState::Pending);
     let met = |one| jaco_state::dependency_met(view.state, &spec.name, one);
     let unmet = service.depends_on.iter().find_map(|one| met(one).err()).filter(|_| !has_begun);
@@ -193,7 +195,7 @@ fn dependencies(view: View<'_>, instance: &Instance) -> Option<Link> {
             let detail = fault.message.clone();
             Err(Broken::of(&fault, detail, fix_of(fault.code, &instance.id.replica)))
         }
-        None => Ok(format!("what it depends on was there: {names}")),
+        None => Ok(format!("dependencies were met: {names}")),
     })
 }
 
@@ -213,7 +215,7 @@ fn started(
             let fix = format!("`jaco get replica {}` shows its history", instance.id.replica);
             Some(Err(Broken::new(status.state.as_str(), detail, fix)))
         }
-        Completed => Some(Ok(format!("{container}ended with code 0 and is not restarted"))),
+        Completed => Some(Ok(format!("{container}exited with code 0 and is not restarted"))),
         _ if instance.desired == Desired::Stop => pending("it is being stopped".to_owned()),
         _ => {
             let restarts = status.restarts;
@@ -230,23 +232,23 @@ fn health(
     use InstanceState::{Degraded, Draining, Running, Starting, Updating};
     let status = &instance.status;
     match status.state {
-        Running => (status.last_health_at, Some(Ok("ready, takes connections".to_owned()))),
-        Starting => (Some(status.since), pending("started and not ready yet".to_owned())),
+        Running => (status.last_health_at, Some(Ok("ready, accepts connections".to_owned()))),
+        Starting => (Some(status.since), pending("started but not ready yet".to_owned())),
         Degraded => {
-            let (detail, replica) = ("was ready, now fails its check", &instance.id.replica);
+            let (detail, replica) = ("was ready, but fails its health check", &instance.id.replica);
             let broken =
                 Broken::new(ErrorCode::Unhealthy, detail, fix_of(ErrorCode::Unhealthy, replica));
             (Some(status.since), Some(Err(broken)))
         }
         Updating | Draining => (
             Some(status.since),
-            pending("takes no new connections: it is being replaced".to_owned()),
+            pending("accepts no new connections: it is being replaced".to_owned()),
         ),
         _ => (None, None),
     }
 }
 
-/// Adds what the network makes of a container that runs.
+/// Adds the network checks of a running container.
 fn network(view: View<'_>, chain: &mut Chain, seat: &Seat<'_>) {
     if seat.networks.is_empty() {
         return;
@@ -260,57 +262,57 @@ fn network(view: View<'_>, chain: &mut Chain, seat: &Seat<'_>) {
         view.bridge_link(chain, "bridge", node, scope);
     }
     if let Some(facts) = view.facts(node)
-        && let Some(link) = names(seat, facts)
+        && let Some(link) = dns_link(seat, facts)
     {
         chain.add("names", &host, link);
     }
 }
 
 fn addresses(view: View<'_>, seat: &Seat<'_>) -> Link {
-    let mut told = Vec::new();
+    let mut listed = Vec::new();
     for (scope, address) in &seat.networks {
         let block = view.block(scope, seat.node());
         let Some(address) = address else {
             let detail = format!("it has no address in {scope} yet");
-            return Err(Broken::new("no_address", detail, "look again in a few seconds"));
+            return Err(Broken::new("no_address", detail, "try again in a few seconds"));
         };
-        told.push(match block {
+        listed.push(match block {
             Some(block) => format!("{address} of {} in {scope}", block.net),
             None => format!("{address} in {scope}"),
         });
     }
-    Ok(list(told))
+    Ok(list(listed))
 }
 
-/// Whether its own responder gives its address to whoever asks for its service.
-fn names(seat: &Seat<'_>, facts: &Facts) -> Option<Link> {
+/// Checks that the service name resolves to this container on the container's own node.
+fn dns_link(seat: &Seat<'_>, facts: &Facts) -> Option<Link> {
     let service = &seat.instance.service;
     let own: Vec<_> = seat.networks.values().flatten().collect();
     let link = match facts.names.told.as_ref()? {
         Told::Addresses(all) if own.iter().any(|at| all.contains(at)) => {
-            Ok(format!("{service} is {}", list(all)))
+            Ok(format!("{service} resolves to {}", list(all)))
         }
         _ if !seat.instance.status.state.is_ready() => {
-            let detail = format!("{service} does not lead to it while it is not ready");
-            Err(Broken::new("dns_no_data", detail, "see the link before"))
+            let detail = format!("{service} does not resolve to this replica until it is ready");
+            Err(Broken::new("dns_no_data", detail, "see the previous step"))
         }
         _ => {
-            let detail = format!("{service} does not lead to it although it is ready");
-            Err(Broken::new("dns_no_data", detail, "look again in a second"))
+            let detail = format!("{service} does not resolve to this replica although it is ready");
+            Err(Broken::new("dns_no_data", detail, "try again in a second"))
         }
     };
     Some(link)
 }
 
-/// What to do about a code.
+/// Returns the suggested fix for an error code.
 pub(crate) fn fix_of(code: ErrorCode, replica: &ReplicaId) -> String {
     match code {
         ErrorCode::Unschedulable => {
             "lower reservations, change the constraint, or add a node".to_owned()
         }
         ErrorCode::VolumeWaiting => {
-            "bring the node back, with `jaco node uncordon` if it is drained; `jaco volume rm` gives \
-             the data up"
+            "bring the node back, with `jaco node uncordon` if it is drained; or discard the data \
+             with `jaco volume rm`"
                 .to_owned()
         }
         ErrorCode::CannotSatisfyHostPlacement => {
@@ -319,25 +321,25 @@ pub(crate) fn fix_of(code: ErrorCode, replica: &ReplicaId) -> String {
         ErrorCode::SubnetPoolExhausted | ErrorCode::NetworkBlockFull => {
             "remove networks that are not needed, or spread the service over more nodes".to_owned()
         }
-        ErrorCode::DependsOnUnmet => "`jaco why` of the service it waits for".to_owned(),
+        ErrorCode::DependsOnUnmet => "run `jaco why` on the service it is waiting for".to_owned(),
         ErrorCode::ImagePullFailed => {
-            "check the name of the image and that the node may pull it; it is tried again"
+            "check the image name and the node's access to the registry; the pull is retried"
                 .to_owned()
         }
         ErrorCode::Unhealthy | ErrorCode::StartTimeout => {
-            format!("try its healthcheck by hand with `docker exec`, and see `jaco logs {replica}`")
+            format!("run its health check with `docker exec`, and see `jaco logs {replica}`")
         }
         ErrorCode::ContainerExited | ErrorCode::HookFailed => {
-            format!("`jaco logs {replica} -p` has its last words")
+            format!("`jaco logs {replica} -p` shows its last output")
         }
         ErrorCode::RestartExhausted => {
             format!("`jaco logs {replica} -p`, then `jaco restart {replica}`")
         }
         ErrorCode::IsolationUnavailable => {
-            "`jaco doctor` on the node; it starts by itself once the node can keep walls".to_owned()
+            "run `jaco doctor` on the node; the replica starts once isolation works".to_owned()
         }
         ErrorCode::DockerError | ErrorCode::InspectFailed => {
-            "the reason is Docker's own; see its log on the node".to_owned()
+            "the error comes from Docker; check its log on the node".to_owned()
         }
         _ => format!("`jaco get replica {replica}` shows its history"),
     }

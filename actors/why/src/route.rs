@@ -1,6 +1,6 @@
-//! What becomes of a request for a host and a path.
+//! `jaco why route`: explains how the ingress handles a request for a host and path.
 //!
-//! dns → listener of each node → route → replicas → what each node chooses among → certificate.
+//! dns → listener of each node → route → replicas → upstreams of each node → certificate.
 
 use crate::cert;
 use crate::chain::{Broken, Chain, Link, list};
@@ -14,7 +14,6 @@ use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
 use jaco_state::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host, shown_instance};
 
-/// The chain.
 pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
     let shown = if path == "/" { host.to_owned() } else { format!("{host}{path}") };
     let mut chain = Chain::new("route", shown);
@@ -23,7 +22,7 @@ pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
     let tls = routes.first().map(|(_, route)| &route.tls);
     door_links(view, &mut chain, tls);
     if routes.is_empty() && fallbacks(view, &mut chain) {
-        return chain.end("has no route, and leads to the service that publishes the port");
+        return chain.end("has no route; served by the service that publishes the port");
     }
     let found = route(view, &mut chain, host, path, &routes);
     let Some((spec, route)) = found else { return chain.end("") };
@@ -34,17 +33,17 @@ pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
             choices(view, &mut chain, service, ready);
         }
         None => {
-            chain.add("answer", "state", Ok("the proxy answers by itself".to_owned()));
+            chain.add("answer", "state", Ok("the ingress responds directly".to_owned()));
         }
     }
     cert::links(view, &mut chain, host, &routes);
-    let to = route.target.as_ref().map_or("an answer of the proxy".to_owned(), |target| {
+    let to = route.target.as_ref().map_or("the ingress itself".to_owned(), |target| {
         format!("{}/{} port {}", spec.name, target.service, target.port)
     });
-    chain.end(format!("leads to {to}"))
+    chain.end(format!("served by {to}"))
 }
 
-/// Adds the services that publish port 80 or 443; returns whether there is one.
+/// Adds the services that publish port 80 or 443. Returns true if there is any.
 fn fallbacks(view: View<'_>, chain: &mut Chain) -> bool {
     let mut is_found = false;
     for spec in routed_specs(view.state) {
@@ -61,7 +60,7 @@ fn fallbacks(view: View<'_>, chain: &mut Chain) -> bool {
     is_found
 }
 
-/// Adds which route it is, and says it.
+/// Adds the route that matches, and returns it if it is served.
 fn route<'a>(
     view: View<'_>,
     chain: &mut Chain,
@@ -79,7 +78,7 @@ fn route<'a>(
     };
     let Some((spec, route)) = route_of_path(routes, path) else {
         let paths = list(routes.iter().map(|(_, route)| route.path.as_str()));
-        let detail = format!("no route of {host}{via} is for {path}; there is {paths}");
+        let detail = format!("no route of {host}{via} matches {path}; its routes cover {paths}");
         let fix = format!("add a route without a path, or with this one, to {}", owner.name);
         chain.add("route", "state", Err(Broken::new("no_route", detail, fix)));
         return None;
@@ -108,9 +107,9 @@ fn described(
     let path = if route.path.is_empty() { "every path" } else { &route.path };
     match &route.target {
         Some(target) => {
-            format!("{path}{via} is {}/{} port {}", spec.name, target.service, target.port)
+            format!("{path}{via} goes to {}/{} port {}", spec.name, target.service, target.port)
         }
-        None => format!("{path}{via} of {} is answered without a service", spec.name),
+        None => format!("{path}{via} of {} is handled without a service", spec.name),
     }
 }
 
@@ -118,13 +117,13 @@ fn unknown(view: View<'_>, host: &str) -> Broken {
     let known: Vec<String> = domains(view.state).collect();
     let near = closest(host, known.iter().map(String::as_str));
     let fix = match near {
-        Some(near) => format!("did you mean {near}? `jaco get routes` lists all"),
-        None => "add a route to jaco.yaml and apply; `jaco get routes` lists all".to_owned(),
+        Some(near) => format!("did you mean {near}? `jaco get routes` lists all routes"),
+        None => "add a route to jaco.yaml and apply; `jaco get routes` lists all routes".to_owned(),
     };
-    Broken::new("no_route", format!("no deployment has a route of {host}"), fix)
+    Broken::new("no_route", format!("no deployment has a route for {host}"), fix)
 }
 
-/// Adds how many replicas take requests; says how many.
+/// Adds the readiness of the service's replicas and returns the number that are ready.
 fn replicas(
     view: View<'_>,
     chain: &mut Chain,
@@ -162,12 +161,12 @@ fn nobody(view: View<'_>, slot: &Replica, total: usize) -> Broken {
     let detail = format!("none of {total} is ready: {words}");
     let fix = match code {
         Some(code) => fix_of(code, &slot.id),
-        None => format!("`jaco why {}` says more", slot.id),
+        None => format!("run `jaco why {}` for details", slot.id),
     };
     Broken::new("no_upstream", detail, fix)
 }
 
-/// Why a replica takes no requests.
+/// Describes a replica that is not ready, and returns its error code.
 fn why_not(view: View<'_>, slot: &Replica) -> (String, Option<ErrorCode>) {
     let instance: Option<&Instance> = shown_instance(view.state, slot).map(AsRef::as_ref);
     let fault = match instance {
@@ -181,7 +180,7 @@ fn why_not(view: View<'_>, slot: &Replica) -> (String, Option<ErrorCode>) {
     (words, fault.map(|fault| fault.code))
 }
 
-/// Adds nodes whose proxy does not choose among the replicas that are ready.
+/// Adds each node whose ingress has fewer upstreams than there are ready replicas.
 fn choices(
     view: View<'_>,
     chain: &mut Chain,
@@ -198,14 +197,14 @@ fn choices(
         match door.upstreams.get(&key).copied().unwrap_or_default() {
             0 => {
                 let detail = format!(
-                    "{host} chooses among none of the {ready} that are ready: it takes their \
-                     nodes for dead, or its state is old"
+                    "{host} uses none of the {ready} ready replicas: it considers their nodes \
+                     down, or its state is stale"
                 );
                 let fix = format!("`jaco why node {host}`");
                 chain.add("upstreams", &host, Err(Broken::new("no_upstream", detail, fix)));
             }
             some if some < ready => {
-                let detail = format!("{host} chooses among {some} of the {ready} that are ready");
+                let detail = format!("{host} uses {some} of the {ready} ready replicas");
                 chain.add("upstreams", &host, Ok(detail));
             }
             _ => {}

@@ -1,4 +1,4 @@
-//! From the words of a question to what is in the state.
+//! Parses a question and resolves its subject in the state.
 
 use crate::seat::hostname;
 use jaco_model::entity::{Instance, Node, Replica};
@@ -20,15 +20,15 @@ pub(crate) enum Subject {
     Cert { host: String },
 }
 
-/// A replica, and which of its instances.
+/// A replica and the instance to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub(crate) replica: ReplicaId,
-    /// `None` while it has none.
+    /// `None` while the replica has no instance.
     pub(crate) instance: Option<InstanceId>,
 }
 
-/// Where a path leads.
+/// The target of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Slot(Slot),
@@ -44,21 +44,22 @@ pub(crate) struct Port {
 }
 
 impl Slot {
-    /// The instance, as long as it is there.
+    /// Returns the instance if it still exists.
     pub(crate) fn instance<'s>(&self, state: &'s State) -> Option<&'s Instance> {
         state.instances.get(self.instance.as_ref()?).map(AsRef::as_ref)
     }
 }
 
 impl Subject {
-    /// Reads a question.
+    /// Parses and resolves a question.
     ///
     /// # Errors
-    /// `not_found` with the closest name for what does not exist, `usage` for what is no question.
+    /// Returns `not_found` with the closest name if the subject does not exist, and `usage` if the
+    /// question is malformed.
     pub(crate) fn read(state: &State, question: &WhyQuestion) -> Result<Subject, Fault> {
         let WhyQuestion { subject, node, name, route, cert, from, to } = question;
         match (subject, node, name, route, cert, from, to) {
-            (Some(text), None, None, None, None, None, None) => any(state, text),
+            (Some(text), None, None, None, None, None, None) => find_subject(state, text),
             (None, Some(text), None, None, None, None, None) => known_node(state, text),
             (None, None, Some(name), None, None, Some(from), None) => {
                 let name = name.trim().trim_end_matches('.').to_owned();
@@ -73,19 +74,19 @@ impl Subject {
             }
             (None, None, None, None, Some(text), None, None) => match host_and_path(text)? {
                 (host, path) if path == "/" => Ok(Subject::Cert { host }),
-                _ => Err(Fault::new(ErrorCode::Usage, "a certificate is of a domain, not a path")),
+                _ => Err(Fault::new(ErrorCode::Usage, "specify a domain without a path")),
             },
             (None, None, None, None, None, Some(from), Some(to)) => path(state, from, to),
             _ => {
-                let message = "ask for subject, for node, for route, for cert, for name and from, \
-                               or for from and to";
+                let message = "specify exactly one of: subject, node, route, cert, name with from, \
+                               or from with to";
                 Err(Fault::new(ErrorCode::Usage, message))
             }
         }
     }
 }
 
-/// Takes `https://Shop.Example.com:443/api?x` apart as far as a route is concerned: host and path.
+/// Extracts the host and the path from a URL such as `https://Shop.Example.com:443/api?x`.
 fn host_and_path(text: &str) -> Result<(String, String), Fault> {
     let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     let rest = rest.unwrap_or(text);
@@ -94,7 +95,7 @@ fn host_and_path(text: &str) -> Result<(String, String), Fault> {
     let host = host.split(':').next().unwrap_or_default().trim_end_matches('.');
     let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._*".contains(&byte);
     if host.is_empty() || !host.bytes().all(is_host) {
-        let message = format!("\"{host}\" is no domain such as shop.example.com");
+        let message = format!("\"{host}\" is not a domain such as shop.example.com");
         return Err(Fault::new(ErrorCode::Usage, message));
     }
     let path = if path.is_empty() { "/" } else { path };
@@ -104,6 +105,7 @@ fn host_and_path(text: &str) -> Result<(String, String), Fault> {
 fn path(state: &State, from: &str, to: &str) -> Result<Subject, Fault> {
     let from = known_slot(state, from)?;
     let (to, port) = split_port(to)?;
+    // Instance ids such as `shop-web-0.g1` contain a dot too.
     let is_domain = to.contains('.') && !to.contains('/') && to.parse::<InstanceId>().is_err();
     let to = match to.parse::<Ipv4Addr>() {
         Ok(address) => End::Address(address),
@@ -113,7 +115,7 @@ fn path(state: &State, from: &str, to: &str) -> Result<Subject, Fault> {
     Ok(Subject::Path { from, to, port })
 }
 
-/// Cuts `:<port>[/tcp|/udp]` off.
+/// Splits off a `:<port>[/tcp|/udp]` suffix.
 fn split_port(text: &str) -> Result<(&str, Option<Port>), Fault> {
     let Some((to, port)) = text.split_once(':') else { return Ok((text, None)) };
     let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
@@ -121,14 +123,14 @@ fn split_port(text: &str) -> Result<(&str, Option<Port>), Fault> {
     match (number.parse::<u16>(), protocol) {
         (Ok(number), Some(protocol)) if number > 0 => Ok((to, Some(Port { number, protocol }))),
         _ => {
-            let message = format!("\"{port}\" is no port such as 5432, 5432/tcp or 53/udp");
+            let message = format!("\"{port}\" is not a port such as 5432, 5432/tcp or 53/udp");
             Err(Fault::new(ErrorCode::Usage, message))
         }
     }
 }
 
-/// A replica, else a node, else a domain.
-fn any(state: &State, text: &str) -> Result<Subject, Fault> {
+/// Interprets `text` as a replica, a node or a domain, in that order.
+fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
     if let Some(slot) = find_slot(state, text) {
         return Ok(Subject::Replica(slot));
     }
@@ -145,7 +147,8 @@ fn any(state: &State, text: &str) -> Result<Subject, Fault> {
     Err(unknown("replica", message, text, names))
 }
 
-/// Where any host is routed a word is one only if it says so.
+/// Returns true if `host` has a route. A catch-all route would match any typo, so it counts only if
+/// `text` is a URL or the catch-all host itself.
 fn is_routed(state: &State, text: &str, host: &str) -> bool {
     let routes = routes_of_host(state, host);
     let is_default = routes.first().is_some_and(|(_, route)| route.domain == ANY_HOST);
@@ -156,7 +159,7 @@ fn known_node(state: &State, text: &str) -> Result<Subject, Fault> {
     match find_node(state, text) {
         Some(node) => Ok(Subject::Node(node.id.clone())),
         None => {
-            let message = format!("no member is called \"{text}\"");
+            let message = format!("there is no node named \"{text}\"");
             Err(unknown("node", message, text, node_names(state)))
         }
     }
@@ -169,7 +172,8 @@ fn known_slot(state: &State, text: &str) -> Result<Slot, Fault> {
     })
 }
 
-/// A replica, one of its instances, or of a service the replica that serves first.
+/// Finds a replica by its id, an instance id, or `<deployment>/<service>`. For a service, a ready
+/// replica is preferred, then a running one.
 fn find_slot(state: &State, text: &str) -> Option<Slot> {
     if let Some(replica) = state.replicas.get(text) {
         return Some(slot_of(state, replica));

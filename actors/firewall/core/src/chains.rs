@@ -1,8 +1,8 @@
-//! The chains: which packet is dropped, and why.
+//! Builds the chains and rules of the nftables table from a [`Policy`].
 //!
-//! Accepting ends only our own chain, so an accept here never overrides a drop elsewhere. The
-//! rules depend on the pool, the mesh range, the lengths of blocks and one option, and on nothing
-//! that changes while the cluster works: all else is in sets.
+//! An accept verdict ends only our own chain, so it never overrides a drop in another table. The
+//! rules depend only on the pool, the mesh range, the block lengths and `block_metadata`.
+//! Everything that changes at run time is stored in sets.
 
 use crate::expr::End;
 use crate::policy::Policy;
@@ -21,13 +21,13 @@ const DESTINATION_NAT: i32 = -100;
 const FILTER: i32 = 0;
 const SOURCE_NAT: i32 = 100;
 
-/// Where probes between nodes are answered.
+/// UDP port of the mesh probes.
 const PROBE_PORT: u16 = 7001;
 
-/// Where clouds tell a machine about itself.
+/// Address of the instance metadata service of cloud providers.
 pub(crate) const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 
-/// Why packets are dropped; each has a counter.
+/// Drop reasons. Each has a named counter.
 pub(crate) const REASONS: [&str; 11] = [
     "control",
     "cross_scope",
@@ -42,11 +42,13 @@ pub(crate) const REASONS: [&str; 11] = [
     "v6",
 ];
 
-/// The table that enforces a policy. The number of rules does not depend on its scopes.
+/// Builds the table that enforces `policy`. The number of rules is independent of the number of
+/// scopes.
 pub fn ruleset(policy: &Policy) -> Ruleset {
     let lengths = policy.lengths();
     let chain = |kind, hook, priority, rules| Chain { kind, hook, priority, rules };
     let filter = ChainKind::Filter;
+    // Lower priorities run first: the offsets put our chains before those of iptables.
     let chains = [
         ("pre", chain(filter, Hook::Prerouting, RAW - 10, pre(policy, &lengths))),
         ("nat_pre", chain(ChainKind::Nat, Hook::Prerouting, DESTINATION_NAT - 1, nat_pre())),
@@ -64,10 +66,10 @@ pub fn ruleset(policy: &Policy) -> Ruleset {
     }
 }
 
-/// Sources that cannot be where the packet came from.
+/// Anti-spoofing: drops packets whose addresses cannot occur on their input interface.
 fn pre(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let mut rules = Vec::new();
-    // A set for each length: under a shorter mask the block of a neighbour would pass for ours.
+    // One set per prefix length, because a shorter mask would also match the adjacent block.
     for &len in lengths {
         let parts = [Part::InName, Part::Block(Source, len)];
         rules.push(Builder::ipv4().bridge(In).listed(&parts, &sets::bridge_src(len)).accept());
@@ -86,13 +88,14 @@ fn pre(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     rules
 }
 
-/// Containers among each other, and with the world.
+/// Filters traffic between containers, and between containers and the outside.
 fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let (pool, mesh) = (policy.pool, policy.mesh);
     let inside = || Builder::ipv4().within(Source, pool).within(Destination, pool);
     let leaving = || Builder::ipv4().bridge(In).not_ours(Out);
     let mut rules = vec![
         Builder::new().not_ours(In).not_ours(Out).accept(),
+        // Before the rule for established connections, so that blocking also cuts those.
         Builder::ipv4().listed(&[Part::Address(Source)], sets::FENCE).drop("fence"),
         Builder::ipv4().listed(&[Part::Address(Destination)], sets::FENCE).drop("fence"),
         Builder::ipv6().drop("v6"),
@@ -108,10 +111,11 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
         let parts = [Part::Address(Source), Part::Block(Destination, len)];
         rules.push(Builder::ipv4().listed(&parts, &sets::detours(len)).accept());
     }
+    // Nodes may reach every container, because the ingress connects from a mesh address.
     rules.push(Builder::ipv4().mesh(In).bridge(Out).within(Source, mesh).accept());
-    // A slot address opens no way that its target's own address does not.
+    // A slot address must not grant access that the target's own address does not grant.
     rules.push(inside().tagged().drop("cross_scope"));
-    // Any other translation is a port that the engine has published.
+    // Any other DNAT belongs to a port that the engine has published.
     rules.push(Builder::ipv4().bridge(Out).redirected().accept());
     rules.push(inside().drop("cross_scope"));
     for &len in lengths {
@@ -135,7 +139,7 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     rules
 }
 
-/// What containers and other nodes reach on this host.
+/// Filters traffic to this host from containers and from the mesh.
 fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let bridge = || Builder::ipv4().bridge(In);
     let own = [Part::InName, Part::Address(Destination)];
@@ -152,7 +156,7 @@ fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
         port(bridge(), TCP, sets::HOST_PORTS),
         port(bridge(), UDP, sets::HOST_PORTS),
     ];
-    // A published port would be a way out of an internal network.
+    // A published port would let a container leave its internal network.
     for &len in lengths {
         let closed = bridge().listed(&[Part::Block(Source, len)], &sets::no_egress(len));
         rules.push(closed.unlisted(&[Part::Address(Source)], sets::OPEN).drop("host"));
@@ -176,29 +180,29 @@ fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     rules
 }
 
-/// Nothing of the pool leaves this host in clear text.
+/// Prevents packets for the pool from leaving this host unencrypted.
 fn output(policy: &Policy) -> Vec<Rule> {
     let pool = Builder::ipv4().within(Destination, policy.pool);
     vec![pool.not_ours(Out).not_loopback(Out).drop("leak")]
 }
 
-/// Leads a new connection to a slot address to that slot's container, on the caller's node.
+/// DNAT from a slot address to the slot's container. It happens on the caller's node.
 fn nat_pre() -> Vec<Rule> {
     let to_slot =
         Builder::ipv4().bridge(In).mapped(&[Part::Address(Destination)], sets::SLOT_TARGETS);
     vec![to_slot.tag().translate(Destination)]
 }
 
-/// Replaces source addresses. Traffic between containers' own addresses keeps its source.
+/// Source NAT. Traffic between the containers' own addresses keeps its source.
 fn nat_post(policy: &Policy) -> Vec<Rule> {
     let pool = || Builder::ipv4().within(Source, policy.pool);
     let caller = [Part::OutName, Part::Address(Source)];
     vec![
-        // Only a balancer is believed: that of this host, or of another node.
+        // The client option is trusted only from the port balancer of this or another node.
         Builder::ipv4().listed(&caller, sets::BRIDGE_GW).show_client(policy.pool),
         Builder::ipv4().bridge(Out).within(Source, policy.mesh).show_client(policy.pool),
-        // The callee sees what the caller's name resolves to. That address is on no bridge, so replies
-        // come back through this host, also from a neighbour.
+        // The callee sees the address that the caller's name resolves to. That address is not on
+        // any bridge, so replies are routed through this host even within one bridge.
         pool().tagged().mapped(&caller, sets::SLOT_SOURCES).translate(Source),
         // The other node filters by the caller's own address.
         pool().mesh(Out).accept(),
@@ -208,7 +212,7 @@ fn nat_post(policy: &Policy) -> Vec<Rule> {
     ]
 }
 
-/// Segments fit the mesh, also those of containers whose bridge was made for a larger one.
+/// TCP MSS clamping to the mesh MTU, for containers whose bridge was created with a larger MTU.
 fn clamp() -> Vec<Rule> {
     vec![Builder::new().mesh(Out).syn().clamp(), Builder::new().mesh(In).syn().clamp()]
 }

@@ -1,8 +1,8 @@
-//! Which connections end when the filter changes.
+//! Selects the conntrack entries to delete when the firewall changes.
 //!
-//! Packets of a connection that was allowed once pass without being looked up again. So when a
-//! path is revoked, its connections have to be forgotten too; and when the filter was not there
-//! for a moment, so must all that could only begin then.
+//! Packets of an established connection bypass the policy. When access is revoked, the entries of
+//! the affected connections must therefore be deleted too. The same applies to forbidden
+//! connections that were opened while the table was missing or damaged.
 
 use crate::chains::METADATA;
 use crate::policy::Policy;
@@ -13,44 +13,40 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Where names are answered.
 const DNS_PORT: u16 = 53;
 
-/// Connections that have to be forgotten.
+/// Selects conntrack entries for deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FlowFilter {
-    /// Those opened by one side to the other.
+    /// Connections that `source` opened to `destination`.
     Between {
-        /// Who opened them.
         source: Prefix,
-        /// Who answers.
         destination: Prefix,
-        /// To this port alone.
+        /// Destination port; `None` matches all.
         port: Option<u16>,
     },
-    /// Those that a translation led to this container, which is gone.
+    /// Connections that DNAT directed to this container address, which no longer exists.
     RedirectedTo(Ipv4Addr),
-    /// Those that could not begin under this policy.
+    /// Connections that this policy would not allow to be opened.
     Unlawful(Arc<Policy>),
 }
 
-/// One connection as the kernel tracks it.
+/// A conntrack entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow {
-    /// Who opened it.
+    /// Address of the client.
     pub source: Ipv4Addr,
-    /// Who answers.
+    /// Address of the server, after DNAT.
     pub destination: Ipv4Addr,
-    /// The port it was opened to, for protocols with ports.
+    /// Original destination port, if the protocol has ports.
     pub port: Option<u16>,
-    /// The address that it was opened to, if that was replaced on the way.
+    /// Original destination address, if DNAT was applied.
     pub redirected_from: Option<Ipv4Addr>,
-    /// Whether the source was replaced on the way, as it is for what leaves the pool.
+    /// True if source NAT was applied, as for all traffic that leaves the pool.
     pub masqueraded: bool,
 }
 
 impl FlowFilter {
-    /// Whether a connection is one of them.
     pub fn matches(&self, flow: &Flow) -> bool {
         match self {
             FlowFilter::Between { source, destination, port } => {
@@ -66,17 +62,21 @@ impl FlowFilter {
     }
 }
 
-/// Whether the filter would let a connection begin. Where this says no to one that it would let
-/// begin, the connection has kept its addresses, and its next packet begins it again.
+/// Returns true if the firewall would accept this connection as a new one.
+///
+/// A false negative is harmless: it affects only connections without NAT, whose next packet
+/// recreates the entry.
 fn is_lawful(policy: &Policy, flow: &Flow) -> bool {
     let Flow { source, destination, port, .. } = *flow;
     let (from_pool, to_pool) = (policy.pool.contains(source), policy.pool.contains(destination));
+    // DNAT of anything but a slot address belongs to a published port.
     let is_published =
         flow.redirected_from.is_some_and(|called| !policy.slot_targets.contains_key(&called));
     if is_published || !from_pool && !to_pool || policy.mesh.contains(source) {
         return true;
     }
     if !to_pool {
+        // Egress is always masqueraded, so a flow without source NAT ends at this host.
         return flow.masqueraded && may_leave(policy, flow);
     }
     if !from_pool || policy.mesh.contains(destination) {
@@ -108,11 +108,11 @@ fn may_leave(policy: &Policy, flow: &Flow) -> bool {
     !(is_inside || is_control || policy.block_metadata && to == METADATA)
 }
 
-/// What ends when `before` becomes `after`; `policy` is the one behind `after`.
+/// Returns the connections to end when `after` replaces `before`. `after` was built from `policy`.
 pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<FlowFilter> {
     let mut ended = Vec::new();
     let between = |source, destination, port| FlowFilter::Between { source, destination, port };
-    // Also those of a length that nobody has any more.
+    // Iterate over the old sets, because `after` lacks those of lengths that are no longer used.
     let lengths = before.sets.keys().filter_map(|name| Some((name, sets::allow_len(name)?)));
     for (name, len) in lengths {
         for element in removed(before, after, name) {
@@ -130,7 +130,7 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
             }
         }
     }
-    // Datagrams and repeated SYNs would follow their first translation for as long as they come.
+    // Otherwise UDP packets and retransmitted SYNs would keep the stale DNAT entry alive.
     let gone = &containers(before) - &containers(after);
     ended.extend(gone.into_iter().map(FlowFilter::RedirectedTo));
     let anywhere = Prefix::new(Ipv4Addr::UNSPECIFIED, 0);
@@ -151,7 +151,7 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
     ended
 }
 
-/// The own addresses of the containers that have a slot address.
+/// Returns the own addresses of the containers that have a slot address.
 fn containers(ruleset: &Ruleset) -> BTreeSet<Ipv4Addr> {
     let elements = ruleset.sets.get(sets::SLOT_SOURCES).into_iter().flat_map(|set| &set.elements);
     elements

@@ -1,13 +1,15 @@
-//! [`FirewallCore`]: when the filter is written, read and repaired.
+//! [`FirewallCore`] decides when to write, read back and repair the nftables table.
 //!
-//! | it has | and then |
+//! | event | action |
 //! |---|---|
-//! | just started | looks what an earlier life left, writes everything, looks again |
-//! | another policy | writes elements, or everything if rules differ |
-//! | written everything | looks: that is the self-test |
-//! | looked, and all is well | looks again after 30 s or when somebody changed something |
-//! | looked, and something differs | writes everything at once |
-//! | failed | tries again after 1 s, doubling to 30 s |
+//! | start | read the table of the previous run, then write the whole table |
+//! | policy changed | write the changed elements, or the whole table if rules differ |
+//! | whole table written | read it back as a self-test |
+//! | read-back matches | read again after 30 s, or when another process changes the table |
+//! | read-back differs | rewrite the whole table immediately |
+//! | operation failed | retry after 1 s, doubling up to 30 s |
+//!
+//! Covered by `tests/firewall/reconcile.rs` and `tests/firewall/random.rs`.
 
 use crate::chains::ruleset;
 use crate::conntrack::{FlowFilter, ended_flows};
@@ -26,21 +28,22 @@ use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
 use jaco_model::NodeId;
 use std::sync::Arc;
 
-/// Keeps the packet filter of one node what it should be.
+/// Reconciles the firewall of one node with its policy.
 #[derive(Debug)]
 pub struct FirewallCore {
     settings: Settings,
     source: Source,
     pending: Pending,
-    /// What the policy wants; `None` before there is a pool.
+    /// The policy and its ruleset; `None` until the cluster has a pool.
     wanted: Option<(Arc<Policy>, Arc<Ruleset>)>,
-    /// What the kernel has, as far as known; `None` without a table.
+    /// Last known table in the kernel; `None` if there is no table.
     installed: Option<Arc<Ruleset>>,
+    /// Last known nftables generation id.
     generation: u32,
     job: Option<(OpId, Job)>,
     look: Option<Look>,
     rewrite: bool,
-    /// The filter may have let through what it should not; connections are checked after a write.
+    /// Forbidden packets may have passed, so conntrack is checked after the next write.
     had_hole: bool,
     damage: Option<Damage>,
     repairs: Repairs,
@@ -55,27 +58,27 @@ pub struct FirewallCore {
     ops: OpIds,
 }
 
-/// The order under way.
+/// The table operation in flight.
 #[derive(Debug)]
 enum Job {
-    Look(Look),
-    Everything(Arc<Ruleset>),
-    Elements(Arc<Ruleset>),
+    Read(ReadReason),
+    WriteTable(Arc<Ruleset>),
+    WriteElements(Arc<Ruleset>),
 }
 
-/// Why the table is read.
+/// The purpose of a read-back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Look {
-    /// To know what an earlier life left.
+    /// Find the table that the previous run left.
     Start,
-    /// To see whether a full write arrived.
+    /// Verify a full write.
     SelfTest,
-    /// Somebody may have changed it.
+    /// Check for changes by another process.
     Suspicion { since: Mono, by: Option<String> },
 }
 
 impl FirewallCore {
-    /// A core for one node that knows no policy yet. `seed` spreads the waits after failures.
+    /// Creates a core without a policy. `seed` seeds the jitter of the back-off.
     pub fn new(me: NodeId, options: Options, settings: Settings, seed: u64) -> FirewallCore {
         let backoff = Backoff::new(settings.retry_first, settings.retry_limit, seed);
         FirewallCore {
@@ -103,30 +106,30 @@ impl FirewallCore {
         }
     }
 
-    /// Whether containers may start, as of the last step.
+    /// Returns the isolation status, which determines if containers may start.
     pub fn isolation(&self) -> &Isolation {
         &self.isolation
     }
 
-    /// What the filter enforces, as of the last step.
+    /// Returns the policy that the core is enforcing.
     pub fn policy(&self) -> Option<&Arc<Policy>> {
         self.wanted.as_ref().map(|(policy, _)| policy)
     }
 
-    /// Whether the filter is what the latest policy wants, and was read back since it was written
-    /// in full.
+    /// Returns true if the table matches the latest policy and has been read back since the last
+    /// full write.
     pub fn is_settled(&self) -> bool {
         self.isolation.is_available() && self.job.is_none() && self.next_due().is_none()
     }
 
-    fn take(&mut self, now: Mono, input: Input) -> Vec<Effect> {
+    fn handle_input(&mut self, now: Mono, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {
-                self.source.state(state);
+                self.source.set_state(state);
                 self.pending.note(now);
             }
             Input::PolicyChanged(policy) => {
-                self.source.policy(policy);
+                self.source.set_policy(policy);
                 self.pending.note(now);
             }
             Input::Seated(seats) => {
@@ -134,17 +137,17 @@ impl FirewallCore {
                 self.pending.note(now);
             }
             Input::Fenced(addresses) => {
-                self.source.fence(addresses);
+                self.source.set_blocked(addresses);
                 self.pending.note(now);
             }
             Input::Drifted { by } => self.suspect(now, by),
             Input::Written { op, result } => {
                 if let Some(job) = self.settle(op) {
-                    self.written(now, job, result);
+                    self.on_written(now, job, result);
                 }
             }
             Input::ReadBack { op, result } => {
-                if let Some(Job::Look(look)) = self.settle(op) {
+                if let Some(Job::Read(look)) = self.settle(op) {
                     return self.looked(now, look, result);
                 }
             }
@@ -159,18 +162,18 @@ impl FirewallCore {
         self.job.take_if(|(under_way, _)| *under_way == op).map(|(_, job)| job)
     }
 
-    /// A start or a self-test under way sees the same; nothing else is as urgent.
+    /// Schedules a drift check. A read that is already scheduled would find the same drift.
     fn suspect(&mut self, now: Mono, by: Option<String>) {
         if self.look.is_none() {
             self.look = Some(Look::Suspicion { since: now, by });
         }
     }
 
-    fn written(&mut self, now: Mono, job: Job, result: Result<Written, Fault>) {
+    fn on_written(&mut self, now: Mono, job: Job, result: Result<Written, Fault>) {
         let (is_full, target) = match job {
-            Job::Everything(target) => (true, target),
-            Job::Elements(target) => (false, target),
-            Job::Look(_) => return,
+            Job::WriteTable(target) => (true, target),
+            Job::WriteElements(target) => (false, target),
+            Job::Read(_) => return,
         };
         let written = match result {
             Ok(written) => written,
@@ -190,9 +193,10 @@ impl FirewallCore {
         if is_full {
             self.rewrite = false;
             self.look = Some(Look::SelfTest);
+            // Limits the rate of rewrites if another process keeps changing the table.
             self.not_before = now.plus(self.settings.repair_gap);
         } else {
-            // It was looked at before elements alone were changed.
+            // No self-test is needed: the rules were verified before, and only elements changed.
             self.recovered();
             self.isolation = Isolation::Available;
         }
@@ -200,7 +204,7 @@ impl FirewallCore {
 
     fn failed_to_write(&mut self, now: Mono, is_full: bool, fault: Fault) {
         let since = *self.failing_since.get_or_insert(now);
-        // What is there has to be known again before the next attempt.
+        // The next attempt needs the current table and generation.
         self.suspect(now, None);
         if !is_full && now.since(since) >= self.settings.rewrite_after {
             self.rewrite = true;
@@ -235,6 +239,7 @@ impl FirewallCore {
             Look::Start => {}
             _ if is_same && !self.rewrite => self.passed(now),
             _ if is_same => {}
+            // The generation is unchanged, so no other process can have caused the difference.
             Look::SelfTest if !is_newer => return self.failed_self_test(now, before.as_deref()),
             Look::SelfTest => self.damaged(now, None, before.as_deref()),
             Look::Suspicion { since, by } => self.damaged(since, by, before.as_deref()),
@@ -242,7 +247,8 @@ impl FirewallCore {
         Vec::new()
     }
 
-    /// What was written is there. Changes that the kernel refused are not, and go on failing.
+    /// Handles a read-back that matches the last write. Isolation stays unavailable while the
+    /// kernel keeps rejecting a later change.
     fn passed(&mut self, now: Mono) {
         if self.failing_since.is_none() || !self.is_behind() {
             self.recovered();
@@ -276,9 +282,10 @@ impl FirewallCore {
         difference(before.unwrap_or(&nothing), self.installed.as_deref())
     }
 
-    /// Whether something else is wanted than what was written.
+    /// Returns true if the desired ruleset differs from the installed one.
     fn is_behind(&self) -> bool {
-        // Equal pointers spare the comparison of every rule, which each step would make.
+        // This runs in every step. `Arc` compares pointers first, which usually avoids comparing
+        // the rules.
         self.wanted.as_ref().is_some_and(|(_, wanted)| Some(wanted) != self.installed.as_ref())
     }
 
@@ -288,7 +295,7 @@ impl FirewallCore {
         self.failures_at_once = 0;
     }
 
-    /// Whether the failure is one that a second try is likely to cure.
+    /// Counts a write conflict and returns true if it may be retried without back-off.
     fn may_try_at_once(&mut self) -> bool {
         self.failures_at_once += 1;
         self.failures_at_once <= self.settings.tries_at_once
@@ -301,7 +308,8 @@ impl FirewallCore {
         self.isolation = Isolation::Unavailable { reason, exposed: false };
     }
 
-    /// Takes a policy that has waited long enough.
+    /// Recomputes the desired ruleset once the debounce period has ended. The first policy is not
+    /// debounced.
     fn refresh(&mut self, now: Mono) {
         let Settings { debounce, debounce_max, .. } = self.settings;
         let is_first = self.wanted.is_none();
@@ -316,8 +324,8 @@ impl FirewallCore {
         }
     }
 
-    /// Gives the next order, if nothing is under way and none has to wait.
-    fn order(&mut self, now: Mono) -> Option<Effect> {
+    /// Starts the next table operation, unless one is in flight or the back-off has not expired.
+    fn next_operation(&mut self, now: Mono) -> Option<Effect> {
         let (_, wanted) = self.wanted.as_ref()?;
         if self.job.is_some() || now < self.not_before && !self.is_self_test_due() {
             return None;
@@ -325,9 +333,10 @@ impl FirewallCore {
         if self.look.is_none() && self.read_due.is_some_and(|due| due <= now) {
             self.look = Some(Look::Suspicion { since: now, by: None });
         }
+        // Reads go first, because the diff below needs the current table.
         if let Some(look) = self.look.take() {
             let op = self.ops.next_id();
-            self.job = Some((op, Job::Look(look)));
+            self.job = Some((op, Job::Read(look)));
             return Some(Effect::ReadBack { op });
         }
         let wanted = wanted.clone();
@@ -339,11 +348,11 @@ impl FirewallCore {
             Change::Nothing => return None,
             Change::Elements(delta) => {
                 let (op, generation) = (self.ops.next_id(), self.generation);
-                ((op, Job::Elements(wanted)), Effect::WriteElements { op, delta, generation })
+                ((op, Job::WriteElements(wanted)), Effect::WriteElements { op, delta, generation })
             }
             Change::Everything => {
                 let op = self.ops.next_id();
-                let job = (op, Job::Everything(wanted.clone()));
+                let job = (op, Job::WriteTable(wanted.clone()));
                 (job, Effect::Write { op, ruleset: wanted })
             }
         };
@@ -351,15 +360,16 @@ impl FirewallCore {
         Some(effect)
     }
 
-    /// The self-test follows the write at once; only after a failure it waits.
+    /// The self-test follows the write immediately, except after a failure.
     fn is_self_test_due(&self) -> bool {
         self.look == Some(Look::SelfTest) && self.backoff.failures() == 0
     }
 
+    /// Starts due operations and reports the isolation status if it differs from `reported`.
     fn end(&mut self, now: Mono, told: &Isolation, mut effects: Vec<Effect>) -> Vec<Effect> {
         self.refresh(now);
-        effects.extend(self.order(now));
-        effects.extend(self.flows.order(now, &mut self.ops));
+        effects.extend(self.next_operation(now));
+        effects.extend(self.flows.next_operation(now, &mut self.ops));
         let is_exposed = self.exposed_at().is_some_and(|at| at <= now);
         if let Isolation::Unavailable { exposed, .. } = &mut self.isolation {
             *exposed = is_exposed;
@@ -376,7 +386,7 @@ impl FirewallCore {
         Some(self.absent_since?.plus(self.settings.exposed_after))
     }
 
-    /// When the next order can be given; `None` when none is wanted before the next look.
+    /// Returns the time of the next operation; `None` if only the periodic read-back remains.
     fn next_due(&self) -> Option<Mono> {
         let Settings { debounce, debounce_max, .. } = self.settings;
         self.wanted.as_ref()?;
@@ -392,7 +402,7 @@ impl Core for FirewallCore {
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         let told = self.isolation.clone();
-        let effects = self.take(now.mono, input);
+        let effects = self.handle_input(now.mono, input);
         self.end(now.mono, &told, effects)
     }
 

@@ -1,4 +1,4 @@
-//! The policy of one node, out of the replicated state.
+//! Derives the firewall policy of one node from the replicated state.
 
 use crate::policy::{Bridge, Policy, ScopeBlocks};
 use crate::prefix::Prefix;
@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 /// A container with its addresses.
 type Container<'a> = (&'a Instance, BTreeMap<Scope, Ipv4Addr>);
 
-/// The policy that this node should enforce; `None` as long as the cluster has no address plan.
+/// Returns the policy of node `me`; `None` until the cluster has an address plan.
 pub(crate) fn policy(
     state: &State,
     me: &NodeId,
@@ -38,11 +38,13 @@ pub(crate) fn policy(
     let containers = containers(state, seats);
     let Junctions { strays, detours, open } = junctions(state, me, &containers);
     let slot_targets = state.slot_targets(me, seats);
-    // A lost container keeps its connections while there is no better one: it may well be running.
+    // A lost container may still be running, so it keeps its connections while it is the target of
+    // its slot address.
     let in_use = containers.iter().filter(|(instance, own)| {
         state.is_reachable(instance, me)
             || slot_targets.values().any(|to| own.values().any(|at| at == to))
     });
+    // Publishing a port must never open a control port to containers.
     let published = |protocol| &published(state, me, protocol) - &options.control_ports;
     Some(Policy {
         slot_sources: slot_sources(state, me, in_use),
@@ -67,8 +69,8 @@ pub(crate) fn policy(
     })
 }
 
-/// The ports that services publish at this node's address. The others stay closed: a program of the
-/// host may listen on the same number.
+/// Returns the ports that services publish on this node's address. Ports published elsewhere stay
+/// closed, because a process of this host may listen on the same number.
 fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
     let is_own = |ip| state.nodes.get(me).is_some_and(|node| addresses(node).any(|own| own == ip));
     let is_open = |port: &&PortSpec| {
@@ -83,7 +85,7 @@ fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
     balanced.chain(direct).filter(is_open).filter_map(|port| port.published).collect()
 }
 
-/// What containers in several networks need.
+/// Policy entries for containers in several networks. See the fields of [`Policy`].
 #[derive(Debug, Default)]
 struct Junctions {
     strays: BTreeSet<(String, Ipv4Addr)>,
@@ -91,7 +93,7 @@ struct Junctions {
     open: BTreeSet<Ipv4Addr>,
 }
 
-/// Both ends of a way let a detour pass: the node of the container, and that of the block.
+/// A cross-network pair is allowed on both nodes: that of the container and that of the block.
 fn junctions(state: &State, me: &NodeId, containers: &[Container<'_>]) -> Junctions {
     let mut found = Junctions::default();
     for (instance, seats) in containers {
@@ -112,18 +114,21 @@ fn junctions(state: &State, me: &NodeId, containers: &[Container<'_>]) -> Juncti
     found
 }
 
-/// The containers that hold addresses. One that is `pending` with addresses is being restarted.
+/// Returns the containers that hold addresses. A `pending` instance with addresses is being
+/// restarted.
 fn containers<'a>(state: &'a State, seats: &Seats) -> Vec<Container<'a>> {
     let container = |instance: &'a Instance| {
         let status = &instance.status;
         let may_run = status.state.has_process() || status.state == InstanceState::Pending;
+        // Local addresses take precedence: they are known before the state has them.
         let addresses = seats.get(&instance.id).or(may_run.then_some(&status.addresses))?;
         Some((instance, state.by_scope(instance, addresses)))
     };
     state.instances.values().filter_map(|instance| container(instance)).collect()
 }
 
-/// A container calls from the address of its default route, which may be any of its addresses.
+/// Maps every address of a container to its slot address, because the default route may select any
+/// of them as the source.
 fn slot_sources<'a>(
     state: &State,
     me: &NodeId,
@@ -142,8 +147,8 @@ fn slot_sources<'a>(
     sources
 }
 
-/// The addresses that a member tells others; names are not resolved.
+/// Returns the IP addresses that a node advertises. Hostnames are not resolved.
 fn addresses(node: &Node) -> impl Iterator<Item = Ipv4Addr> {
-    let told = [&node.facts.address, &node.facts.api_address];
-    told.into_iter().filter_map(|told| told.rsplit_once(':')?.0.parse().ok())
+    let advertised = [&node.facts.address, &node.facts.api_address];
+    advertised.into_iter().filter_map(|address| address.rsplit_once(':')?.0.parse().ok())
 }

@@ -1,29 +1,26 @@
-//! [`diff`]: what has to be written so that one ruleset becomes another.
+//! Computes the change that turns one ruleset into another.
 
 use crate::ruleset::{Element, Ruleset};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What to write.
+/// The kind of write that a difference requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Nothing.
     Nothing,
-    /// Elements of sets alone; rules and counters stay as they are.
+    /// Only set elements differ; rules and counters are kept.
     Elements(Delta),
-    /// The whole table.
+    /// The whole table must be replaced.
     Everything,
 }
 
-/// Elements that come and go, by set.
+/// Elements to add and to delete, by set name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
-    /// Elements to add.
     pub added: BTreeMap<String, BTreeSet<Element>>,
-    /// Elements to delete.
     pub removed: BTreeMap<String, BTreeSet<Element>>,
 }
 
-/// The smallest change from one ruleset to another.
+/// Returns the smallest change that turns `installed` into `desired`.
 pub fn diff(installed: &Ruleset, wanted: &Ruleset) -> Change {
     if !has_same_structure(installed, wanted) {
         return Change::Everything;
@@ -57,19 +54,18 @@ fn has_same_structure(a: &Ruleset, b: &Ruleset) -> bool {
 }
 
 impl Delta {
-    /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty()
     }
 
-    /// Elements that it adds or deletes.
+    /// Returns the number of added and deleted elements.
     pub fn len(&self) -> usize {
         let count = |of: &BTreeMap<String, BTreeSet<Element>>| of.values().map(BTreeSet::len).sum();
         let (added, removed): (usize, usize) = (count(&self.added), count(&self.removed));
         added + removed
     }
 
-    /// The ruleset after the change; sets that are not there stay away.
+    /// Applies the change to `ruleset`, ignoring sets that it does not have.
     pub fn apply(&self, ruleset: &mut Ruleset) {
         for (name, elements) in &self.removed {
             if let Some(set) = ruleset.sets.get_mut(name) {

@@ -1,4 +1,4 @@
-//! Everything the firewall core may ask of the outside.
+//! Effects of the firewall core.
 
 use crate::conntrack::FlowFilter;
 use crate::diff::Delta;
@@ -8,62 +8,53 @@ use jaco_kit_core::OpId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Orders. Those with an `op` are each answered once; at most one of `Write`, `WriteElements` and
-/// `ReadBack` is under way.
+/// An effect of the firewall core. Each operation is completed by exactly one input with the same
+/// `op`. At most one of `Write`, `WriteElements` and `ReadBack` is in flight.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Replace the whole table in one transaction, whether it is there or not. Comes back as
-    /// `Written`.
+    /// Create or replace the whole table in one transaction. Completed by `Written`.
     Write {
-        /// Returns with the outcome.
         op: OpId,
-        /// What it should hold.
         ruleset: Arc<Ruleset>,
     },
-    /// Add and delete elements in one transaction, if the kernel is still at the generation. Comes
-    /// back as `Written`.
+    /// Add and delete set elements in one transaction. Completed by `Written`.
     WriteElements {
-        /// Returns with the outcome.
         op: OpId,
-        /// Which elements.
         delta: Delta,
-        /// The generation that the change was made for.
+        /// The write fails if the kernel is no longer at this generation.
         generation: u32,
     },
-    /// Read the whole table. Comes back as `ReadBack`.
+    /// Read the whole table. Completed by `ReadBack`.
     ReadBack {
-        /// Returns with the outcome.
         op: OpId,
     },
-    /// Forget connections. Comes back as `FlowsEnded`.
+    /// Delete conntrack entries. Completed by `FlowsEnded`.
     EndFlows {
-        /// Returns with the outcome.
         op: OpId,
-        /// Which; a connection that any of them matches ends.
+        /// An entry is deleted if any of these filters matches it.
         flows: Vec<FlowFilter>,
     },
-    /// Tell others. Has no answer.
+    /// Notify the rest of the daemon. There is no reply.
     Report(Report),
 }
 
-/// What others should know.
+/// A status change or audit event of the firewall.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// Whether containers may start; only when it has changed.
+    /// The isolation status changed.
     Isolation(Isolation),
-    /// The table differed from what was written; audit `isolation_self_test_failed`.
+    /// The table differed from the ruleset just written. Audited as `isolation_self_test_failed`.
     SelfTestFailed {
-        /// In what.
         difference: String,
     },
-    /// The table was changed by somebody else and is right again; audit
+    /// Another process changed the table, and it has been repaired. Audited as
     /// `isolation_ruleset_reconciled`.
     Reconciled {
-        /// What had been changed, of the last time.
+        /// Summary of the most recent change.
         difference: String,
-        /// The program that did it, as far as known.
+        /// Name of the process that made the change, if known.
         by: Option<String>,
-        /// From the notice to the end of the self-test.
+        /// Time from the notification to the end of the self-test.
         took: Duration,
         /// Repairs since the last report.
         count: u32,

@@ -1,11 +1,11 @@
-//! Connections that are still to be forgotten, until the kernel has done it.
+//! Queue of conntrack deletions, which are retried until they succeed.
 
 use crate::conntrack::FlowFilter;
 use crate::effect::Effect;
 use jaco_kit_core::{Mono, OpId, OpIds};
 use std::time::Duration;
 
-/// What is to end and what was ordered.
+/// Queued deletions and the one operation in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Flows {
     waiting: Vec<FlowFilter>,
@@ -14,12 +14,12 @@ pub(crate) struct Flows {
 }
 
 impl Flows {
-    /// These too.
     pub(crate) fn add(&mut self, flows: Vec<FlowFilter>) {
         self.waiting.extend(flows);
     }
 
-    /// The order came back. Failed ones are given again after a while.
+    /// Completes the operation `op`. If it failed, its filters are queued again and wait for
+    /// `retry`.
     pub(crate) fn settle(&mut self, now: Mono, op: OpId, is_done: bool, retry: Duration) {
         let Some((_, flows)) = self.ordered.take_if(|(ordered, _)| *ordered == op) else { return };
         if !is_done {
@@ -28,14 +28,14 @@ impl Flows {
         }
     }
 
-    /// When something can be ordered.
+    /// Returns the earliest time at which the next operation can start.
     pub(crate) fn due(&self) -> Option<Mono> {
         let is_idle = self.ordered.is_none() && !self.waiting.is_empty();
         is_idle.then(|| self.not_before.unwrap_or(Mono(0)))
     }
 
-    /// The next order.
-    pub(crate) fn order(&mut self, now: Mono, ops: &mut OpIds) -> Option<Effect> {
+    /// Starts one operation for all queued filters, if it is due.
+    pub(crate) fn next_operation(&mut self, now: Mono, ops: &mut OpIds) -> Option<Effect> {
         if self.due()? > now {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Everything the firewall core can learn.
+//! Inputs of the firewall core.
 
 use crate::policy::Policy;
 use crate::ruleset::Ruleset;
@@ -8,76 +8,75 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Facts from outside. Each order is answered by exactly one of those with an `op`.
+/// An input of the firewall core. A variant with an `op` completes the operation with that id.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The replicated state moved on.
+    /// The replicated state changed.
     StateChanged(Arc<State>),
-    /// What to enforce, from somebody who does not take it from the state. The next
-    /// `StateChanged` replaces it.
+    /// Overrides the policy until the next `StateChanged`. Used by tests.
     PolicyChanged(Arc<Policy>),
-    /// The addresses of all of this node's containers, by network key, from before their start.
+    /// Addresses of all containers of this node, by network key. Sent before a container starts.
+    //~ LocalAddressesChanged
     Seated(Seats),
-    /// The containers of this node that are to be cut off, all of them.
+    /// The complete set of local containers to block.
     Fenced(BTreeSet<Ipv4Addr>),
-    /// Somebody else changed our table, or notifications were lost and may have said so.
+    /// Another process changed our table, or netlink notifications were lost.
     Drifted {
-        /// The program, as far as the kernel says it.
+        /// Name of the process, if the kernel reports it.
         by: Option<String>,
     },
     /// The outcome of `Write` or `WriteElements`.
     Written {
-        /// Of the order.
         op: OpId,
-        /// Where the kernel is now, or why nothing was written.
         result: Result<Written, Fault>,
     },
     /// The outcome of `ReadBack`.
     ReadBack {
-        /// Of the order.
         op: OpId,
-        /// What is there, or why it is not known.
         result: Result<Found, Fault>,
     },
     /// The outcome of `EndFlows`.
     FlowsEnded {
-        /// Of the order.
         op: OpId,
-        /// How many connections were forgotten.
+        /// Number of deleted conntrack entries.
         result: Result<usize, Fault>,
     },
 }
 
-/// A write that the kernel took.
+/// The result of a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// The kernel's generation behind it.
+    /// The nftables generation id after the write.
     pub generation: u32,
 }
 
-/// What a read-back saw.
+/// The result of a read-back.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ TableSnapshot
 pub struct Found {
-    /// The table; `None` when there is none.
+    /// `None` if the table does not exist.
     pub ruleset: Option<Ruleset>,
-    /// The kernel's generation that it belongs to.
+    /// The nftables generation id at the time of the read.
     pub generation: u32,
 }
 
-/// Why an order failed.
+/// The error of a failed operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ FirewallError
 pub struct Fault {
-    /// What kind of failure.
     pub kind: FaultKind,
-    /// What the kernel said, and about which part.
+    /// The kernel's error and the part of the request that caused it.
     pub message: String,
 }
 
-/// Kinds of failures.
+/// The cause of a failed operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//~ FirewallErrorKind
 pub enum FaultKind {
-    /// Somebody else wrote in between; what was read is out of date.
+    /// Another process changed nftables concurrently, so the last read is out of date.
+    //~ Conflict
     Overtaken,
-    /// The kernel said no.
+    /// The kernel rejected the request, or the socket failed.
+    //~ Rejected
     Refused,
 }

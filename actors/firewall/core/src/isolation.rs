@@ -1,39 +1,39 @@
-//! Whether the filter is known to work.
+//! Isolation status: tells the daemon if the firewall is verified to work.
 
 use std::fmt;
 
-/// Whether containers may start on this node.
+/// Isolation status of this node. Containers may start only while it is available.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// The filter was read back and is what it should be.
+    /// The table was read back and is correct.
     Available,
-    /// It is not known to be. Running containers go on, no new ones start.
+    /// The table is not verified. Running containers continue, but no new ones start.
     Unavailable {
-        /// Why.
         reason: Reason,
-        /// There was no filter at all for ten seconds: the node leaves routing where others can
-        /// serve.
+        /// The table has been missing for `Settings::exposed_after`. The node is taken out of
+        /// routing wherever other nodes can serve.
         exposed: bool,
     },
 }
 
-/// Why the filter is not known to work.
+/// The reason why isolation is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It was not written yet.
+    /// The table has not been written yet.
     Starting,
-    /// Somebody else changed it, and it is about to be repaired.
+    /// Another process changed the table, and the repair is pending.
     Changed,
-    /// The kernel refused it.
+    /// The kernel rejected a write.
+    //~ Rejected
     Refused(String),
-    /// The kernel took it and shows something else.
+    /// The kernel accepted the table, but the read-back differs.
     SelfTest(String),
-    /// The kernel does not show it.
+    /// The table cannot be read.
     Unreadable(String),
 }
 
 impl Isolation {
-    /// Whether containers may start.
+    /// Returns true if containers may start.
     pub fn is_available(&self) -> bool {
         *self == Isolation::Available
     }

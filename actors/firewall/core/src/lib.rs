@@ -1,9 +1,9 @@
-//! What the packet filter of one node should be, and when it is written.
+//! Pure core of the firewall: computes the nftables table of one node and decides when to write it.
 //!
-//! Turns the replicated state into a [`Policy`], a policy into a [`Ruleset`], and the difference
-//! between two rulesets into a [`Change`]. [`FirewallCore`] decides when changes are written, when
-//! the filter is read back, and what follows when it is not what it should be. It deliberately
-//! speaks no netlink: orders leave as [`Effect`]s and come back as [`Input`]s.
+//! The replicated state becomes a [`Policy`], a policy becomes a [`Ruleset`], and the difference
+//! between two rulesets is a [`Change`]. [`FirewallCore`] schedules writes, read-backs and repairs.
+//! It does not use netlink: it emits operations as [`Effect`]s and receives their results as
+//! [`Input`]s.
 
 #![forbid(unsafe_code)]
 

@@ -1,9 +1,9 @@
-//! Changes that wait for more of their kind.
+//! Debouncing of policy changes.
 
 use jaco_kit_core::Mono;
 use std::time::Duration;
 
-/// Since when something has changed and was not looked at.
+/// Times of the first and the last change that have not been processed.
 #[derive(Debug, Default)]
 pub(crate) struct Pending(Option<Waiting>);
 
@@ -14,7 +14,6 @@ struct Waiting {
 }
 
 impl Pending {
-    /// Something has changed.
     pub(crate) fn note(&mut self, now: Mono) {
         match &mut self.0 {
             Some(waiting) => waiting.last = now,
@@ -22,13 +21,12 @@ impl Pending {
         }
     }
 
-    /// When it is looked at: a while after the last change, and not too long after the first.
+    /// Returns the deadline: `after` the last change, but at most `limit` after the first.
     pub(crate) fn due(&self, after: Duration, limit: Duration) -> Option<Mono> {
         let waiting = self.0.as_ref()?;
         Some(waiting.last.plus(after).min(waiting.first.plus(limit)))
     }
 
-    /// It is being looked at.
     pub(crate) fn clear(&mut self) {
         self.0 = None;
     }

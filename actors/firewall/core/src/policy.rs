@@ -1,75 +1,77 @@
-//! [`Policy`]: who may reach whom, as seen by one node.
+//! [`Policy`]: the traffic that one node allows.
 
 use crate::Prefix;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// Everything the packet filter of one node depends on.
+/// All data from which the firewall of one node is built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// The address pool of the cluster.
     pub pool: Prefix,
-    /// Where the mesh addresses of the nodes are.
+    /// The range that contains the mesh addresses of the nodes.
     pub mesh: Prefix,
-    /// Lengths of blocks in use in the cluster, at most four. Lengths of blocks below that are
-    /// missing here are added.
+    /// Prefix lengths of the cluster's blocks, at most four. Lengths that occur in the fields below
+    /// are added automatically.
     pub block_lengths: BTreeSet<u8>,
     /// The bridges of this node by interface name.
     pub bridges: BTreeMap<String, Bridge>,
     /// The scopes that have a block on this node.
     pub scopes: BTreeSet<ScopeBlocks>,
-    /// Addresses of this node's containers in several networks, with the bridges of their other
-    /// networks: a container has one default route, so it may answer in one network through another.
+    /// Addresses of local multi-network containers, each with the bridges of the container's other
+    /// networks (set `strays`). A container has one default route, so a reply for one network may
+    /// leave through another.
     pub strays: BTreeSet<(String, Ipv4Addr)>,
-    /// Addresses of containers in several networks, with the blocks of their other networks:
-    /// what such a container opens by its default route has the address of that network.
+    /// Addresses of multi-network containers, each with the blocks of the container's other
+    /// networks (sets `detours_*`). A connection over the default route has the source address of
+    /// that route's network.
     pub detours: BTreeSet<(Ipv4Addr, Prefix)>,
-    /// Addresses in blocks without a way out of this node's containers that have one through another
-    /// of their networks.
+    /// Addresses in internal networks whose local container also has a network with egress (set
+    /// `open`).
+    //~ egress_exceptions
     pub open: BTreeSet<Ipv4Addr>,
-    /// The container address that each slot address leads to.
+    /// DNAT map from slot address to container address.
     pub slot_targets: BTreeMap<Ipv4Addr, Ipv4Addr>,
-    /// The slot address of each container, by the bridge that it calls into and its own address.
+    /// SNAT map from (output bridge, container address) to the container's slot address.
     pub slot_sources: BTreeMap<(String, Ipv4Addr), Ipv4Addr>,
-    /// Containers that reach nothing and are reached by nothing.
+    /// Containers whose forwarded traffic is dropped in both directions (set `fence`).
     pub fence: BTreeSet<Ipv4Addr>,
-    /// Addresses of all members outside the pool.
+    /// Host addresses of all nodes; they are outside the pool.
     pub node_addresses: BTreeSet<Ipv4Addr>,
-    /// TCP ports of listeners that are open to everybody.
+    /// Published TCP ports, which containers may reach like any other client.
     pub published_tcp: BTreeSet<u16>,
-    /// UDP ports of listeners that are open to everybody.
+    /// Published UDP ports.
     pub published_udp: BTreeSet<u16>,
     /// Ports of this host, TCP and UDP, that containers may reach.
     pub host_ports: BTreeSet<u16>,
     /// Ports of nodes, TCP and UDP, that containers must not reach.
     pub control_ports: BTreeSet<u16>,
-    /// Whether the metadata address of clouds is closed to containers.
+    /// Denies containers access to the cloud metadata address.
     pub block_metadata: bool,
 }
 
 /// A bridge of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bridge {
-    /// The addresses behind it.
+    /// The subnet of the bridge.
     pub block: Prefix,
-    /// Its own address, where names are answered.
+    /// The bridge's own address, on which the DNS responder listens.
     pub gateway: Ipv4Addr,
-    /// Whether its containers have no way out of the pool.
+    /// If true, its containers cannot reach addresses outside the pool.
     pub internal: bool,
 }
 
-/// The blocks of one scope, as far as this node has to do with them.
+/// The blocks of a scope that has a block on this node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScopeBlocks {
     /// The block on this node.
     pub local: Prefix,
-    /// The blocks on others.
+    /// The blocks on other nodes.
     pub remote: BTreeSet<Prefix>,
 }
 
 impl Policy {
-    /// A policy under which nothing in the pool reaches anything: what is installed before the
-    /// networks are known.
+    /// Returns a policy that denies all container traffic, for use before the networks are known.
     pub fn closed(pool: Prefix, mesh: Prefix) -> Policy {
         Policy {
             pool,
@@ -92,7 +94,7 @@ impl Policy {
         }
     }
 
-    /// All lengths of blocks, longest first.
+    /// Returns all prefix lengths of blocks, longest first.
     pub(crate) fn lengths(&self) -> Vec<u8> {
         let mut lengths = self.block_lengths.clone();
         lengths.extend(self.bridges.values().map(|bridge| bridge.block.len()));

@@ -4,7 +4,7 @@ use ipnet::Ipv4Net;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-/// An IPv4 prefix; the bits behind its length are zero.
+/// An IPv4 prefix. Its host bits are zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
     base: Ipv4Addr,
@@ -12,34 +12,32 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// The prefix of this length that `address` lies in. Lengths above 32 count as 32.
+    /// Returns the prefix of length `len` that contains `address`. Lengths above 32 count as 32.
     pub fn new(address: Ipv4Addr, len: u8) -> Prefix {
         let len = len.min(32);
         Prefix { base: Ipv4Addr::from_bits(address.to_bits() & mask_bits(len)), len }
     }
 
-    /// A single address.
+    /// Returns the /32 of `address`.
     pub fn host(address: Ipv4Addr) -> Prefix {
         Prefix { base: address, len: 32 }
     }
 
-    /// The first address.
+    /// Returns the network address.
     pub fn base(self) -> Ipv4Addr {
         self.base
     }
 
-    /// Bits that all addresses share, 0 to 32.
+    /// Returns the prefix length, 0 to 32.
     #[expect(clippy::len_without_is_empty, reason = "the length of a prefix, which is never empty")]
     pub fn len(self) -> u8 {
         self.len
     }
 
-    /// The network mask.
     pub fn mask(self) -> Ipv4Addr {
         Ipv4Addr::from_bits(mask_bits(self.len))
     }
 
-    /// Whether an address lies in it.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         address.to_bits() & mask_bits(self.len) == self.base.to_bits()
     }

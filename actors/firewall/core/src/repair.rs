@@ -1,4 +1,4 @@
-//! Repairs, and how often they are reported.
+//! Describes changes that other processes made to the table, and rate-limits repair reports.
 
 use crate::effect::Report;
 use crate::ruleset::{Chain, Ruleset};
@@ -6,21 +6,20 @@ use crate::text::element_text;
 use jaco_kit_core::Mono;
 use std::time::Duration;
 
-/// Differences that a summary names.
+/// Maximum number of differences in a summary.
 const NAMED: usize = 4;
 
-/// What somebody else did to the table.
+/// A change that another process made to the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Damage {
-    /// When it was noticed.
+    /// Time of detection.
     pub(crate) since: Mono,
-    /// What differed.
     pub(crate) difference: String,
-    /// Who did it.
+    /// Name of the process, if known.
     pub(crate) by: Option<String>,
 }
 
-/// Repairs that nobody was told of yet.
+/// Repairs that have not been reported yet.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     count: u32,
@@ -29,20 +28,20 @@ pub(crate) struct Repairs {
 }
 
 impl Repairs {
-    /// The table is right again.
+    /// Records a completed repair.
     pub(crate) fn done(&mut self, now: Mono, damage: Damage) {
         let took = now.since(damage.since);
         self.count = self.count.saturating_add(1);
         self.last = Some((damage, took));
     }
 
-    /// When the next report is due.
+    /// Returns the time of the next report, if there is anything to report.
     pub(crate) fn due(&self, every: Duration) -> Option<Mono> {
         self.last.as_ref()?;
         Some(self.told.map_or(Mono(0), |told| told.plus(every)))
     }
 
-    /// The report, if it is due.
+    /// Takes the report if it is due.
     pub(crate) fn report(&mut self, now: Mono, every: Duration) -> Option<Report> {
         if self.due(every)? > now {
             return None;
@@ -55,7 +54,7 @@ impl Repairs {
     }
 }
 
-/// What is different, in few words.
+/// Summarises how `found` differs from `desired`.
 pub(crate) fn difference(wanted: &Ruleset, found: Option<&Ruleset>) -> String {
     let Some(found) = found else { return "the table is gone".to_owned() };
     let mut all = Vec::new();
@@ -73,7 +72,7 @@ pub(crate) fn difference(wanted: &Ruleset, found: Option<&Ruleset>) -> String {
             continue;
         };
         if set.fields != other.fields {
-            all.push(format!("set {name} has other fields"));
+            all.push(format!("set {name} has different fields"));
         }
         let lost = set.elements.difference(&other.elements);
         all.extend(lost.map(|e| format!("set {name} lacks {}", element_text(set, e))));
@@ -83,7 +82,7 @@ pub(crate) fn difference(wanted: &Ruleset, found: Option<&Ruleset>) -> String {
     let strange = found.sets.keys().filter(|name| !wanted.sets.contains_key(*name));
     all.extend(strange.map(|name| format!("set {name} is not ours")));
     if wanted.counters != found.counters {
-        all.push("other counters".to_owned());
+        all.push("the counters differ".to_owned());
     }
     all.extend(found.foreign.iter().cloned());
     let more = all.len().saturating_sub(NAMED);
@@ -94,7 +93,7 @@ pub(crate) fn difference(wanted: &Ruleset, found: Option<&Ruleset>) -> String {
 
 fn compare_chains(name: &str, wanted: &Chain, found: &Chain, all: &mut Vec<String>) {
     if (wanted.kind, wanted.hook, wanted.priority) != (found.kind, found.hook, found.priority) {
-        all.push(format!("chain {name} hangs at {found} instead of {wanted}"));
+        all.push(format!("chain {name} is attached at {found} instead of {wanted}"));
     }
     let lost = wanted.rules.iter().filter(|rule| !found.rules.contains(rule));
     all.extend(lost.map(|rule| format!("chain {name} lacks: {rule}")));

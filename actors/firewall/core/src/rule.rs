@@ -1,4 +1,4 @@
-//! Builds rules out of conditions that read like the specification.
+//! A builder that composes nftables rules from named matches and actions.
 
 use crate::Prefix;
 use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
@@ -6,7 +6,7 @@ use crate::ruleset::{Rule, interface_key};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use jaco_model::spec::PortSpec;
 
-/// Numbers of protocols above IP, as IANA assigned them.
+/// IANA protocol numbers.
 pub(crate) const ICMP: u8 = 1;
 pub(crate) const TCP: u8 = 6;
 pub(crate) const UDP: u8 = 17;
@@ -23,21 +23,21 @@ const CT_RELATED: u32 = 4;
 /// `IPS_DST_NAT` of linux/netfilter/nf_conntrack_common.h.
 const CT_STATUS_DNAT: u32 = 1 << 5;
 
-/// Where fields are in their headers: RFC 791, RFC 9293, RFC 768, RFC 792.
+/// Header fields as (header, offset, length): RFC 791, RFC 9293, RFC 768, RFC 792.
 const SOURCE: (HeaderBase, u32, u32) = (HeaderBase::Network, 12, 4);
 const DESTINATION: (HeaderBase, u32, u32) = (HeaderBase::Network, 16, 4);
 const DESTINATION_PORT: (HeaderBase, u32, u32) = (HeaderBase::Transport, 2, 2);
 const ICMP_TYPE: (HeaderBase, u32, u32) = (HeaderBase::Transport, 0, 1);
 const TCP_FLAGS: (HeaderBase, u32, u32) = (HeaderBase::Transport, 13, 1);
 
-/// The 16 bits around the DSCP, which is the unit of the header's checksum.
+/// The 16-bit word that contains the DSCP; the header checksum is updated in such words.
 const DSCP: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 2);
 
-/// DSCP 63, of the pool for local use (RFC 2474 §6), tags the first packet to a slot address. Unlike
-/// a mark of the kernel it crosses the mesh.
+/// DSCP 63, from the pool for local use (RFC 2474 §6), tags the first packet to a slot address.
+/// Unlike a firewall mark, it crosses the mesh.
 const SLOT_TAG: [u8; 2] = [0, 0xfc];
 
-/// The first byte of an IPv4 header with eight bytes of options, and the two halves of those.
+/// First byte of an IPv4 header with eight bytes of options, which are `OPTION` and `CLIENT`.
 const WITH_OPTION: u8 = 0x47;
 const VERSION_AND_LENGTH: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 1);
 const OPTION: (HeaderBase, u32, u32) = (HeaderBase::Network, 20, 4);
@@ -47,52 +47,48 @@ const ECHO_REQUEST: u8 = 8;
 const TCP_SYN: u8 = 2;
 const TCP_RST: u8 = 4;
 
-/// A direction of the packet at this host.
+/// Selects the input or the output interface of a packet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Side {
-    /// The interface it came by.
     In,
-    /// The interface it leaves by.
     Out,
 }
 
-/// A part of a value that is looked up in a set.
+/// One field of a concatenated set key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Part {
-    /// The name of the interface it came by.
+    /// Name of the input interface.
     InName,
-    /// The name of the interface it leaves by.
+    /// Name of the output interface.
     OutName,
     /// A whole address.
     Address(End),
-    /// The base of the block of this length that an address lies in.
+    /// An address masked to this prefix length.
     Block(End, u8),
     /// The destination port.
     Port,
 }
 
-/// A rule in the making; each condition narrows it.
+/// Builds a rule. All matches must hold for its action to run.
 #[derive(Debug, Default)]
 pub(crate) struct Builder(Vec<Expr>);
 
-/// The first slot, where most values are compared.
+/// The register in which most values are compared.
 const FIRST: Slot = Slot(0);
 
-/// A slot behind the longest key, for the result of a map.
+/// The register for the result of a map lookup. It lies beyond the longest key.
 const MAPPED: Slot = Slot(8);
 
 impl Builder {
-    /// A rule for every packet.
+    /// Starts a rule that matches every packet.
     pub(crate) fn new() -> Builder {
         Builder::default()
     }
 
-    /// A rule for IPv4.
     pub(crate) fn ipv4() -> Builder {
         Builder::new().family(IPV4)
     }
 
-    /// A rule for IPv6.
     pub(crate) fn ipv6() -> Builder {
         Builder::new().family(IPV6)
     }
@@ -101,17 +97,17 @@ impl Builder {
         self.meta(MetaKey::Family).compare(Compare::Equal, vec![family])
     }
 
-    /// One of our bridges.
+    /// Matches any of our bridges, by name prefix.
     pub(crate) fn bridge(self, side: Side) -> Builder {
         self.interface(side, Compare::Equal, BRIDGE_PREFIX.as_bytes().to_vec())
     }
 
-    /// The mesh.
+    /// Matches the mesh interface.
     pub(crate) fn mesh(self, side: Side) -> Builder {
         self.interface(side, Compare::Equal, interface_key(MESH_INTERFACE).to_vec())
     }
 
-    /// Neither a bridge of ours nor the mesh.
+    /// Matches interfaces other than our bridges and the mesh.
     pub(crate) fn not_ours(self, side: Side) -> Builder {
         let mesh = interface_key(MESH_INTERFACE).to_vec();
         self.interface(side, Compare::Differ, BRIDGE_PREFIX.as_bytes().to_vec()).interface(
@@ -121,7 +117,7 @@ impl Builder {
         )
     }
 
-    /// Not the loopback interface.
+    /// Matches interfaces other than loopback.
     pub(crate) fn not_loopback(self, side: Side) -> Builder {
         self.interface(side, Compare::Differ, interface_key("lo").to_vec())
     }
@@ -134,12 +130,12 @@ impl Builder {
         self.meta(key).compare(with, value)
     }
 
-    /// An address inside a prefix.
+    /// Matches if the address is inside `prefix`.
     pub(crate) fn within(self, end: End, prefix: Prefix) -> Builder {
         self.address(place(end), prefix, Compare::Equal)
     }
 
-    /// An address outside a prefix.
+    /// Matches if the address is outside `prefix`.
     pub(crate) fn outside(self, end: End, prefix: Prefix) -> Builder {
         self.address(place(end), prefix, Compare::Differ)
     }
@@ -152,12 +148,12 @@ impl Builder {
         rule.compare(with, prefix.base().octets().to_vec())
     }
 
-    /// The parts together are an element of the set.
+    /// Matches if `set` contains the concatenation of `parts`.
     pub(crate) fn listed(self, parts: &[Part], set: &str) -> Builder {
         self.looked_up(parts, set, false)
     }
 
-    /// The parts together are no element of the set.
+    /// Matches if `set` does not contain the concatenation of `parts`.
     pub(crate) fn unlisted(self, parts: &[Part], set: &str) -> Builder {
         self.looked_up(parts, set, true)
     }
@@ -166,18 +162,19 @@ impl Builder {
         self.key(parts).with(Expr::Lookup { set: set.to_owned(), at: FIRST, inverted })
     }
 
-    /// The parts together are a key of the map; [`Builder::translate`] takes its value.
+    /// Matches if `map` has the key `parts`, and loads its value for [`Builder::translate`].
     pub(crate) fn mapped(self, parts: &[Part], map: &str) -> Builder {
         self.key(parts).with(Expr::Map { set: map.to_owned(), at: FIRST, to: MAPPED })
     }
 
-    /// Replaces an address by the value that was [`Builder::mapped`].
+    /// Applies NAT to the address that [`Builder::map_lookup`] loaded.
     pub(crate) fn translate(self, end: End) -> Rule {
         Rule(self.with(Expr::Nat { end, at: MAPPED }).0)
     }
 
-    /// Replaces the source by the client that the balancer has named in the packet. A client in the pool
-    /// stays unnamed: a neighbour would get the replies directly, past the translation.
+    /// Applies SNAT to the client address that the port balancer put into an IP option. Clients in
+    /// the pool are skipped: on the same bridge, replies would reach them directly and bypass the
+    /// NAT.
     pub(crate) fn show_client(self, pool: Prefix) -> Rule {
         let long =
             self.payload(VERSION_AND_LENGTH, FIRST).compare(Compare::Equal, vec![WITH_OPTION]);
@@ -186,13 +183,14 @@ impl Builder {
         named.address(CLIENT, pool, Compare::Differ).payload(CLIENT, MAPPED).translate(End::Source)
     }
 
-    /// Tags the packet as one that was sent to a slot address.
+    /// Tags the packet as sent to a slot address.
     pub(crate) fn tag(self) -> Builder {
         let set = Expr::SetBits { at: FIRST, bits: SLOT_TAG.to_vec() };
         self.payload(DSCP, FIRST).with(set).with(Expr::StoreDscp { at: FIRST })
     }
 
-    /// A packet with the [`Builder::tag`], which any sender may also set itself.
+    /// Matches packets with the [`Builder::tag`]. Any sender can set the tag, so it must not grant
+    /// access.
     pub(crate) fn tagged(self) -> Builder {
         let mask = Expr::Mask { at: FIRST, mask: SLOT_TAG.to_vec() };
         self.payload(DSCP, FIRST).with(mask).compare(Compare::Equal, SLOT_TAG.to_vec())
@@ -211,6 +209,7 @@ impl Builder {
             match *part {
                 Part::InName => {
                     self.0.push(Expr::Meta { key: MetaKey::InName, to: at });
+                    // An interface name occupies four registers.
                     slot += 3;
                 }
                 Part::OutName => {
@@ -230,17 +229,17 @@ impl Builder {
         self
     }
 
-    /// A packet of a connection that was allowed before, or about one.
+    /// Matches `ct state established,related`.
     pub(crate) fn established(self) -> Builder {
         self.ct(CtKey::State, CT_ESTABLISHED | CT_RELATED)
     }
 
-    /// A packet that fits no connection.
+    /// Matches `ct state invalid`.
     pub(crate) fn invalid(self) -> Builder {
         self.ct(CtKey::State, CT_INVALID)
     }
 
-    /// A connection whose destination was replaced.
+    /// Matches `ct status dnat`.
     pub(crate) fn redirected(self) -> Builder {
         self.ct(CtKey::Status, CT_STATUS_DNAT)
     }
@@ -251,23 +250,23 @@ impl Builder {
         self.compare(Compare::Differ, vec![0; 4])
     }
 
-    /// A protocol above IP.
+    /// Matches a transport protocol.
     pub(crate) fn protocol(self, number: u8) -> Builder {
         self.meta(MetaKey::Protocol).compare(Compare::Equal, vec![number])
     }
 
-    /// A destination port; only behind [`Builder::protocol`].
+    /// Matches a destination port. Must follow [`Builder::protocol`].
     pub(crate) fn port(self, port: u16) -> Builder {
         self.payload(DESTINATION_PORT, FIRST).compare(Compare::Equal, port.to_be_bytes().to_vec())
     }
 
-    /// A ping.
+    /// Matches an ICMP echo request.
     pub(crate) fn echo_request(self) -> Builder {
         let icmp = self.protocol(ICMP);
         icmp.payload(ICMP_TYPE, FIRST).compare(Compare::Equal, vec![ECHO_REQUEST])
     }
 
-    /// The first packet of each direction of a TCP connection.
+    /// Matches TCP SYN and SYN-ACK packets.
     pub(crate) fn syn(self) -> Builder {
         let mut rule = self.protocol(TCP).payload(TCP_FLAGS, FIRST);
         rule.0.push(Expr::Mask { at: FIRST, mask: vec![TCP_SYN | TCP_RST] });
@@ -289,27 +288,26 @@ impl Builder {
         self
     }
 
-    /// Lets it pass.
     pub(crate) fn accept(mut self) -> Rule {
         self.0.push(Expr::Verdict(Verdict::Accept));
         Rule(self.0)
     }
 
-    /// Counts it under a reason and drops it.
+    /// Drops the packet and increments the counter of `reason`.
     pub(crate) fn drop(mut self, reason: &str) -> Rule {
         self.0.push(Expr::Count(counter(reason)));
         self.0.push(Expr::Verdict(Verdict::Drop));
         Rule(self.0)
     }
 
-    /// Gives it the address of the outgoing interface. The port stays if it is free, which
+    /// Applies SNAT to the address of the output interface. The port is kept if it is free, which
     /// peer-to-peer protocols rely on.
     pub(crate) fn masquerade(mut self) -> Rule {
         self.0.push(Expr::Masquerade { random: false });
         Rule(self.0)
     }
 
-    /// Lowers the largest segment to what the route takes.
+    /// Clamps the TCP MSS to that of the route.
     pub(crate) fn clamp(mut self) -> Rule {
         self.0.push(Expr::RouteSegment { to: FIRST });
         self.0.push(Expr::ToNetworkOrder { at: FIRST });
@@ -318,7 +316,7 @@ impl Builder {
     }
 }
 
-/// The counter of a reason.
+/// Returns the counter name of a drop reason.
 pub(crate) fn counter(reason: &str) -> String {
     format!("drop_{reason}")
 }

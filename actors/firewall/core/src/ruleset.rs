@@ -1,7 +1,7 @@
-//! [`Ruleset`]: our whole table as a value.
+//! Types that represent our nftables table: [`Ruleset`], [`Chain`], [`Rule`] and [`Set`].
 //!
-//! What is built from a policy and what is read back from the kernel have this one form, so that
-//! one comparison tells whether the filter is what it should be.
+//! Tables built from a policy and tables read back from the kernel use the same types, so an
+//! equality check verifies the firewall.
 
 use crate::expr::Expr;
 use crate::prefix::Prefix;
@@ -9,7 +9,7 @@ use crate::sets::{FENCE, HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// The name of our table, of the family that sees IPv4 and IPv6.
+/// Name of our table. It is in the `inet` family, which covers IPv4 and IPv6.
 pub const TABLE: &str = "jaco";
 
 /// The contents of the table.
@@ -21,45 +21,37 @@ pub struct Ruleset {
     pub counters: BTreeSet<String>,
     /// Sets by name.
     pub sets: BTreeMap<String, Set>,
-    /// What a read-back found and cannot be ours, such as flags of the table; empty in what is
-    /// built here.
+    /// Descriptions of unexpected parts that a read-back found, such as table flags. Empty in a
+    /// ruleset built from a policy.
     pub foreign: BTreeSet<String>,
 }
 
-/// A chain: where packets enter it and what happens to them. Its policy is to accept.
+/// A base chain. Its default policy is accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
-    /// What it is for.
     pub kind: ChainKind,
-    /// Where it hangs.
     pub hook: Hook,
-    /// Lower comes first.
+    /// Chains with lower values run first.
     pub priority: i32,
-    /// Rules in order.
     pub rules: Vec<Rule>,
 }
 
-/// What a chain is for.
+/// The nftables chain type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChainKind {
-    /// Sees every packet.
+    /// Evaluated for every packet.
     Filter,
-    /// Sees the first packet of a connection, and changes its addresses.
+    /// Evaluated for the first packet of a connection; may translate its addresses.
     Nat,
 }
 
-/// Where in a packet's way a chain hangs.
+/// The netfilter hook that a chain is attached to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hook {
-    /// After arrival, before routing.
     Prerouting,
-    /// On the way to this host.
     Input,
-    /// On the way through this host.
     Forward,
-    /// On the way out of this host.
     Output,
-    /// Before it leaves.
     Postrouting,
 }
 
@@ -67,31 +59,31 @@ pub enum Hook {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule(pub Vec<Expr>);
 
-/// A set: what its elements are made of, and its elements.
+/// An nftables set or map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Set {
-    /// The parts of each element, in order.
+    /// The fields of the key, in order.
     pub fields: Vec<Field>,
     /// The elements as bytes, each of [`Set::key_len`] bytes, and 4 more in a [map](crate::is_map).
     pub elements: BTreeSet<Element>,
 }
 
-/// An element as the bytes that slots hold.
+/// A set element in register layout.
 pub type Element = Vec<u8>;
 
-/// A part of a set's element.
+/// The type of one field of a set key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Field {
     /// An IPv4 address, 4 bytes.
     Address,
-    /// The name of an interface, 16 bytes with zeros at the end.
+    /// An interface name, zero-padded to 16 bytes.
     Interface,
     /// A port, 2 bytes in network byte order.
     Port,
 }
 
 impl Field {
-    /// Bytes of the value.
+    /// Returns the size in bytes.
     pub fn width(self) -> usize {
         match self {
             Field::Address => 4,
@@ -102,7 +94,7 @@ impl Field {
 }
 
 impl Set {
-    /// Bytes of one element: parts of a longer element begin at multiples of four.
+    /// Returns the key size in bytes. In a concatenation each field is padded to four bytes.
     pub fn key_len(&self) -> usize {
         match self.fields.as_slice() {
             [only] => only.width(),
@@ -112,13 +104,12 @@ impl Set {
 }
 
 impl Ruleset {
-    /// Rules in all chains.
     pub fn rule_count(&self) -> usize {
         self.chains.values().map(|chain| chain.rules.len()).sum()
     }
 
-    /// Whether packets from one address to another are among the allowed pairs of blocks. Other
-    /// rules may drop them before, such as the fence.
+    /// Returns true if the blocks of `from` and `to` are an allowed pair. Earlier rules may still
+    /// drop the packets, for example those of a blocked container.
     pub fn allows(&self, from: Ipv4Addr, to: Ipv4Addr) -> bool {
         self.sets.iter().any(|(name, set)| {
             let Some(len) = allow_len(name) else { return false };
@@ -127,14 +118,14 @@ impl Ruleset {
         })
     }
 
-    /// Whether a container is fenced off.
+    /// Returns true if the container with this address is blocked.
+    //~ is_blocked
     pub fn fences(&self, address: Ipv4Addr) -> bool {
         let fence = self.sets.get(FENCE);
         fence.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
     }
 
-    /// The ports of the host that are open to containers: the operator's, and those published for
-    /// TCP and for UDP.
+    /// Returns the host ports that containers may reach: configured, published TCP, published UDP.
     pub fn open_ports(&self) -> [BTreeSet<u16>; 3] {
         [HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP].map(|name| {
             let elements = self.sets.get(name).into_iter().flat_map(|set| &set.elements);
@@ -142,13 +133,12 @@ impl Ruleset {
         })
     }
 
-    /// Elements in all sets.
     pub fn element_count(&self) -> usize {
         self.sets.values().map(|set| set.elements.len()).sum()
     }
 }
 
-/// The name of an interface as the kernel holds it in slots; longer ones are cut.
+/// Returns an interface name in register layout, truncated to 15 bytes.
 pub fn interface_key(name: &str) -> [u8; 16] {
     let mut key = [0; 16];
     for (to, from) in key.iter_mut().take(15).zip(name.bytes()) {

@@ -1,4 +1,4 @@
-//! The sets: everything about a policy that changes while the cluster works.
+//! The nftables sets and maps, which hold all parts of a policy that change at run time.
 
 use crate::policy::{Policy, ScopeBlocks};
 use crate::ruleset::{Element, Field, Set, at_interface, pair};
@@ -10,52 +10,51 @@ pub(crate) const OPEN: &str = "open";
 pub(crate) const NODE_ADDR: &str = "node_addr";
 pub(crate) const CONTROL_PORTS: &str = "control_ports";
 pub(crate) const BRIDGE_GW: &str = "bridge_gw";
-/// The set of TCP ports that are open to everybody.
+/// Name of the set of published TCP ports.
 pub const PUBLISHED_TCP: &str = "published_tcp";
-/// The set of UDP ports that are open to everybody.
+/// Name of the set of published UDP ports.
 pub const PUBLISHED_UDP: &str = "published_udp";
 pub(crate) const HOST_PORTS: &str = "host_ports";
 
 pub(crate) const SLOT_TARGETS: &str = "slot_targets";
 pub(crate) const SLOT_SOURCES: &str = "slot_sources";
 
-/// Returns whether a set is a map: each element is a key followed by an IPv4 address.
+/// Returns true if `set` is a map, whose elements are a key followed by an IPv4 address.
 pub fn is_map(set: &str) -> bool {
     [SLOT_TARGETS, SLOT_SOURCES].contains(&set)
 }
 
-/// The set of (source block, destination block) that may talk, for blocks of one length.
+/// Returns the name of the set of allowed (source block, destination block) pairs.
 pub(crate) fn allow(len: u8) -> String {
     format!("allow_{len}")
 }
 
-/// The length of the blocks in such a set, by its name.
+/// Parses the prefix length from a name that [`allow`] returned.
 pub(crate) fn allow_len(name: &str) -> Option<u8> {
     name.strip_prefix("allow_")?.parse().ok()
 }
 
-/// The set of (address of a container in several networks, block of another of them), for blocks of
-/// one length.
+/// Returns the name of the set that holds [`Policy::cross_network`].
 pub(crate) fn detours(len: u8) -> String {
     format!("detours_{len}")
 }
 
-/// The length of the blocks in such a set, by its name.
+/// Parses the prefix length from a name that [`cross_network`] returned.
 pub(crate) fn detours_len(name: &str) -> Option<u8> {
     name.strip_prefix("detours_")?.parse().ok()
 }
 
-/// The set of (bridge, its block), for blocks of one length.
+/// Returns the name of the set of (bridge, block) pairs.
 pub(crate) fn bridge_src(len: u8) -> String {
     format!("bridge_src_{len}")
 }
 
-/// The set of blocks without a way out of the pool, for blocks of one length.
+/// Returns the name of the set of internal blocks, which cannot reach beyond the pool.
 pub(crate) fn no_egress(len: u8) -> String {
     format!("no_egress_{len}")
 }
 
-/// All sets with their elements.
+/// Builds all sets. Sets that contain blocks exist once per prefix length.
 pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let mut sets = BTreeMap::new();
     let mut add = |name: &str, fields: &[Field], elements: BTreeSet<Element>| {
@@ -102,13 +101,13 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     sets
 }
 
-/// Each scope's local block with itself and, both ways, with the others.
+/// Pairs the local block of each scope with itself and, in both directions, with the remote blocks.
 fn allowed(scopes: &BTreeSet<ScopeBlocks>, len: u8) -> BTreeSet<Element> {
     let mut elements = BTreeSet::new();
     for scope in scopes.iter().filter(|scope| scope.local.len() == len) {
         let local = scope.local.base();
         elements.insert(pair(local, local));
-        // All blocks of a network have one length; another one could only be compared wrongly.
+        // All blocks of a scope have the same length. The mask would be wrong for any other.
         for remote in scope.remote.iter().filter(|block| block.len() == len) {
             elements.insert(pair(local, remote.base()));
             elements.insert(pair(remote.base(), local));

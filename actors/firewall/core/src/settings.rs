@@ -1,16 +1,16 @@
-//! What the operator chose, and how patient the core is.
+//! Firewall options from the node's configuration, and the timing of the core.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What the node's configuration says about isolation.
+/// Firewall options that come from the node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Ports of this host that containers may reach.
     pub host_ports: BTreeSet<u16>,
-    /// TCP ports on which the ingress of this node serves everybody.
+    /// TCP ports on which this node's ingress listens for all clients.
     pub ingress_ports: BTreeSet<u16>,
-    /// Whether the metadata address of clouds is closed to containers.
+    /// Denies containers access to the cloud metadata address.
     pub block_metadata: bool,
     /// Ports of nodes that containers must not reach.
     pub control_ports: BTreeSet<u16>,
@@ -22,33 +22,34 @@ impl Default for Options {
             host_ports: BTreeSet::new(),
             ingress_ports: BTreeSet::new(),
             block_metadata: false,
+            // JACO's own ports, WireGuard, the Docker API (plain and TLS), and Swarm.
             control_ports: [7000, 7001, 51820, 2375, 2376, 2377].into(),
         }
     }
 }
 
-/// Periods and limits; the defaults are those of the product.
+/// Intervals and limits of the core. The daemon uses the defaults.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// How long a change waits for more of its kind.
+    /// Quiet period after a change before the policy is recomputed.
     pub debounce: Duration,
-    /// How long at most.
+    /// Maximum delay that debouncing adds to a change.
     pub debounce_max: Duration,
     /// Time between two read-backs of the whole table.
     pub read_every: Duration,
-    /// Time between two full writes at least, when somebody keeps changing the table.
+    /// Minimum time between two full writes, in case another process keeps changing the table.
     pub repair_gap: Duration,
-    /// Wait after a failure at first; doubles each time.
+    /// Initial back-off after a failure. It doubles with each failure.
     pub retry_first: Duration,
-    /// The longest wait after a failure.
+    /// Maximum back-off.
     pub retry_limit: Duration,
-    /// Failing changes of elements for this long lead to a full write.
+    /// If element updates fail for this long, the whole table is rewritten.
     pub rewrite_after: Duration,
-    /// Without a table for this long the node counts as exposed.
+    /// If the table is missing for this long, the node counts as exposed.
     pub exposed_after: Duration,
-    /// Time between two reports about repairs.
+    /// Minimum time between two repair reports.
     pub report_every: Duration,
-    /// Read-backs that may be interrupted in a row, and writes that may come too late.
+    /// Number of consecutive read or write conflicts that are retried without back-off.
     pub tries_at_once: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Where the policy comes from: the state, or whoever gives one, and what this node fences.
+//! Holds the inputs of the policy: the replicated state or an override, and local data.
 
 use crate::desired;
 use crate::policy::Policy;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// The latest facts that a policy is made of.
+/// The latest inputs from which the policy is computed.
 #[derive(Debug)]
 pub(crate) struct Source {
     me: NodeId,
@@ -31,19 +31,19 @@ impl Source {
         Source { me, options, latest: None, seats: Seats::new(), fence: BTreeSet::new() }
     }
 
-    pub(crate) fn state(&mut self, state: Arc<State>) {
+    pub(crate) fn set_state(&mut self, state: Arc<State>) {
         self.latest = Some(Latest::State(state));
     }
 
-    pub(crate) fn policy(&mut self, policy: Arc<Policy>) {
+    pub(crate) fn set_policy(&mut self, policy: Arc<Policy>) {
         self.latest = Some(Latest::Policy(policy));
     }
 
-    pub(crate) fn fence(&mut self, addresses: BTreeSet<Ipv4Addr>) {
+    pub(crate) fn set_blocked(&mut self, addresses: BTreeSet<Ipv4Addr>) {
         self.fence = addresses;
     }
 
-    /// The policy that follows; `None` as long as the cluster has no pool.
+    /// Computes the policy; `None` until the cluster has a pool.
     pub(crate) fn current(&self) -> Option<Arc<Policy>> {
         let mut policy = match self.latest.as_ref()? {
             Latest::State(state) => desired::policy(state, &self.me, &self.seats, &self.options)?,

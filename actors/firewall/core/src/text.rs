@@ -1,4 +1,4 @@
-//! Rulesets as text, for people: golden files, logs and audit lines.
+//! Formats rulesets as text for golden files, logs and the audit log.
 
 use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Verdict};
 use crate::ruleset::{Chain, ChainKind, Field, Hook, Rule, Ruleset, Set};
@@ -59,10 +59,10 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Remembers what a slot holds, or says what the expression does with it.
+/// Records a load in `loaded` (descriptions by register), or appends a match or action to `words`.
 fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>) {
     let held = |loaded: &BTreeMap<u8, String>, slot: u8| {
-        loaded.get(&slot).cloned().unwrap_or_else(|| format!("slot {slot}"))
+        loaded.get(&slot).cloned().unwrap_or_else(|| format!("register {slot}"))
     };
     match expr {
         Expr::Meta { key, to } => {
@@ -142,6 +142,7 @@ fn payload_name(base: HeaderBase, offset: u32, len: u32) -> String {
 fn value_text(name: &str, value: &[u8]) -> String {
     match (name.split(' ').next(), value) {
         (Some("in" | "out"), name) => {
+            // A shorter value matches by prefix, which `nft` shows with a star.
             let is_whole = name.len() == 16;
             let text = String::from_utf8_lossy(name);
             let text = text.trim_end_matches('\0');
@@ -167,7 +168,7 @@ fn field_name(field: Field) -> &'static str {
     }
 }
 
-/// An element as its parts.
+/// Formats an element as `field . field`, followed by ` : value` in a map.
 pub(crate) fn element_text(set: &Set, element: &[u8]) -> String {
     let mut rest = element;
     let mut parts = Vec::new();

@@ -1,15 +1,15 @@
 //! Netlink attributes: type, length, value, padded to four bytes (linux/netlink.h).
 
-/// The attribute holds attributes: `NLA_F_NESTED`.
+/// `NLA_F_NESTED`.
 const NESTED: u16 = 0x8000;
 
 /// The bits of an attribute's type: `NLA_TYPE_MASK`.
 const TYPE: u16 = 0x3fff;
 
-/// Bytes in front of an attribute's value.
+/// Size of an attribute header.
 const HEADER: usize = 4;
 
-/// Attributes in the making.
+/// A buffer to which attributes are appended.
 #[derive(Debug, Default)]
 pub(crate) struct Body(pub(crate) Vec<u8>);
 
@@ -21,23 +21,24 @@ impl Body {
         self.pad()
     }
 
-    /// Adds a number in network byte order, as nftables wants them.
+    /// Adds a number in network byte order, as nftables requires.
     pub(crate) fn number(&mut self, kind: u16, value: u32) -> &mut Body {
         self.bytes(kind, &value.to_be_bytes())
     }
 
-    /// Adds a text with a zero at its end.
+    /// Adds a NUL-terminated string.
     pub(crate) fn text(&mut self, kind: u16, value: &str) -> &mut Body {
         let mut bytes = value.as_bytes().to_vec();
         bytes.push(0);
         self.bytes(kind, &bytes)
     }
 
-    /// Adds an attribute that holds others.
+    /// Adds a nested attribute.
     pub(crate) fn nest(&mut self, kind: u16, fill: impl FnOnce(&mut Body)) -> &mut Body {
         let at = self.0.len();
         self.begin(kind | NESTED, HEADER);
         fill(self);
+        // The length is known only after `fill`, so it is patched into the header.
         let len = length(self.0.len() - at).to_ne_bytes();
         for (to, from) in self.0.iter_mut().skip(at).zip(len) {
             *to = from;
@@ -56,7 +57,7 @@ impl Body {
     }
 }
 
-/// A length that does not fit is never sent: callers cut long lists. The kernel would refuse it.
+/// Callers split long lists, so the length always fits. The kernel would reject a truncated one.
 fn length(len: usize) -> u16 {
     debug_assert!(len <= usize::from(u16::MAX), "an attribute of {len} bytes");
     u16::try_from(len).unwrap_or(u16::MAX)
@@ -66,7 +67,7 @@ fn length(len: usize) -> u16 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attributes<'a>(&'a [u8]);
 
-/// Reads attributes; ends at the first that is damaged.
+/// Iterates over attributes and stops at the first malformed one.
 pub(crate) fn attributes(bytes: &[u8]) -> Attributes<'_> {
     Attributes(bytes)
 }
@@ -83,17 +84,17 @@ impl<'a> Iterator for Attributes<'a> {
     }
 }
 
-/// The first attribute of a type.
+/// Returns the value of the first attribute of type `kind`.
 pub(crate) fn find(bytes: &[u8], kind: u16) -> Option<&[u8]> {
     attributes(bytes).find(|(found, _)| *found == kind).map(|(_, value)| value)
 }
 
-/// The number in an attribute's value.
+/// Decodes a big-endian 32-bit value.
 pub(crate) fn number(value: &[u8]) -> Option<u32> {
     value.try_into().ok().map(u32::from_be_bytes)
 }
 
-/// The text in an attribute's value.
+/// Decodes a NUL-terminated string.
 pub(crate) fn text(value: &[u8]) -> String {
     let end = value.iter().position(|byte| *byte == 0).unwrap_or(value.len());
     String::from_utf8_lossy(value.get(..end).unwrap_or_default()).into_owned()

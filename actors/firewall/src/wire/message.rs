@@ -3,36 +3,33 @@
 
 use crate::wire::Body;
 
-/// Bytes of the header that all messages have.
+/// Size of `struct nlmsghdr`.
 const HEADER: usize = 16;
 
-/// Bytes of the header that netfilter's have behind it.
+/// Size of `struct nfgenmsg`, which follows it.
 const FAMILY_HEADER: usize = 4;
 
 /// A message to the kernel.
 #[derive(Debug)]
 pub(crate) struct Message {
-    /// What it asks for: subsystem and operation.
+    /// Subsystem in the high byte, operation in the low byte.
     pub(crate) kind: u16,
-    /// How.
     pub(crate) flags: u16,
-    /// Which protocol family it is about.
     pub(crate) family: u8,
-    /// For the limits of a batch the subsystem, else zero.
+    /// The subsystem in a batch marker, otherwise zero.
     pub(crate) resource: u16,
-    /// Its attributes.
     pub(crate) body: Body,
 }
 
 impl Message {
-    /// Appends the message under a sequence number.
+    /// Appends the encoded message to `out`.
     pub(crate) fn write(&self, sequence: u32, out: &mut Vec<u8>) {
         let len = HEADER + FAMILY_HEADER + self.body.0.len();
         out.extend_from_slice(&u32::try_from(len).unwrap_or(u32::MAX).to_ne_bytes());
         out.extend_from_slice(&self.kind.to_ne_bytes());
         out.extend_from_slice(&self.flags.to_ne_bytes());
         out.extend_from_slice(&sequence.to_ne_bytes());
-        // The kernel fills in who sends it.
+        // The sender's port id, which the kernel fills in.
         out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&[self.family, 0]);
         out.extend_from_slice(&self.resource.to_be_bytes());
@@ -43,15 +40,14 @@ impl Message {
 /// A message from the kernel.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame<'a> {
-    /// What it is: subsystem and operation, or one of netlink's own below 16.
+    /// Subsystem and operation, or a netlink control type if below 16.
     pub(crate) kind: u16,
-    /// Flags of the header.
     pub(crate) flags: u16,
-    /// Of the request that it answers.
+    /// Sequence number of the request.
     pub(crate) sequence: u32,
-    /// The socket whose request it answers or tells of.
+    /// Port id of the socket that sent the request.
     pub(crate) port: u32,
-    /// What follows the header.
+    /// The bytes after `struct nlmsghdr`.
     pub(crate) payload: &'a [u8],
 }
 
@@ -67,7 +63,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// The messages in what was received; ends at the first that is damaged.
+/// Iterates over the messages of a datagram and stops at the first malformed one.
 pub(crate) fn frames(mut bytes: &[u8]) -> impl Iterator<Item = Frame<'_>> {
     std::iter::from_fn(move || {
         let word = |at: usize| -> Option<u32> {

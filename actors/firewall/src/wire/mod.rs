@@ -1,4 +1,4 @@
-//! Bytes of netlink messages.
+//! Encoding and decoding of netlink messages.
 
 mod attribute;
 mod message;

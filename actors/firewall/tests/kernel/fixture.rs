@@ -11,8 +11,8 @@ pub(crate) fn net(text: &str) -> Prefix {
     Prefix::new(base.parse().unwrap(), len.parse().unwrap())
 }
 
-/// Scope a has blocks 10.81.0.0/26 here and 10.81.0.64/26 elsewhere; scope b is internal and has
-/// 10.81.0.128/26 here alone.
+/// Scope a has the local block 10.81.0.0/26 and the remote block 10.81.0.64/26. Scope b is internal
+/// and has only the local block 10.81.0.128/26.
 pub(crate) fn policy() -> Policy {
     let mut policy = Policy::closed(net("10.80.0.0/12"), net("10.80.0.0/19"));
     policy.block_lengths = [26].into();
@@ -38,7 +38,7 @@ pub(crate) fn add_scope(
     policy.scopes.insert(ScopeBlocks { local: block, remote });
 }
 
-/// As many scopes as asked for, each with four blocks, one of them here.
+/// Adds `count` scopes, each with one local and three remote blocks.
 pub(crate) fn many_scopes(count: u32) -> Policy {
     let mut policy = policy();
     for number in 0..count {

@@ -1,4 +1,4 @@
-//! The core and the driver together, as a shell runs them.
+//! Runs the core together with the driver, as a shell does.
 
 use crate::namespace::PATIENCE;
 use jaco_firewall::{Driver, DriverHandle};
@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(crate) struct Loop {
     pub(crate) core: FirewallCore,
     pub(crate) reports: Vec<Report>,
-    /// Full writes and changes of elements.
+    /// Number of full writes and of element updates.
     pub(crate) writes: (usize, usize),
     driver: DriverHandle,
     inputs: Receiver<Input>,
@@ -23,7 +23,7 @@ pub(crate) struct Loop {
 }
 
 impl Loop {
-    /// A core in the namespace of this thread that has installed the policy.
+    /// Starts a core in this thread's namespace and waits until `policy` is installed.
     pub(crate) fn start(policy: &Policy) -> Loop {
         let (tell, inputs) = channel();
         let driver = Driver::spawn(move |input| _ = tell.send(input)).unwrap();
@@ -35,7 +35,7 @@ impl Loop {
         this
     }
 
-    /// Enforces another policy, and waits until that is so.
+    /// Changes the policy and waits until it is installed.
     pub(crate) fn enforce(&mut self, policy: &Policy) {
         self.step(Input::PolicyChanged(Arc::new(policy.clone())));
         let wanted = policy.clone();
@@ -44,12 +44,12 @@ impl Loop {
         });
     }
 
-    /// Lets it work until something is so.
+    /// Runs the core until `condition` holds.
     pub(crate) fn until(&mut self, is_so: impl Fn(&Loop) -> bool) {
         let end = self.clock.mono().plus(PATIENCE);
         while !is_so(self) {
             let now = self.clock.mono();
-            assert!(now < end, "it never came: {:?}, {:?}", self.core.isolation(), self.reports);
+            assert!(now < end, "timed out: {:?}, {:?}", self.core.isolation(), self.reports);
             let due = self.core.deadline().unwrap_or(end).min(end);
             match self.inputs.recv_timeout(due.since(now).max(Duration::from_millis(1))) {
                 Ok(input) => self.step(input),
@@ -62,20 +62,18 @@ impl Loop {
         }
     }
 
-    /// Waits for the report that a repair was made; what was changed, by whom, and how long it
-    /// took.
+    /// Waits for a repair report. Returns the difference, the process name and the repair time.
     pub(crate) fn repaired(&mut self) -> (String, Option<String>, Duration) {
         let is_repair = |report: &Report| matches!(report, Report::Reconciled { .. });
         self.until(|this| this.core.is_settled() && this.reports.iter().any(is_repair));
         let place = self.reports.iter().position(is_repair).unwrap();
         let Report::Reconciled { difference, by, took, .. } = self.reports.remove(place) else {
-            unreachable!("it was found as one");
+            unreachable!("the report at this position is a repair");
         };
         self.reports.clear();
         (difference, by, took)
     }
 
-    /// The table that should be there.
     pub(crate) fn wanted(&self) -> Ruleset {
         ruleset(self.core.policy().unwrap())
     }

@@ -1,4 +1,4 @@
-//! The driver on the real kernel, in network namespaces of its own.
+//! Tests of the driver against the real kernel, in separate network namespaces.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! Two thousand scopes.
+//! Tests with two thousand scopes.
 
 use crate::fixture::{add_scope, many_scopes};
 use crate::looped::Loop;

@@ -1,10 +1,10 @@
-//! Network namespaces that live as long as their threads, and programs in them.
+//! Network namespaces, each kept alive by a thread, and commands that run in them.
 
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
-/// How long anything may take on a busy machine.
+/// A timeout that is long enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -19,10 +19,10 @@ impl Namespace {
     /// A new namespace with its loopback interface up.
     pub(crate) fn new() -> Namespace {
         let (jobs, received) = channel::<Job>();
-        let (told, tells) = channel();
+        let (sender, tells) = channel();
         std::thread::spawn(move || {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
-            told.send(rustix::thread::gettid().as_raw_nonzero().get()).unwrap();
+            sender.send(rustix::thread::gettid().as_raw_nonzero().get()).unwrap();
             received.into_iter().for_each(|job| job());
         });
         let thread_id = tells.recv().expect("tests of the kernel need root");
@@ -31,26 +31,26 @@ impl Namespace {
         namespace
     }
 
-    /// Does something in it; panics when that does.
+    /// Runs `job` in the namespace. Panics if the job panics.
     pub(crate) fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let (done, result) = channel();
         self.jobs.send(Box::new(move || _ = done.send(job()))).unwrap();
         result.recv().expect("the job panicked, see above")
     }
 
-    /// `ip` with these words.
+    /// Runs `ip` with these arguments.
     pub(crate) fn ip(&self, words: &str) {
         let words = words.to_owned();
         self.run(move || program("ip", &words));
     }
 
-    /// Sets a parameter of the kernel that belongs to the namespace.
+    /// Sets a sysctl below `net` in the namespace.
     pub(crate) fn set(&self, name: &str, value: &str) {
         let (path, value) = (format!("/proc/sys/net/{name}"), value.to_owned());
         self.run(move || std::fs::write(&path, value).unwrap_or_else(|e| panic!("{path}: {e}")));
     }
 
-    /// Joins it to another by a pair of interfaces of these names.
+    /// Connects this namespace to `other` with a veth pair.
     pub(crate) fn link(&self, name: &str, other: &Namespace, its: &str) {
         let to = other.thread_id;
         self.ip(&format!("link add {name} type veth peer name {its} netns {to}"));
@@ -59,7 +59,7 @@ impl Namespace {
     }
 }
 
-/// Runs a program in the namespace of this thread; its output.
+/// Runs a program in this thread's namespace and returns its output.
 pub(crate) fn program(name: &str, words: &str) -> String {
     let output = Command::new(name)
         .args(words.split_whitespace())
@@ -71,7 +71,7 @@ pub(crate) fn program(name: &str, words: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// `nft` with these words.
+/// Runs `nft` with these arguments.
 pub(crate) fn nft(words: &str) -> String {
     program("nft", words)
 }

@@ -1,4 +1,4 @@
-//! Real packets: who reaches whom, and why not.
+//! Tests that send real packets and check the verdicts and drop reasons.
 
 use crate::fixture::policy;
 use crate::looped::Loop;
@@ -27,7 +27,7 @@ fn packets_go_where_the_policy_says() {
         // The same scope, both ways.
         (a, A, "10.81.0.66:5000", A),
         (remote, REMOTE, "10.81.0.2:5000", REMOTE),
-        // The own gateway's name server; the world, under the host's address.
+        // DNS on the container's own gateway, and masqueraded egress.
         (a, A, "10.81.0.1:53", A),
         (b, B, "10.81.0.129:53", B),
         (a, A, "192.168.7.9:5000", "192.168.7.1"),
@@ -46,7 +46,7 @@ fn packets_go_where_the_policy_says() {
         let answer = answer.unwrap_or_else(|why| panic!("{source} to {to}: {why:?}"));
         assert_eq!(answer.ip().to_string(), seen, "{source} to {to}");
     }
-    // Addresses that are not theirs.
+    // Spoofed source addresses.
     a.ip("address add 10.81.0.131/32 dev eth0");
     a.ip("address add 10.81.0.67/32 dev eth0");
     outside.ip("address add 10.81.0.68/32 dev eth0");
@@ -90,10 +90,10 @@ fn a_hole_leaves_no_connection_behind() {
             socket.recv_from(&mut received).is_ok()
         })
     };
-    // No table: everything passes, and a connection begins.
+    // Without a table everything passes, so the connection is established.
     assert!(answers(50));
     wires.host.run(|| {
-        // With the connection tracked, the new table alone would let it go on.
+        // Enable conntrack, so that the new table would accept the connection as established.
         nft("add table inet tracker");
         nft("add chain inet tracker forward { type filter hook forward priority 0; }");
         nft("add rule inet tracker forward ct state new accept");
@@ -130,7 +130,7 @@ fn a_revoked_path_ends_for_connections_too() {
     scope.remote.clear();
     revoked.scopes.insert(scope);
     this.enforce(&revoked);
-    // Connections end after the filter has changed; a datagram in between may still pass.
+    // Conntrack entries are deleted after the table changes, so a datagram may pass in between.
     let between = FlowFilter::Between {
         source: crate::fixture::net("10.81.0.0/26"),
         destination: crate::fixture::net("10.81.0.64/26"),

@@ -1,11 +1,11 @@
-//! Whatever is done to the table, it is back within a second.
+//! Tests that the table is repaired after other processes change it.
 
 use crate::fixture::policy;
 use crate::looped::Loop;
 use crate::namespace::{Namespace, PATIENCE, nft};
 use crate::rig::Rig;
 
-/// What a busy machine may add to the goal of one second.
+/// The goal is one second, but a busy machine may need longer.
 const REPAIRED_WITHIN: std::time::Duration = PATIENCE;
 
 #[test]

@@ -1,4 +1,4 @@
-//! A driver and its answers, without a core.
+//! A blocking wrapper that runs the driver without a core.
 
 use crate::namespace::PATIENCE;
 use jaco_firewall::{Driver, DriverHandle};
@@ -49,7 +49,7 @@ impl Rig {
         }
     }
 
-    /// The program that changed our table, once one has.
+    /// Waits for a drift notification and returns the name of the process.
     pub(crate) fn drift(&self) -> Option<String> {
         match self.answers.recv_timeout(PATIENCE).unwrap() {
             Input::Drifted { by } => by,
@@ -57,7 +57,7 @@ impl Rig {
         }
     }
 
-    /// Nothing was told that was not asked for.
+    /// Returns true if no notification is queued.
     pub(crate) fn is_quiet(&self) -> bool {
         self.answers.try_recv().is_err()
     }

@@ -1,4 +1,4 @@
-//! Real packets to slot addresses.
+//! Tests that send real packets to slot addresses.
 
 use crate::fixture::{BRIDGE_A, BRIDGE_B, net, policy};
 use crate::looped::Loop;
@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
-/// Containers by their own address and that of their slot.
+/// Containers as (own address, slot address).
 const A: (&str, &str) = ("10.81.0.2", "10.95.0.2");
 const NEIGHBOUR: (&str, &str) = ("10.81.0.3", "10.95.0.3");
 const REMOTE: (&str, &str) = ("10.81.0.66", "10.95.0.66");
@@ -33,7 +33,7 @@ fn with_slots() -> Policy {
 /// A second container on the bridge of scope a.
 fn neighbour(wires: &Wires) -> Namespace {
     let neighbour = Namespace::new();
-    // Its solicitations would count as drops.
+    // IPv6 router and neighbour solicitations would count as drops.
     for container in [&wires.a, &neighbour] {
         container.set("ipv6/conf/all/disable_ipv6", "1");
     }

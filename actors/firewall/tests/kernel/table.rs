@@ -1,4 +1,4 @@
-//! What is written is what is there.
+//! Tests of writing the table and reading it back.
 
 use crate::fixture::{add_scope, policy};
 use crate::namespace::{Namespace, nft};
@@ -21,7 +21,7 @@ fn the_whole_table_is_read_as_written() {
             assert_eq!(found.to_string(), wanted.to_string());
             assert_eq!(found, wanted);
         }
-        assert!(rig.is_quiet(), "our own changes are not told");
+        assert!(rig.is_quiet(), "our own changes must not be reported");
     });
 }
 
@@ -46,7 +46,7 @@ fn nft_understands_what_was_written() {
         ] {
             assert!(listing.contains(line), "{line}\n{listing}");
         }
-        // What it shows, it can also write: nothing of it is opaque to an administrator.
+        // `nft` must be able to parse its own listing, and show no raw payload matches.
         assert!(!listing.contains("@nh") && !listing.contains("@th"), "{listing}");
         std::fs::write(shown_file(), format!("flush ruleset\n{listing}")).unwrap();
         nft(&format!("--check --file {}", shown_file()));
@@ -80,8 +80,9 @@ fn elements_change_alone() {
         let written = rig.write_elements(delta.clone(), generation).unwrap();
         let found = rig.read();
         assert_eq!((found.ruleset, found.generation), (Some(wanted), written.generation));
-        assert_eq!(handles(), rules, "rules were written anew");
-        // Made for a generation that is over, and of elements that are gone.
+        assert_eq!(handles(), rules, "the rules were rewritten");
+        // Repeat the update: first with a stale generation, then for elements that are already
+        // deleted.
         let late = rig.write_elements(delta.clone(), generation).unwrap_err();
         assert_eq!(late.kind, FaultKind::Overtaken);
         let gone = rig.write_elements(delta, written.generation).unwrap_err();
@@ -139,7 +140,7 @@ fn what_others_write_into_our_table_never_passes_for_ours() {
             assert_ne!(rig.read().ruleset.as_ref(), Some(&wanted), "{touch}");
         }
         rig.write(&wanted).unwrap();
-        // Other tables are none of our business.
+        // Changes to other tables are ignored.
         nft("add table inet other");
         nft("add chain inet other forward { type filter hook forward priority 0; }");
         nft("add table ip jaco");

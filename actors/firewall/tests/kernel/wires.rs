@@ -1,4 +1,5 @@
-//! A host with two bridges, containers behind them, a mesh and a neighbour.
+//! The test topology: a host with two bridges and their containers, a mesh peer and a LAN
+//! neighbour.
 
 use crate::fixture::{BRIDGE_A, BRIDGE_B};
 use crate::namespace::{Namespace, PATIENCE};
@@ -7,7 +8,7 @@ use jaco_kit::Clock;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-/// Where echo servers listen.
+/// Port of the echo servers.
 pub(crate) const ECHO: u16 = 5_000;
 
 pub(crate) struct Wires {
@@ -18,7 +19,8 @@ pub(crate) struct Wires {
     pub(crate) b: Namespace,
     /// Another node's side of the mesh: 10.80.0.2, and a container of scope a, 10.81.0.66.
     pub(crate) remote: Namespace,
-    /// A neighbour, 192.168.7.9, who is also the node 192.168.7.2 and has a route to the pool.
+    /// A LAN neighbour, 192.168.7.9, that also acts as the node 192.168.7.2 and has a route to the
+    /// pool.
     pub(crate) outside: Namespace,
 }
 
@@ -39,7 +41,7 @@ impl Wires {
             container.ip(&format!("address add {address} dev eth0"));
             container.ip(&format!("route add default via {gateway}"));
         }
-        // A plain cable with the name of the mesh: the filter sees no difference.
+        // A veth pair stands in for WireGuard, because the firewall matches only the name.
         host.link("wg-jaco", &remote, "wg-jaco");
         host.ip("address add 10.80.0.1/32 dev wg-jaco");
         host.ip("route add 10.80.0.0/12 dev wg-jaco src 10.80.0.1");
@@ -63,7 +65,7 @@ impl Wires {
         for namespace in [&host, &a, &b, &outside] {
             echo(namespace, "0.0.0.0", ECHO);
         }
-        // It answers from the address that was asked.
+        // One socket per address, so that replies have the right source.
         for address in ["10.80.0.2", "10.81.0.66"] {
             echo(&remote, address, ECHO);
         }
@@ -73,8 +75,8 @@ impl Wires {
         Wires { host, a, b, remote, outside }
     }
 
-    /// Whether a datagram from this source reaches an echo server, and whom it saw. Ends when there
-    /// is an answer, or when the host has counted a drop.
+    /// Sends datagrams to an echo server until it replies or the host counts a drop. Returns the
+    /// source address that the server saw, or the drop reasons.
     pub(crate) fn send(
         &self,
         from: &Namespace,
@@ -115,7 +117,7 @@ impl Wires {
     }
 }
 
-/// Tells everyone who sends a datagram which address it came from. Ends with the process.
+/// Starts a UDP server that replies with the sender's address. It runs until the process exits.
 pub(crate) fn echo(namespace: &Namespace, address: &'static str, port: u16) {
     let socket = namespace.run(move || UdpSocket::bind((address, port)).unwrap());
     std::thread::spawn(move || {

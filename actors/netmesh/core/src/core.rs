@@ -1,15 +1,17 @@
-//! The loop: look, compare, change, look again; and the probes beside it.
+//! [`NetmeshCore`]: the reconciliation loop of the mesh, and the scheduling of probes.
 //!
 //! | stage | input | next |
 //! |---|---|---|
-//! | idle | a cause, or 30 s | `Observe` → looking |
-//! | looking | `Observed`, as wanted | idle |
-//! | looking | `Observed`, different | `Apply` → changing |
-//! | changing | `Applied` | `Observe` → looking |
-//! | looking, changing | a failure, or changes that do not hold | idle, again after a back-off |
+//! | idle | any change, or 30 s | `Observe` → observing |
+//! | observing | `Observed`, as desired | idle |
+//! | observing | `Observed`, different | `Apply` → applying |
+//! | applying | `Applied` | `Observe` → observing |
+//! | observing, applying | an error, or changes that do not persist | idle, retry after back-off |
 //!
-//! Nothing is removed while the state gives this node no address: a node that is not in the state
-//! yet, or not any more, keeps what it has until the daemon takes it down.
+//! Nothing is removed while the state has no address for this node. A node that is not yet or no
+//! longer in the state keeps its configuration until the daemon tears it down.
+//!
+//! Covered by `tests/netmesh/paths.rs`, `random.rs` and `golden.rs`.
 
 use crate::desired::desired;
 use crate::plan::{Change, plan};
@@ -30,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Decides what this node's part of the mesh should be and whether its paths carry packets.
+/// Reconciles this node's mesh configuration and monitors the paths to its peers.
 #[derive(Debug)]
 pub struct NetmeshCore {
     settings: Settings,
@@ -39,11 +41,11 @@ pub struct NetmeshCore {
     wanted: Option<Mesh>,
     sizes: Sizes,
     stage: Stage,
-    /// Whether something may be different from what was last looked at.
+    /// The desired or the installed mesh may have changed since the last observation.
     is_due: bool,
-    /// Repairs that go before the next look.
+    /// Repairs to apply before the next observation.
     urgent: Vec<Change>,
-    /// Rounds of changes for the same wanted mesh since then.
+    /// Number of rounds of changes for the same desired mesh since `rounds_since`.
     rounds: u32,
     rounds_since: Mono,
     look_at: Mono,
@@ -72,7 +74,7 @@ enum Stage {
 }
 
 impl NetmeshCore {
-    /// A core that knows no state yet and wants nothing.
+    /// Creates a core that stays idle until it receives a state.
     pub fn new(settings: Settings) -> NetmeshCore {
         let backoff = Backoff::new(RETRY.0, RETRY.1, settings.seed);
         NetmeshCore {
@@ -105,13 +107,14 @@ impl NetmeshCore {
         }
     }
 
-    /// Takes another wanted mesh: what every new state comes down to.
+    /// Sets the desired mesh directly instead of deriving it from a state.
+    //~ set_desired
     pub fn want(&mut self, now: Now, wanted: Option<Mesh>) -> Vec<Effect> {
-        self.take(now.mono, wanted);
+        self.update_desired(now.mono, wanted);
         self.act(now)
     }
 
-    fn take(&mut self, now: Mono, wanted: Option<Mesh>) {
+    fn update_desired(&mut self, now: Mono, wanted: Option<Mesh>) {
         let Some(wanted) = wanted else { return };
         if self.wanted.as_ref() == Some(&wanted) {
             return;
@@ -120,7 +123,7 @@ impl NetmeshCore {
         for (key, peer) in &wanted.peers {
             let track = self.tracks.entry(*key).or_insert_with(|| Track::new(peer.clone(), now));
             if track.peer.endpoints != peer.endpoints {
-                // The next turn begins with the first of the new ones.
+                // Makes the next rotation start with the first of the new endpoints.
                 track.turn = peer.endpoints.len().saturating_sub(1);
             }
             track.peer = peer.clone();
@@ -150,6 +153,7 @@ impl NetmeshCore {
             changes.retain(is_safe_in_doubt);
         }
         if changes.is_empty() {
+            // Keep the back-off while another process may still be reverting our changes.
             if self.rounds == 0 || now.since(self.rounds_since) > FIGHT {
                 self.backoff.reset();
             }
@@ -162,15 +166,15 @@ impl NetmeshCore {
         }
         self.rounds += 1;
         if self.rounds > ROUNDS {
-            let what = format!("changes do not hold: {:?}", changes[0]);
+            let what = format!("changes do not persist: {:?}", changes[0]);
             self.failed(now, &MeshFault { op: "compare", reason: what });
             return effects;
         }
-        effects.push(self.change(changes));
+        effects.push(self.start_apply(changes));
         effects
     }
 
-    /// Looks whether the pool is also somebody else's; tells of it once each time it begins.
+    /// Checks if the host uses the pool for something else. Each new conflict is reported once.
     fn look_for_conflict(&mut self, pool: Ipv4Net, installed: &Installed) -> Option<Effect> {
         let found = pool::conflict(pool, &installed.in_use).cloned();
         let before = std::mem::replace(&mut self.conflict, found.clone());
@@ -178,7 +182,7 @@ impl NetmeshCore {
         Some(Effect::Notify(Notice::PoolConflict(news)))
     }
 
-    fn change(&mut self, changes: Vec<Change>) -> Effect {
+    fn start_apply(&mut self, changes: Vec<Change>) -> Effect {
         let op = self.ops.next_id();
         self.stage = Stage::Changing(op);
         Effect::Apply { op, changes }
@@ -193,6 +197,7 @@ impl NetmeshCore {
     }
 
     fn listen(&mut self, address: Ipv4Addr, installed: &Installed) -> Vec<Effect> {
+        // The probe socket can be bound only after the address is assigned.
         let is_there = installed.addresses.contains(&Ipv4Net::from(address));
         if self.listening == Some(address) || self.listen.is_some() || !is_there {
             return Vec::new();
@@ -216,10 +221,10 @@ impl NetmeshCore {
         }
     }
 
-    /// Sends what is due on all paths and judges them.
+    /// Sends the due probes on all paths, lowers the MTU if needed, and plans repairs.
     fn probe(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
-        // Numbers of a restarted daemon go on above those of the one before.
+        // Starting from the wall clock keeps sequence numbers increasing across daemon restarts.
         self.sequence = (self.sequence + 1).max(if self.sequence == 0 { now.wall.0 } else { 0 });
         let is_fixed = self.settings.mtu.is_some();
         let wanted_mtu = self.wanted.as_ref().map_or(0, |wanted| wanted.mtu);
@@ -255,7 +260,7 @@ impl NetmeshCore {
         if repairs.bounces {
             self.bounced_at = Some(now);
         }
-        // After a failure a look comes first: the interface itself may be gone.
+        // After a failure, observe before repairing, because the interface may be gone.
         if !repairs.changes.is_empty() && self.fault.is_none() {
             self.urgent.extend(repairs.changes);
             self.is_due = true;
@@ -266,7 +271,7 @@ impl NetmeshCore {
         repairs.notices.into_iter().filter(is_news).map(Effect::Notify).collect()
     }
 
-    /// What follows from where things stand.
+    /// Starts all work that is due and publishes the status. Runs after every input and wake-up.
     fn act(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         if self.probe_at.is_some_and(|at| at <= now.mono) {
@@ -281,16 +286,16 @@ impl NetmeshCore {
             self.retry_at = None;
             if !self.urgent.is_empty() {
                 let changes = self.fitting_repairs();
-                effects.push(self.change(changes));
+                effects.push(self.start_apply(changes));
             } else if self.is_due || self.look_at <= now.mono {
-                effects.push(self.look());
+                effects.push(self.start_observe());
             }
         }
         effects.extend(self.show(now.mono));
         effects
     }
 
-    /// The repairs, without those of peers that are not wanted any more.
+    /// Takes the queued repairs, except those for peers that have been removed.
     fn fitting_repairs(&mut self) -> Vec<Change> {
         let peers = self.wanted.as_ref().map(|wanted| &wanted.peers);
         let is_wanted = |key: &PublicKey| peers.is_some_and(|peers| peers.contains_key(key));
@@ -302,7 +307,7 @@ impl NetmeshCore {
         urgent.into_iter().filter(fits).collect()
     }
 
-    fn look(&mut self) -> Effect {
+    fn start_observe(&mut self) -> Effect {
         let op = self.ops.next_id();
         self.stage = Stage::Looking(op);
         self.is_due = false;
@@ -346,7 +351,7 @@ impl NetmeshCore {
     }
 }
 
-/// Whether a change takes nothing away that a newer state may want.
+/// Returns true if `change` cannot remove anything that a newer state may need.
 fn is_safe_in_doubt(change: &Change) -> bool {
     !matches!(change, Change::Peer(_) | Change::RemoveRoute(_) | Change::RemoveAddress(_))
 }
@@ -359,10 +364,10 @@ impl Core for NetmeshCore {
         let mut effects = Vec::new();
         match input {
             Input::StateChanged(state) => {
-                // Most changes are about containers alone.
+                // Most state changes concern only containers.
                 if !self.state.has_same_addresses(&state) {
                     let wanted = desired(&state, &self.settings);
-                    self.take(now.mono, wanted);
+                    self.update_desired(now.mono, wanted);
                 }
                 self.state = state;
             }
@@ -383,6 +388,7 @@ impl Core for NetmeshCore {
                 }
                 Err(fault) => self.failed(now.mono, &fault),
             },
+            // The result of an operation that is no longer awaited.
             Input::Observed { .. } | Input::Applied { .. } => {}
             Input::Listening { op, result } => self.listened(now.mono, op, result),
             Input::Probed { from, probe } => self.probed(now.mono, from, &probe),
@@ -397,11 +403,11 @@ impl Core for NetmeshCore {
 
     fn deadline(&self) -> Option<Mono> {
         self.wanted.as_ref()?;
-        let look = match self.stage {
+        let observe = match self.stage {
             Stage::Idle => Some(self.retry_at.unwrap_or(self.look_at)),
             Stage::Looking(_) | Stage::Changing(_) => None,
         };
-        [look, self.probe_at].into_iter().flatten().min()
+        [observe, self.probe_at].into_iter().flatten().min()
     }
 
     fn check_invariants(&self) {

@@ -1,4 +1,4 @@
-//! From the replicated state to this node's part of the mesh.
+//! Derives this node's mesh configuration from the replicated state.
 
 use crate::PublicKey;
 use crate::mesh::{Mesh, Peer};
@@ -10,16 +10,17 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// What the state wants of this node; `None` while it gives the node no address.
+/// Returns the desired mesh of this node; `None` while the state has no address for it.
 ///
-/// The largest packet is the smallest that any node reports, or what the operator fixed; the way
-/// to the peers may lower it further. The state keeps keys and addresses apart; should it not, the
-/// first node in the order of ids has them and the others are left out.
+/// The MTU is the configured one, or else the smallest that any peer reports. Path MTU discovery
+/// may lower it further. The state keeps keys and addresses unique; if it ever does not, the node
+/// with the lowest id gets them.
 pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
     let address = state.nodes.get(&settings.me)?.mesh_address?;
     let mut mtu = MTU_CAP;
     let mut peers: BTreeMap<PublicKey, Peer> = BTreeMap::new();
     let mut owned = Owned::default();
+    // Claim the local prefixes first, so that they are never routed to a peer.
     owned.take(Ipv4Net::from(address));
     for (_, block) in state.blocks_on(&settings.me) {
         owned.take(block.net);
@@ -41,7 +42,7 @@ pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
     Some(Mesh { address, pool: state.pool(), port: settings.port, mtu, peers })
 }
 
-/// Where a node says it is reached, with the port of its tunnel.
+/// Returns the node's explicit endpoints, then its advertised addresses with its WireGuard port.
 fn endpoints(node: &Node, port: u16) -> Vec<SocketAddr> {
     let mut endpoints = node.facts.endpoints.clone();
     for text in [&node.facts.address, &node.facts.api_address] {

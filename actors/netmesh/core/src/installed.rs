@@ -1,33 +1,30 @@
-//! What changes do to what is installed: the kernel and the tunnel as far as the core counts on
-//! them.
+//! An in-memory model of how the kernel and the tunnel apply changes.
 //!
-//! Tests and the simulator stand on it. That the real ones behave so is shown by the driver's own
-//! tests.
+//! Tests and the simulator use it. The driver's tests check that the real ones behave the same way.
 
 use crate::mesh::{Device, Installed, InstalledPeer, Route, Sysctl};
 use crate::plan::{Change, PeerChange};
 use crate::prefixes::overlap;
 use ipnet::Ipv4Net;
 
-/// Largest packet of a new interface, in bytes.
+/// MTU of a new interface.
 const FRESH_MTU: u32 = 1500;
 
-/// Value of the settings of a new interface; none of them wants it.
+/// Initial sysctl value of a new interface. It differs from every desired value.
 const FRESH_SYSCTL: u32 = 9;
 
-/// A change that the kernel or the tunnel would refuse.
+/// The reason why the kernel or the tunnel would reject a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused(
-    /// Why.
     pub &'static str,
 );
 
 impl Installed {
-    /// Carries out one change.
+    /// Applies one change.
     ///
     /// # Errors
-    /// When something that it needs is not there, or two peers would hold one address. Then what
-    /// is installed is as before, but for a peer that was already changed.
+    /// Fails if a prerequisite is missing or the allowed IPs of two peers overlap. `self` is then
+    /// unchanged, except that an overlapping peer change is not undone.
     pub fn apply(&mut self, change: &Change) -> Result<(), Refused> {
         match change {
             Change::EnsureDevice { port } => self.ensure_device(*port),
@@ -61,7 +58,8 @@ impl Installed {
         Ok(())
     }
 
-    /// The interface goes, and all that hangs on it.
+    /// Deletes the interface with its addresses, peers and routes.
+    //~ delete_device
     pub fn lose_device(&mut self) {
         self.device = None;
         self.addresses.clear();
@@ -83,7 +81,7 @@ impl Installed {
         self.device.as_mut().ok_or(Refused("there is no interface"))
     }
 
-    /// Those into the tunnel end with it or when it is set down.
+    /// The kernel deletes the routes of an interface that is deleted or set down.
     fn lose_routes(&mut self) {
         self.routes.retain(|route| matches!(route, Route::Unreachable { .. }));
     }
@@ -96,7 +94,7 @@ impl Installed {
             if !self.addresses.contains(&Ipv4Net::from(source)) {
                 return Err(Refused("a source must be an address of the host"));
             }
-            // The one of the same metric to the same place is replaced.
+            // A route with the same destination and metric is replaced.
             self.routes.retain(|r| !matches!(r, Route::Tunnel { to: other, .. } if *other == to));
         }
         self.routes.insert(route);
@@ -135,7 +133,8 @@ impl Installed {
         Ok(())
     }
 
-    /// No two peers hold one address. A real tunnel would silently take it from one of them.
+    /// Rejects overlapping allowed IPs. A real tunnel would silently take the address from one
+    /// peer.
     fn check_peers(&self) -> Result<(), Refused> {
         let held =
             self.peers.iter().flat_map(|(key, peer)| peer.allowed.iter().map(move |n| (key, n)));

@@ -1,4 +1,4 @@
-//! Everything that can happen to the core of the mesh, and everything it may ask.
+//! Inputs of the mesh core.
 
 use crate::{Change, InUse, Installed, MeshView, Probe};
 use jaco_kit_core::OpId;
@@ -8,68 +8,59 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Facts and outcomes from outside.
+/// An input of the mesh core. A variant with an `op` completes the operation with that id.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The replicated state has moved on.
+    /// The replicated state changed.
     StateChanged(Arc<State>),
-    /// Whether the states that follow may be older than what was acknowledged. Then peers of a
-    /// tunnel that is there are left as they are.
+    /// True if the following states may lack acknowledged writes. While it is true, the peers of an
+    /// existing tunnel are not changed, and no route or address is removed.
+    //~ StateMayBeStale
     Doubted(bool),
-    /// The peers that liveness cannot reach: their control path is not fine.
+    /// The peers that liveness probes cannot reach over the control path.
     Suspected(BTreeSet<NodeId>),
     /// The interface, its addresses or our routes may have been changed.
     KernelChanged,
     /// Outcome of [`Effect::Observe`].
     Observed {
-        /// Which order.
         op: OpId,
-        /// What is installed.
         result: Result<Installed, MeshFault>,
     },
     /// Outcome of [`Effect::Apply`].
     Applied {
-        /// Which order.
         op: OpId,
         /// `Ok` when all changes were made.
         result: Result<(), MeshFault>,
     },
     /// Outcome of [`Effect::Listen`].
     Listening {
-        /// Which order.
         op: OpId,
-        /// Whether probes are received now.
         result: Result<(), MeshFault>,
     },
-    /// A probe came through the tunnel.
+    /// A probe arrived through the tunnel.
     Probed {
-        /// Mesh address of its sender; the tunnel vouches for it.
+        /// Mesh address of the sender, authenticated by WireGuard.
         from: Ipv4Addr,
-        /// What it says.
         probe: Probe,
     },
 }
 
-/// Orders. Those with an `op` end in exactly one input.
+/// An effect of the mesh core. Each operation is completed by exactly one input with the same `op`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Read what is installed.
+    /// Read the installed configuration. Completed by `Observed`.
     Observe {
-        /// Returns as `Observed`.
         op: OpId,
-        /// Where peers are reached, to find the smallest MTU on the way.
+        /// Endpoints of the peers, used to find the smallest underlay MTU.
         towards: BTreeSet<IpAddr>,
     },
-    /// Make changes, in this order, up to the first that fails.
+    /// Apply changes in order, stopping at the first failure. Completed by `Applied`.
     Apply {
-        /// Returns as `Applied`.
         op: OpId,
-        /// What to change.
         changes: Vec<Change>,
     },
-    /// Receive probes at an address from now on, and no longer at another.
+    /// Bind the probe socket, replacing the previous one. Completed by `Listening`.
     Listen {
-        /// Returns as `Listening`.
         op: OpId,
         /// This node's mesh address.
         address: Ipv4Addr,
@@ -78,41 +69,37 @@ pub enum Effect {
     SendProbe {
         /// Mesh address of the receiver.
         to: Ipv4Addr,
-        /// What to say.
         probe: Probe,
         /// Size of the IP packet in bytes, for a full-size probe.
         size: Option<u16>,
     },
-    /// Something that people should know.
+    /// Report an event to the operator.
     Notify(Notice),
-    /// How the mesh is now.
+    /// Publish the status of the mesh.
+    //~ PublishStatus
     Show(Arc<MeshView>),
 }
 
-/// What people should know, once each time it begins.
+/// An event for the operator, reported once when its condition begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// A path carries nothing in at least one direction although the control path is fine.
+    /// A path drops all packets in at least one direction, although the control path works.
     PathDegraded {
-        /// To which node.
         node: NodeId,
         /// `one_way` or `dead`.
         condition: &'static str,
     },
-    /// Full-size packets did not arrive; smaller ones are sent from now on.
+    /// Full-size probes to `node` were lost, so the MTU was lowered.
     MtuLowered {
-        /// To which node they did not arrive.
         node: NodeId,
-        /// Largest packet now, in bytes.
+        /// The new MTU.
         mtu: u16,
     },
     /// Something else on this host uses addresses of the cluster's pool.
     PoolConflict(InUse),
-    /// Most paths carry nothing although the control path is fine.
+    /// Most paths (`broken` out of `of`) are down, although their control paths work.
     DataplaneImpaired {
-        /// How many paths.
         broken: usize,
-        /// Of how many.
         of: usize,
     },
 }
@@ -129,11 +116,11 @@ impl Notice {
     }
 }
 
-/// An order that was not carried out.
+/// The error of a failed operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ MeshError
 pub struct MeshFault {
-    /// What was tried, such as `add route`.
+    /// The step that failed, such as `apply`.
     pub op: &'static str,
-    /// Why it failed, for people.
     pub reason: String,
 }

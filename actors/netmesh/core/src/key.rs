@@ -1,6 +1,6 @@
-//! WireGuard public keys, as 32 bytes and as text.
+//! WireGuard public keys and their base64 form.
 //!
-//! A key is only compared and written here; what it means is known to the tunnel alone.
+//! The core only compares and formats keys. All cryptography is in the tunnel.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -10,7 +10,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey(pub [u8; 32]);
 
-/// A text that is not the canonical base64 of 32 bytes.
+/// The text is not the canonical base64 encoding of 32 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotAKey;
 
@@ -35,7 +35,7 @@ impl FromStr for PublicKey {
                 filled += 1;
             }
         }
-        // 43 digits hold two bits more than 32 bytes; another text of the same key is refused.
+        // 43 digits encode two spare bits. They must be zero, so that each key has one encoding.
         if held == 0 { Ok(PublicKey(bytes)) } else { Err(NotAKey) }
     }
 }

@@ -1,16 +1,17 @@
-//! The encrypted network between nodes, as one wanted value.
+//! Pure core of the mesh, the encrypted network between nodes.
 //!
-//! Says what this node's tunnel, address and routes should be, compares it with what is there and
-//! orders the difference; sends probes through the tunnel and repairs paths that carry nothing.
-//! It deliberately knows no netlink and no WireGuard: orders leave as [`Effect`]s and come back as
-//! [`Input`]s. The clamp of TCP segments belongs to the packet filter.
+//! Computes the desired tunnel, address and routes of this node, compares them with the installed
+//! ones, and emits the changes. It also probes the paths to all peers and repairs broken ones. It
+//! uses neither netlink nor WireGuard: it emits operations as [`Effect`]s and receives their
+//! results as [`Input`]s. TCP MSS clamping is done by the firewall.
 
 #![forbid(unsafe_code)]
 
 mod core;
 mod desired;
 mod installed;
-mod io;
+mod effect;
+mod input;
 mod key;
 mod mesh;
 mod plan;
@@ -26,7 +27,8 @@ mod view;
 pub use crate::core::NetmeshCore;
 pub use desired::desired;
 pub use installed::Refused;
-pub use io::{Effect, Input, MeshFault, Notice};
+pub use effect::{Effect, Notice};
+pub use input::{Input, MeshFault};
 pub use key::{NotAKey, PublicKey};
 pub use mesh::{
     Device, Installed, InstalledPeer, KEEPALIVE_SECONDS, LAST_METRIC, Mesh, Peer, ROUTE_PROTOCOL,

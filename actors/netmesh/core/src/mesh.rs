@@ -1,4 +1,4 @@
-//! What this node's part of the mesh should be, and what it is found to be.
+//! Types for the desired ([`Mesh`]) and the observed ([`Installed`]) mesh configuration.
 
 use crate::{InUse, PublicKey};
 use ipnet::Ipv4Net;
@@ -8,80 +8,75 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// Everything wanted of the mesh on this node.
+/// The desired mesh configuration of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mesh {
     /// This node's address in the mesh.
     pub address: Ipv4Addr,
-    /// All addresses of containers and of the mesh: what is routed into the tunnel.
+    /// All container and mesh addresses. The whole pool is routed into the tunnel.
     pub pool: Ipv4Net,
     /// UDP port of the tunnel.
     pub port: u16,
-    /// Largest packet of the tunnel, in bytes.
     pub mtu: u16,
-    /// The other nodes. No two of them have an address in common.
+    /// The allowed IPs of the peers do not overlap.
     pub peers: BTreeMap<PublicKey, Peer>,
 }
 
-/// Another node, as wanted.
+/// The desired configuration of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Which one.
     pub node: NodeId,
-    /// Its address in the mesh.
+    /// The peer's mesh address.
     pub address: Ipv4Addr,
-    /// Where it may be reached, best first.
+    /// Candidate endpoints, best first.
     pub endpoints: Vec<SocketAddr>,
-    /// What it may send and is sent: its mesh address and its blocks, in the fewest prefixes.
+    /// WireGuard's allowed IPs: the peer's mesh address and its blocks, aggregated.
     pub allowed: BTreeSet<Ipv4Net>,
 }
 
-/// Seconds between packets that keep a path through an address translation open (WireGuard,
-/// "persistent keepalive").
+/// WireGuard's persistent keepalive interval, which keeps NAT mappings open.
 pub const KEEPALIVE_SECONDS: u16 = 25;
 
-/// Mark of our routes in the kernel's tables (`rtm_protocol`).
+/// The `rtm_protocol` value that identifies our routes.
 pub const ROUTE_PROTOCOL: u8 = 201;
 
-/// Metric of the route that catches what the tunnel does not take: nearly the highest there is.
+/// Metric of the unreachable route: almost the maximum, so it applies only without the tunnel
+/// route.
 pub const LAST_METRIC: u32 = 4_294_967_294;
 
-/// What a node has, read from the kernel and the tunnel.
+/// The mesh configuration as read from the kernel and the tunnel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Installed {
     /// The tunnel's interface; `None` when it is missing or not a tunnel of this node's key.
     pub device: Option<Device>,
     /// IPv4 addresses of the interface.
     pub addresses: BTreeSet<Ipv4Net>,
-    /// Routes with our mark.
+    /// Routes with [`ROUTE_PROTOCOL`].
     pub routes: BTreeSet<Route>,
-    /// Kernel settings that exist.
+    /// Values of the sysctls that exist in this kernel.
     pub sysctls: BTreeMap<Sysctl, u32>,
-    /// Peers of the tunnel.
     pub peers: BTreeMap<PublicKey, InstalledPeer>,
-    /// Smallest MTU, in bytes, on the way to any peer; `None` when no way is known.
+    /// Smallest MTU of the routes to the peers; `None` if there is no route.
     pub underlay_mtu: Option<u32>,
-    /// What else on the host uses addresses.
+    /// Prefixes that other interfaces of the host use.
     pub in_use: BTreeSet<InUse>,
 }
 
 /// The tunnel's interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// UDP port it listens on.
+    /// UDP listen port.
     pub port: u16,
-    /// Largest packet, in bytes.
     pub mtu: u32,
-    /// Whether it is up.
     pub is_up: bool,
 }
 
-/// A peer that the tunnel has.
+/// A peer as read from the tunnel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstalledPeer {
-    /// Where its packets go; follows the packets that come from it.
+    /// Current endpoint. WireGuard updates it when the peer roams.
     pub endpoint: Option<SocketAddr>,
-    /// What it may send and is sent.
+    /// WireGuard's allowed IPs.
     pub allowed: BTreeSet<Ipv4Net>,
     /// Seconds between keepalives; 0 for none.
     pub keepalive_seconds: u16,
@@ -93,42 +88,39 @@ pub struct InstalledPeer {
     pub sent: u64,
 }
 
-/// A route with our mark.
+/// A route that the mesh manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Route {
-    /// Into the tunnel.
+    /// Routes packets into the tunnel.
     Tunnel {
-        /// Destinations.
         to: Ipv4Net,
-        /// Source address of packets of this host.
+        /// Preferred source address for packets from this host.
         source: Ipv4Addr,
     },
-    /// Nowhere: the sender gets an error instead of a packet leaving in clear text.
+    /// Rejects packets, so that they cannot leave unencrypted while the tunnel route is missing.
     Unreachable {
-        /// Destinations.
         to: Ipv4Net,
     },
 }
 
-/// A setting of the kernel that the mesh needs.
+/// A sysctl that the mesh needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Sysctl {
-    /// Packets are passed on between interfaces.
+    /// Enables forwarding between interfaces.
     IpForward,
-    /// A source must be reachable, but by any interface.
+    /// Sets `rp_filter` to loose mode (RFC 3704).
     ReversePath,
-    /// No advice about shorter ways.
+    /// Disables ICMP redirects.
     SendRedirects,
-    /// No IPv6 on the tunnel.
+    /// Disables IPv6 on the tunnel.
     DisableIpv6,
 }
 
 impl Sysctl {
-    /// All of them.
     pub const ALL: [Sysctl; 4] =
         [Sysctl::IpForward, Sysctl::ReversePath, Sysctl::SendRedirects, Sysctl::DisableIpv6];
 
-    /// The value it should have.
+    /// Returns the required value.
     pub fn wanted(self) -> u32 {
         match self {
             Sysctl::IpForward | Sysctl::DisableIpv6 => 1,
@@ -137,7 +129,7 @@ impl Sysctl {
         }
     }
 
-    /// Its file below `/proc/sys`, for an interface of this name.
+    /// Returns the path below `/proc/sys`.
     pub fn path(self, interface: &str) -> String {
         match self {
             Sysctl::IpForward => "net/ipv4/ip_forward".to_owned(),

@@ -1,8 +1,8 @@
-//! From what is installed to what is wanted, by the fewest changes.
+//! Plans the minimal changes from the installed to the desired mesh.
 //!
-//! The order matters where a prefix moves between peers: whoever loses one loses it before another
-//! gets it, so that at no moment two peers hold one address. Peers are told apart by their whole
-//! public key, and one that is as wanted is not touched.
+//! A prefix that moves is removed from its old peer before it is added to the new one, so two peers
+//! never share an address. Peers are identified by their full public key, and unchanged peers are
+//! not touched.
 
 use crate::PublicKey;
 use crate::mesh::{Installed, InstalledPeer, KEEPALIVE_SECONDS, Mesh, Peer, Route, Sysctl};
@@ -15,87 +15,69 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// One change of the kernel or the tunnel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Make the tunnel's interface unless it is there, with this node's key and this UDP port.
+    /// Create the tunnel interface if it is missing, and set this node's key and the UDP port.
     EnsureDevice {
-        /// UDP port.
         port: u16,
     },
-    /// Set the largest packet, in bytes.
     SetMtu(u16),
     /// Set the interface up or down.
     SetUp(bool),
-    /// Set a kernel setting to what it should be; one that does not exist is left out.
+    /// Set a sysctl to its required value. A sysctl that does not exist is skipped.
     SetSysctl(Sysctl),
-    /// Give the interface an address, as /32.
+    /// Add a /32 address to the interface.
     AddAddress(Ipv4Addr),
-    /// Take an address from the interface.
+    /// Remove an address from the interface.
     RemoveAddress(Ipv4Net),
-    /// Add a route.
     AddRoute(Route),
-    /// Remove a route.
     RemoveRoute(Route),
-    /// Change a peer of the tunnel.
     Peer(PeerChange),
 }
 
-/// One change of one peer of the tunnel. All of a list are carried out together, in this order.
+/// A change of one peer. Consecutive changes are applied as one batch, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerChange {
-    /// Remove it; fine when it is gone.
+    /// Remove the peer if it exists.
     Remove {
-        /// Which one.
         key: PublicKey,
     },
-    /// Let it have these addresses and no others.
+    /// Replace the peer's allowed IPs.
     Replace {
-        /// Which one.
         key: PublicKey,
-        /// All its prefixes from now on.
         allowed: BTreeSet<Ipv4Net>,
     },
-    /// Let it have these addresses too.
+    /// Add to the peer's allowed IPs.
     Allow {
-        /// Which one.
         key: PublicKey,
-        /// More prefixes.
         allowed: BTreeSet<Ipv4Net>,
     },
-    /// Send its packets elsewhere.
+    /// Set the peer's endpoint.
     Aim {
-        /// Which one.
         key: PublicKey,
-        /// Where to.
         endpoint: SocketAddr,
     },
-    /// Set the time between keepalives.
+    /// Set the keepalive interval.
     Keepalive {
-        /// Which one.
         key: PublicKey,
-        /// Seconds.
         seconds: u16,
     },
-    /// Add a peer; one of the same key is replaced.
+    /// Add a peer, replacing any peer with the same key.
     Add {
-        /// Which one.
         key: PublicKey,
-        /// Where its packets go, if known.
         endpoint: Option<SocketAddr>,
-        /// All its prefixes.
         allowed: BTreeSet<Ipv4Net>,
-        /// Seconds between keepalives.
         keepalive_seconds: u16,
     },
 }
 
-/// The changes that make `wanted` of `installed`; none when it is.
+/// Returns the changes that turn `installed` into `desired`.
 ///
-/// An interface that is missing has no addresses, routes and peers, whatever `installed` says.
+/// If the interface is missing, its addresses, routes and peers in `installed` are ignored.
 pub fn plan(wanted: &Mesh, installed: &Installed) -> Vec<Change> {
     let mut changes = Vec::new();
     let empty = Installed::default();
     let has = if installed.device.is_some() { installed } else { &empty };
-    // First, so that nothing leaks while the rest is made.
+    // This route comes first, so that no packet leaves unencrypted during the setup.
     let catch_all = Route::Unreachable { to: wanted.pool };
     if !installed.routes.contains(&catch_all) {
         changes.push(Change::AddRoute(catch_all));
@@ -108,9 +90,9 @@ pub fn plan(wanted: &Mesh, installed: &Installed) -> Vec<Change> {
         changes.push(Change::SetMtu(wanted.mtu));
     }
     for sysctl in Sysctl::ALL {
-        let is = installed.sysctls.get(&sysctl);
-        // What does not exist beside an interface that does is not in this kernel.
-        if is.map_or(device.is_none(), |value| *value != sysctl.wanted()) {
+        let current = installed.sysctls.get(&sysctl);
+        // If the interface exists and the sysctl does not, this kernel lacks the sysctl.
+        if current.map_or(device.is_none(), |value| *value != sysctl.wanted()) {
             changes.push(Change::SetSysctl(sysctl));
         }
     }
@@ -122,11 +104,12 @@ pub fn plan(wanted: &Mesh, installed: &Installed) -> Vec<Change> {
     if device.is_none_or(|device| !device.is_up) {
         changes.push(Change::SetUp(true));
     }
-    let into = Route::Tunnel { to: wanted.pool, source: wanted.address };
-    if !has.routes.contains(&into) {
-        changes.push(Change::AddRoute(into));
+    // The kernel accepts this route only if the interface is up and has the source address.
+    let tunnel = Route::Tunnel { to: wanted.pool, source: wanted.address };
+    if !has.routes.contains(&tunnel) {
+        changes.push(Change::AddRoute(tunnel));
     }
-    let others = installed.routes.iter().filter(|route| **route != into && **route != catch_all);
+    let others = installed.routes.iter().filter(|route| **route != tunnel && **route != catch_all);
     let gone_with_it = |route: &Route| device.is_none() && matches!(route, Route::Tunnel { .. });
     changes.extend(others.filter(|r| !gone_with_it(r)).map(|r| Change::RemoveRoute(*r)));
     let others = has.addresses.iter().filter(|other| **other != address);
@@ -134,7 +117,7 @@ pub fn plan(wanted: &Mesh, installed: &Installed) -> Vec<Change> {
     changes
 }
 
-/// Strangers go, then all that is taken is taken, then all that is given is given.
+/// Plans in three phases: remove obsolete peers, revoke prefixes, grant prefixes.
 fn plan_peers(wanted: &Mesh, installed: &Installed, changes: &mut Vec<Change>) {
     let strangers = installed.peers.keys().filter(|key| !wanted.peers.contains_key(*key));
     let mut peers: Vec<PeerChange> =
@@ -150,7 +133,7 @@ fn plan_peers(wanted: &Mesh, installed: &Installed, changes: &mut Vec<Change>) {
     changes.extend(peers.into_iter().map(Change::Peer));
 }
 
-/// Adds a peer as it is wanted.
+/// Returns the change that adds `peer` with its best endpoint.
 pub(crate) fn added(key: PublicKey, peer: &Peer) -> PeerChange {
     PeerChange::Add {
         key,
@@ -180,20 +163,20 @@ fn plan_peer(
             given.push(PeerChange::Allow { key, allowed: more });
         }
     } else {
-        // The same addresses or more, in other prefixes.
+        // The addresses are covered by different prefixes, for example after two blocks were
+        // aggregated.
         given.push(PeerChange::Replace { key, allowed: wanted.allowed.clone() });
     }
     if has.keepalive_seconds != KEEPALIVE_SECONDS {
         given.push(PeerChange::Keepalive { key, seconds: KEEPALIVE_SECONDS });
     }
-    // An endpoint that is there follows the peer's packets and is left to them.
+    // An existing endpoint is kept, because WireGuard may have learned it from the peer's packets.
     if let (None, Some(endpoint)) = (has.endpoint, wanted.endpoints.first()) {
         given.push(PeerChange::Aim { key, endpoint: *endpoint });
     }
 }
 
 impl PeerChange {
-    /// The peer that is changed.
     pub fn key(&self) -> PublicKey {
         match self {
             PeerChange::Remove { key }

@@ -1,4 +1,4 @@
-//! Whether the cluster's addresses are anybody else's on a host.
+//! Detects conflicts between the cluster's pool and the host's networks, and selects a free pool.
 
 use crate::prefixes::overlap;
 use ipnet::Ipv4Net;
@@ -6,30 +6,28 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-/// A prefix that something else on the host uses: an address's network or a route.
+/// A prefix that the host uses outside JACO: the subnet of an address, or a route's destination.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InUse {
-    /// Which addresses.
     pub net: Ipv4Net,
-    /// The interface where they are.
     pub interface: String,
 }
 
-/// `10.80.0.0/16 on eth1`.
+/// Formats as `10.80.0.0/16 on eth1`.
 impl fmt::Display for InUse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} on {}", self.net, self.interface)
     }
 }
 
-/// Shorter prefixes are ways to everywhere, such as the halves of the default route that VPNs add;
-/// the pool's own route comes before them.
+/// Shorter prefixes act as default routes, such as the two /1 routes that VPNs add. They are
+/// ignored, because the pool's route is more specific.
 const SHORTEST: u8 = 8;
 
 /// The longest prefix of a summary route, such as a VPN's to 10.0.0.0/8 or 172.16.0.0/12.
 const SUMMARY: u8 = 12;
 
-/// The pools that a cluster may begin with, the usual one first.
+/// Candidate pools for a new cluster, the default first.
 const POOLS: [([u8; 4], u8); 5] = [
     ([10, 80, 0, 0], 12),
     ([10, 64, 0, 0], 12),
@@ -38,37 +36,40 @@ const POOLS: [([u8; 4], u8); 5] = [
     ([172, 24, 0, 0], 14),
 ];
 
-/// The host's networks and routes that have addresses of a pool.
+/// Returns the host's prefixes that overlap `pool`.
 pub fn overlaps(pool: Ipv4Net, in_use: &BTreeSet<InUse>) -> impl Iterator<Item = &InUse> {
     in_use
         .iter()
         .filter(move |other| other.net.prefix_len() >= SHORTEST && overlap(&pool, &other.net))
 }
 
-/// The first overlap that rules a pool out. A wider summary route does not: most of it is unused.
+/// Returns the first overlap that makes `pool` unusable. A wider summary route is tolerated,
+/// because most of its range is unused.
 pub fn conflict(pool: Ipv4Net, in_use: &BTreeSet<InUse>) -> Option<&InUse> {
     overlaps(pool, in_use)
         .find(|other| other.net.prefix_len() >= pool.prefix_len().min(SUMMARY + 1))
 }
 
-/// The first of the usual pools without an overlap, else the first without a conflict.
+/// Returns the first candidate pool without an overlap, or else the first without a conflict.
 pub fn free_pool(in_use: &BTreeSet<InUse>) -> Option<Ipv4Net> {
     let pools = POOLS.map(|(octets, prefix)| Ipv4Net::new_assert(Ipv4Addr::from(octets), prefix));
     let usable = pools.into_iter().filter(|pool| conflict(*pool, in_use).is_none());
     usable.min_by_key(|pool| overlaps(*pool, in_use).next().is_some())
 }
 
-/// The peers in a table of TCP sockets (proc_net(5)) that are connected to an address in use. An
-/// operator who comes through the default route shows nowhere else.
+/// Returns the remote addresses of established connections to the host, from a TCP socket table
+/// (proc_net(5)). This finds an operator who connects through the default route.
 pub fn connected_peers(table: &str, in_use: &BTreeSet<InUse>) -> Vec<InUse> {
     let address = |field: &str| {
         let hex = field.split_once(':')?.0;
+        // The tcp6 table lists IPv4 connections with IPv4-mapped addresses.
         let hex = hex.strip_prefix("0000000000000000FFFF0000").unwrap_or(hex);
         Some(Ipv4Net::from(Ipv4Addr::from(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes())))
     };
     let peer = |line: &str| {
         let mut fields = line.split_ascii_whitespace().skip(1);
         let (local, net) = (address(fields.next()?)?, address(fields.next()?)?);
+        // State 01 is `TCP_ESTABLISHED`.
         let counts = fields.next()? == "01" && in_use.iter().any(|own| own.net == local);
         counts.then(|| InUse { net, interface: "an open connection".to_owned() })
     };

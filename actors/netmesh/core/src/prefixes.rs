@@ -1,22 +1,21 @@
-//! Sets of addresses as prefixes.
+//! Set operations on IPv4 prefixes.
 
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// The same addresses in as few prefixes as there can be: adjacent ones are joined, those inside
-/// others left out.
+/// Returns the smallest set of prefixes that covers exactly the same addresses.
 pub fn aggregated(prefixes: impl IntoIterator<Item = Ipv4Net>) -> BTreeSet<Ipv4Net> {
     let prefixes: Vec<Ipv4Net> = prefixes.into_iter().map(|net| net.trunc()).collect();
     Ipv4Net::aggregate(&prefixes).into_iter().collect()
 }
 
-/// The addresses that are in both.
+/// Returns the addresses that are in both sets.
 pub(crate) fn common(a: &BTreeSet<Ipv4Net>, b: &BTreeSet<Ipv4Net>) -> BTreeSet<Ipv4Net> {
     let mut both = Vec::new();
     for left in a {
         for right in b {
-            // Two prefixes are apart, or one is inside the other.
+            // Two prefixes are either disjoint or nested.
             if left.contains(right) {
                 both.push(*right);
             } else if right.contains(left) {
@@ -27,19 +26,19 @@ pub(crate) fn common(a: &BTreeSet<Ipv4Net>, b: &BTreeSet<Ipv4Net>) -> BTreeSet<I
     aggregated(both)
 }
 
-/// Addresses that have an owner.
+/// A set of disjoint prefixes, claimed first come, first served.
 #[derive(Debug, Default)]
 pub(crate) struct Owned {
-    /// By first address; none overlaps another.
+    /// Keyed by network address.
     nets: BTreeMap<Ipv4Addr, Ipv4Net>,
 }
 
 impl Owned {
-    /// Takes a prefix, unless one of its addresses has an owner.
+    /// Claims `net`. Returns false if it overlaps an earlier claim.
     pub(crate) fn take(&mut self, net: Ipv4Net) -> bool {
         let net = net.trunc();
         let before = self.nets.range(..=net.broadcast()).next_back();
-        // Two prefixes are apart, or one is inside the other.
+        // Claims are disjoint, so only the last one that starts before the end of `net` matters.
         let is_free = before.is_none_or(|(_, last)| last.broadcast() < net.network());
         if is_free {
             self.nets.insert(net.network(), net);
@@ -48,7 +47,7 @@ impl Owned {
     }
 }
 
-/// Whether two prefixes have an address in common.
+/// Returns true if the prefixes have an address in common.
 pub(crate) fn overlap(a: &Ipv4Net, b: &Ipv4Net) -> bool {
     a.contains(b) || b.contains(a)
 }

@@ -1,7 +1,7 @@
-//! The packet that members send each other through the tunnel, twice a second.
+//! Defines the probe packet that nodes send to each other through the tunnel twice a second.
 //!
-//! Each carries the newest number that its sender has heard from the receiver. So both ends know
-//! of both directions, without an answer of its own. Source of the format: this file.
+//! Each probe acknowledges the latest sequence number received from the peer, so both ends learn
+//! the state of both directions without separate replies.
 
 /// UDP port of the probes on each mesh address.
 pub const PROBE_PORT: u16 = 7001;
@@ -12,21 +12,20 @@ const HEADERS: u16 = 28;
 const MAGIC: [u8; 4] = *b"JMP1";
 const LENGTH: usize = 36;
 
-/// One probe. Numbers start anywhere and grow by one; 0 is "none yet".
+/// A probe. Sequence numbers start at any value and increase by one; 0 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Probe {
-    /// Number of this packet.
     pub sequence: u64,
-    /// Newest number heard from the receiver.
+    /// Latest `sequence` received from the peer.
     pub heard: u64,
-    /// Number of this packet as a full-size one; 0 when it is small.
+    /// Equal to `sequence` in a full-size MTU probe, otherwise 0.
     pub full: u64,
-    /// Newest full-size number heard from the receiver.
+    /// Latest non-zero `mtu_sequence` received from the peer.
     pub heard_full: u64,
 }
 
 impl Probe {
-    /// The packet: 36 bytes, or as many as make an IP packet of `size` bytes.
+    /// Encodes the probe in 36 bytes. With `size`, pads it to an IP packet of that many bytes.
     pub fn to_bytes(&self, size: Option<u16>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(LENGTH);
         bytes.extend(MAGIC);
@@ -39,7 +38,7 @@ impl Probe {
         bytes
     }
 
-    /// Reads a packet; `None` for anything else.
+    /// Decodes a packet; `None` if it is not a probe.
     pub fn from_bytes(bytes: &[u8]) -> Option<Probe> {
         let mut numbers = bytes.strip_prefix(&MAGIC)?.chunks_exact(8);
         let mut next = || numbers.next()?.try_into().ok().map(u64::from_be_bytes);

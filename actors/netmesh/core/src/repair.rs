@@ -1,13 +1,13 @@
-//! What is done about a path that carries nothing.
+//! Escalating repairs of broken paths.
 //!
-//! | since | repair |
+//! | broken for | repair |
 //! |---|---|
-//! | 5 s | the next endpoint, every 5 s; people are told once |
-//! | 15 s | the peer is removed and added, again every minute |
-//! | 60 s, most peers | the interface is set down and up, at most every 10 minutes |
+//! | 5 s | try the next endpoint every 5 s; notify the operator once |
+//! | 15 s | remove and re-add the peer, once a minute |
+//! | 60 s, most peers | set the interface down and up, at most every 10 minutes |
 //!
-//! Only while the control path is fine or there is no handshake: where a whole node is down there
-//! is nothing to repair.
+//! Repairs require a working control path, because nothing can be repaired if the whole node is
+//! down. Endpoints are also rotated if there is no recent handshake.
 
 use crate::plan::{Change, PeerChange, added};
 use crate::settings::{
@@ -20,18 +20,18 @@ use jaco_model::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// What to do now.
+/// The repairs and notices that are due.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     pub(crate) changes: Vec<Change>,
     pub(crate) notices: Vec<Notice>,
-    /// Whether most paths are broken although the control path is fine.
+    /// Most paths are broken although their control paths work.
     pub(crate) is_impaired: bool,
-    /// The interface is set down and up.
+    /// `changes` sets the interface down and up.
     pub(crate) bounces: bool,
 }
 
-/// Judges all paths.
+/// Plans the repairs for all paths.
 pub(crate) fn repairs(
     now: Mono,
     tracks: &mut BTreeMap<PublicKey, Track>,
@@ -61,7 +61,7 @@ pub(crate) fn repairs(
     repairs
 }
 
-/// The repairs of one path that has been broken for some time.
+/// Plans the repair of one path that has been broken for more than `ROTATE_AFTER`.
 fn repair(now: Mono, key: PublicKey, track: &mut Track, is_reachable: bool, to: &mut Repairs) {
     let is_silent = track.handshake_age.is_none_or(|age| age > HANDSHAKE_STALE);
     if is_reachable && !track.is_told {
@@ -77,6 +77,7 @@ fn repair(now: Mono, key: PublicKey, track: &mut Track, is_reachable: bool, to: 
         if let Some(endpoint) = next_endpoint(now, track) {
             peer.endpoints = vec![endpoint];
         }
+        // Removing the peer discards its session and so forces a new handshake.
         to.changes.push(Change::Peer(PeerChange::Remove { key }));
         to.changes.push(Change::Peer(added(key, &peer)));
     } else if (is_reachable || is_silent)

@@ -1,18 +1,18 @@
-//! How large a packet may be: from the way to the peers, and from full-size probes.
+//! Path MTU discovery: derives the tunnel MTU from the underlay MTU and from lost MTU probes.
 
 use crate::settings::{MTU_CAP, MTU_FLOOR, MTU_STEP, OVERHEAD};
 
-/// The size of the tunnel's packets.
+/// State of the path MTU discovery.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sizes {
-    /// Smallest MTU on the way to any peer, in bytes.
+    /// Smallest MTU of the routes to the peers.
     underlay: Option<u32>,
-    /// By how much probes have lowered it since, in bytes.
+    /// Bytes subtracted because of lost probes since the underlay MTU last changed.
     lowered: u16,
 }
 
 impl Sizes {
-    /// Takes note of the way; another way starts from its full size again.
+    /// Records the underlay MTU. A different value restarts the discovery.
     pub(crate) fn underlay(&mut self, mtu: Option<u32>) {
         if mtu.is_some() && mtu != self.underlay {
             self.underlay = mtu;
@@ -20,19 +20,20 @@ impl Sizes {
         }
     }
 
-    /// What the way allows: its MTU less the tunnel's own bytes, between floor and cap.
+    /// Returns the underlay MTU minus the tunnel overhead, clamped to the floor and the cap.
     pub(crate) fn path(&self) -> u16 {
         let mtu = self.underlay.unwrap_or(u32::from(MTU_CAP) + OVERHEAD).saturating_sub(OVERHEAD);
         u16::try_from(mtu).unwrap_or(MTU_CAP).clamp(MTU_FLOOR, MTU_CAP)
     }
 
-    /// The size to use where the state wants `wanted`; a fixed one is only lowered by probes.
+    /// Returns the MTU to use. A configured MTU (`is_fixed`) ignores the underlay, but lost probes
+    /// still lower it.
     pub(crate) fn mtu(&self, wanted: u16, is_fixed: bool) -> u16 {
         let top = if is_fixed { wanted } else { wanted.min(self.path()) };
         top.saturating_sub(self.lowered).max(top.min(MTU_FLOOR))
     }
 
-    /// One step down; `None` at the floor.
+    /// Lowers the MTU by one step and returns it; `None` if it is already at the floor.
     pub(crate) fn lower(&mut self, wanted: u16, is_fixed: bool) -> Option<u16> {
         let before = self.mtu(wanted, is_fixed);
         self.lowered = self.lowered.saturating_add(MTU_STEP);

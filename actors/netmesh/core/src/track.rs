@@ -1,4 +1,4 @@
-//! What probes say of the path to one peer.
+//! Tracks the health of the path to one peer from the probes sent and received.
 
 use crate::mesh::Peer;
 use crate::settings::{FULL_EVERY, FULL_TRIES, FULL_WAIT, IN_FLIGHT, PROBE_EVERY, QUIET};
@@ -7,39 +7,38 @@ use jaco_kit_core::Mono;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// One peer as it is watched.
+/// Probe and repair state of the path to one peer.
 #[derive(Debug)]
 pub(crate) struct Track {
-    /// As it is wanted.
+    /// The desired configuration of the peer.
     pub(crate) peer: Peer,
-    /// Which of its endpoints was set last.
+    /// Index of the endpoint that was set last.
     pub(crate) turn: usize,
-    /// When an endpoint was last set.
+    /// Time at which an endpoint was last set.
     pub(crate) turned_at: Mono,
-    /// When it was last removed and added.
+    /// Time at which the peer was last removed and added.
     pub(crate) renewed_at: Option<Mono>,
-    /// Since when the path is not ok.
     pub(crate) bad_since: Option<Mono>,
-    /// Whether people were told since.
+    /// The current outage has been reported.
     pub(crate) is_told: bool,
-    /// As last looked at.
+    /// From the last observation.
     pub(crate) handshake_age: Option<Duration>,
-    /// As last looked at.
+    /// From the last observation.
     pub(crate) endpoint: Option<SocketAddr>,
-    /// When it was last heard.
+    /// Time of the last probe from the peer.
     heard_at: Option<Mono>,
-    /// When it last said that it hears this node.
+    /// Estimated send time of our latest probe that the peer acknowledged.
     confirmed_at: Option<Mono>,
     heard: u64,
     heard_full: u64,
     full: Full,
 }
 
-/// The full-size probe of a path.
+/// State of the full-size probes of a path.
 #[derive(Debug)]
 struct Full {
     next_at: Mono,
-    /// Number and time of the one under way.
+    /// Sequence number and send time of the unacknowledged probe.
     out: Option<(u64, Mono)>,
     lost: u8,
 }
@@ -63,16 +62,16 @@ impl Track {
         }
     }
 
-    /// A probe came; `sent` is the newest number that went out.
+    /// Handles a probe from the peer. `sent` is the latest sequence number that this node sent.
     pub(crate) fn probed(&mut self, now: Mono, probe: &Probe, sent: u64) {
         self.heard_at = Some(now);
         self.heard = probe.sequence;
-        if probe.full != 0 {
-            self.heard_full = probe.full;
+        if probe.mtu_sequence != 0 {
+            self.heard_full = probe.mtu_sequence;
         }
-        // A number from before a restart is higher than what was sent, or long ago.
+        // Ignore acknowledgements from before a restart: they are ahead of `sent` or far behind.
         if probe.heard <= sent && sent - probe.heard <= IN_FLIGHT {
-            // It says that this node was heard when it sent that number.
+            // The path is proven only for the time at which the acknowledged probe was sent.
             let age = u32::try_from(sent - probe.heard).unwrap_or(u32::MAX);
             let at = earlier(now, PROBE_EVERY.saturating_mul(age));
             self.confirmed_at = self.confirmed_at.max(Some(at));
@@ -82,7 +81,6 @@ impl Track {
         }
     }
 
-    /// How the path is.
     pub(crate) fn condition(&self, now: Mono) -> PathCondition {
         let fresh = |at: Option<Mono>| at.is_some_and(|at| now.since(at) <= QUIET);
         match (fresh(self.heard_at), fresh(self.confirmed_at)) {
@@ -92,7 +90,7 @@ impl Track {
         }
     }
 
-    /// How long the path has not been ok.
+    /// Returns the duration of the current outage. Resets the repair state if the path is healthy.
     pub(crate) fn bad_for(&mut self, now: Mono) -> Option<Duration> {
         if self.condition(now) == PathCondition::Ok {
             self.bad_since = None;
@@ -100,29 +98,31 @@ impl Track {
             self.renewed_at = None;
             return None;
         }
-        // It is seen that much later than it began.
+        // An outage is detected `PATH_TIMEOUT` after it begins.
         let since = *self.bad_since.get_or_insert(earlier(now, QUIET));
         Some(now.since(since))
     }
 
-    /// The next small probe.
+    /// Returns a small probe.
     pub(crate) fn probe(&self, sequence: u64) -> Probe {
-        Probe { sequence, heard: self.heard, full: 0, heard_full: self.heard_full }
+        Probe { sequence, heard: self.heard, mtu_sequence: 0, heard_full: self.heard_full }
     }
 
-    /// A full-size probe when one is due; the path must be fine for small ones.
+    /// Returns a full-size probe if one is due and small probes pass.
     pub(crate) fn full_probe(&mut self, now: Mono, sequence: u64) -> Option<Probe> {
         let is_due = self.full.out.is_none() && now >= self.full.next_at;
         if !is_due || self.condition(now) != PathCondition::Ok {
             return None;
         }
         self.full.out = Some((sequence, now));
-        Some(Probe { full: sequence, ..self.probe(sequence) })
+        Some(Probe { mtu_sequence: sequence, ..self.probe(sequence) })
     }
 
-    /// Whether full-size packets are lost for good while small ones arrive.
+    /// Expires the MTU probe in flight. Returns true if MTU probes are repeatedly lost while small
+    /// probes pass.
     pub(crate) fn is_too_large(&mut self, now: Mono) -> bool {
         let Some((_, at)) = self.full.out else { return false };
+        // Small probes are lost too, so the loss says nothing about the MTU.
         if self.condition(now) != PathCondition::Ok {
             self.full = Full { next_at: now, out: None, lost: 0 };
             return false;
@@ -136,7 +136,7 @@ impl Track {
         self.full.lost >= FULL_TRIES
     }
 
-    /// Starts over after packets have become smaller.
+    /// Restarts MTU probing after the MTU was lowered.
     pub(crate) fn resized(&mut self, now: Mono) {
         self.full = Full { next_at: now.plus(PROBE_EVERY), out: None, lost: 0 };
     }

@@ -1,51 +1,49 @@
-//! What is shown of the mesh.
+//! The mesh status that the core publishes.
 
 use crate::InUse;
 use jaco_model::NodeId;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// How the mesh of this node is.
+/// Status of this node's mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshView {
-    /// Largest packet of the tunnel, in bytes; `None` while there is no tunnel.
+    /// Tunnel MTU; `None` while there is no tunnel.
     pub mtu: Option<u16>,
-    /// What the underlay alone allows, in bytes: the figure for the node's facts.
+    /// The configured MTU, or else the one that the underlay allows. Reported in the node's facts.
     pub path_mtu: Option<u16>,
-    /// Paths to the other nodes, by node.
+    /// Sorted by node.
     pub paths: Vec<PathView>,
-    /// What else on this host uses addresses of the cluster's pool: `pool_conflict`.
+    /// A prefix of the host that conflicts with the pool (`pool_conflict`).
     pub conflict: Option<InUse>,
-    /// Most paths carry nothing although the control path is fine: `dataplane_impaired`.
+    /// Most paths are down although their control paths work (`dataplane_impaired`).
     pub is_impaired: bool,
-    /// Why the tunnel is not as wanted; then `isolation_unavailable` with reason `mesh`, unless
-    /// the node is alone.
+    /// The error that prevents the tunnel from being configured. It causes `isolation_unavailable`
+    /// with reason `mesh`, except in a single-node cluster.
     pub fault: Option<String>,
 }
 
-/// The path to one node.
+/// Status of the path to one peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathView {
-    /// Which node.
     pub node: NodeId,
-    /// Its address in the mesh.
+    /// The peer's mesh address.
     pub address: Ipv4Addr,
-    /// How it is.
     pub condition: PathCondition,
-    /// Where packets go.
+    /// The peer's current WireGuard endpoint.
     pub endpoint: Option<SocketAddr>,
-    /// Time since the last handshake, when last looked at.
+    /// Age of the last handshake at the last observation.
     pub handshake_age: Option<Duration>,
 }
 
-/// What probes say of a path.
+/// Health of a path according to the probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathCondition {
     /// Both directions carry packets.
     Ok,
-    /// The other node is heard and does not hear this one.
+    /// The peer's probes arrive, but the peer does not receive ours.
     OneWay,
-    /// The other node is not heard; whether it hears this one cannot be known.
+    /// The peer's probes do not arrive. The state of the other direction is unknown.
     Dead,
 }
 

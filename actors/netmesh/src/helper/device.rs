@@ -12,14 +12,14 @@ use jaco_netmesh_core::{InstalledPeer, PeerChange, PublicKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// A tunnel that carries packets while it lives.
+/// A userspace WireGuard device. It forwards packets until it is dropped.
 pub(crate) struct Tunnel {
     device: Device<(Sockets, ToKernel, FromKernel)>,
     gone: Gone,
 }
 
 impl Tunnel {
-    /// Makes the interface and opens the port. The interface stays down until somebody sets it up.
+    /// Creates the interface and binds the port. The interface is left down.
     pub(crate) async fn open(interface: &str, port: u16, key: KeyPair) -> Result<Tunnel, Error> {
         let failed = |error: gotatun::device::Error| Error::Tunnel(error.to_string());
         let opened = tun::open(interface);
@@ -32,8 +32,8 @@ impl Tunnel {
             .build()
             .await
             .map_err(failed)?;
-        // Without a peer at its making the device opens no socket, and adding one later does not
-        // either. Clearing the peers, of which there are none, does.
+        // gotatun binds no socket if the device is built without peers, nor when a peer is added
+        // later. Clearing the empty peer list makes it bind.
         device.clear_peers().await.map_err(failed)?;
         Ok(Tunnel { device, gone })
     }
@@ -43,7 +43,7 @@ impl Tunnel {
         self.device.set_listen_port(port).await.map_err(|error| Error::Tunnel(error.to_string()))
     }
 
-    /// Makes all changes while no packet passes.
+    /// Applies all changes under the device's write lock, so no packet sees a partial update.
     pub(crate) async fn change(&self, changes: Vec<PeerChange>) -> Result<(), Error> {
         let changed = self.device.write(async |device| {
             for change in changes {
@@ -82,14 +82,14 @@ impl Tunnel {
         changed.await.map_err(|error| Error::Tunnel(error.to_string()))
     }
 
-    /// The port and the peers.
+    /// Returns the listen port and the peers.
     pub(crate) async fn peers(&self) -> (u16, BTreeMap<PublicKey, InstalledPeer>) {
         let (port, peers) =
             self.device.read(async |device| (device.listen_port(), device.peers().await)).await;
         let told = peers.into_iter().map(|found| {
             let key = PublicKey(found.peer.public_key.to_bytes());
             let peer = InstalledPeer {
-                // A dual-stack socket shows IPv4 as IPv6.
+                // A dual-stack socket reports IPv4-mapped IPv6 addresses.
                 endpoint: found
                     .peer
                     .endpoint
@@ -105,7 +105,7 @@ impl Tunnel {
         (port, told.collect())
     }
 
-    /// Waits until the tunnel cannot go on, such as when its interface was deleted.
+    /// Waits until the tunnel fails, for example because its interface was deleted.
     pub(crate) async fn ended(&mut self) {
         tokio::select! {
             () = self.device.wait() => {}

@@ -1,9 +1,9 @@
-//! The process that carries packets where the kernel has no WireGuard.
+//! The helper process, which runs WireGuard in userspace if the kernel lacks it.
 //!
-//! It holds the TUN interface and the private key and does what the daemon says over a unix
-//! socket. It outlives the daemon, so a restart or an upgrade cuts no connection of a container;
-//! the next daemon adopts it. It ends when it is told to, when its interface is deleted, or when
-//! another helper has taken its place.
+//! The helper owns the TUN interface and the private key, and the daemon controls it over a unix
+//! socket. It outlives the daemon and is adopted by the next one, so a restart or an upgrade
+//! interrupts no container traffic. It exits on request, when its interface is deleted, or when
+//! another helper replaces it.
 
 pub(crate) mod device;
 mod offload;
@@ -20,19 +20,18 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A task that does not end within this ends with the process.
+/// Maximum time to wait for tasks before the process exits.
 const LAST_TASKS: Duration = Duration::from_secs(2);
 
 /// The helper's files below a data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
-    /// Its directory.
     pub(crate) directory: PathBuf,
-    /// Where it listens.
+    /// The control socket.
     pub(crate) socket: PathBuf,
-    /// Locked while it lives; holds its process id.
+    /// Locked while the helper runs; contains its process id.
     pub(crate) lock: PathBuf,
-    /// What it has to say.
+    /// The helper's standard error.
     pub(crate) log: PathBuf,
 }
 
@@ -48,12 +47,11 @@ impl Files {
     }
 }
 
-/// What the helper is told at its start.
+/// Command-line arguments of the helper.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Arguments {
     /// The daemon's data directory.
     pub(crate) data_dir: PathBuf,
-    /// Name of the interface.
     pub(crate) interface: String,
     /// UDP port.
     pub(crate) port: u16,
@@ -82,7 +80,7 @@ impl Arguments {
                 "--data-dir" => data_dir = Some(PathBuf::from(value)),
                 "--interface" => interface = value.into_string().ok(),
                 "--port" => port = value.to_str().and_then(|text| text.parse().ok()),
-                _ => return Err(Error::Helper(format!("{name} is not known"))),
+                _ => return Err(Error::Helper(format!("unknown argument {name}"))),
             }
         }
         let missing = |what: &str| Error::Helper(format!("{what} is missing"));
@@ -94,18 +92,18 @@ impl Arguments {
     }
 }
 
-/// The whole life of a helper: what `jacod mesh-helper` runs with the words after the verb.
+/// Entry point of `jacod mesh-helper`. `args` are the arguments after the subcommand.
 ///
-/// It runs on threads of its own and returns when it was told to stop.
+/// Starts its own runtime and returns after a stop request.
 ///
 /// # Errors
-/// When the arguments are wrong, another helper lives, the key cannot be read, the interface or
-/// the socket cannot be made, or the interface was deleted.
+/// Fails if the arguments are invalid, another helper is running, the key cannot be read, the
+/// interface or the socket cannot be created, or the interface is deleted.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
     let arguments = Arguments::parse(args)?;
     end_at_panics();
-    // It must not get the signals of the daemon's terminal. Fails for a leader of a group, which
-    // has a group of its own already.
+    // Detach from the daemon's terminal and its signals. This fails only for a process group
+    // leader, which already has its own group.
     let _ = rustix::process::setsid();
     let files = Files::below(&arguments.data_dir);
     let lock = serve::lock(&files)?;
@@ -115,15 +113,15 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
         .build()
         .map_err(Error::io("start threads"))?;
     let ended = runtime.block_on(serve::serve(&arguments, &files));
-    // The tunnel's tasks hold its port and its interface until they are dropped. Whoever gets the
-    // lock takes both, so it is given up after them.
+    // The tunnel's tasks hold the port and the interface until they are dropped. The next holder of
+    // the lock needs both, so the lock is released last.
     runtime.shutdown_timeout(LAST_TASKS);
     drop(lock);
     ended
 }
 
-/// A task that panics would leave half a tunnel, which looks alive; the daemon starts another helper
-/// for one that has ended. Release builds end so anyway.
+/// Aborts the process on any panic, as release builds do. A panicked task would leave a broken
+/// tunnel that appears to run, whereas the daemon replaces a helper that has exited.
 fn end_at_panics() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

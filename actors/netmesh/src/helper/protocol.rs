@@ -1,7 +1,7 @@
-//! What the daemon and the helper say to each other: JSON, one line each way at a time.
+//! Defines the protocol between the daemon and the helper: one JSON line per request and response.
 //!
-//! The first line of a connection is `Hello`. Whoever finds another version on the other end
-//! replaces the helper, so there is no negotiation. Source of the format: this file.
+//! A connection starts with `Hello`. There is no version negotiation, because the daemon replaces a
+//! helper of a different version.
 
 use crate::Error;
 use jaco_netmesh_core::{InstalledPeer, PeerChange, PublicKey};
@@ -10,29 +10,29 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Raised with every change of these types or of what they mean.
+/// Must be incremented whenever the encoding or the meaning of these types changes.
 pub const VERSION: u32 = 1;
 
-/// Longest line, in bytes: 50 peers with a thousand prefixes each are a tenth of it.
+/// Maximum line length in bytes. 50 peers with 1,000 prefixes each need about a tenth of it.
 const LINE: u64 = 16 << 20;
 
-/// What the daemon asks.
+/// A request from the daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
-    /// Who is there.
+    /// Identify the helper.
     Hello { version: u32 },
-    /// Listen on another port unless it is this one.
+    /// Set the UDP listen port.
     Listen { port: u16 },
-    /// Change peers, all at once.
+    /// Apply peer changes atomically.
     Change { changes: Vec<PeerChange> },
-    /// Tell the peers and their figures.
+    /// List the peers with their statistics.
     Peers,
-    /// End; the interface goes with the process.
+    /// Exit, which also deletes the interface.
     Stop,
 }
 
-/// What the helper answers.
+/// A response from the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer {
@@ -42,16 +42,13 @@ pub(crate) enum Answer {
     Failed { reason: String },
 }
 
-/// What a helper says of itself.
+/// The identity of a helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     /// Version of this protocol.
     pub(crate) version: u32,
-    /// Its process.
     pub(crate) pid: u32,
-    /// The key it holds.
     pub(crate) public_key: PublicKey,
-    /// Name of its interface.
     pub(crate) interface: String,
 }
 

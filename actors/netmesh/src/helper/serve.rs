@@ -1,4 +1,4 @@
-//! The helper's socket: one request at a time, from the daemon's user alone.
+//! The helper's control socket. It serves one request at a time, only to the same user or root.
 
 use super::device::Tunnel;
 use super::protocol::{Answer, Hello, Request, VERSION, receive, send};
@@ -14,10 +14,10 @@ use tokio::io::BufReader;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
-/// How often a helper looks whether its socket is still its own.
+/// Time between checks that the socket file still exists.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// Runs until told to stop or until the interface is gone. The caller has the lock of these files.
+/// Serves until a stop request arrives or the interface is deleted. The caller holds the lock.
 pub(super) async fn serve(arguments: &Arguments, files: &Files) -> Result<(), Error> {
     let key = KeyPair::read(&arguments.data_dir)?;
     let public_key = key.public;
@@ -31,38 +31,38 @@ pub(super) async fn serve(arguments: &Arguments, files: &Files) -> Result<(), Er
         interface: arguments.interface.clone(),
     };
     let ended = accept(&listener, &mut tunnel, &hello, files).await;
-    // Gone before the lock, so that whoever gets the lock finds no socket of somebody else.
+    // Remove the socket while holding the lock, so that the next helper finds no stale one.
     let _ = std::fs::remove_file(&files.socket);
     ended
 }
 
-/// Takes the lock that only one helper of a data directory has, and writes down who that is.
+/// Takes the lock that allows one helper per data directory, and writes the process id into it.
 pub(super) fn lock(files: &Files) -> Result<File, Error> {
     private_directory(&files.directory)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
     let opened = rustix::fs::open(&files.lock, flags, Mode::RUSR | Mode::WUSR);
     let mut file = File::from(opened.map_err(|e| Error::io("open the helper's lock")(e.into()))?);
     rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| Error::Helper("another helper is alive".to_owned()))?;
+        .map_err(|_| Error::Helper("another helper is already running".to_owned()))?;
     let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     written.map_err(Error::io("write the helper's lock"))?;
     Ok(file)
 }
 
 fn listen(files: &Files) -> Result<UnixListener, Error> {
-    // Left by a helper that was killed; the lock says that it is dead.
+    // A killed helper may have left its socket. It is stale, because we hold the lock.
     let _ = std::fs::remove_file(&files.socket);
     let next = files.socket.with_extension("new");
     let _ = std::fs::remove_file(&next);
     let listener = UnixListener::bind(&next).map_err(Error::io("open the helper's socket"))?;
-    // Under its name only once nobody else can open it.
+    // Restrict the permissions before the socket appears under its final name.
     let private = std::fs::Permissions::from_mode(0o600);
-    std::fs::set_permissions(&next, private).map_err(Error::io("close the helper's socket"))?;
-    std::fs::rename(&next, &files.socket).map_err(Error::io("name the helper's socket"))?;
+    std::fs::set_permissions(&next, private).map_err(Error::io("chmod the helper's socket"))?;
+    std::fs::rename(&next, &files.socket).map_err(Error::io("rename the helper's socket"))?;
     Ok(listener)
 }
 
-/// A request and where its answer goes.
+/// A request and the channel for its response.
 type Asked = (Request, oneshot::Sender<Answer>);
 
 async fn accept(
@@ -80,10 +80,10 @@ async fn accept(
                 Ok((stream, _)) if is_ours(&stream) => {
                     tokio::spawn(talk(stream, ask.clone()));
                 }
-                Ok(_) => tracing::warn!("a stranger at the mesh helper's socket"),
-                // Out of descriptors or the like; the next try may do.
+                Ok(_) => tracing::warn!("mesh helper rejected a connection from another user"),
+                // Usually temporary, such as running out of file descriptors.
                 Err(error) => {
-                    tracing::warn!(%error, "mesh helper cannot accept");
+                    tracing::warn!(%error, "mesh helper cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             },
@@ -93,14 +93,15 @@ async fn accept(
             Some((request, reply)) = asked.recv() => {
                 let is_stop = request == Request::Stop;
                 let is_listen = matches!(request, Request::Listen { .. });
-                let answer = answer(request, tunnel, hello).await;
+                let answer = handle_request(request, tunnel, hello).await;
                 let is_deaf = is_listen && matches!(answer, Answer::Failed { .. });
-                // A daemon that went away does not want the answer any more.
+                // The daemon may have disconnected.
                 let _ = reply.send(answer);
                 if is_stop {
                     return Ok(());
                 }
-                // Without its port the tunnel carries nothing; the next helper says why not.
+                // The tunnel is useless without a port. The next helper reports the cause at
+                // startup.
                 if is_deaf {
                     return Err(Error::Tunnel("the port cannot be opened".to_owned()));
                 }
@@ -109,7 +110,7 @@ async fn accept(
     }
 }
 
-/// One connection, until it ends or says something that is no request.
+/// Serves one connection until it closes or sends an invalid request.
 async fn talk(stream: UnixStream, ask: mpsc::Sender<Asked>) {
     let mut stream = BufReader::new(stream);
     while let Ok(Some(request)) = receive(&mut stream).await {
@@ -124,7 +125,7 @@ async fn talk(stream: UnixStream, ask: mpsc::Sender<Asked>) {
     }
 }
 
-async fn answer(request: Request, tunnel: &Tunnel, hello: &Hello) -> Answer {
+async fn handle_request(request: Request, tunnel: &Tunnel, hello: &Hello) -> Answer {
     let done = |result: Result<(), Error>| match result {
         Ok(()) => Answer::Done,
         Err(error) => Answer::Failed { reason: error.to_string() },
@@ -141,7 +142,7 @@ async fn answer(request: Request, tunnel: &Tunnel, hello: &Hello) -> Answer {
     }
 }
 
-/// Whether the other end runs as this user or as root.
+/// Returns true if the client runs as this user or as root.
 fn is_ours(stream: &UnixStream) -> bool {
     let own = rustix::process::geteuid();
     let other = rustix::net::sockopt::socket_peercred(stream);

@@ -1,4 +1,4 @@
-//! The TUN interface: packets to and from the kernel, TCP in large pieces.
+//! Packet I/O on the TUN interface, with TCP offloads.
 
 use super::offload::{FRAME_MAX, Joiner, cut};
 use super::sys;
@@ -14,55 +14,54 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::JoinSet;
 
-/// Time between two looks at the interface's MTU.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
-/// Pieces that may wait to be written.
+/// Maximum number of buffered frames.
 const WAITING_MAX: usize = 32;
 
-/// Packets for the kernel.
+/// Writes packets to the TUN interface.
 ///
-/// Nobody says when the last of some packets has come. One that the next may join waits until the
-/// task that brings packets has no more: then another task gets its turn, which writes. All other
-/// packets are written at once, after those that wait.
+/// gotatun does not signal the end of a batch. A packet that could be merged with the next is
+/// buffered until the sending task yields, which lets the flush task run. Any other packet is
+/// written immediately, after the buffered ones.
 pub(super) struct ToKernel {
     waiting: Arc<Waiting>,
-    /// Ends when dropped.
+    /// Aborts the flush task when dropped.
     _writer: JoinSet<()>,
 }
 
-/// What waits to be written.
+/// Buffered frames, shared with the flush task.
 struct Waiting {
     device: Arc<AsyncDevice>,
     joiner: Mutex<Joiner>,
     begins: Notify,
 }
 
-/// Packets from the kernel.
+/// Reads packets from the TUN interface.
 pub(super) struct FromKernel {
     device: Arc<AsyncDevice>,
     frame: Box<[u8]>,
     packets: Vec<Packet<Ip>>,
     mtu: watch::Receiver<u16>,
-    /// Ends when dropped.
+    /// Aborts the MTU polling task when dropped.
     _watch: JoinSet<()>,
 }
 
-/// Tells when the interface is gone.
+/// Detects the deletion of the interface.
 pub(super) struct Gone(AsyncFd<OwnedFd>);
 
 impl Gone {
-    /// Waits until the interface was deleted. The kernel says so as an error without anything to
-    /// read, for which a reader does not wake up.
+    /// Waits until the interface is deleted. The kernel signals this as an error without readable
+    /// data, which does not wake a reader.
     pub(super) async fn wait(&self) {
-        // It cannot be watched only when the runtime ends.
+        // Fails only when the runtime shuts down.
         let _ = self.0.ready(Interest::ERROR).await;
     }
 }
 
-/// Makes the interface, which stays down.
+/// Creates the interface and leaves it down.
 ///
 /// # Errors
-/// When the kernel makes none, or the name is taken.
+/// Fails if the kernel cannot create it or the name is in use.
 pub(super) fn open(name: &str) -> Result<(ToKernel, FromKernel, Gone), tun::Error> {
     let mut wanted = tun::Configuration::default();
     wanted.tun_name(name);
@@ -71,7 +70,7 @@ pub(super) fn open(name: &str) -> Result<(ToKernel, FromKernel, Gone), tun::Erro
     });
     let device = tun::create_as_async(&wanted)?;
     if let Err(error) = sys::take_large_pieces(&*device) {
-        tracing::warn!(%error, "the kernel cuts TCP into packets itself");
+        tracing::warn!(%error, "cannot enable TCP segmentation offload");
     }
     let gone = Gone(sys::watch_errors(&*device)?);
     let (told, mtu) = watch::channel(device.mtu()?);
@@ -87,18 +86,18 @@ pub(super) fn open(name: &str) -> Result<(ToKernel, FromKernel, Gone), tun::Erro
     Ok((ToKernel { waiting, _writer: writer }, from, gone))
 }
 
-/// The kernel tells of changes, but only a socket; a look now and then is enough.
+/// Polls the MTU. Notifications would need a netlink socket, and a short delay is acceptable.
 async fn watch_mtu(device: Arc<AsyncDevice>, told: watch::Sender<u16>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        // That the interface is gone is told by `Gone`.
+        // A deleted interface is reported by `DeletionWatch`.
         if let Ok(mtu) = device.mtu() {
             told.send_if_modified(|old| std::mem::replace(old, mtu) != mtu);
         }
     }
 }
 
-/// Writes what has begun to wait.
+/// Flushes the buffer each time it becomes non-empty.
 async fn write(waiting: Arc<Waiting>) {
     loop {
         waiting.begins.notified().await;
@@ -109,9 +108,9 @@ async fn write(waiting: Arc<Waiting>) {
 impl Waiting {
     async fn write(&self, joiner: &mut Joiner) {
         for frame in joiner.take() {
-            // What the kernel does not take is lost, as on any interface that is down.
+            // A rejected frame is dropped, as on any interface that is down.
             if let Err(error) = self.device.send(frame).await {
-                tracing::trace!(%error, "a packet was not taken");
+                tracing::trace!(%error, "cannot write a packet to the interface");
             }
         }
     }
@@ -143,7 +142,7 @@ impl IpRecv for FromKernel {
             buffer.clear();
             parts.iter().for_each(|part| buffer.extend_from_slice(part));
             finish(buffer);
-            // Too short for IP: nobody can be meant.
+            // Packets that are too short for an IP header are dropped.
             packets.extend(packet.try_into_ip().ok());
         });
         Ok(self.packets.drain(..))

@@ -1,8 +1,8 @@
-//! The tunnel's socket: packets for one peer leave together.
+//! The tunnel's UDP socket, with segmentation offload (GSO) and batched receives.
 //!
-//! Packets of equal length to one place are given to the kernel as one message that it cuts
-//! (`UDP_SEGMENT` of udp(7)), as late as the interface allows. What came in together is taken in
-//! the same form (`UDP_GRO`).
+//! Packets with the same length and destination are sent as one message, which the kernel segments
+//! as late as the interface allows (`UDP_SEGMENT` in udp(7)). Coalesced incoming messages
+//! (`UDP_GRO`) are split here.
 
 use gotatun::packet::{Packet, PacketBufPool};
 use gotatun::udp::socket::{UdpSocket, UdpSocketFactory};
@@ -18,14 +18,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::Interest;
 
-/// Packets in one message (`UDP_MAX_SEGMENTS` of the oldest kernels that know it).
+/// Maximum packets per message: `UDP_MAX_SEGMENTS` of the oldest kernels with UDP GSO.
 const PACKETS_MAX: usize = 64;
-/// Bytes in one message, with room for headers.
+/// Maximum bytes per message, leaving room for headers.
 const BYTES_MAX: usize = 65_000;
-/// Messages taken by one call, and the longest one. A call costs what it could take, so few.
+/// Messages per `recvmmsg` call. Kept small, because the cost of a call grows with its capacity.
 const MESSAGES_MAX: usize = 8;
 const MESSAGE_MAX: usize = 65_536;
-/// Bytes of packets that may wait in the kernel, each way.
+/// Size of the socket's send and receive buffers.
 const BUFFER: usize = 4 << 20;
 
 /// Opens sockets.
@@ -51,7 +51,7 @@ impl UdpTransportFactory for Sockets {
 /// The receiving side of a socket.
 pub(super) struct Receiver(UdpSocket);
 
-/// Room for messages.
+/// One buffer per message of a `recvmmsg` call.
 pub(super) struct Room(Vec<Vec<u8>>);
 
 impl Default for Room {
@@ -81,6 +81,7 @@ impl UdpRecv for Receiver {
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             for message in recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)? {
                 let Some(from) = message.address.as_ref().and_then(source) else { continue };
+                // The control message gives the segment size of a coalesced message.
                 let size = message.cmsgs().into_iter().flatten().find_map(|told| match told {
                     ControlMessageOwned::UdpGroSegments(size) => usize::try_from(size).ok(),
                     _ => None,
@@ -99,7 +100,7 @@ impl UdpRecv for Receiver {
     }
 }
 
-/// Who sent a message. A socket for both families shows IPv4 as IPv6.
+/// Returns the sender's address. IPv4-mapped addresses of a dual-stack socket become IPv4.
 fn source(address: &SockaddrStorage) -> Option<SocketAddr> {
     let v4 = address.as_sockaddr_in().map(|found| SocketAddr::V4((*found).into()));
     let found = v4.or_else(|| address.as_sockaddr_in6().map(|it| SocketAddr::V6((*it).into())))?;
@@ -110,12 +111,12 @@ fn source(address: &SockaddrStorage) -> Option<SocketAddr> {
 #[derive(Clone)]
 pub(super) struct Sender {
     socket: UdpSocket,
-    /// Whether the kernel cuts messages, as far as is known.
+    /// Cleared once UDP GSO turns out to be unsupported.
     cuts: Arc<AtomicBool>,
 }
 
 impl Sender {
-    /// Sends packets of equal length, but for the last, as one message.
+    /// Sends packets as one GSO message. All but the last must have the same length.
     async fn send_together(&self, packets: &[(Packet, SocketAddr)]) -> io::Result<()> {
         let Some((first, to)) = packets.first() else { return Ok(()) };
         let size = u16::try_from(first.len()).map_err(io::Error::other)?;
@@ -156,10 +157,11 @@ impl UdpSend for Sender {
                 Ok(()) => drop(packets.drain(..count)),
                 Err(error) => {
                     if error.raw_os_error() == Some(Errno::EIO as i32) {
-                        tracing::info!("the kernel cuts no UDP messages here");
+                        tracing::info!("disabling UDP segmentation offload: not supported");
                         self.cuts.store(false, Ordering::Relaxed);
                     }
-                    // Such as a packet that is larger than the path takes; one by one they may go.
+                    // Send the rest without GSO. That may work, for example for packets above the
+                    // path MTU.
                     break;
                 }
             }
@@ -179,7 +181,7 @@ impl UdpSend for Sender {
     }
 }
 
-/// How many of the first packets may leave as one message.
+/// Returns the number of leading packets that fit into one GSO message.
 fn together(packets: &[(Packet, SocketAddr)]) -> usize {
     let Some((first, to)) = packets.first() else { return 0 };
     let (mut count, mut bytes) = (0, 0);

@@ -1,4 +1,4 @@
-//! Which kind of tunnel a host gets, and what becomes of the other kind's.
+//! Tests of selecting kernel or userspace WireGuard, and of switching between them.
 
 use crate::host::Host;
 use crate::node::Node;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// EOPNOTSUPP.
 const UNKNOWN_KIND: i32 = -95;
 
-/// What the kernel has, by making an interface.
+/// Detects kernel support by creating a WireGuard interface.
 fn offered(host: &Host) -> MeshKind {
     let made = host.run(|| async {
         let probe = rtnetlink::LinkWireguard::new("wg-probe").build();
@@ -22,14 +22,14 @@ fn offered(host: &Host) -> MeshKind {
         {
             MeshKind::Userspace
         }
-        Err(error) => panic!("neither made nor refused: {error}"),
+        Err(error) => panic!("unexpected error from creating the interface: {error}"),
     }
 }
 
 #[test]
 fn the_kernels_tunnel_is_chosen_where_there_is_one() {
     let (host, home) = (Host::new(), tempfile::tempdir().unwrap());
-    // The driver asks first: where the module is not loaded yet, it is its question that loads it.
+    // Start the driver first, to verify that its query loads the module.
     let node = Node::start(&host, home.path(), None);
     let chosen = node.handle.kind();
     assert_eq!(chosen, offered(&host));
@@ -59,7 +59,7 @@ fn a_tunnel_of_the_kernel_takes_the_place_of_a_helpers_and_the_other_way_round()
             let fault = view.fault.as_deref().unwrap_or_default();
             fault.contains("the kernel has no WireGuard")
         });
-        // What would leave in clear text is caught all the same.
+        // The unreachable route is installed even without a tunnel.
         assert!(crate::repair::count_routes(&world) >= 1);
     }
     drop(node);

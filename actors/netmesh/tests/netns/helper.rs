@@ -1,4 +1,4 @@
-//! The helper's life: it outlives daemons, and is replaced when it does not fit.
+//! Tests of the helper's lifecycle: adoption, replacement and shutdown.
 
 use crate::node::{Node, PORT};
 use crate::world::{World, is_alive, mesh, netlink, peer, wait};
@@ -84,7 +84,7 @@ fn without_a_helper_the_node_says_why() {
         let fault = view.fault.as_deref().unwrap_or_default();
         fault.contains("no WireGuard in the kernel") && view.mtu.is_none()
     });
-    // What would leave in clear text is caught all the same.
+    // The unreachable route is installed even without a tunnel.
     assert_eq!(crate::repair::count_routes(&world), 1);
 }
 
@@ -102,7 +102,7 @@ fn a_port_that_is_taken_is_told_and_the_old_one_does_not_linger() {
     node.wait_for_paths(1);
 }
 
-/// Whether the tunnel's port can be opened on the first host, for both families.
+/// Returns true if the tunnel's port can be bound for both IPv4 and IPv6.
 async fn is_port_free() -> bool {
     for address in ["0.0.0.0", "::"] {
         if tokio::net::UdpSocket::bind((address, PORT)).await.is_err() {

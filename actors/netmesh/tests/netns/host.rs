@@ -1,4 +1,4 @@
-//! A host: a network namespace on a thread of its own, which runs what it is given.
+//! A test host: a network namespace with a thread that runs jobs in it.
 
 use nix::sched::{CloneFlags, unshare};
 use std::fs::File;
@@ -9,17 +9,16 @@ use std::time::Duration;
 
 type Job = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-/// Longest time for anything; the machine may be slow and busy.
+/// A timeout that is long enough for a slow, busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// By how much everything may take longer here: `JACO_TEST_PATIENCE`, for a guest whose processor
-/// is emulated.
+/// Multiplies a timeout by `JACO_TEST_PATIENCE`, which is set in guests with an emulated CPU.
 pub(crate) fn patience(limit: Duration) -> Duration {
     let factor = std::env::var("JACO_TEST_PATIENCE").ok().and_then(|text| text.parse().ok());
     limit * factor.unwrap_or(1)
 }
 
-/// The namespace goes with the thread and with what runs in it.
+/// A network namespace that exists as long as its thread or any process in it.
 pub(crate) struct Host {
     jobs: Option<tokio::sync::mpsc::UnboundedSender<Job>>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -50,7 +49,7 @@ impl Host {
         &self.namespace
     }
 
-    /// Runs something inside and waits for what comes of it.
+    /// Runs `job` in the namespace and returns its result.
     pub(crate) fn run<T, F>(&self, job: impl FnOnce() -> F + Send + 'static) -> T
     where
         T: Send + 'static,
@@ -60,10 +59,10 @@ impl Host {
         self.spawn(move || async move {
             let _ = send.send(job().await);
         });
-        done.recv_timeout(patience(PATIENCE)).expect("it ends in time")
+        done.recv_timeout(patience(PATIENCE)).expect("the job timed out or panicked")
     }
 
-    /// Begins something inside.
+    /// Starts `job` in the namespace without waiting for it.
     pub(crate) fn spawn<F>(&self, job: impl FnOnce() -> F + Send + 'static)
     where
         F: Future<Output = ()> + 'static,

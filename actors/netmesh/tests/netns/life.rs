@@ -1,4 +1,4 @@
-//! A tunnel outlives its daemon, and its key may change.
+//! Tests of daemon restarts, key rotation and port changes.
 
 use crate::world::{World, mesh, peer, wait};
 use jaco_netmesh::Driver;
@@ -19,7 +19,7 @@ fn a_tunnel_outlives_its_daemon_and_is_taken_over_unchanged() {
     let second = world.start(0);
     second.want(mesh(0, [peer(1, key, &[])]));
     second.settled();
-    // On a slow host full-size probes get lost and packets become smaller; each daemon begins anew.
+    // On a slow host, lost MTU probes lower the MTU, and a new daemon resets it.
     let mut changes = second.rounds().concat();
     changes.retain(|change| !matches!(change, Change::SetMtu(_)));
     assert_eq!(changes, [], "nothing was to be changed");
@@ -43,7 +43,7 @@ fn another_key_takes_the_place_of_the_old_one() {
     let second = world.start(0);
     assert_eq!(second.handle.public_key(), key);
     second.want(mesh(0, [peer(1, other.handle.public_key(), &[])]));
-    // The other side does not know it yet.
+    // The peer still has the old key.
     second.settled();
     other.wait("the old key is not heard any more", |view| {
         view.paths.iter().all(|path| path.condition == PathCondition::Dead)
@@ -63,7 +63,7 @@ fn another_port_is_listened_on() {
     node.want(wanted);
     assert_eq!(node.settled().device.unwrap().port, 51900);
     node.wait_for_paths(1);
-    // It is found by the packets that come from there.
+    // The peer learns the new port from incoming packets.
     other.wait("the new port is seen", |view| {
         view.paths.iter().all(|path| path.endpoint.is_some_and(|at| at.port() == 51900))
     });

@@ -1,6 +1,6 @@
-//! The mesh on real parts: TUN interfaces, helper processes and routes in network namespaces of
-//! their own. Needs root and `/dev/net/tun`. With the kernel's WireGuard the same tests run by
-//! `cargo xtask test --kernel`.
+//! Tests of the mesh with real TUN interfaces, helper processes and routes in separate network
+//! namespaces. They need root and `/dev/net/tun`. `cargo xtask test --kernel` runs them with the
+//! kernel's WireGuard.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -18,8 +18,8 @@ mod traffic;
 
 use std::ffi::OsString;
 
-/// What the driver starts as its helper: this program with this test alone. The words of the
-/// helper come after `--`; in an ordinary run there are none and nothing happens.
+/// Entry point of the helper: the driver starts this binary with only this test selected, and the
+/// helper's arguments after `--`. Without such arguments the test does nothing.
 #[test]
 fn helper_process() {
     let words: Vec<OsString> =

@@ -1,7 +1,7 @@
-//! A daemon's share of the mesh: core and driver, stepped as the shell does it.
+//! Runs the mesh core together with the driver, as a shell does.
 //!
-//! Which kind of tunnel a host has is said by `JACO_TEST_MESH`, one kind for both hosts or one for
-//! each: `kernel`, or `userspace,kernel`. Without it all run the built-in one.
+//! `JACO_TEST_MESH` selects the implementation for both hosts (`kernel`) or for each
+//! (`userspace,kernel`). The default is `userspace`.
 
 use crate::host::Host;
 use jaco_kit::Clock;
@@ -20,14 +20,14 @@ use tokio::sync::{mpsc, watch};
 /// UDP port of every tunnel.
 pub(crate) const PORT: u16 = 51820;
 
-/// The kind of tunnel that this run is about.
+/// Returns the implementation that `JACO_TEST_MESH` selects for `host`.
 pub(crate) fn kind(host: usize) -> MeshKind {
     let text = std::env::var("JACO_TEST_MESH").unwrap_or_else(|_| "userspace".to_owned());
     let kinds: Vec<&str> = text.split(',').collect();
     match kinds[host.min(kinds.len() - 1)] {
         "kernel" => MeshKind::Kernel,
         "userspace" => MeshKind::Userspace,
-        other => panic!("JACO_TEST_MESH: {other} is no kind of tunnel"),
+        other => panic!("JACO_TEST_MESH: unknown tunnel kind {other}"),
     }
 }
 
@@ -38,22 +38,22 @@ pub(crate) struct Node {
     seen: Arc<Seen>,
 }
 
-/// What the core's orders tell.
+/// Records of the core's operations.
 #[derive(Default)]
 struct Seen {
     /// Rounds of changes since the start.
     rounds: Mutex<Vec<Vec<Change>>>,
-    /// What was found as it is wanted, since that last changed.
+    /// The last observation that needed no changes. Cleared when the desired mesh changes.
     settled: Mutex<Option<Installed>>,
 }
 
 impl Node {
-    /// Starts it on a host. It ends when dropped; the tunnel stays.
+    /// Starts a node on `host`. Dropping the node stops it but leaves the tunnel up.
     pub(crate) fn start(host: &Host, data_dir: &Path, kind: Option<MeshKind>) -> Node {
         Node::start_with(host, data_dir, kind, std::env::current_exe().unwrap())
     }
 
-    /// The same with another program for the helper.
+    /// Like [`Node::start`], with `program` as the helper.
     pub(crate) fn start_with(
         host: &Host,
         data_dir: &Path,
@@ -92,7 +92,7 @@ impl Node {
         assert!(self.want.send(mesh).is_ok());
     }
 
-    /// Waits until what is shown fits.
+    /// Waits until the published status satisfies `condition`.
     #[track_caller]
     pub(crate) fn wait(&self, what: &str, fits: impl Fn(&MeshView) -> bool) {
         let view = self.view.clone();
@@ -105,7 +105,7 @@ impl Node {
         );
     }
 
-    /// Waits until the host has what is wanted, and says what that is.
+    /// Waits until the host matches the desired mesh, and returns its configuration.
     #[track_caller]
     pub(crate) fn settled(&self) -> Installed {
         let found = || self.seen.settled.lock().unwrap().clone();
@@ -118,7 +118,7 @@ impl Node {
         self.seen.rounds.lock().unwrap().clone()
     }
 
-    /// Waits until all of this many paths are ok.
+    /// Waits until there are `count` paths and all are healthy.
     #[track_caller]
     pub(crate) fn wait_for_paths(&self, count: usize) {
         self.wait("paths are ok", |view| {
@@ -191,7 +191,7 @@ async fn shell(
     }
 }
 
-/// Whether what was looked at was not out of date already.
+/// Returns true if the core did not immediately request another observation.
 fn looks_no_further(effects: &[Effect]) -> bool {
     !effects.iter().any(|effect| matches!(effect, Effect::Observe { .. }))
 }

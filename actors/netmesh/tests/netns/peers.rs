@@ -1,4 +1,4 @@
-//! Peers by their exact keys, and addresses that move between them.
+//! Tests of peer configuration: keys, allowed IPs and endpoints.
 
 use crate::world::{World, mesh, mesh_address, net, peer, ping_from, wait};
 use ipnet::Ipv4Net;
@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// Longest time until something holds.
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// A node that nobody runs, with a mesh address of its own.
+/// Returns a peer for which no node is running.
 fn stranger(
     number: u8,
     key: [u8; 32],
@@ -19,7 +18,7 @@ fn stranger(
 ) -> (PublicKey, Peer) {
     let address = Ipv4Addr::new(10, 80, 1, number);
     let allowed = [Ipv4Net::from(address)].into_iter().chain(blocks).collect();
-    // An address on the wire that nobody has.
+    // An unused address of the test network.
     let endpoints = vec![SocketAddr::from(([192, 168, 77, 200], 51820))];
     let node = NodeId::new(format!("stranger-{number}"));
     (PublicKey(key), Peer { node, address, endpoints, allowed })
@@ -82,7 +81,7 @@ fn a_block_moves_between_peers() {
 fn many_peers_with_many_blocks_are_as_wanted_at_once() {
     let world = World::new();
     let nodes = world.connected();
-    // No two of them adjacent, so none are merged.
+    // The blocks are not adjacent, so they are not aggregated.
     let block = |at: u32| {
         let base = u32::from(Ipv4Addr::new(10, 84, 0, 0)) + at * 128;
         Ipv4Net::new(Ipv4Addr::from(base), 26).unwrap()
@@ -90,7 +89,7 @@ fn many_peers_with_many_blocks_are_as_wanted_at_once() {
     let mut peers = vec![peer(1, nodes[1].handle.public_key(), &[])];
     for number in 1..=30_u8 {
         let first = 300 + u32::from(number);
-        // One of them has more than fits into one message to the kernel, or from it.
+        // One peer has more prefixes than fit into a netlink message.
         let blocks = if number == 1 { 0..300 } else { first..first + 1 };
         peers.push(stranger(number, [100 + number; 32], blocks.map(block)));
     }
@@ -98,7 +97,7 @@ fn many_peers_with_many_blocks_are_as_wanted_at_once() {
     let wanted = mesh(0, peers);
     nodes[0].want(wanted.clone());
     let installed = nodes[0].settled();
-    // Paths to strangers are repaired meanwhile, but nothing is made a second time.
+    // Paths to the absent peers are repaired meanwhile, but no prefix may be added twice.
     let made = nodes[0].rounds().split_off(before).concat();
     for key in wanted.peers.keys() {
         let is_made = |change: &&Change| matches!(change, Change::Peer(PeerChange::Allow { key: other, .. }) if other == key);
@@ -109,7 +108,7 @@ fn many_peers_with_many_blocks_are_as_wanted_at_once() {
         assert_eq!(installed.peers[key].allowed, peer.allowed, "{key}");
         assert!(installed.peers[key].endpoint.is_some(), "{key}");
     }
-    // One block less of the large one.
+    // Remove one block from the large peer.
     let mut less = wanted.clone();
     let large = less.peers.get_mut(&PublicKey([101; 32])).unwrap();
     assert!(large.allowed.remove(&block(150)));
@@ -127,7 +126,7 @@ fn endpoints_are_tried_in_turn_and_a_host_that_moves_is_followed() {
     let world = World::new();
     let nodes = [world.start(0), world.start(1)];
     let (_, mut silent) = peer(0, nodes[0].handle.public_key(), &[]);
-    // It knows no way to the other and so cannot begin.
+    // Without an endpoint, node 1 cannot initiate the handshake.
     silent.endpoints.clear();
     nodes[1].want(mesh(1, [(nodes[0].handle.public_key(), silent)]));
     let (key, mut wanted) = peer(1, nodes[1].handle.public_key(), &[]);
@@ -137,7 +136,7 @@ fn endpoints_are_tried_in_turn_and_a_host_that_moves_is_followed() {
     nodes[0].wait_for_paths(1);
     nodes[1].wait_for_paths(1);
     nodes[0].wait("the right endpoint is shown", |view| view.paths[0].endpoint == Some(right));
-    // The other host gets another address and speaks from there.
+    // The other host roams to a new address.
     world.remove_wire_address(1);
     world.add_address(1, "wire", net("192.168.77.12/24"));
     let moved = SocketAddr::from(([192, 168, 77, 12], 51820));
@@ -158,7 +157,7 @@ fn a_path_that_was_cut_is_seen_from_both_ends_and_comes_back() {
         node.wait("the path is dead", |view| view.paths[0].condition == PathCondition::Dead);
     }
     let is_added = |change: &Change| matches!(change, Change::Peer(PeerChange::Add { .. }));
-    nodes[0].wait("the peer is made anew", |_| {
+    nodes[0].wait("the peer is added again", |_| {
         nodes[0].rounds().split_off(rounds).concat().iter().any(is_added)
     });
     world.plug(1, true);

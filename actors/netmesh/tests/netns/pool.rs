@@ -1,4 +1,4 @@
-//! Addresses of the pool that are somebody else's on the host are noticed.
+//! Tests that conflicts between the pool and the host's addresses are detected.
 
 use crate::world::{World, index, netlink};
 use std::net::{IpAddr, Ipv4Addr};

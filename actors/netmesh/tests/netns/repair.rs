@@ -1,4 +1,4 @@
-//! What somebody else deletes is noticed and made again.
+//! Tests that changes by other processes are detected and repaired.
 
 use crate::world::{World, index, mesh_address, net, netlink, wait};
 use futures_util::TryStreamExt;
@@ -7,7 +7,7 @@ use rtnetlink::packet_route::route::{RouteAttribute, RouteProtocol, RouteScope, 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Longest time for a repair; the goal of a second is measured where the machine is idle.
+/// Timeout of a repair. The goal of one second is measured on an idle machine.
 const LIMIT: Duration = Duration::from_secs(10);
 
 async fn our_routes() -> Vec<(RouteType, Option<u32>)> {

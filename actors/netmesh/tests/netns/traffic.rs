@@ -1,4 +1,4 @@
-//! Packets through the tunnel, and what others see of them.
+//! Tests of traffic through the tunnel and of its encryption.
 
 use crate::world::{World, mesh, peer, ping, wait};
 use jaco_netmesh_core::PublicKey;
@@ -24,7 +24,7 @@ fn hosts_reach_each_other_and_the_wire_sees_no_clear_text() {
     let seen = world.captured();
     assert!(seen.len() > 50 * 2 * TEXT.len(), "the wire was looked at: {} bytes", seen.len());
     assert!(!contains(&seen, TEXT), "clear text on the wire");
-    // The capture would have shown it: beside the tunnel it does.
+    // Control: the capture does show the text when it is sent outside the tunnel.
     world.hosts[0].run(|| async {
         let socket = tokio::net::UdpSocket::bind("192.168.77.1:0").await.unwrap();
         socket.send_to(TEXT.as_bytes(), "192.168.77.2:9").await.unwrap();
@@ -64,7 +64,7 @@ fn peers_come_and_go_while_packets_flow() {
     wait("all packets are sent", Duration::from_secs(40), ended, String::new);
     let came = came.load(Ordering::SeqCst);
     assert!(came >= 295, "{came} of 300 came back");
-    // Without its peer nothing comes back, with it everything again.
+    // Traffic stops when the peer is removed and resumes when it is added again.
     nodes[0].want(mesh(0, []));
     nodes[0].wait_for_paths(0);
     let gone = || world.ping(0, 9000, TEXT, 3) == 0;
@@ -81,9 +81,9 @@ fn full_packets_pass_at_the_size_of_the_way() {
         world.set_wire_mtu(host, 1400);
     }
     let nodes = world.connected();
-    nodes[0].wait("the way's size", |view| view.mtu == Some(1320));
+    nodes[0].wait("the MTU follows the underlay", |view| view.mtu == Some(1320));
     world.echo(1, 9000);
-    // 28 bytes of headers; more than this fits no packet of 1400 bytes with the tunnel's 60.
+    // The largest payload: the tunnel MTU minus 28 bytes of IP and UDP headers.
     let text: &'static str = Box::leak("x".repeat(1320 - 28).into_boxed_str());
     assert!(world.ping(0, 9000, text, 20) >= 18);
 }

@@ -1,4 +1,4 @@
-//! Two hosts and a switch between them that sees every packet.
+//! The test topology: two hosts and a switch that captures all packets.
 
 use crate::host::{Host, patience};
 use crate::node::{Node, PORT, kind};
@@ -54,12 +54,11 @@ async fn set_up(netlink: &Handle, name: &str) {
 }
 
 impl World {
-    /// With tunnels of the kind that this run is about.
+    /// Uses the implementations that `JACO_TEST_MESH` selects.
     pub(crate) fn new() -> World {
         World::with([kind(0), kind(1)])
     }
 
-    /// With tunnels of these kinds.
     pub(crate) fn with(kinds: [MeshKind; 2]) -> World {
         let hosts = [Host::new(), Host::new()];
         let switch = Host::new();
@@ -110,12 +109,12 @@ impl World {
         Node::start(&self.hosts[host], self.home(host), Some(kind))
     }
 
-    /// Whether a host's tunnel is a helper's.
+    /// Returns true if the host uses the userspace helper.
     pub(crate) fn has_helper(&self, host: usize) -> bool {
         self.kinds[host] == MeshKind::Userspace
     }
 
-    /// Both nodes, each with the other as its peer, and paths that carry packets.
+    /// Starts both nodes as peers of each other and waits until the paths are healthy.
     #[track_caller]
     pub(crate) fn connected(&self) -> [Node; 2] {
         let nodes = [self.start(0), self.start(1)];
@@ -128,18 +127,18 @@ impl World {
         nodes
     }
 
-    /// The helper's process on a host.
+    /// Returns the process id of a host's helper, or 0.
     pub(crate) fn helper(&self, host: usize) -> i32 {
         let text = std::fs::read_to_string(self.home(host).join("mesh/helper.lock"));
         text.unwrap_or_default().trim().parse().unwrap_or(0)
     }
 
-    /// Answers every datagram at this port of a host.
+    /// Starts a UDP echo server on the host's mesh address.
     pub(crate) fn echo(&self, host: usize, port: u16) {
         self.echo_at(host, mesh_address(host), port);
     }
 
-    /// The same at another address of the host.
+    /// Starts a UDP echo server on `address`.
     pub(crate) fn echo_at(&self, host: usize, address: Ipv4Addr, port: u16) {
         let socket = self.hosts[host]
             .run(move || async move { UdpSocket::bind((address, port)).await.unwrap() });
@@ -151,12 +150,12 @@ impl World {
         });
     }
 
-    /// Sends a text to the echo on the other host this often, 10 ms apart; says how many came back.
+    /// Sends `text` to the other host's echo server `count` times. Returns the number of replies.
     pub(crate) fn ping(&self, host: usize, port: u16, text: &'static str, count: u32) -> u32 {
         self.hosts[host].run(move || async move { ping(host, port, text, count).await })
     }
 
-    /// Everything that went over the wire since the last call.
+    /// Returns the bytes captured since the last call.
     pub(crate) fn captured(&self) -> Vec<u8> {
         let (mut all, mut packet) = (Vec::new(), vec![0; 65_536]);
         while let Ok(length) = recv(self.wire.as_raw_fd(), &mut packet, MsgFlags::MSG_DONTWAIT) {
@@ -165,7 +164,6 @@ impl World {
         all
     }
 
-    /// The number of an interface on a host.
     pub(crate) fn index(&self, host: usize, name: &'static str) -> Option<u32> {
         self.hosts[host].run(move || async move { index(&netlink(), name).await })
     }
@@ -180,7 +178,7 @@ impl World {
         });
     }
 
-    /// Takes the address of a host on the wire away.
+    /// Removes the host's underlay address.
     pub(crate) fn remove_wire_address(&self, host: usize) {
         self.hosts[host].run(move || async move {
             let netlink = netlink();
@@ -191,7 +189,7 @@ impl World {
         });
     }
 
-    /// Plugs a host's wire into the switch or out of it.
+    /// Sets the host's switch port up or down.
     pub(crate) fn plug(&self, host: usize, is_in: bool) {
         self.switch.run(move || async move {
             let port = LinkUnspec::new_with_name(&format!("port{host}"));
@@ -200,7 +198,7 @@ impl World {
         });
     }
 
-    /// Sets the MTU of the switch and of a host's wire.
+    /// Sets the MTU of the host's underlay interface.
     pub(crate) fn set_wire_mtu(&self, host: usize, mtu: u32) {
         self.hosts[host].run(move || async move {
             let message = LinkUnspec::new_with_name("wire").mtu(mtu).build();
@@ -213,7 +211,7 @@ pub(crate) async fn ping(host: usize, port: u16, text: &str, count: u32) -> u32 
     ping_from(mesh_address(host), (mesh_address(1 - host), port).into(), text, count).await
 }
 
-/// Sends a text this often, 10 ms apart; says how many came back.
+/// Sends `text` `count` times, 10 ms apart. Returns the number of replies.
 pub(crate) async fn ping_from(from: Ipv4Addr, to: SocketAddr, text: &str, count: u32) -> u32 {
     let socket = UdpSocket::bind((from, 0)).await.unwrap();
     let (mut came, mut packet) = (0, [0; 2048]);
@@ -224,7 +222,7 @@ pub(crate) async fn ping_from(from: Ipv4Addr, to: SocketAddr, text: &str, count:
             came += 1;
         }
     }
-    // The last ones may still be on their way.
+    // The last replies may still be in flight.
     let rest = async {
         while came < count && socket.recv(&mut packet).await.is_ok() {
             came += 1;
@@ -234,7 +232,7 @@ pub(crate) async fn ping_from(from: Ipv4Addr, to: SocketAddr, text: &str, count:
     came
 }
 
-/// What a host wants with these peers.
+/// Returns the desired mesh of `host` with these peers.
 pub(crate) fn mesh(host: usize, peers: impl IntoIterator<Item = (PublicKey, Peer)>) -> Mesh {
     Mesh {
         address: mesh_address(host),
@@ -254,7 +252,7 @@ pub(crate) fn peer(host: usize, key: PublicKey, blocks: &[&str]) -> (PublicKey, 
     (key, Peer { node, address: mesh_address(host), endpoints, allowed })
 }
 
-/// Waits until something holds; fails with what was seen last.
+/// Polls until `holds` returns true. On timeout, panics with the output of `seen`.
 #[track_caller]
 pub(crate) fn wait(
     what: &str,
@@ -272,9 +270,8 @@ pub(crate) fn wait(
     }
 }
 
-/// Whether a process is alive.
+/// Returns true if the process exists and is not a zombie.
 pub(crate) fn is_alive(pid: i32) -> bool {
-    // A zombie is not.
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     text.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
@@ -286,7 +283,7 @@ impl Drop for World {
             let text = std::fs::read_to_string(lock).unwrap_or_default();
             let pid = text.trim().parse().ok().and_then(rustix::process::Pid::from_raw);
             let Some(pid) = pid else { continue };
-            // Only what was started here.
+            // The id may have been reused, so kill only a process that this test started.
             let words = std::fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero()));
             let path = home.path().as_os_str().as_encoded_bytes().to_vec();
             if words.is_ok_and(|words| words.windows(path.len()).any(|part| part == path)) {

@@ -1,4 +1,4 @@
-//! Routes and certificates of the small cluster, and commands that break them.
+//! Golden-file commands for routes and certificates, and the ingress facts of the test cluster.
 
 use crate::world::World;
 use jaco_model::entity::{
@@ -17,7 +17,7 @@ const DIRECTORY: &str = "https://ca.test/dir";
 /// 2026-01-10T00:00:00Z
 const TODAY: u64 = 20_463 * DAY;
 
-/// What a golden file says besides the state and the nodes.
+/// Observations that come neither from the state nor from the nodes.
 pub(crate) struct DoorFacts {
     pub(crate) resolved: Resolved,
     pub(crate) own_certificate: Option<Result<WallMs, String>>,
@@ -31,7 +31,7 @@ impl Default for DoorFacts {
     }
 }
 
-/// The front door of a node that knows what the state says.
+/// Returns the ingress facts of a node that is in sync with the state.
 pub(crate) fn door(state: &State, host: &str) -> Door {
     let routes = routes_of_host(state, host);
     let targets = routes.iter().filter_map(|(spec, route)| {
@@ -57,7 +57,7 @@ pub(crate) fn door(state: &State, host: &str) -> Door {
 }
 
 impl World {
-    /// Carries out a command about the front door; whether it is one.
+    /// Runs an ingress command. Returns false if `words` is not one.
     pub(crate) fn run_door(&mut self, words: &[&str]) -> bool {
         match words {
             // route web.shop shop/web [auto|dns|off|own] [shared with …]
@@ -128,7 +128,7 @@ impl World {
         }
     }
 
-    /// Puts a certificate there; its dates are days from today.
+    /// Stores a certificate. `begin` and `end` are days relative to today.
     fn issue(&mut self, domain: &str, begin: &str, end: &str) {
         let day = |text: &str| {
             WallMs(TODAY.wrapping_add_signed(text.parse::<i64>().unwrap() * DAY as i64))
@@ -160,7 +160,8 @@ impl World {
         self.state.acme_accounts.insert(key, Arc::new(account));
     }
 
-    /// Adds a route behind the back of the checks: some goldens are of what they keep out.
+    /// Adds a route without validation, because some golden files cover states that validation
+    /// rejects.
     fn route(&mut self, domain: &str, to: &str, options: &[&str]) {
         let (domain, path) = match domain.split_once('/') {
             Some((domain, path)) => (domain, format!("/{path}")),
@@ -229,7 +230,7 @@ impl World {
         self.state.acme_orders.insert(domain.to_owned(), Arc::new(order));
     }
 
-    /// How we stand with the authority.
+    /// Changes the state of the ACME directory.
     fn standing(&mut self, change: impl FnOnce(&mut AcmeStanding)) {
         let key = (DIRECTORY.to_owned(), String::new());
         let known = self.state.acme_standings.get(&key);

@@ -1,7 +1,7 @@
-//! Chains of a small cluster in many situations, as golden files.
+//! Golden tests of the explanations for a small cluster.
 //!
 //! Each `testdata/*.txt` holds blocks of commands, `----`, and the output; `UPDATE_GOLDEN=1`
-//! rewrites the outputs. Each file begins with the cluster of `world.rs`, in which all is well.
+//! rewrites the outputs. Each file starts with the healthy cluster of `world.rs`.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -68,7 +68,7 @@ fn why(world: &World, line: &str) -> String {
         ["cert", domain] => question.cert = some(domain),
         ["node", node] => question.node = some(node),
         [subject] => question.subject = some(subject),
-        _ => panic!("no question: {line}"),
+        _ => panic!("invalid question: {line}"),
     }
     let case = match Case::open(Arc::new(world.state.clone()), &question) {
         Ok(case) => case,

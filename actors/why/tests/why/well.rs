@@ -1,5 +1,4 @@
-//! What nodes see on which all is well, but for what the test says. Names are answered by the real
-//! core of the responder.
+//! Fake node facts: healthy unless a test overrides them. DNS answers come from the real DNS core.
 
 use crate::world::World;
 use jaco_dns_core::{DnsCore, Effect, Input, Settings, Told as Said, Zones, tell};
@@ -14,7 +13,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// What everybody who is asked answers.
+/// Collects the facts of all queried nodes.
 pub(crate) fn known(world: &World, looks: &BTreeMap<NodeId, Look>) -> Known {
     let answer = |(node, look): (&NodeId, &Look)| {
         let seen = match world.silent.get(node) {
@@ -84,12 +83,12 @@ fn facts(world: &World, node: &NodeId, look: &Look) -> Facts {
     if let Some(ask) = &look.ask {
         let upstreams = upstreams(world, node);
         let zones = zones(world, node, &facts);
-        facts.names.told = Some(told(tell(&zones, ask.source, &ask.name), upstreams));
+        facts.names.told = Some(dns_answer(tell(&zones, ask.source, &ask.name), upstreams));
     }
     facts
 }
 
-/// Whether both addresses are in blocks of one network.
+/// Returns true if both addresses are in blocks of one network.
 fn allows(world: &World, flow: Flow) -> bool {
     let scope = |address: Ipv4Addr| -> Option<Scope> {
         let found = world.state.blocks.values().find(|block| block.net.contains(&address));
@@ -98,7 +97,7 @@ fn allows(world: &World, flow: Flow) -> bool {
     scope(flow.from).is_some() && scope(flow.from) == scope(flow.to)
 }
 
-/// Lets a node see something else.
+/// Applies the override of a `sees` command.
 fn change(facts: &mut Facts, words: &[&str]) {
     match words {
         ["no", "table"] => facts.filter.table = None,
@@ -144,11 +143,11 @@ fn change(facts: &mut Facts, words: &[&str]) {
         ["deaf"] => facts.names.listening.clear(),
         ["suspects", node] => drop(facts.suspects.insert(NodeId::from(*node))),
         ["upstreams", ..] => {}
-        _ => panic!("no sight: {words:?}"),
+        _ => panic!("unknown override: {words:?}"),
     }
 }
 
-/// `sees n1 upstreams ADDRESS[!] …`; with `!` it fails.
+/// Parses `sees n1 upstreams ADDRESS[!] …`. A `!` marks a failing resolver.
 fn upstreams(world: &World, node: &NodeId) -> Vec<Upstream> {
     let sights = world.sights.iter().filter(|(seer, _)| seer == node);
     let mut lists = sights.filter(|(_, words)| words[0] == "upstreams");
@@ -173,7 +172,7 @@ fn zones(world: &World, node: &NodeId, facts: &Facts) -> Arc<Zones> {
     served.last().unwrap_or_default()
 }
 
-fn told(said: Said, upstreams: Vec<Upstream>) -> Told {
+fn dns_answer(said: Said, upstreams: Vec<Upstream>) -> Told {
     match said {
         Said::NoName => Told::NoName,
         Said::Stranger => Told::Stranger,

@@ -1,4 +1,4 @@
-//! Three nodes, three deployments, everything running; and commands that break it.
+//! A healthy cluster of three nodes and three deployments, and commands that inject failures.
 
 use crate::door::DoorFacts;
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Step};
@@ -21,16 +21,15 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// The cluster, and what was said about the nodes.
+/// The cluster state and the injected failures.
 pub(crate) struct World {
     pub(crate) state: State,
-    /// Words about what a node sees, such as `mesh n2 dead`.
+    /// Overrides of a node's facts, such as `mesh n2 dead`.
     pub(crate) sights: Vec<(NodeId, Vec<String>)>,
-    /// Nodes that do not answer.
+    /// Nodes that do not respond, with the error.
     pub(crate) silent: BTreeMap<NodeId, String>,
-    /// Nodes that the one that explains takes for dead.
+    /// Nodes that the local node suspects to be down.
     pub(crate) suspects: Vec<NodeId>,
-    /// What concerns the front door.
     pub(crate) door: DoorFacts,
 }
 
@@ -81,7 +80,7 @@ impl World {
         world
     }
 
-    /// Carries out a command of a golden file.
+    /// Runs a command of a golden file.
     pub(crate) fn run(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let id = |name: &&str| NodeId::from(*name);
@@ -115,7 +114,7 @@ impl World {
                 let words = words.iter().map(|word| (*word).to_owned()).collect();
                 self.sights.push((id(node), words));
             }
-            _ => assert!(self.run_door(&words), "no command: {line}"),
+            _ => assert!(self.run_door(&words), "unknown command: {line}"),
         }
     }
 
@@ -172,7 +171,7 @@ impl World {
         })));
     }
 
-    /// Adds a slot by its name, which says what it is of.
+    /// Adds the slot `<deployment>-<service>-<index>`.
     fn add(&mut self, name: &str) -> ReplicaId {
         let (rest, index) = name.rsplit_once('-').unwrap();
         let (deployment, service) = rest.split_once('-').unwrap();
@@ -195,7 +194,7 @@ impl World {
         self.send(Command::Schedule { based_on: 0, steps: vec![step] });
     }
 
-    /// What the node says of the first instance of a replica; its addresses follow from its blocks.
+    /// Reports the status of a replica's first instance, with addresses from its node's blocks.
     fn report(&mut self, replica: &str, state: InstanceState, fault: Option<Fault>) {
         let id = InstanceId { replica: ReplicaId::from(replica), generation: Generation(1) };
         let instance = self.state.instances[&id].clone();

@@ -1,4 +1,4 @@
-//! Changes from one ruleset to another.
+//! Tests of ruleset diffs and of the connections that a change ends.
 
 use crate::fixture::{example, ip, policies};
 use jaco_firewall_core::{Change, FlowFilter, Ruleset, diff, ended_flows, ruleset};
@@ -91,7 +91,7 @@ fn the_last_scope_of_a_block_length_ends_its_connections() {
 #[test]
 fn after_a_hole_only_what_may_begin_goes_on() {
     let filter = FlowFilter::Unlawful(Arc::new(example()));
-    // The first scope is open and has remote blocks, the second is internal and here alone.
+    // The first scope has egress and remote blocks. The second is internal and only local.
     let (a, remote, b) = ("10.81.0.5", "10.81.0.70", "10.81.0.200");
     let (node, outside) = ("192.168.7.2", "1.2.3.4");
     let (mesh, mesh_of_other) = ("10.80.0.1", "10.80.0.2");
@@ -102,25 +102,25 @@ fn after_a_hole_only_what_may_begin_goes_on() {
         (remote, a, none, false, true),
         (a, b, Some(80), false, false),
         (b, remote, none, false, false),
-        // Gateways: the own one for names, echoes and what the host offers.
+        // A container reaches only its own gateway: DNS, ping and the configured host ports.
         (a, "10.81.0.1", Some(53), false, true),
         (a, "10.81.0.1", none, false, true),
         (a, "10.81.0.1", Some(9100), false, true),
         (a, "10.81.0.1", Some(7000), false, false),
         (a, "10.81.0.193", none, false, false),
         (remote, "10.81.0.1", none, false, false),
-        // Nodes in the mesh are reached by nodes alone.
+        // Only nodes may reach mesh addresses.
         (mesh_of_other, a, Some(80), false, true),
         (mesh, mesh_of_other, Some(7001), false, true),
         (a, mesh, none, false, false),
         (a, mesh_of_other, Some(7000), false, false),
-        // What leaves is masqueraded; what is not has reached this host itself.
+        // Egress is masqueraded. A flow that is not masqueraded ends at this host.
         (a, outside, Some(443), true, true),
         (a, node, Some(22), true, true),
         (a, node, Some(7000), true, false),
         (a, "192.168.7.1", Some(22), false, false),
         (b, outside, Some(443), true, false),
-        // From outside only what is published comes in.
+        // From outside, only published ports are reachable.
         ("192.168.7.77", a, Some(80), false, false),
         ("192.168.7.77", "10.81.0.1", none, false, false),
         ("192.168.7.77", node, Some(80), false, true),

@@ -1,4 +1,4 @@
-//! When the filter is written, read and repaired.
+//! Tests of the scheduling of writes, read-backs and repairs.
 
 use crate::fixture::{add_scope, block, example, host};
 use crate::world::World;

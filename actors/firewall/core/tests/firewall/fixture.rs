@@ -1,22 +1,20 @@
-//! Policies for tests: one that people can follow, and random ones.
+//! Test policies: a fixed example and random ones.
 
 use jaco_firewall_core::{Bridge, Policy, Prefix, ScopeBlocks};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// A prefix as text.
 pub(crate) fn net(text: &str) -> Prefix {
     let (base, len) = text.split_once('/').unwrap();
     Prefix::new(base.parse().unwrap(), len.parse().unwrap())
 }
 
-/// An address as text.
 pub(crate) fn ip(text: &str) -> Ipv4Addr {
     text.parse().unwrap()
 }
 
-/// The block of this number and length in the pool; blocks of different lengths do not overlap.
+/// Returns block `number` of prefix length `len`. Blocks of different lengths do not overlap.
 pub(crate) fn block(number: u32, len: u8) -> Prefix {
     let region = match len {
         26 => 0x0a51_0000_u32,
@@ -26,7 +24,7 @@ pub(crate) fn block(number: u32, len: u8) -> Prefix {
     Prefix::new(Ipv4Addr::from_bits(region + (number << (32 - u32::from(len)))), len)
 }
 
-/// The address of this number in a block; 1 is the gateway.
+/// Returns address `number` of a block; 1 is the gateway.
 pub(crate) fn host(block: Prefix, number: u32) -> Ipv4Addr {
     Ipv4Addr::from_bits(block.base().to_bits() + number)
 }
@@ -94,7 +92,7 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
     )
 }
 
-/// A container of this number in the first network that is also in the second, by their order.
+/// Attaches container `number` of the network with index `from` to the network with index `to`.
 fn add_junction(policy: &mut Policy, from: usize, to: usize, number: u32) {
     let bridges = policy.bridges.clone();
     let (Some((_, own)), Some((name, other))) = (bridges.iter().nth(from), bridges.iter().nth(to))
@@ -111,7 +109,7 @@ fn add_junction(policy: &mut Policy, from: usize, to: usize, number: u32) {
     }
 }
 
-/// Every set that a policy's ruleset has is in every other of the same lengths.
+/// Returns the example policy with `count` scopes of four blocks each.
 pub(crate) fn many_scopes(count: u32) -> Policy {
     let mut policy = example();
     (policy.bridges, policy.scopes) = (BTreeMap::new(), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! The whole table as text. `UPDATE_GOLDEN=1` rewrites it.
+//! Golden tests of the whole table. `UPDATE_GOLDEN=1` rewrites the files.
 
 use crate::fixture::{add_scope, block, example, many_scopes};
 use jaco_firewall_core::{Policy, ruleset};

@@ -1,16 +1,16 @@
-//! Runs rulesets over packets as the kernel does: registers, sets, verdicts.
+//! An interpreter that evaluates a ruleset for a packet like the kernel's nf_tables VM.
 
 use jaco_firewall_core::{
     Compare, CtKey, Expr, HeaderBase, Hook, MetaKey, Rule, Ruleset, Verdict, interface_key,
 };
 use std::net::Ipv4Addr;
 
-/// What the filter can see of a packet.
+/// The packet properties that rules can match.
 #[derive(Clone, Debug)]
 pub(crate) struct Packet {
-    /// Where it came by; `None` when this host sent it.
+    /// Input interface; `None` if this host sent the packet.
     pub(crate) iif: Option<String>,
-    /// Where it leaves by; `None` when it is for this host.
+    /// Output interface; `None` if the packet is for this host.
     pub(crate) oif: Option<String>,
     pub(crate) is_ipv6: bool,
     pub(crate) source: Ipv4Addr,
@@ -19,11 +19,11 @@ pub(crate) struct Packet {
     /// Destination port, or type and code of ICMP.
     pub(crate) port: u16,
     pub(crate) ct: Ct,
-    /// Whether its connection's destination was replaced.
+    /// True if DNAT was applied to the connection.
     pub(crate) redirected: bool,
 }
 
-/// What connection tracking says of a packet.
+/// The conntrack state of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ct {
     Invalid,
@@ -32,14 +32,14 @@ pub(crate) enum Ct {
     New,
 }
 
-/// The end of a packet: passed, or dropped under a reason.
+/// The result for a packet, with the reason if it was dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Passed,
     Dropped(String),
 }
 
-/// The way of a packet through the chains of its hooks.
+/// Evaluates all chains that the packet traverses.
 pub(crate) fn run(ruleset: &Ruleset, packet: &Packet) -> End {
     let hooks: &[Hook] = match (&packet.iif, &packet.oif) {
         (Some(_), Some(_)) => &[Hook::Prerouting, Hook::Forward],
@@ -63,7 +63,7 @@ pub(crate) fn run(ruleset: &Ruleset, packet: &Packet) -> End {
     End::Passed
 }
 
-/// The verdict of a rule and its counter; `None` when it does not hold or has none.
+/// Returns the verdict and the drop reason; `None` if the rule does not match or has no verdict.
 fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, String)> {
     let mut slots = [0_u8; 64];
     let mut counted = String::new();
@@ -109,10 +109,10 @@ fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, Str
                 counted = name.trim_start_matches("drop_").to_owned();
             }
             Expr::Verdict(verdict) => return Some((*verdict, counted)),
-            // They change the packet and not its way.
+            // MSS clamping does not affect the verdict.
             Expr::RouteSegment { .. } | Expr::ToNetworkOrder { .. } | Expr::ClampSegment { .. } => {
             }
-            // Packets come here translated; the kernel's own tests cover the translation.
+            // Test packets are already translated. The driver's kernel tests cover NAT.
             Expr::Masquerade { .. }
             | Expr::Map { .. }
             | Expr::Nat { .. }
@@ -126,7 +126,7 @@ fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, Str
 
 fn put(slots: &mut [u8; 64], slot: u8, value: &[u8]) {
     let from = usize::from(slot) * 4;
-    // The kernel clears the rest of the last slot.
+    // The kernel clears the rest of the last register.
     let end = from + value.len().next_multiple_of(4);
     slots[from..end].fill(0);
     slots[from..from + value.len()].copy_from_slice(value);

@@ -1,5 +1,4 @@
-//! Tests of the firewall core: what the table says, what it does to packets, and when it is
-//! written.
+//! Tests of the firewall core: the generated table, its verdicts, and reconciliation.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

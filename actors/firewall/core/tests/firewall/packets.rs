@@ -1,4 +1,4 @@
-//! What the table does to packets, beside a statement of the policy that knows no chains.
+//! Compares the table's verdicts with an independent reference model of the policy.
 
 use crate::fixture::{block, example, host, ip, policies};
 use crate::machine::{Ct, End, Packet, run};
@@ -6,7 +6,7 @@ use jaco_firewall_core::{Policy, Prefix, Ruleset, ruleset};
 use proptest::prelude::*;
 use std::net::Ipv4Addr;
 
-/// Whom an address belongs to at the interface where it was seen.
+/// The owner of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Whose {
     /// A container or the gateway of a block.
@@ -35,7 +35,7 @@ fn is_ours(interface: &str) -> bool {
     interface.starts_with("jaco-") || interface == "wg-jaco"
 }
 
-/// Whether a source may be behind the interface it came by.
+/// Returns true if the packet's addresses are valid for its input interface.
 fn is_genuine(policy: &Policy, interface: &str, packet: &Packet) -> bool {
     if packet.is_ipv6 || interface == "lo" {
         return true;
@@ -54,7 +54,7 @@ fn is_genuine(policy: &Policy, interface: &str, packet: &Packet) -> bool {
     !inside && !policy.mesh.contains(packet.destination)
 }
 
-/// Whether two blocks are of one scope that this node takes part in.
+/// Returns true if both blocks are in one scope and at least one of them is local.
 fn share_a_scope(policy: &Policy, a: Prefix, b: Prefix) -> bool {
     policy.scopes.iter().any(|scope| {
         let has = |block: Prefix| block == scope.local || scope.remote.contains(&block);
@@ -62,7 +62,7 @@ fn share_a_scope(policy: &Policy, a: Prefix, b: Prefix) -> bool {
     })
 }
 
-/// The policy in words.
+/// The reference model: returns true if the policy allows the packet.
 fn may_pass(policy: &Policy, packet: &Packet) -> bool {
     let (iif, oif) = (packet.iif.as_deref(), packet.oif.as_deref());
     if let Some(iif) = iif
@@ -93,7 +93,7 @@ fn may_pass(policy: &Policy, packet: &Packet) -> bool {
     }
 }
 
-/// A new connection through this host.
+/// Returns true if a new connection may be forwarded.
 fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
     let (from, to) = (whose(policy, packet.source), whose(policy, packet.destination));
     let inside = from != Whose::World && to != Whose::World;
@@ -118,7 +118,7 @@ fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
     if inside || is_ours(oif) {
         return false;
     }
-    // Out into the world.
+    // Egress.
     let is_closed = policy
         .bridges
         .values()
@@ -131,7 +131,7 @@ fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
     !is_closed && !is_control && !is_metadata
 }
 
-/// A new connection to this host from a container or another node.
+/// Returns true if a container or another node may open this connection to the host.
 fn may_enter(policy: &Policy, packet: &Packet, iif: &str) -> bool {
     let is_echo = packet.protocol == 1 && packet.port >> 8 == 8;
     let is_published = match packet.protocol {
@@ -194,8 +194,8 @@ fn packets() -> impl Strategy<Value = Packet> {
         )
 }
 
-/// Makes a packet that comes from where its source is, so that rules behind the check of sources
-/// are reached too.
+/// Sets the input interface that fits the source, so that the packet passes the anti-spoofing
+/// rules.
 fn genuine(policy: &Policy, mut packet: Packet) -> Packet {
     let home = policy.bridges.iter().find(|(_, bridge)| bridge.block.contains(packet.source));
     match (home, whose(policy, packet.source)) {

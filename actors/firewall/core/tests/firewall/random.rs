@@ -1,4 +1,4 @@
-//! Random histories: whatever happens, it comes to rest with the table that is wanted.
+//! Property test: after any sequence of events the core converges to the desired table.
 
 use crate::fixture::{block, host, policies};
 use crate::world::World;
@@ -10,11 +10,11 @@ use std::sync::Arc;
 enum Event {
     Policy(Box<Policy>),
     Fence(u32),
-    /// Somebody removes the table; whether it is told.
+    /// Another process deletes the table. The flag selects if the core is notified.
     Flush(bool),
-    /// Somebody removes rules or elements; whether it is told.
+    /// Another process deletes a rule or an element. The flag is as for `Flush`.
     Damage(usize, bool),
-    /// Somebody writes elsewhere.
+    /// Another process changes a different table.
     Elsewhere,
     Refuse(bool),
     RefuseElements(bool),
@@ -72,11 +72,11 @@ proptest! {
             happen(&mut world, event);
             if world.core.is_settled() && !world.is_damaged {
                 let wanted = ruleset(world.core.policy().unwrap());
-                prop_assert_eq!(world.table.as_ref(), Some(&wanted), "it believes in what is not");
+                prop_assert_eq!(world.table.as_ref(), Some(&wanted), "settled on a wrong table");
             }
         }
         (world.refuses, world.refuses_elements, world.torn) = (false, false, 0);
-        // The longest wait after failures, and the next routine look.
+        // Covers the maximum back-off and the next periodic read-back.
         world.run(70_000);
         prop_assert!(world.core.is_settled(), "{:?}", world.core.isolation());
         prop_assert_eq!(world.table.clone(), Some(ruleset(world.core.policy().unwrap())));

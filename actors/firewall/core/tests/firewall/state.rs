@@ -1,4 +1,4 @@
-//! From the replicated state to the table.
+//! Tests of the policy that is derived from the replicated state.
 
 use crate::fixture::{host, ip, net};
 use crate::world::World;
@@ -202,7 +202,7 @@ fn without_an_address_plan_nothing_is_installed() {
     assert!(planned.scopes.is_empty() && planned.block_lengths == [26].into());
 }
 
-/// The only instance runs on a node with these addresses.
+/// Marks the only instance as running on `node` with these addresses.
 fn run_at(state: &mut State, node: &str, addresses: [(&str, &str); 2]) {
     let id = state.instances.keys().next().cloned().unwrap();
     let mut instance = state.instances[&id].as_ref().clone();
@@ -247,7 +247,7 @@ fn a_container_in_several_networks_may_use_its_default_route_for_all() {
         (in_back, front.into()),
     ];
     assert_eq!(local.detours, detours.into());
-    assert_eq!(local.open, [in_back].into(), "the closed one, by way of the other");
+    assert_eq!(local.open, [in_back].into(), "the internal address gets egress");
 
     run_at(&mut state, "n-2", [("_default", "10.90.0.2"), ("back", "10.91.0.2")]);
     let remote = policy_of(state.clone()).unwrap();

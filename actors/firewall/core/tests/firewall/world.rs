@@ -1,4 +1,4 @@
-//! A kernel that obeys the core, with virtual time and with people who touch it.
+//! Runs the core against a fake kernel with virtual time and injected failures.
 
 use jaco_firewall_core::{
     Effect, Fault, FaultKind, FirewallCore, FlowFilter, Found, Input, Options, Report, Ruleset,
@@ -12,15 +12,15 @@ pub(crate) struct World {
     pub(crate) now: u64,
     pub(crate) table: Option<Ruleset>,
     pub(crate) generation: u32,
-    /// The kernel says no to writes.
+    /// The kernel rejects all writes.
     pub(crate) refuses: bool,
-    /// It says no to changes of elements.
+    /// The kernel rejects element updates.
     pub(crate) refuses_elements: bool,
-    /// The kernel adds something strange to every full write.
+    /// The kernel adds a foreign part to every full write.
     pub(crate) garbles: bool,
-    /// So many of the next read-backs are torn by somebody who writes elsewhere.
+    /// Number of upcoming read-backs that fail with a conflict.
     pub(crate) torn: u32,
-    /// Somebody touched the table since the last look or full write.
+    /// Another process has changed the table since the last full write.
     pub(crate) is_damaged: bool,
     pub(crate) log: Vec<String>,
     pub(crate) reports: Vec<Report>,
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    /// Gives an input and lets time pass until nothing is under way.
+    /// Delivers an input and completes all resulting operations.
     pub(crate) fn step(&mut self, input: Input) {
         let effects = self.core.step(self.clock(), input);
         self.obey(effects);
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + millis;
         let mut wakes = 0;
@@ -82,7 +82,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Somebody else changes the table; the core is told if `is_noticed`.
+    /// Changes the table as another process would. Notifies the core if `is_noticed`.
     pub(crate) fn touch(&mut self, is_noticed: bool, change: impl FnOnce(&mut Option<Ruleset>)) {
         change(&mut self.table);
         self.is_damaged = true;

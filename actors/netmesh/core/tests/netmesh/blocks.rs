@@ -1,4 +1,4 @@
-//! Blocks of scopes on their way from commands to prefixes of peers.
+//! Tests that allocated blocks become the allowed IPs of peers.
 
 use crate::model::{key, net};
 use crate::state::node;
@@ -151,7 +151,7 @@ fn blocks_of_a_node_are_prefixes_of_its_peer() {
     assert_eq!(allowed(&state), BTreeSet::from([net("10.80.0.1/32"), net("10.80.32.0/26")]));
     deploy(&mut state, "b");
     assert_eq!(allowed(&state), BTreeSet::from([net("10.80.0.1/32"), net("10.80.32.0/25")]));
-    // On the node itself they are no peer's.
+    // A node's own blocks are not assigned to any of its peers.
     let own = Settings { me: NodeId::new("n1"), ..settings };
     let mesh = desired(&state, &own).unwrap();
     assert_eq!(mesh.peers[&key(2)].allowed, BTreeSet::from([net("10.80.0.2/32")]));

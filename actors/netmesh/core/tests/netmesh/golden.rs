@@ -1,4 +1,4 @@
-//! The repairs over time, as scripts.
+//! Golden tests of the timeline of repairs.
 
 use crate::paths::Net;
 use jaco_netmesh_core::PathCondition;

@@ -1,4 +1,4 @@
-//! The core of the mesh: plans, paths and the loop, by golden scripts and at random.
+//! Tests of the mesh core: planning, path monitoring and reconciliation.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! Meshes and a kernel to hold them, which complains where a real one would.
+//! Mesh fixtures and a fake kernel.
 
 use ipnet::Ipv4Net;
 use jaco_model::NodeId;
@@ -40,7 +40,7 @@ pub(crate) fn mesh(peers: impl IntoIterator<Item = (PublicKey, Peer)>) -> Mesh {
     }
 }
 
-/// Carries out changes one by one.
+/// A fake kernel that panics on any change that a real one would reject.
 #[derive(Debug, Default)]
 pub(crate) struct Kernel {
     pub(crate) has: Installed,
@@ -55,7 +55,7 @@ impl Kernel {
     }
 }
 
-/// Whether what is installed is what is wanted.
+/// Returns true if the installed configuration matches the desired one.
 pub(crate) fn is_as_wanted(wanted: &Mesh, has: &Installed) -> bool {
     let device = Device { port: wanted.port, mtu: u32::from(wanted.mtu), is_up: true };
     let tunnel = Route::Tunnel { to: wanted.pool, source: wanted.address };

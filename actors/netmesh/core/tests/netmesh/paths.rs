@@ -1,4 +1,4 @@
-//! Cores that talk through a network which can be cut, in virtual time.
+//! Tests of several cores on a simulated network with virtual time and cut links.
 
 use crate::model::{Kernel, endpoint, mesh, peer};
 use jaco_kit_core::{Core, Mono, Now, Wall};
@@ -20,11 +20,11 @@ struct Node {
     refuses: bool,
 }
 
-/// Nodes by number, from 1, and what does not pass between them.
+/// A simulated network of nodes, numbered from 1.
 pub(crate) struct Net {
     nodes: BTreeMap<u8, Node>,
     now: u64,
-    /// From, to.
+    /// Blocked directions as (from, to).
     cut: BTreeSet<(u8, u8)>,
     /// Larger packets are lost.
     largest: u16,
@@ -113,7 +113,7 @@ impl Net {
             Effect::Listen { op, .. } => Some((number, Input::Listening { op, result: Ok(()) })),
             Effect::SendProbe { to, probe, size } => {
                 let to = to.octets()[3];
-                // As a packet, so that the format is in the way too.
+                // Encode and decode the probe, so that the wire format is tested too.
                 let probe = Probe::from_bytes(&probe.to_bytes(size))?;
                 let input = Input::Probed { from: address(number), probe };
                 passes(to, size.unwrap_or(100) + 80).then_some((to, input))
@@ -129,7 +129,7 @@ impl Net {
         }
     }
 
-    /// Lets time pass, step by step.
+    /// Advances virtual time in steps of 50 ms.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + millis;
         while self.now < end {
@@ -159,7 +159,7 @@ impl Net {
         view.paths.iter().find(|path| path.node == node).unwrap().condition
     }
 
-    /// What a node did since the last call.
+    /// Takes the changes and notices that a node has logged since the last call.
     pub(crate) fn log(&mut self, number: u8) -> Vec<String> {
         std::mem::take(&mut self.nodes.get_mut(&number).unwrap().log)
     }
@@ -177,7 +177,7 @@ impl Net {
     }
 }
 
-/// A change in few words; keys by their first byte.
+/// Formats a change for the log, with keys shortened to their first byte.
 fn told(change: &Change) -> String {
     match change {
         Change::Peer(PeerChange::Add { key, endpoint, .. }) => {
@@ -211,7 +211,7 @@ fn both_ends_know_of_both_directions() {
     assert_eq!(net.condition(1, 2), PathCondition::Ok);
     net.cut(1, 2);
     net.run(4_500);
-    // 2 hears nothing; 1 hears 2 say that it hears nothing.
+    // Node 2 receives nothing. Node 1 receives probes without new acknowledgements.
     assert_eq!(net.condition(1, 2), PathCondition::OneWay);
     assert_eq!(net.condition(2, 1), PathCondition::Dead);
     assert_eq!(net.condition(1, 3), PathCondition::Ok);
@@ -258,7 +258,8 @@ fn damage_is_repaired_and_what_cannot_be_looked_at_is_tried_again() {
     assert_eq!(net.view(1).fault, None);
 }
 
-/// Repairs of its paths come up faster than a failure is tried again.
+/// Path repairs become due more often than the back-off expires. They must not starve the
+/// observation.
 #[test]
 fn an_interface_that_went_without_a_word_comes_back() {
     let mut net = Net::new(3);
@@ -281,7 +282,7 @@ fn a_setting_that_does_not_hold_is_not_fought_for_without_pause() {
     let mut net = Net::new(2);
     net.run(2_000);
     net.log(1);
-    // Somebody resets the MTU at once, each time.
+    // Another process keeps resetting the MTU.
     for _ in 0..400 {
         if let Some(device) = &mut net.kernel(1).has.device {
             device.mtu = 1500;
@@ -291,8 +292,8 @@ fn a_setting_that_does_not_hold_is_not_fought_for_without_pause() {
     }
     let log = net.log(1);
     assert!(log.len() < 60, "{}", log.len());
-    assert!(net.view(1).fault.as_ref().is_some_and(|fault| fault.contains("do not hold")));
-    // Once that is over, so is the fault.
+    assert!(net.view(1).fault.as_ref().is_some_and(|fault| fault.contains("do not persist")));
+    // The error clears once the interference stops.
     net.run(60_000);
     assert_eq!(net.view(1).fault, None);
     assert!(is_as_it_should_be(net.kernel(1)));

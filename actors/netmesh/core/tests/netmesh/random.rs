@@ -47,7 +47,7 @@ prop_compose! {
     }
 }
 
-/// Damage as others may do it.
+/// Simulates a change by another process.
 fn damage(kernel: &mut Kernel, kind: u8) {
     match kind % 7 {
         0 => kernel.has.device = None,
@@ -81,7 +81,7 @@ proptest! {
                 damage(&mut kernel, kind);
             }
             kernel.apply(&plan(&wanted, &kernel.has));
-            // Settings of an interface that was just made may need a second look.
+            // The sysctls of a new interface may need a second round.
             kernel.apply(&plan(&wanted, &kernel.has));
             prop_assert!(is_as_wanted(&wanted, &kernel.has), "{:?}", kernel.has);
             prop_assert_eq!(plan(&wanted, &kernel.has), vec![]);

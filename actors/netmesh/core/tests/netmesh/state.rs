@@ -1,4 +1,4 @@
-//! From a state to the mesh of one node.
+//! Tests of the mesh that is derived from the replicated state.
 
 use crate::model::{key, net};
 use jaco_model::entity::{MeshFacts, MeshKind, Node, NodeFacts, NodeStatus};

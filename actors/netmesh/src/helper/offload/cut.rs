@@ -1,13 +1,14 @@
-//! From a piece that the kernel handed over to the packets it is made of.
+//! TCP segmentation (TSO): splits a GSO frame from the kernel into packets.
 
 use super::{Layout, Piece, TCP4, UNFINISHED, sum};
 
-/// FIN and PSH: of the last packet alone.
+/// FIN and PSH, which only the last segment keeps.
 const LAST_FLAGS: u8 = 0x09;
-/// CWR: of the first packet alone (RFC 3168, 6.1.2).
+/// CWR, which only the first segment keeps (RFC 3168 §6.1.2).
 const FIRST_FLAGS: u8 = 0x80;
 
-/// Hands each packet of a piece to `each`, finished. A piece that makes no sense makes none.
+/// Calls `each` for every packet in `frame`, with the slices to concatenate and a function that
+/// completes the headers of the copy. A malformed frame yields no packets.
 pub(in crate::helper) fn cut(
     frame: &[u8],
     mut each: impl FnMut(&[&[u8]], &mut dyn FnMut(&mut [u8])),
@@ -22,21 +23,21 @@ pub(in crate::helper) fn cut(
                 cut_tcp(piece, packet, layout, &mut each);
             }
         }
-        // Not asked for.
+        // No other GSO type is enabled on the interface.
         _ => {}
     }
 }
 
-/// Finishes the sum of one packet.
+/// Completes the partial checksum of a single packet.
 fn finish(piece: Piece, packet: &mut [u8]) {
     if piece.flags & UNFINISHED == 0 {
         return;
     }
     let (start, at) = (usize::from(piece.sum_start), usize::from(piece.sum_offset));
-    // The place of the sum holds the part of the IP header that belongs to it.
+    // The checksum field already contains the sum of the pseudo-header.
     let Some(part) = packet.get(start..) else { return };
     let sum = match !sum::fold(sum::add(0, part)) {
-        // Of UDP, 0 would say that there is none.
+        // In UDP, zero means "no checksum" (RFC 768).
         0 => 0xffff,
         sum => sum,
     };
@@ -59,6 +60,7 @@ fn cut_tcp(
         let from = index * size;
         let part = data.get(from..data.len().min(from + size)).unwrap_or_default();
         each(&[headers, part], &mut |packet| {
+            // IP total length, IP identification and TCP sequence number differ per segment.
             sum::put(packet, 2, packet.len() as u16);
             sum::put(packet, 4, id.wrapping_add(index as u16));
             let sequence = first.wrapping_add(from as u32).to_be_bytes();

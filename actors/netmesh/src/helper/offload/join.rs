@@ -1,46 +1,47 @@
-//! From packets that came together to pieces that the kernel takes at once.
+//! Generic receive offload (GRO): coalesces TCP segments into large frames for the kernel.
 //!
-//! Only packets that follow each other in a TCP stream are joined, and only when cutting the piece
-//! again would give the same packets: so nobody behind the kernel sees a difference.
+//! Only consecutive segments of a flow are merged, and only if segmenting the frame again yields
+//! the same packets. Coalescing is therefore invisible to the receiver.
 
 use super::{HEADER, Layout, Piece, SUM_AT, TCP4, UNFINISHED, sum};
 
-/// Packets in one piece.
+/// Maximum number of segments in a frame.
 const PACKETS_MAX: usize = 64;
-/// Bytes of one piece.
+/// Maximum size of an IPv4 packet.
 const BYTES_MAX: usize = 65_535;
-/// ACK, and PSH, with which a piece ends.
+/// TCP flags. A segment with PSH ends its frame.
 const ACK: u8 = 0x10;
 const PSH: u8 = 0x08;
 
-/// Packets on their way to the kernel.
+/// Buffers packets for the kernel and merges consecutive TCP segments.
 #[derive(Debug, Default)]
 pub(in crate::helper) struct Joiner {
     groups: Vec<Group>,
-    /// Buffers of earlier groups.
+    /// Buffers of earlier groups, kept for reuse.
     spare: Vec<Vec<u8>>,
 }
 
-/// One packet or more, as the kernel will get them.
+/// One or more packets that are written as one frame.
 #[derive(Debug)]
 struct Group {
-    /// Header and packet.
+    /// The virtio-net header followed by the packet.
     frame: Vec<u8>,
-    /// Addresses and ports, of TCP only.
+    /// Addresses and ports; `None` unless the packet is TCP.
     flow: Option<[u8; 12]>,
     layout: Layout,
-    /// Data bytes of the first packet.
+    /// Payload size of the first segment.
     size: usize,
     count: usize,
-    /// What the next packet must be, unless nothing may follow.
+    /// Expected sequence number of the next segment; `None` if the group is closed.
     next: Option<u32>,
 }
 
 impl Joiner {
-    /// Adds a packet after those that were added before; whether the next may join it.
+    /// Adds a packet. Returns true if a following segment could be merged with it.
     pub(in crate::helper) fn add(&mut self, packet: &[u8]) -> bool {
         let found = Layout::of(packet);
         let flow = found.and_then(|layout| flow(packet, layout));
+        // Only the newest group of a flow may grow; otherwise its segments would be reordered.
         if let (Some(layout), Some(flow)) = (found, flow)
             && let Some(last) = self.groups.iter_mut().rev().find(|g| g.flow == Some(flow))
             && last.takes(packet, layout)
@@ -60,12 +61,12 @@ impl Joiner {
         next.is_some()
     }
 
-    /// How many pieces it has.
+    /// Returns the number of buffered frames.
     pub(in crate::helper) fn len(&self) -> usize {
         self.groups.len()
     }
 
-    /// Hands over all pieces in order, and is empty then.
+    /// Removes and returns all frames in order.
     pub(in crate::helper) fn take(&mut self) -> impl Iterator<Item = &[u8]> {
         for group in &mut self.groups {
             group.finish();
@@ -73,7 +74,7 @@ impl Joiner {
         let (groups, spare) = (&mut self.groups, &mut self.spare);
         let from = spare.len();
         spare.extend(groups.drain(..).map(|group| group.frame));
-        // The last buffer is used first, so they stay few.
+        // Buffers are reused last in, first out, which keeps their number small.
         spare.iter().skip(from).map(Vec::as_slice)
     }
 }
@@ -83,7 +84,7 @@ impl Group {
         self.frame.get(HEADER..).unwrap_or_default()
     }
 
-    /// Whether a packet of the same flow is the next of this piece.
+    /// Returns true if `packet`, which belongs to the same flow, can be appended.
     fn takes(&self, packet: &[u8], layout: Layout) -> bool {
         let own = self.packet();
         let data = packet.len() - layout.data;
@@ -95,11 +96,11 @@ impl Group {
             && data <= self.size
             && self.count < PACKETS_MAX
             && own.len() + data <= BYTES_MAX
-            // Version, kind of service; flags of fragments, lifetime; options.
+            // IP version and TOS; fragment field and TTL; IP options.
             && same(0..2)
             && same(6..9)
             && same(20..tcp)
-            // Acknowledgement, length, window, urgent pointer, options.
+            // TCP acknowledgement number, data offset, window, urgent pointer and options.
             && same(tcp + 8..tcp + 13)
             && same(tcp + 14..tcp + 16)
             && same(tcp + 18..end)
@@ -116,7 +117,7 @@ impl Group {
         self.next = self.next.filter(|_| !is_last).map(|at| at.wrapping_add(data.len() as u32));
     }
 
-    /// Writes what the kernel has to know of more than one packet.
+    /// Writes the GSO header, the length and the checksums of a frame with several segments.
     fn finish(&mut self) {
         if self.count < 2 {
             return;
@@ -136,12 +137,13 @@ impl Group {
         before.copy_from_slice(&header);
         sum::put(packet, 2, packet.len() as u16);
         sum::finish_ip(packet, tcp);
+        // With `NEEDS_CSUM`, the kernel expects only the sum of the pseudo-header here.
         let part = sum::fold(sum::pseudo(packet, packet.len() - tcp));
         sum::put(packet, tcp + SUM_AT, part);
     }
 }
 
-/// Addresses and ports.
+/// Returns the addresses and ports that identify the flow.
 fn flow(packet: &[u8], layout: Layout) -> Option<[u8; 12]> {
     let mut flow = [0; 12];
     flow[..8].copy_from_slice(packet.get(12..20)?);
@@ -154,13 +156,13 @@ fn sequence(packet: &[u8], layout: Layout) -> u32 {
     bytes.and_then(|bytes| bytes.try_into().ok()).map_or(0, u32::from_be_bytes)
 }
 
-/// Whether more may follow a first packet.
+/// Returns true if further segments may be appended to this first one.
 fn may_begin(packet: &[u8], layout: Layout) -> bool {
     packet[layout.tcp + 13] & PSH == 0 && is_plain(packet, layout)
 }
 
-/// Whether a packet is a plain part of a stream: it must not be cut on its way, says nothing
-/// besides its data, is as long as it says, and its sums are right, so that no damage is hidden.
+/// Returns true if the segment has DF set, no flags but ACK and PSH, the right length and valid
+/// checksums. Merging recomputes the checksums and would otherwise hide corruption.
 fn is_plain(packet: &[u8], layout: Layout) -> bool {
     let length = usize::from(u16::from_be_bytes([packet[2], packet[3]]));
     let is_whole = packet[6] & 0x40 != 0;

@@ -1,11 +1,11 @@
-//! TCP in large pieces between the kernel and the tunnel.
+//! TCP segmentation offload (TSO) and receive coalescing (GRO) for the TUN interface.
 //!
-//! A TUN interface with `IFF_VNET_HDR` puts a header before each packet (virtio 1.2, 5.1.6,
-//! `struct virtio_net_hdr`). With it the kernel hands over up to 64 KiB of a TCP stream at once,
-//! which is cut into packets here ([`cut()`]), and takes as much at once, which is put together from
-//! packets here ([`join`]). That spares most of what a packet costs in the kernel.
+//! With `IFF_VNET_HDR`, each packet is preceded by a `struct virtio_net_hdr` (virtio 1.2 §5.1.6).
+//! The kernel then reads and writes up to 64 KiB of a TCP stream in one frame, which saves most of
+//! its per-packet cost. [`segment()`] splits outgoing frames, and [`coalesce`] merges incoming
+//! packets.
 //!
-//! Everything here is bytes to bytes. What reads and writes them is in `tun.rs`.
+//! This module only transforms bytes. The I/O is in `tun.rs`.
 
 mod cut;
 mod join;
@@ -17,39 +17,39 @@ mod tests;
 pub(super) use cut::cut;
 pub(super) use join::Joiner;
 
-/// Length of the header.
+/// Size of the virtio-net header.
 pub(super) const HEADER: usize = 10;
 /// Longest packet with its header.
 pub(super) const FRAME_MAX: usize = HEADER + 65_535;
 
-/// `VIRTIO_NET_HDR_F_NEEDS_CSUM`: the sum is not finished.
+/// `VIRTIO_NET_HDR_F_NEEDS_CSUM`: the checksum is partial.
 const UNFINISHED: u8 = 1;
-/// `VIRTIO_NET_HDR_GSO_TCPV4`: a large piece of TCP.
+/// `VIRTIO_NET_HDR_GSO_TCPV4`.
 const TCP4: u8 = 1;
 /// Protocol number of TCP.
 const TCP: u8 = 6;
-/// Where in a TCP header its sum is.
+/// Offset of the checksum in the TCP header.
 const SUM_AT: usize = 16;
 
-/// What the header before a packet says.
+/// `struct virtio_net_hdr`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Piece {
     /// [`UNFINISHED`] or 0.
     flags: u8,
-    /// [`TCP4`], 0, or something that was not asked for.
+    /// [`GSO_TCPV4`], or 0 for a single packet. No other type is enabled.
     kind: u8,
-    /// Bytes of all headers.
+    /// Size of the IP and TCP headers.
     headers: u16,
-    /// Bytes of data in each packet of a large piece.
+    /// Payload size of each segment (`gso_size`).
     size: u16,
-    /// Where the summed part begins.
+    /// Offset at which checksumming starts.
     sum_start: u16,
-    /// Where in that part the sum is.
+    /// Offset of the checksum field from `csum_start`.
     sum_offset: u16,
 }
 
 impl Piece {
-    /// The header and the packet after it.
+    /// Splits a frame into the header and the packet.
     fn read(frame: &[u8]) -> Option<(Piece, &[u8])> {
         let (header, packet) = frame.split_first_chunk::<HEADER>()?;
         let [flags, kind, numbers @ ..] = *header;
@@ -67,17 +67,17 @@ impl Piece {
     }
 }
 
-/// Where the parts of a TCP packet over IPv4 are.
+/// Offsets within a TCP/IPv4 packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Layout {
-    /// Where the TCP header begins.
+    /// Start of the TCP header.
     tcp: usize,
-    /// Where the data begins.
+    /// Start of the payload.
     data: usize,
 }
 
 impl Layout {
-    /// `None` when it is anything else, or part of one.
+    /// Returns `None` for other protocols, fragments and truncated packets.
     fn of(packet: &[u8]) -> Option<Layout> {
         let (first, protocol) = (*packet.first()?, *packet.get(9)?);
         let fragment = u16::from_be_bytes([*packet.get(6)?, *packet.get(7)?]);

@@ -1,15 +1,16 @@
-//! What was cut is joined to the same, sums are right, and nothing makes it panic.
+//! Tests of segmentation, coalescing and checksums, including malformed input.
 
 use super::*;
 use proptest::prelude::*;
 
-/// A TCP packet with right sums.
+/// Builds a TCP packet with valid checksums.
 fn tcp(port: u16, sequence: u32, flags: u8, data: &[u8]) -> Vec<u8> {
     let mut packet = vec![0x45, 0, 0, 0, 0, 7, 0x40, 0, 64, TCP, 0, 0, 10, 80, 0, 1, 10, 80, 0, 2];
     packet.extend_from_slice(&port.to_be_bytes());
     packet.extend_from_slice(&80_u16.to_be_bytes());
     packet.extend_from_slice(&sequence.to_be_bytes());
-    // Acknowledgement, length of the header with a time stamp, flags, window, sum, pointer.
+    // Acknowledgement, data offset (with a timestamp option), flags, window, checksum, urgent
+    // pointer.
     packet.extend_from_slice(&[0, 0, 0, 9, 0x80, flags, 1, 0, 0, 0, 0, 0]);
     packet.extend_from_slice(&[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2]);
     packet.extend_from_slice(data);
@@ -44,7 +45,7 @@ fn join_all(packets: &[Vec<u8>]) -> Vec<Vec<u8>> {
     frames
 }
 
-/// With the ids that a cut gives.
+/// Sets the IP identification, which segmentation assigns consecutively.
 fn with_id(mut packet: Vec<u8>, id: u16) -> Vec<u8> {
     sum::put(&mut packet, 4, id);
     sum::finish_ip(&mut packet, 20);
@@ -106,7 +107,7 @@ fn what_does_not_follow_is_not_joined() {
         fragment,
         window,
         stamp,
-        // Sums that are wrong.
+        // Invalid checksums.
         damaged(100, 1),
         damaged(8, 0),
         damaged(11, 1),
