@@ -2,8 +2,8 @@
 //!
 //! The attributes are defined in linux/netfilter/nfnetlink_conntrack.h.
 
+use crate::constants::{family, subsystem};
 use crate::error::Error;
-use crate::numbers::{family, subsystem};
 use crate::socket::Socket;
 use crate::wire::{find, number};
 use jaco_firewall_core::{Flow, FlowFilter};
@@ -37,16 +37,16 @@ const STATUS_MASQUERADED: u32 = 1 << 4;
 const NESTED: u16 = 0x8000;
 
 /// Deletes all entries that match any of `filters` and returns their number.
-pub(crate) fn forget(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usize, Error> {
+pub(crate) fn delete_matching(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usize, Error> {
     let all = socket.list(subsystem::CONNTRACK, GET, family::IPV4, |_| {})?;
-    let mut forgotten = 0;
+    let mut deleted = 0;
     for entry in all {
         let Some(flow) = flow(&entry) else { continue };
         if filters.iter().any(|filter| filter.matches(&flow)) {
-            forgotten += usize::from(delete(socket, &entry)?);
+            deleted += usize::from(delete(socket, &entry)?);
         }
     }
-    Ok(forgotten)
+    Ok(deleted)
 }
 
 /// Converts a conntrack entry. The server address comes from the reply tuple, because DNAT may have
@@ -70,7 +70,7 @@ fn flow(entry: &[u8]) -> Option<Flow> {
 /// Deletes one entry. Passing its id protects a newer connection with the same tuple.
 fn delete(socket: &mut Socket, entry: &[u8]) -> Result<bool, Error> {
     let Some(original) = find(entry, ORIGINAL) else { return Ok(false) };
-    socket.order(subsystem::CONNTRACK, DELETE, family::IPV4, |body| {
+    socket.execute(subsystem::CONNTRACK, DELETE, family::IPV4, |body| {
         body.bytes(ORIGINAL | NESTED, original);
         for kind in [ID, ZONE] {
             if let Some(value) = find(entry, kind) {

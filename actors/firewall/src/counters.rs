@@ -1,7 +1,7 @@
 //! Reads the counters of dropped packets.
 
+use crate::constants::{ANY_TABLE, family, object, operation, subsystem};
 use crate::error::Error;
-use crate::numbers::{ANY_TABLE, family, object, operation, subsystem};
 use crate::socket::Socket;
 use crate::wire::{find, text};
 use jaco_firewall_core::TABLE;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The value of a drop counter. A full write of the table resets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counted {
+pub struct DropCounter {
     pub packets: u64,
     /// Includes headers.
     pub bytes: u64,
@@ -20,7 +20,7 @@ pub struct Counted {
 ///
 /// # Errors
 /// Fails if the netlink request fails.
-pub fn drop_counters() -> Result<BTreeMap<String, Counted>, Error> {
+pub fn drop_counters() -> Result<BTreeMap<String, DropCounter>, Error> {
     let objects =
         Socket::open()?.list(subsystem::NFTABLES, operation::GET_OBJECT, family::INET, |body| {
             _ = body.text(ANY_TABLE, TABLE)
@@ -29,7 +29,7 @@ pub fn drop_counters() -> Result<BTreeMap<String, Counted>, Error> {
         let name = find(body, object::NAME).map(text)?;
         let data = find(body, object::DATA)?;
         let count = |kind| find(data, kind)?.try_into().ok().map(u64::from_be_bytes);
-        let counted = Counted {
+        let counted = DropCounter {
             packets: count(object::COUNTER_PACKETS)?,
             bytes: count(object::COUNTER_BYTES)?,
         };

@@ -3,7 +3,7 @@
 use crate::conntrack;
 use crate::encode;
 use crate::error::Error;
-use crate::notice::Watch;
+use crate::monitor::Monitor;
 use crate::readback;
 use crate::socket::{Batch, Socket};
 use jaco_firewall_core::{Effect, Fault, Input, Written};
@@ -21,7 +21,7 @@ pub struct Driver;
 /// queued operations and exit.
 #[derive(Clone, Debug)]
 pub struct DriverHandle {
-    orders: Sender<Effect>,
+    operations: Sender<Effect>,
     _stop: Arc<Stop>,
 }
 
@@ -34,23 +34,23 @@ impl Driver {
     pub fn spawn(deliver: impl Fn(Input) + Send + Sync + 'static) -> Result<DriverHandle, Error> {
         let deliver: Arc<dyn Fn(Input) + Send + Sync> = Arc::new(deliver);
         let socket = Socket::open()?;
-        let watch = Watch::open(socket.port())?;
+        let monitor = Monitor::open(socket.port())?;
         let failed = |what| move |source| Error::Socket { what, source };
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
             .map_err(|error| failed("create an eventfd")(error.into()))?;
         let stop = Arc::new(Stop(stop));
-        let (orders, received) = channel();
-        let answer = deliver.clone();
+        let (operations, received) = channel();
+        let deliver_result = deliver.clone();
         thread::Builder::new()
             .name("firewall".to_owned())
-            .spawn(move || work(socket, &received, &*answer))
+            .spawn(move || run_worker(socket, &received, &*deliver_result))
             .map_err(failed("start a thread"))?;
         let stopped = stop.0.try_clone().map_err(failed("duplicate an eventfd"))?;
         thread::Builder::new()
             .name("firewall-watch".to_owned())
-            .spawn(move || watch.run(&stopped, &*deliver))
+            .spawn(move || monitor.run(&stopped, &*deliver))
             .map_err(failed("start a thread"))?;
-        Ok(DriverHandle { orders, _stop: stop })
+        Ok(DriverHandle { operations, _stop: stop })
     }
 }
 
@@ -58,7 +58,7 @@ impl DriverHandle {
     /// Queues an operation. Operations run in order, and each yields exactly one input. Reports are
     /// ignored.
     pub fn run(&self, effect: Effect) {
-        if self.orders.send(effect).is_err() {
+        if self.operations.send(effect).is_err() {
             tracing::error!("the firewall driver has stopped");
         }
     }
@@ -76,8 +76,8 @@ impl Drop for Stop {
     }
 }
 
-fn work(mut socket: Socket, orders: &Receiver<Effect>, deliver: &dyn Fn(Input)) {
-    while let Ok(effect) = orders.recv() {
+fn run_worker(mut socket: Socket, operations: &Receiver<Effect>, deliver: &dyn Fn(Input)) {
+    while let Ok(effect) = operations.recv() {
         if let Some(input) = execute(&mut socket, effect) {
             deliver(input);
         }
@@ -87,19 +87,19 @@ fn work(mut socket: Socket, orders: &Receiver<Effect>, deliver: &dyn Fn(Input)) 
 fn execute(socket: &mut Socket, effect: Effect) -> Option<Input> {
     Some(match effect {
         Effect::Write { op, ruleset } => {
-            let result = write(socket, encode::everything(&ruleset));
+            let result = write(socket, encode::replace_table(&ruleset));
             Input::Written { op, result }
         }
         Effect::WriteElements { op, delta, generation } => {
             let written = socket.transact(Some(generation), encode::elements(&delta));
-            let result = written.map(|()| Written { generation: after(generation) });
+            let result = written.map(|()| Written { generation: next_generation(generation) });
             Input::Written { op, result: result.map_err(Fault::from) }
         }
         Effect::ReadBack { op } => {
             Input::ReadBack { op, result: readback::read(socket).map_err(Fault::from) }
         }
         Effect::EndFlows { op, flows } => {
-            let result = conntrack::forget(socket, &flows).map_err(Fault::from);
+            let result = conntrack::delete_matching(socket, &flows).map_err(Fault::from);
             Input::FlowsEnded { op, result }
         }
         Effect::Report(_) => return None,
@@ -110,10 +110,10 @@ fn execute(socket: &mut Socket, effect: Effect) -> Option<Input> {
 fn write(socket: &mut Socket, batch: Batch) -> Result<Written, Fault> {
     let generation = socket.generation()?;
     socket.transact(Some(generation), batch)?;
-    Ok(Written { generation: after(generation) })
+    Ok(Written { generation: next_generation(generation) })
 }
 
 /// The kernel increments the generation for each transaction and skips zero.
-fn after(generation: u32) -> u32 {
+fn next_generation(generation: u32) -> u32 {
     generation.wrapping_add(1).max(1)
 }

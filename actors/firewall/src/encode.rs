@@ -1,8 +1,8 @@
 //! Encodes rulesets and element updates as nftables transactions.
 
+use crate::constants::{ANY_TABLE, LIST_ITEM, chain, element, flag, object, operation, rule, set};
+use crate::constants::{table, verdict};
 use crate::expr;
-use crate::numbers::{ANY_TABLE, LIST_ITEM, chain, element, flag, object, operation, rule, set};
-use crate::numbers::{table, verdict};
 use crate::socket::Batch;
 use crate::wire::Body;
 use jaco_firewall_core::{
@@ -11,10 +11,10 @@ use jaco_firewall_core::{
 use std::collections::BTreeSet;
 
 /// Maximum number of elements per message, because the length of an attribute has 16 bits.
-const ELEMENTS_AT_ONCE: usize = 1_000;
+const ELEMENTS_PER_MESSAGE: usize = 1_000;
 
 /// Data type ids that `nft` uses to display elements. The kernel does not interpret them.
-pub(crate) mod shown {
+pub(crate) mod type_id {
     pub(crate) const ADDRESS: u32 = 7;
     pub(crate) const PORT: u32 = 13;
     pub(crate) const INTERFACE: u32 = 41;
@@ -23,7 +23,7 @@ pub(crate) mod shown {
 }
 
 /// Creates or replaces the whole table atomically.
-pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
+pub(crate) fn replace_table(ruleset: &Ruleset) -> Batch {
     let mut batch = Batch::default();
     let mut on_table = |operation, flags, what: &str| {
         batch.add(operation, flags, format!("{what} table {TABLE}"), |body| {
@@ -47,15 +47,15 @@ pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
     }
     for (name, chain) in &ruleset.chains {
         add_chain(&mut batch, name, chain);
-        for (place, rule) in (1..).zip(&chain.rules) {
-            add_rule(&mut batch, name, place, rule);
+        for (position, rule) in (1..).zip(&chain.rules) {
+            add_rule(&mut batch, name, position, rule);
         }
     }
     batch
 }
 
 /// Deletes the table. The kernel rejects this if the table does not exist.
-pub(crate) fn nothing() -> Batch {
+pub(crate) fn delete_table() -> Batch {
     let mut batch = Batch::default();
     batch.add(operation::DEL_TABLE, 0, format!("delete table {TABLE}"), |body| {
         body.text(ANY_TABLE, TABLE);
@@ -78,11 +78,12 @@ pub(crate) fn elements(delta: &Delta) -> Batch {
 
 fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
     batch.add(operation::NEW_SET, flag::CREATE, format!("set {name}"), |body| {
-        let key_type = set.fields.iter().fold(0, |all, field| all << shown::BITS | shown(*field));
+        let key_type =
+            set.fields.iter().fold(0, |all, field| all << type_id::BITS | type_id(*field));
         body.text(ANY_TABLE, TABLE).text(set::NAME, name);
         body.number(set::FLAGS, set_flags(name));
         if is_map(name) {
-            body.number(set::DATA_TYPE, shown::ADDRESS)
+            body.number(set::DATA_TYPE, type_id::ADDRESS)
                 .number(set::DATA_LEN, len(Field::Address.width()));
         }
         body.number(set::KEY_TYPE, key_type).number(set::KEY_LEN, len(set.key_len()));
@@ -100,7 +101,7 @@ fn add_elements(batch: &mut Batch, operation: u16, name: &str, elements: &BTreeS
     let (flags, verb) = if is_new { (flag::CREATE, "add to") } else { (0, "delete from") };
     let value_len = if is_map(name) { Field::Address.width() } else { 0 };
     let elements: Vec<&Element> = elements.iter().collect();
-    for some in elements.chunks(ELEMENTS_AT_ONCE) {
+    for some in elements.chunks(ELEMENTS_PER_MESSAGE) {
         batch.add(operation, flags, format!("{verb} set {name}"), |body| {
             body.text(ANY_TABLE, TABLE).text(element::SET, name);
             body.nest(element::ELEMENTS, |list| {
@@ -133,8 +134,8 @@ fn add_chain(batch: &mut Batch, name: &str, chain: &Chain) {
     });
 }
 
-fn add_rule(batch: &mut Batch, chain: &str, place: u32, rule: &Rule) {
-    let name = format!("rule {place} of chain {chain} ({rule})");
+fn add_rule(batch: &mut Batch, chain: &str, position: u32, rule: &Rule) {
+    let name = format!("rule {position} of chain {chain} ({rule})");
     batch.add(operation::NEW_RULE, flag::CREATE | flag::APPEND, name, |body| {
         body.text(ANY_TABLE, TABLE).text(rule::CHAIN, chain);
         body.nest(rule::EXPRESSIONS, |list| {
@@ -143,11 +144,11 @@ fn add_rule(batch: &mut Batch, chain: &str, place: u32, rule: &Rule) {
     });
 }
 
-fn shown(field: Field) -> u32 {
+fn type_id(field: Field) -> u32 {
     match field {
-        Field::Address => shown::ADDRESS,
-        Field::Interface => shown::INTERFACE,
-        Field::Port => shown::PORT,
+        Field::Address => type_id::ADDRESS,
+        Field::Interface => type_id::INTERFACE,
+        Field::Port => type_id::PORT,
     }
 }
 

@@ -26,10 +26,8 @@ pub enum Error {
     #[error("another program changed nftables concurrently")]
     Conflict,
     /// `iptables` exited with an error.
-    #[error("iptables rejected the rule that accepts mesh traffic: {said}")]
-    Exempt {
-        said: String,
-    },
+    #[error("iptables rejected the rule that accepts mesh traffic: {stderr}")]
+    Exempt { stderr: String },
     /// `iptables` could not be started.
     #[error("cannot run iptables")]
     Program {
@@ -44,7 +42,7 @@ pub enum Error {
 impl From<Error> for Fault {
     fn from(error: Error) -> Fault {
         let kind = match error {
-            Error::Overtaken => FaultKind::Overtaken,
+            Error::Conflict => FaultKind::Overtaken,
             _ => FaultKind::Refused,
         };
         let message = match &error {

@@ -4,10 +4,12 @@
 //! a different rule is never mistaken for ours. Literal attribute numbers are those of `enum
 //! nft_<expression>_attributes` in linux/netfilter/nf_tables.h.
 
-use crate::field::Fields;
-use crate::numbers::family;
+use crate::attribute_reader::AttributeReader;
+use crate::constants::family;
 use crate::wire::{Body, attributes, find, text};
-use jaco_firewall_core::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
+use jaco_firewall_core::{
+    AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict,
+};
 
 /// `NFTA_EXPR_NAME`, `NFTA_EXPR_DATA`, `NFTA_LIST_ELEM`.
 const NAME: u16 = 1;
@@ -34,15 +36,15 @@ const NETWORK: u32 = 1;
 const TRANSPORT: u32 = 2;
 
 /// `NFT_RT_TCPMSS`, `NFT_BYTEORDER_HTON`, `NFT_EXTHDR_OP_TCPOPT`, `NFT_OBJECT_COUNTER`.
-const ROUTE_SEGMENT: u32 = 3;
+const ROUTE_MSS: u32 = 3;
 const TO_NETWORK: u32 = 1;
 const TCP_OPTION: u32 = 1;
 const COUNTER: u32 = 1;
 
 /// Kind of the TCP MSS option, and offset and length of its value (RFC 9293).
-const SEGMENT_OPTION: u8 = 2;
-const SEGMENT_AT: u32 = 2;
-const SEGMENT_LEN: u32 = 2;
+const MSS_OPTION: u8 = 2;
+const MSS_OFFSET: u32 = 2;
+const MSS_LEN: u32 = 2;
 
 /// `NF_NAT_RANGE_PROTO_RANDOM_FULLY`.
 const RANDOM: u32 = 16;
@@ -74,9 +76,9 @@ fn name(expr: &Expr) -> &str {
         Expr::Nat { .. } => "nat",
         Expr::Count(_) => "objref",
         Expr::Masquerade { .. } => "masq",
-        Expr::RouteSegment { .. } => "rt",
+        Expr::RouteMss { .. } => "rt",
         Expr::ToNetworkOrder { .. } => "byteorder",
-        Expr::ClampSegment { .. } => "exthdr",
+        Expr::ClampMss { .. } => "exthdr",
         Expr::Verdict(_) => "immediate",
         // Never written. The kernel would reject the unknown name.
         Expr::Foreign(what) => what,
@@ -85,44 +87,49 @@ fn name(expr: &Expr) -> &str {
 
 fn fill(data: &mut Body, expr: &Expr) {
     match expr {
-        Expr::Meta { key, to } => _ = data.number(1, register(*to)).number(2, meta_number(*key)),
+        Expr::Meta { key, to } => {
+            _ = data.number(1, encode_register(*to)).number(2, meta_number(*key))
+        }
         Expr::Payload { base, offset, len, to } => {
-            data.number(1, register(*to)).number(2, base_number(*base));
+            data.number(1, encode_register(*to)).number(2, base_number(*base));
             data.number(3, *offset).number(4, *len);
         }
-        Expr::Ct { key, to } => _ = data.number(1, register(*to)).number(2, ct_number(*key)),
+        Expr::Ct { key, to } => _ = data.number(1, encode_register(*to)).number(2, ct_number(*key)),
         Expr::Mask { at, mask } => write_bitwise(data, *at, mask, &vec![0; mask.len()]),
         // The kernel computes `(x & mask) ^ xor`, so OR is `(x & !bits) ^ bits`.
         Expr::SetBits { at, bits } => write_bitwise(data, *at, &inverted(bits), bits),
         Expr::StoreDscp { at } => {
-            data.number(5, register(*at));
+            data.number(5, encode_register(*at));
             STORE_DSCP.into_iter().for_each(|(attribute, value)| _ = data.number(attribute, value));
         }
         Expr::Map { set, at, to } => {
-            _ = data.text(1, set).number(2, register(*at)).number(3, register(*to))
+            _ = data.text(1, set).number(2, encode_register(*at)).number(3, encode_register(*to))
         }
         Expr::Nat { end, at } => {
-            data.number(1, u32::from(*end == End::Destination)).number(2, family::IPV4.into());
-            data.number(3, register(*at)).number(4, register(*at));
+            data.number(1, u32::from(*end == AddressField::Destination))
+                .number(2, family::IPV4.into());
+            data.number(3, encode_register(*at)).number(4, encode_register(*at));
         }
         Expr::Cmp { at, with, value } => {
-            data.number(1, register(*at)).number(2, u32::from(*with == Compare::Differ));
+            data.number(1, encode_register(*at)).number(2, u32::from(*with == Compare::NotEqual));
             data.nest(3, |inner| _ = inner.bytes(VALUE, value));
         }
         Expr::Lookup { set, at, inverted } => {
-            data.text(1, set).number(2, register(*at)).number(5, u32::from(*inverted));
+            data.text(1, set).number(2, encode_register(*at)).number(5, u32::from(*inverted));
         }
         Expr::Count(name) => _ = data.number(1, COUNTER).text(2, name),
         Expr::Masquerade { random: true } => _ = data.number(1, RANDOM),
         Expr::Masquerade { random: false } | Expr::Foreign(_) => {}
-        Expr::RouteSegment { to } => _ = data.number(1, register(*to)).number(2, ROUTE_SEGMENT),
+        Expr::RouteMss { to } => _ = data.number(1, encode_register(*to)).number(2, ROUTE_MSS),
         Expr::ToNetworkOrder { at } => {
-            data.number(1, register(*at)).number(2, register(*at)).number(3, TO_NETWORK);
-            data.number(4, SEGMENT_LEN).number(5, SEGMENT_LEN);
+            data.number(1, encode_register(*at))
+                .number(2, encode_register(*at))
+                .number(3, TO_NETWORK);
+            data.number(4, MSS_LEN).number(5, MSS_LEN);
         }
-        Expr::ClampSegment { at } => {
-            data.bytes(2, &[SEGMENT_OPTION]).number(3, SEGMENT_AT).number(4, SEGMENT_LEN);
-            data.number(6, TCP_OPTION).number(7, register(*at));
+        Expr::ClampMss { at } => {
+            data.bytes(2, &[MSS_OPTION]).number(3, MSS_OFFSET).number(4, MSS_LEN);
+            data.number(6, TCP_OPTION).number(7, encode_register(*at));
         }
         Expr::Verdict(verdict) => {
             let code = u32::from(*verdict == Verdict::Accept);
@@ -136,9 +143,9 @@ fn inverted(bits: &[u8]) -> Vec<u8> {
     bits.iter().map(|byte| !byte).collect()
 }
 
-fn write_bitwise(data: &mut Body, at: Slot, mask: &[u8], xor: &[u8]) {
+fn write_bitwise(data: &mut Body, at: Register, mask: &[u8], xor: &[u8]) {
     let len = u32::try_from(mask.len()).unwrap_or(u32::MAX);
-    data.number(1, register(at)).number(2, register(at)).number(3, len);
+    data.number(1, encode_register(at)).number(2, encode_register(at)).number(3, len);
     data.nest(4, |inner| _ = inner.bytes(VALUE, mask));
     data.nest(5, |inner| _ = inner.bytes(VALUE, xor));
 }
@@ -151,36 +158,41 @@ pub(crate) fn read_all(list: &[u8]) -> Vec<Expr> {
 fn read(item: &[u8]) -> Expr {
     let name = find(item, NAME).map(text).unwrap_or_default();
     let data = find(item, DATA).unwrap_or_default();
-    known(&name, data).unwrap_or_else(|| {
+    decode(&name, data).unwrap_or_else(|| {
         let digits: String = data.iter().map(|byte| format!("{byte:02x}")).collect();
         Expr::Foreign(format!("{name} {digits}").trim_end().to_owned())
     })
 }
 
 /// Decodes an expression; `None` if it is not one that we write.
-fn known(name: &str, data: &[u8]) -> Option<Expr> {
-    let mut fields = Fields::new(data);
+fn decode(name: &str, data: &[u8]) -> Option<Expr> {
+    let mut fields = AttributeReader::new(data);
     let expr = match name {
-        "meta" => Expr::Meta { to: slot(fields.number(1)?)?, key: meta_key(fields.number(2)?)? },
+        "meta" => Expr::Meta {
+            to: decode_register(fields.number(1)?)?,
+            key: meta_key(fields.number(2)?)?,
+        },
         "payload" => read_payload(&mut fields)?,
         "nat" => read_nat(&mut fields)?,
-        "ct" => Expr::Ct { to: slot(fields.number(1)?)?, key: ct_key(fields.number(2)?)? },
+        "ct" => {
+            Expr::Ct { to: decode_register(fields.number(1)?)?, key: ct_key(fields.number(2)?)? }
+        }
         "bitwise" => read_bitwise(&mut fields)?,
         "cmp" => {
-            let at = slot(fields.number(1)?)?;
+            let at = decode_register(fields.number(1)?)?;
             let with = match fields.number(2)? {
                 0 => Compare::Equal,
-                1 => Compare::Differ,
+                1 => Compare::NotEqual,
                 _ => return None,
             };
             Expr::Cmp { at, with, value: find(fields.bytes(3)?, VALUE)?.to_vec() }
         }
         "lookup" => {
             let set = text(fields.bytes(1)?);
-            let at = slot(fields.number(2)?)?;
+            let at = decode_register(fields.number(2)?)?;
             let flags = fields.number(5).unwrap_or(0);
             match fields.number(3) {
-                Some(to) => Expr::Map { set, at, to: slot(to)? },
+                Some(to) => Expr::Map { set, at, to: decode_register(to)? },
                 None => Expr::Lookup { set, at, inverted: flag(flags, 1)? },
             }
         }
@@ -190,14 +202,14 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
         }
         "masq" => Expr::Masquerade { random: flag(fields.number(1).unwrap_or(0), RANDOM)? },
         "rt" => {
-            fields.expect(2, ROUTE_SEGMENT)?;
-            Expr::RouteSegment { to: slot(fields.number(1)?)? }
+            fields.expect(2, ROUTE_MSS)?;
+            Expr::RouteMss { to: decode_register(fields.number(1)?)? }
         }
         "byteorder" => read_byteorder(&mut fields)?,
         "exthdr" => read_exthdr(&mut fields)?,
         "immediate" => {
             fields.expect(1, REGISTER_VERDICT)?;
-            let mut verdict = Fields::new(find(fields.bytes(2)?, VERDICT)?);
+            let mut verdict = AttributeReader::new(find(fields.bytes(2)?, VERDICT)?);
             let code = verdict.number(CODE)?;
             verdict.end()?;
             Expr::Verdict(if flag(code, 1)? { Verdict::Accept } else { Verdict::Drop })
@@ -208,32 +220,33 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
     Some(expr)
 }
 
-fn read_payload(fields: &mut Fields<'_>) -> Option<Expr> {
+fn read_payload(fields: &mut AttributeReader<'_>) -> Option<Expr> {
     // A source register (attribute 5) distinguishes a store from a load.
     let Some(source) = fields.number(5) else {
-        let (to, base) = (slot(fields.number(1)?)?, base_key(fields.number(2)?)?);
+        let (to, base) = (decode_register(fields.number(1)?)?, base_key(fields.number(2)?)?);
         return Some(Expr::Payload { to, base, offset: fields.number(3)?, len: fields.number(4)? });
     };
     STORE_DSCP.into_iter().try_for_each(|(attribute, value)| fields.expect(attribute, value))?;
-    (fields.number(8).unwrap_or(0) == 0).then_some(Expr::StoreDscp { at: slot(source)? })
+    (fields.number(8).unwrap_or(0) == 0).then_some(Expr::StoreDscp { at: decode_register(source)? })
 }
 
-fn read_nat(fields: &mut Fields<'_>) -> Option<Expr> {
-    let end = if flag(fields.number(1)?, 1)? { End::Destination } else { End::Source };
+fn read_nat(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    let end =
+        if flag(fields.number(1)?, 1)? { AddressField::Destination } else { AddressField::Source };
     fields.expect(2, family::IPV4.into())?;
     let first = fields.number(3)?;
     fields.expect(4, first)?;
     flag(fields.number(7).unwrap_or(0), MAP_ADDRESSES)?;
-    Some(Expr::Nat { end, at: slot(first)? })
+    Some(Expr::Nat { end, at: decode_register(first)? })
 }
 
-fn read_bitwise(fields: &mut Fields<'_>) -> Option<Expr> {
-    let at = slot(fields.number(1)?)?;
+fn read_bitwise(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    let at = decode_register(fields.number(1)?)?;
     let mask = find(fields.bytes(4)?, VALUE)?.to_vec();
     let bits = find(fields.bytes(5)?, VALUE)?.to_vec();
     fields.expect(3, u32::try_from(mask.len()).ok()?)?;
     // Older kernels support only mask-and-xor and omit the operation attribute.
-    if fields.number(6).unwrap_or(0) != 0 || slot(fields.number(2)?)? != at {
+    if fields.number(6).unwrap_or(0) != 0 || decode_register(fields.number(2)?)? != at {
         return None;
     }
     if bits.iter().all(|byte| *byte == 0) {
@@ -242,22 +255,22 @@ fn read_bitwise(fields: &mut Fields<'_>) -> Option<Expr> {
     (mask == inverted(&bits)).then_some(Expr::SetBits { at, bits })
 }
 
-fn read_byteorder(fields: &mut Fields<'_>) -> Option<Expr> {
-    let at = slot(fields.number(1)?)?;
-    for (attribute, value) in [(3, TO_NETWORK), (4, SEGMENT_LEN), (5, SEGMENT_LEN)] {
+fn read_byteorder(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    let at = decode_register(fields.number(1)?)?;
+    for (attribute, value) in [(3, TO_NETWORK), (4, MSS_LEN), (5, MSS_LEN)] {
         fields.expect(attribute, value)?;
     }
-    (slot(fields.number(2)?)? == at).then_some(Expr::ToNetworkOrder { at })
+    (decode_register(fields.number(2)?)? == at).then_some(Expr::ToNetworkOrder { at })
 }
 
-fn read_exthdr(fields: &mut Fields<'_>) -> Option<Expr> {
-    if fields.bytes(2)? != [SEGMENT_OPTION] || fields.number(5).unwrap_or(0) != 0 {
+fn read_exthdr(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    if fields.bytes(2)? != [MSS_OPTION] || fields.number(5).unwrap_or(0) != 0 {
         return None;
     }
-    for (attribute, value) in [(3, SEGMENT_AT), (4, SEGMENT_LEN), (6, TCP_OPTION)] {
+    for (attribute, value) in [(3, MSS_OFFSET), (4, MSS_LEN), (6, TCP_OPTION)] {
         fields.expect(attribute, value)?;
     }
-    Some(Expr::ClampSegment { at: slot(fields.number(7)?)? })
+    Some(Expr::ClampMss { at: decode_register(fields.number(7)?)? })
 }
 
 /// Returns `Some(true)` if only `bit` is set, and `None` if any other bit is set.
@@ -271,18 +284,18 @@ fn flag(value: u32, bit: u32) -> Option<bool> {
 
 /// The kernel numbers 16-byte registers from 1 and 4-byte registers from 8. Both cover the same
 /// memory.
-fn register(at: Slot) -> u32 {
+fn encode_register(at: Register) -> u32 {
     let index = u32::from(at.0);
     if index % 4 == 0 { 1 + index / 4 } else { 8 + index }
 }
 
-fn slot(number: u32) -> Option<Slot> {
+fn decode_register(number: u32) -> Option<Register> {
     let index = match number {
         1..=4 => (number - 1) * 4,
         8..=23 => number - 8,
         _ => return None,
     };
-    u8::try_from(index).ok().map(Slot)
+    u8::try_from(index).ok().map(Register)
 }
 
 fn meta_number(key: MetaKey) -> u32 {
@@ -367,10 +380,10 @@ mod tests {
             for cut in 0..bytes.len() {
                 assert_ne!(read_all(&bytes[..cut]), exprs);
             }
-            for place in 0..bytes.len() {
+            for position in 0..bytes.len() {
                 for bit in 0..8 {
                     let mut damaged = bytes.clone();
-                    damaged[place] ^= 1 << bit;
+                    damaged[position] ^= 1 << bit;
                     let _whatever = read_all(&damaged);
                 }
             }

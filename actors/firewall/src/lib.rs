@@ -11,24 +11,24 @@ mod wire;
 
 mod socket;
 
+mod attribute_reader;
+mod constants;
 mod encode;
 mod expr;
-mod field;
-mod numbers;
 mod readback;
 
 mod conntrack;
 mod counters;
 mod driver;
+mod dump;
 mod error;
-mod exempt;
-mod notice;
-mod reading;
-mod removal;
+mod iptables;
+mod monitor;
+mod remove;
 
-pub use counters::{Counted, drop_counters};
+pub use counters::{DropCounter, drop_counters};
 pub use driver::{Driver, DriverHandle};
+pub use dump::read_table;
 pub use error::Error;
-pub use exempt::{exempt, list_host_filter, remove_exemptions};
-pub use reading::read_table;
-pub use removal::remove_table;
+pub use iptables::{exempt, list_host_filter, remove_exemptions};
+pub use remove::remove_table;

@@ -2,12 +2,14 @@
 //!
 //! Parts that a ruleset cannot represent go into `Ruleset::foreign`, so they count as differences.
 
-use crate::encode::{hook_number, kind_name, set_flags, shown};
+use crate::attribute_reader::AttributeReader;
+use crate::constants::{
+    ANY_TABLE, LIST_ITEM, chain, element, family, object, operation, rule, set,
+};
+use crate::constants::{subsystem, table, verdict};
+use crate::encode::{hook_number, kind_name, set_flags, type_id};
 use crate::error::Error;
 use crate::expr;
-use crate::field::Fields;
-use crate::numbers::{ANY_TABLE, LIST_ITEM, chain, element, family, object, operation, rule, set};
-use crate::numbers::{subsystem, table, verdict};
 use crate::socket::Socket;
 use crate::wire::{attributes, find, number, text};
 use jaco_firewall_core::{
@@ -21,13 +23,13 @@ pub(crate) fn read(socket: &mut Socket) -> Result<Found, Error> {
     let found = read_table(socket);
     // Checked before `found`, because a concurrent write may have caused its error.
     if socket.generation()? != generation {
-        return Err(Error::Overtaken);
+        return Err(Error::Conflict);
     }
     Ok(Found { ruleset: found?, generation })
 }
 
 fn read_table(socket: &mut Socket) -> Result<Option<Ruleset>, Error> {
-    let body = socket.one(operation::GET_TABLE, |body| _ = body.text(ANY_TABLE, TABLE))?;
+    let body = socket.get(operation::GET_TABLE, |body| _ = body.text(ANY_TABLE, TABLE))?;
     let Some(body) = body else { return Ok(None) };
     let mut ruleset = Ruleset::default();
     match find(&body, table::FLAGS).and_then(number) {
@@ -97,13 +99,13 @@ fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
 fn fields(mut key_type: u32) -> Option<Vec<Field>> {
     let mut fields = Vec::new();
     while key_type != 0 {
-        fields.push(match key_type & ((1 << shown::BITS) - 1) {
-            shown::ADDRESS => Field::Address,
-            shown::PORT => Field::Port,
-            shown::INTERFACE => Field::Interface,
+        fields.push(match key_type & ((1 << type_id::BITS) - 1) {
+            type_id::ADDRESS => Field::Address,
+            type_id::PORT => Field::Port,
+            type_id::INTERFACE => Field::Interface,
             _ => return None,
         });
-        key_type >>= shown::BITS;
+        key_type >>= type_id::BITS;
     }
     fields.reverse();
     Some(fields)
@@ -131,7 +133,7 @@ fn read_elements(socket: &mut Socket, name: &str, ruleset: &mut Ruleset) -> Resu
 
 /// Decodes an element that has only a key and an optional value; `None` for any other.
 fn plain_element(item: &[u8]) -> Option<Element> {
-    let mut fields = Fields::new(item);
+    let mut fields = AttributeReader::new(item);
     let mut key = find(fields.bytes(element::KEY)?, element::VALUE)?.to_vec();
     if let Some(data) = fields.bytes(element::DATA) {
         key.extend(find(data, element::VALUE)?);
@@ -150,7 +152,7 @@ fn read_chain(body: &[u8], ruleset: &mut Ruleset) {
 }
 
 fn base_chain(body: &[u8]) -> Option<Chain> {
-    let mut at = Fields::new(find(body, chain::HOOK)?);
+    let mut at = AttributeReader::new(find(body, chain::HOOK)?);
     let hook = at.number(chain::HOOK_NUMBER)?;
     let priority = at.number(chain::HOOK_PRIORITY)?.cast_signed();
     at.end()?;

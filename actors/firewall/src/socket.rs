@@ -1,7 +1,7 @@
 //! A netfilter netlink socket with transactions, dumps and single requests.
 
+use crate::constants::{ack, batch, control, family, flag, generation, operation, subsystem};
 use crate::error::Error;
-use crate::numbers::{ack, batch, control, family, flag, generation, operation, subsystem};
 use crate::wire::{Body, Frame, Message, find, frames, number, text};
 use netlink_sys::SocketAddr;
 use netlink_sys::protocols::NETLINK_NETFILTER;
@@ -20,7 +20,7 @@ const QUEUE_BYTES: usize = 8 << 20;
 const LARGE_SEND: usize = 64 << 10;
 
 /// Timeout for responses. The kernel normally responds immediately.
-const ANSWER: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
+const RESPONSE_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 /// Returned for a transaction whose generation id is out of date.
 const ERESTART: i32 = 85;
@@ -92,59 +92,59 @@ impl Socket {
     pub(crate) fn transact(&mut self, generation: Option<u32>, batch: Batch) -> Result<(), Error> {
         let mut bytes = Vec::new();
         let first = self.reserve(batch.parts.len() + 2);
-        let mut begin = limit(control::BATCH_BEGIN);
+        let mut begin = batch_marker(control::BATCH_BEGIN);
         if let Some(generation) = generation {
             begin.body.number(batch::GENERATION, generation);
         }
         begin.write(first, &mut bytes);
         let (mut names, mut sequence) = (Vec::new(), first);
         let last = batch.parts.len();
-        for (place, (name, mut message)) in (1..).zip(batch.parts) {
+        for (position, (name, mut message)) in (1..).zip(batch.parts) {
             sequence = sequence.wrapping_add(1);
             // Errors are always reported, so only the last part needs an acknowledgement.
-            message.flags |= if place == last { flag::ACK } else { 0 };
+            message.flags |= if position == last { flag::ACK } else { 0 };
             message.write(sequence, &mut bytes);
             names.push(name);
         }
-        limit(control::BATCH_END).write(sequence.wrapping_add(1), &mut bytes);
+        batch_marker(control::BATCH_END).write(sequence.wrapping_add(1), &mut bytes);
         self.send(&bytes)?;
-        self.outcome(first, sequence, &names)
+        self.transaction_result(first, sequence, &names)
     }
 
     /// Collects the result of a transaction. The kernel processes it within the send call, so all
     /// responses are already queued.
-    fn outcome(&mut self, first: u32, last: u32, names: &[String]) -> Result<(), Error> {
-        let mut refused: Option<Error> = None;
-        let mut is_taken = false;
+    fn transaction_result(&mut self, first: u32, last: u32, names: &[String]) -> Result<(), Error> {
+        let mut rejected: Option<Error> = None;
+        let mut is_acked = false;
         while let Some(received) = self.receive()? {
             for frame in frames(&received) {
-                let place = frame.sequence.wrapping_sub(first);
-                if frame.kind != control::ERROR || place > last.wrapping_sub(first) {
+                let position = frame.sequence.wrapping_sub(first);
+                if frame.kind != control::ERROR || position > last.wrapping_sub(first) {
                     continue;
                 }
                 match error_code(&frame)? {
-                    0 => is_taken |= frame.sequence == last,
-                    ERESTART => return self.drained(Error::Overtaken),
+                    0 => is_acked |= frame.sequence == last,
+                    ERESTART => return self.drain_and_fail(Error::Conflict),
                     code => {
                         // Position 0 is the begin marker of the batch, which has no name.
-                        let index = usize::try_from(place).unwrap_or(0).checked_sub(1);
+                        let index = usize::try_from(position).unwrap_or(0).checked_sub(1);
                         let part = index.and_then(|index| names.get(index)).cloned();
                         let part = part.unwrap_or_else(|| "transaction".to_owned());
                         let source = io::Error::from_raw_os_error(code);
-                        let detail = explanation(&frame);
-                        refused.get_or_insert(Error::Refused { part, detail, source });
+                        let detail = extended_ack(&frame);
+                        rejected.get_or_insert(Error::Rejected { part, detail, source });
                     }
                 }
             }
         }
-        match refused {
+        match rejected {
             Some(error) => Err(error),
-            None if is_taken => Ok(()),
+            None if is_acked => Ok(()),
             None => Err(Error::Malformed("a transaction was not acknowledged")),
         }
     }
 
-    fn drained(&mut self, error: Error) -> Result<(), Error> {
+    fn drain_and_fail(&mut self, error: Error) -> Result<(), Error> {
         while self.receive()?.is_some() {}
         Err(error)
     }
@@ -157,46 +157,46 @@ impl Socket {
         family: u8,
         fill: impl FnOnce(&mut Body),
     ) -> Result<Vec<Vec<u8>>, Error> {
-        self.ask(subsystem, operation, family, flag::DUMP, fill)
+        self.request(subsystem, operation, family, flag::DUMP, fill)
     }
 
     /// Gets one nftables object; `None` if it does not exist.
-    pub(crate) fn one(
+    pub(crate) fn get(
         &mut self,
         operation: u16,
         fill: impl FnOnce(&mut Body),
     ) -> Result<Option<Vec<u8>>, Error> {
-        let answer = self.ask(subsystem::NFTABLES, operation, family::INET, 0, fill);
-        match answer {
+        let response = self.request(subsystem::NFTABLES, operation, family::INET, 0, fill);
+        match response {
             Ok(bodies) => Ok(bodies.into_iter().next()),
-            Err(error) if is_absent(&error) => Ok(None),
+            Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Executes a request outside a transaction. Returns false if its target does not exist.
-    pub(crate) fn order(
+    pub(crate) fn execute(
         &mut self,
         subsystem: u16,
         operation: u16,
         family: u8,
         fill: impl FnOnce(&mut Body),
     ) -> Result<bool, Error> {
-        match self.ask(subsystem, operation, family, flag::ACK, fill) {
+        match self.request(subsystem, operation, family, flag::ACK, fill) {
             Ok(_) => Ok(true),
-            Err(error) if is_absent(&error) => Ok(false),
+            Err(error) if is_not_found(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
     /// Returns the generation id, which changes with every transaction in this namespace.
     pub(crate) fn generation(&mut self) -> Result<u32, Error> {
-        let answer = self.one(operation::GET_GENERATION, |_| {})?;
-        let id = answer.as_deref().and_then(|body| find(body, generation::ID)).and_then(number);
+        let response = self.get(operation::GET_GENERATION, |_| {})?;
+        let id = response.as_deref().and_then(|body| find(body, generation::ID)).and_then(number);
         id.ok_or(Error::Malformed("no generation"))
     }
 
-    fn ask(
+    fn request(
         &mut self,
         subsystem: u16,
         operation: u16,
@@ -212,14 +212,14 @@ impl Socket {
         Message { kind, flags, family, resource: 0, body }.write(sequence, &mut bytes);
         self.send(&bytes)?;
         let mut bodies = Vec::new();
-        let mut is_torn = false;
+        let mut is_interrupted = false;
         loop {
-            let Some(received) = self.receive_soon()? else {
+            let Some(received) = self.receive_with_timeout()? else {
                 return Err(Error::Malformed("no response"));
             };
             for frame in frames(&received).filter(|frame| frame.sequence == sequence) {
                 // An interrupted dump is still read to its end, so that the socket stays usable.
-                is_torn |= frame.flags & flag::DUMP_INTERRUPTED != 0;
+                is_interrupted |= frame.flags & flag::DUMP_INTERRUPTED != 0;
                 let is_end = match frame.kind {
                     control::DONE => true,
                     control::ERROR => match error_code(&frame)? {
@@ -227,8 +227,8 @@ impl Socket {
                         code => {
                             let source = io::Error::from_raw_os_error(code);
                             let part = "request".to_owned();
-                            let detail = explanation(&frame);
-                            return Err(Error::Refused { part, detail, source });
+                            let detail = extended_ack(&frame);
+                            return Err(Error::Rejected { part, detail, source });
                         }
                     },
                     _ => {
@@ -237,7 +237,7 @@ impl Socket {
                     }
                 };
                 if is_end {
-                    return if is_torn { Err(Error::Overtaken) } else { Ok(bodies) };
+                    return if is_interrupted { Err(Error::Conflict) } else { Ok(bodies) };
                 }
             }
         }
@@ -275,12 +275,12 @@ impl Socket {
         }
     }
 
-    fn receive_soon(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    fn receive_with_timeout(&mut self) -> Result<Option<Vec<u8>>, Error> {
         if let Some(received) = self.receive()? {
             return Ok(Some(received));
         }
         let mut ready = [PollFd::new(&self.socket, PollFlags::IN)];
-        let polled = rustix::io::retry_on_intr(|| poll(&mut ready, Some(&ANSWER)));
+        let polled = rustix::io::retry_on_intr(|| poll(&mut ready, Some(&RESPONSE_TIMEOUT)));
         polled.map_err(|error| Error::Socket { what: "wait", source: error.into() })?;
         self.receive()
     }
@@ -293,12 +293,12 @@ impl AsFd for Socket {
 }
 
 /// Returns true if the requested object does not exist (`ENOENT`).
-pub(crate) fn is_absent(error: &Error) -> bool {
-    matches!(error, Error::Refused { source, .. } if source.raw_os_error() == Some(ENOENT))
+pub(crate) fn is_not_found(error: &Error) -> bool {
+    matches!(error, Error::Rejected { source, .. } if source.raw_os_error() == Some(ENOENT))
 }
 
 /// Builds the begin or end marker of a batch.
-fn limit(kind: u16) -> Message {
+fn batch_marker(kind: u16) -> Message {
     let body = Body::default();
     Message { kind, flags: flag::REQUEST, family: 0, resource: subsystem::NFTABLES, body }
 }
@@ -311,7 +311,7 @@ fn error_code(frame: &Frame<'_>) -> Result<i32, Error> {
 }
 
 /// Formats the extended acknowledgement (`NETLINK_EXT_ACK`) of an error.
-fn explanation(frame: &Frame<'_>) -> String {
+fn extended_ack(frame: &Frame<'_>) -> String {
     // The error and the header of the message that caused it.
     const BEFORE: usize = 4 + 16;
     if frame.flags & flag::ACK_ATTRIBUTES == 0 {

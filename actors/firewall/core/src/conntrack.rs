@@ -4,11 +4,11 @@
 //! the affected connections must therefore be deleted too. The same applies to forbidden
 //! connections that were opened while the table was missing or damaged.
 
-use crate::chains::METADATA;
+use crate::build_rules::METADATA;
 use crate::policy::Policy;
 use crate::prefix::Prefix;
-use crate::ruleset::{Element, Field, Ruleset};
 use crate::sets;
+use crate::types::{Element, Field, Ruleset};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub enum FlowFilter {
     /// Connections that DNAT directed to this container address, which no longer exists.
     RedirectedTo(Ipv4Addr),
     /// Connections that this policy would not allow to be opened.
-    Unlawful(Arc<Policy>),
+    Forbidden(Arc<Policy>),
 }
 
 /// A conntrack entry.
@@ -57,7 +57,7 @@ impl FlowFilter {
             FlowFilter::RedirectedTo(gone) => {
                 flow.redirected_from.is_some() && flow.destination == *gone
             }
-            FlowFilter::Unlawful(policy) => !is_lawful(policy, flow),
+            FlowFilter::Forbidden(policy) => !is_allowed(policy, flow),
         }
     }
 }
@@ -66,7 +66,7 @@ impl FlowFilter {
 ///
 /// A false negative is harmless: it affects only connections without NAT, whose next packet
 /// recreates the entry.
-fn is_lawful(policy: &Policy, flow: &Flow) -> bool {
+fn is_allowed(policy: &Policy, flow: &Flow) -> bool {
     let Flow { source, destination, port, .. } = *flow;
     let (from_pool, to_pool) = (policy.pool.contains(source), policy.pool.contains(destination));
     // DNAT of anything but a slot address belongs to a published port.
@@ -77,7 +77,7 @@ fn is_lawful(policy: &Policy, flow: &Flow) -> bool {
     }
     if !to_pool {
         // Egress is always masqueraded, so a flow without source NAT ends at this host.
-        return flow.masqueraded && may_leave(policy, flow);
+        return flow.masqueraded && allows_egress(policy, flow);
     }
     if !from_pool || policy.mesh.contains(destination) {
         return false;
@@ -86,8 +86,9 @@ fn is_lawful(policy: &Policy, flow: &Flow) -> bool {
         let is_open = |port| port == DNS_PORT || policy.host_ports.contains(&port);
         return bridge.block.contains(source) && port.is_none_or(is_open);
     }
-    let is_detour = |(from, to): &(Ipv4Addr, Prefix)| *from == source && to.contains(destination);
-    if policy.detours.iter().any(is_detour) {
+    let is_cross_network =
+        |(from, to): &(Ipv4Addr, Prefix)| *from == source && to.contains(destination);
+    if policy.cross_network.iter().any(is_cross_network) {
         return true;
     }
     policy.scopes.iter().any(|scope| {
@@ -98,11 +99,11 @@ fn is_lawful(policy: &Policy, flow: &Flow) -> bool {
     })
 }
 
-fn may_leave(policy: &Policy, flow: &Flow) -> bool {
+fn allows_egress(policy: &Policy, flow: &Flow) -> bool {
     let to = flow.destination;
     let is_inside =
         policy.bridges.values().any(|one| one.internal && one.block.contains(flow.source))
-            && !policy.open.contains(&flow.source);
+            && !policy.egress_exceptions.contains(&flow.source);
     let is_control = policy.node_addresses.contains(&to)
         && flow.port.is_some_and(|port| policy.control_ports.contains(&port));
     !(is_inside || is_control || policy.block_metadata && to == METADATA)
@@ -121,7 +122,8 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
             }
         }
     }
-    let lengths = before.sets.keys().filter_map(|name| Some((name, sets::detours_len(name)?)));
+    let lengths =
+        before.sets.keys().filter_map(|name| Some((name, sets::cross_network_len(name)?)));
     for (name, len) in lengths {
         for element in removed(before, after, name) {
             if let Some((source, destination)) = addresses(&element) {
@@ -134,7 +136,7 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
     let gone = &containers(before) - &containers(after);
     ended.extend(gone.into_iter().map(FlowFilter::RedirectedTo));
     let anywhere = Prefix::new(Ipv4Addr::UNSPECIFIED, 0);
-    for element in removed(before, after, sets::FENCE) {
+    for element in removed(before, after, sets::BLOCKED) {
         if let Some(address) = address(&element) {
             ended.push(between(Prefix::host(address), anywhere, None));
             ended.push(between(anywhere, Prefix::host(address), None));

@@ -1,6 +1,6 @@
 //! Computes the change that turns one ruleset into another.
 
-use crate::ruleset::{Element, Ruleset};
+use crate::types::{Element, Ruleset};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kind of write that a difference requires.
@@ -21,18 +21,18 @@ pub struct Delta {
 }
 
 /// Returns the smallest change that turns `installed` into `desired`.
-pub fn diff(installed: &Ruleset, wanted: &Ruleset) -> Change {
-    if !has_same_structure(installed, wanted) {
+pub fn diff(installed: &Ruleset, desired: &Ruleset) -> Change {
+    if !has_same_structure(installed, desired) {
         return Change::Everything;
     }
     let mut delta = Delta::default();
-    for (name, wanted) in &wanted.sets {
+    for (name, desired) in &desired.sets {
         let Some(installed) = installed.sets.get(name) else { continue };
         let without = |a: &BTreeSet<Element>, b: &BTreeSet<Element>| -> BTreeSet<Element> {
             a.difference(b).cloned().collect()
         };
-        let added = without(&wanted.elements, &installed.elements);
-        let removed = without(&installed.elements, &wanted.elements);
+        let added = without(&desired.elements, &installed.elements);
+        let removed = without(&installed.elements, &desired.elements);
         if !added.is_empty() {
             delta.added.insert(name.clone(), added);
         }

@@ -3,7 +3,7 @@
 use crate::conntrack::FlowFilter;
 use crate::diff::Delta;
 use crate::isolation::Isolation;
-use crate::ruleset::Ruleset;
+use crate::types::Ruleset;
 use jaco_kit_core::OpId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Create or replace the whole table in one transaction. Completed by `Written`.
-    Write {
-        op: OpId,
-        ruleset: Arc<Ruleset>,
-    },
+    Write { op: OpId, ruleset: Arc<Ruleset> },
     /// Add and delete set elements in one transaction. Completed by `Written`.
     WriteElements {
         op: OpId,
@@ -25,9 +22,7 @@ pub enum Effect {
         generation: u32,
     },
     /// Read the whole table. Completed by `ReadBack`.
-    ReadBack {
-        op: OpId,
-    },
+    ReadBack { op: OpId },
     /// Delete conntrack entries. Completed by `FlowsEnded`.
     EndFlows {
         op: OpId,
@@ -44,9 +39,7 @@ pub enum Report {
     /// The isolation status changed.
     Isolation(Isolation),
     /// The table differed from the ruleset just written. Audited as `isolation_self_test_failed`.
-    SelfTestFailed {
-        difference: String,
-    },
+    SelfTestFailed { difference: String },
     /// Another process changed the table, and it has been repaired. Audited as
     /// `isolation_ruleset_reconciled`.
     Reconciled {

@@ -6,7 +6,7 @@
 
 /// One of the sixteen 32-bit registers. A longer value continues in the following registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Slot(pub u8);
+pub struct Register(pub u8);
 
 /// The packet property that a `meta` expression loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum CtKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compare {
     Equal,
-    Differ,
+    NotEqual,
 }
 
 /// The result of a chain for a packet.
@@ -56,7 +56,7 @@ pub enum Verdict {
 
 /// Selects the source or the destination address of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum AddressField {
     Source,
     Destination,
 }
@@ -65,62 +65,28 @@ pub enum End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expr {
     /// Loads a property of the packet.
-    Meta {
-        key: MetaKey,
-        to: Slot,
-    },
+    Meta { key: MetaKey, to: Register },
     /// Loads `len` bytes of the packet. The rule does not match if the packet is too short.
-    Payload {
-        base: HeaderBase,
-        offset: u32,
-        len: u32,
-        to: Slot,
-    },
+    Payload { base: HeaderBase, offset: u32, len: u32, to: Register },
     /// Loads conntrack information.
-    Ct {
-        key: CtKey,
-        to: Slot,
-    },
+    Ct { key: CtKey, to: Register },
     /// Bitwise AND of a register with `mask`.
-    Mask {
-        at: Slot,
-        mask: Vec<u8>,
-    },
+    Mask { at: Register, mask: Vec<u8> },
     /// Compares `value.len()` bytes, starting at register `at`, with `value`.
-    Cmp {
-        at: Slot,
-        with: Compare,
-        value: Vec<u8>,
-    },
+    Cmp { at: Register, with: Compare, value: Vec<u8> },
     /// Matches if `set` contains the key that starts at register `at`. `inverted` negates the
     /// result.
-    Lookup {
-        set: String,
-        at: Slot,
-        inverted: bool,
-    },
+    Lookup { set: String, at: Register, inverted: bool },
     /// Looks up the key at `at` and loads its address into `to`. Does not match if the key is
     /// absent.
-    Map {
-        set: String,
-        at: Slot,
-        to: Slot,
-    },
+    Map { set: String, at: Register, to: Register },
     /// Applies SNAT or DNAT to the address in register `at`, and ends the chain.
-    Nat {
-        end: End,
-        at: Slot,
-    },
+    Nat { end: AddressField, at: Register },
     /// Bitwise OR of a register with `bits`.
-    SetBits {
-        at: Slot,
-        bits: Vec<u8>,
-    },
+    SetBits { at: Register, bits: Vec<u8> },
     /// Overwrites the first two bytes of the IPv4 header, which hold the DSCP, and updates the
     /// checksum.
-    StoreDscp {
-        at: Slot,
-    },
+    StoreDscp { at: Register },
     /// Counts the packet in a named counter.
     Count(String),
     /// Replaces the source address by that of the outgoing interface.
@@ -129,17 +95,11 @@ pub enum Expr {
         random: bool,
     },
     /// Loads the TCP MSS of the packet's route, in host byte order.
-    RouteSegment {
-        to: Slot,
-    },
+    RouteMss { to: Register },
     /// Turns a 16-bit number into network byte order.
-    ToNetworkOrder {
-        at: Slot,
-    },
+    ToNetworkOrder { at: Register },
     /// Lowers the MSS option of a TCP packet to the register's value.
-    ClampSegment {
-        at: Slot,
-    },
+    ClampMss { at: Register },
     /// Ends the chain.
     Verdict(Verdict),
     /// An expression that our rules never contain.

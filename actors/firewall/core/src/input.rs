@@ -1,7 +1,7 @@
 //! Inputs of the firewall core.
 
 use crate::policy::Policy;
-use crate::ruleset::Ruleset;
+use crate::types::Ruleset;
 use jaco_kit_core::OpId;
 use jaco_state::{Seats, State};
 use std::collections::BTreeSet;
@@ -19,22 +19,16 @@ pub enum Input {
     //~ LocalAddressesChanged
     Seated(Seats),
     /// The complete set of local containers to block.
-    Fenced(BTreeSet<Ipv4Addr>),
+    Blocked(BTreeSet<Ipv4Addr>),
     /// Another process changed our table, or netlink notifications were lost.
     Drifted {
         /// Name of the process, if the kernel reports it.
         by: Option<String>,
     },
     /// The outcome of `Write` or `WriteElements`.
-    Written {
-        op: OpId,
-        result: Result<Written, Fault>,
-    },
+    Written { op: OpId, result: Result<Written, Fault> },
     /// The outcome of `ReadBack`.
-    ReadBack {
-        op: OpId,
-        result: Result<Found, Fault>,
-    },
+    ReadBack { op: OpId, result: Result<Found, Fault> },
     /// The outcome of `EndFlows`.
     FlowsEnded {
         op: OpId,

@@ -10,8 +10,7 @@ pub enum Isolation {
     /// The table is not verified. Running containers continue, but no new ones start.
     Unavailable {
         reason: Reason,
-        /// The table has been missing for `Settings::exposed_after`. The node is taken out of
-        /// routing wherever other nodes can serve.
+        /// The table has been missing for `Settings::exposed_after`. The daemon logs this.
         exposed: bool,
     },
 }
@@ -42,13 +41,13 @@ impl Isolation {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::Starting => f.write_str("the packet filter is not installed yet"),
-            Reason::Changed => f.write_str("another program changed the packet filter"),
-            Reason::Refused(why) => write!(f, "the kernel refused the packet filter: {why}"),
+            Reason::Starting => f.write_str("the firewall is not installed yet"),
+            Reason::Changed => f.write_str("another program changed the firewall"),
+            Reason::Refused(why) => write!(f, "the kernel rejected the firewall rules: {why}"),
             Reason::SelfTest(what) => {
-                write!(f, "the packet filter differs from what was written: {what}")
+                write!(f, "the firewall differs from what was written: {what}")
             }
-            Reason::Unreadable(why) => write!(f, "the packet filter cannot be read: {why}"),
+            Reason::Unreadable(why) => write!(f, "the firewall cannot be read: {why}"),
         }
     }
 }

@@ -10,38 +10,36 @@
 mod policy;
 mod prefix;
 
-mod chains;
+mod build_rules;
 mod diff;
+mod display;
 mod expr;
-mod rule;
-mod ruleset;
+mod rule_builder;
 mod sets;
-mod text;
+mod types;
 
 mod conntrack;
+mod conntrack_queue;
 mod core;
-mod desired;
+mod debounce;
+mod drift;
 mod effect;
-mod flows;
 mod input;
 mod isolation;
-mod pending;
-mod repair;
+mod policy_from_state;
+mod policy_source;
 mod settings;
-mod source;
 
 pub use crate::core::FirewallCore;
-pub use chains::ruleset;
+pub use build_rules::ruleset;
 pub use conntrack::{Flow, FlowFilter, ended_flows};
 pub use diff::{Change, Delta, diff};
 pub use effect::{Effect, Report};
-pub use expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
+pub use expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict};
 pub use input::{Fault, FaultKind, Found, Input, Written};
 pub use isolation::{Isolation, Reason};
 pub use policy::{Bridge, Policy, ScopeBlocks};
 pub use prefix::Prefix;
-pub use ruleset::{
-    Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, interface_key,
-};
 pub use sets::{PUBLISHED_TCP, PUBLISHED_UDP, is_map};
 pub use settings::{Options, Settings};
+pub use types::{Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, interface_key};

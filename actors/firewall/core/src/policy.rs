@@ -21,21 +21,20 @@ pub struct Policy {
     /// Addresses of local multi-network containers, each with the bridges of the container's other
     /// networks (set `strays`). A container has one default route, so a reply for one network may
     /// leave through another.
-    pub strays: BTreeSet<(String, Ipv4Addr)>,
+    pub cross_bridge: BTreeSet<(String, Ipv4Addr)>,
     /// Addresses of multi-network containers, each with the blocks of the container's other
     /// networks (sets `detours_*`). A connection over the default route has the source address of
     /// that route's network.
-    pub detours: BTreeSet<(Ipv4Addr, Prefix)>,
+    pub cross_network: BTreeSet<(Ipv4Addr, Prefix)>,
     /// Addresses in internal networks whose local container also has a network with egress (set
     /// `open`).
-    //~ egress_exceptions
-    pub open: BTreeSet<Ipv4Addr>,
+    pub egress_exceptions: BTreeSet<Ipv4Addr>,
     /// DNAT map from slot address to container address.
     pub slot_targets: BTreeMap<Ipv4Addr, Ipv4Addr>,
     /// SNAT map from (output bridge, container address) to the container's slot address.
     pub slot_sources: BTreeMap<(String, Ipv4Addr), Ipv4Addr>,
     /// Containers whose forwarded traffic is dropped in both directions (set `fence`).
-    pub fence: BTreeSet<Ipv4Addr>,
+    pub blocked: BTreeSet<Ipv4Addr>,
     /// Host addresses of all nodes; they are outside the pool.
     pub node_addresses: BTreeSet<Ipv4Addr>,
     /// Published TCP ports, which containers may reach like any other client.
@@ -79,12 +78,12 @@ impl Policy {
             block_lengths: BTreeSet::new(),
             bridges: BTreeMap::new(),
             scopes: BTreeSet::new(),
-            strays: BTreeSet::new(),
-            detours: BTreeSet::new(),
-            open: BTreeSet::new(),
+            cross_bridge: BTreeSet::new(),
+            cross_network: BTreeSet::new(),
+            egress_exceptions: BTreeSet::new(),
             slot_targets: BTreeMap::new(),
             slot_sources: BTreeMap::new(),
-            fence: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             node_addresses: BTreeSet::new(),
             published_tcp: BTreeSet::new(),
             published_udp: BTreeSet::new(),
@@ -103,7 +102,7 @@ impl Policy {
             remote.chain([scope.local.len()]).collect::<Vec<u8>>()
         };
         lengths.extend(self.scopes.iter().flat_map(of_scope));
-        lengths.extend(self.detours.iter().map(|(_, block)| block.len()));
+        lengths.extend(self.cross_network.iter().map(|(_, block)| block.len()));
         lengths.into_iter().rev().collect()
     }
 }

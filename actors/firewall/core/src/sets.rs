@@ -1,12 +1,12 @@
 //! The nftables sets and maps, which hold all parts of a policy that change at run time.
 
 use crate::policy::{Policy, ScopeBlocks};
-use crate::ruleset::{Element, Field, Set, at_interface, pair};
+use crate::types::{Element, Field, Set, at_interface, pair};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const FENCE: &str = "fence";
-pub(crate) const STRAYS: &str = "strays";
-pub(crate) const OPEN: &str = "open";
+pub(crate) const BLOCKED: &str = "fence";
+pub(crate) const CROSS_BRIDGE: &str = "strays";
+pub(crate) const EGRESS_EXCEPTIONS: &str = "open";
 pub(crate) const NODE_ADDR: &str = "node_addr";
 pub(crate) const CONTROL_PORTS: &str = "control_ports";
 pub(crate) const BRIDGE_GW: &str = "bridge_gw";
@@ -35,12 +35,12 @@ pub(crate) fn allow_len(name: &str) -> Option<u8> {
 }
 
 /// Returns the name of the set that holds [`Policy::cross_network`].
-pub(crate) fn detours(len: u8) -> String {
+pub(crate) fn cross_network(len: u8) -> String {
     format!("detours_{len}")
 }
 
 /// Parses the prefix length from a name that [`cross_network`] returned.
-pub(crate) fn detours_len(name: &str) -> Option<u8> {
+pub(crate) fn cross_network_len(name: &str) -> Option<u8> {
     name.strip_prefix("detours_")?.parse().ok()
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn no_egress(len: u8) -> String {
 }
 
 /// Builds all sets. Sets that contain blocks exist once per prefix length.
-pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
+pub(crate) fn build(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let mut sets = BTreeMap::new();
     let mut add = |name: &str, fields: &[Field], elements: BTreeSet<Element>| {
         sets.insert(name.to_owned(), Set { fields: fields.to_vec(), elements });
@@ -69,16 +69,17 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
         let closed = of_length.filter(|(_, bridge)| bridge.internal);
         let closed = closed.map(|(_, bridge)| bridge.block.base().octets().to_vec());
         add(&allow(len), &pairs, allowed(&policy.scopes, len));
-        let detour = policy.detours.iter().filter(|(_, block)| block.len() == len);
-        let detour = detour.map(|(address, block)| pair(*address, block.base()));
-        add(&detours(len), &pairs, detour.collect());
+        let crossing = policy.cross_network.iter().filter(|(_, block)| block.len() == len);
+        let crossing = crossing.map(|(address, block)| pair(*address, block.base()));
+        add(&cross_network(len), &pairs, crossing.collect());
         add(&bridge_src(len), &at_bridge, sources.collect());
         add(&no_egress(len), &[Field::Address], closed.collect());
     }
     let gateways = policy.bridges.iter().map(|(name, bridge)| at_interface(name, bridge.gateway));
     add(BRIDGE_GW, &at_bridge, gateways.collect());
-    let strays = policy.strays.iter().map(|(bridge, address)| at_interface(bridge, *address));
-    add(STRAYS, &at_bridge, strays.collect());
+    let cross_bridge =
+        policy.cross_bridge.iter().map(|(bridge, address)| at_interface(bridge, *address));
+    add(CROSS_BRIDGE, &at_bridge, cross_bridge.collect());
     let targets = policy.slot_targets.iter().map(|(slot, target)| pair(*slot, *target));
     add(SLOT_TARGETS, &[Field::Address], targets.collect());
     let sources = policy
@@ -89,8 +90,8 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let addresses = |from: &BTreeSet<std::net::Ipv4Addr>| {
         from.iter().map(|address| address.octets().to_vec()).collect()
     };
-    add(FENCE, &[Field::Address], addresses(&policy.fence));
-    add(OPEN, &[Field::Address], addresses(&policy.open));
+    add(BLOCKED, &[Field::Address], addresses(&policy.blocked));
+    add(EGRESS_EXCEPTIONS, &[Field::Address], addresses(&policy.egress_exceptions));
     add(NODE_ADDR, &[Field::Address], addresses(&policy.node_addresses));
     let ports =
         |from: &BTreeSet<u16>| from.iter().map(|port| port.to_be_bytes().to_vec()).collect();

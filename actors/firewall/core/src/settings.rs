@@ -50,7 +50,7 @@ pub struct Settings {
     /// Minimum time between two repair reports.
     pub report_every: Duration,
     /// Number of consecutive read or write conflicts that are retried without back-off.
-    pub tries_at_once: u32,
+    pub immediate_retries: u32,
 }
 
 impl Default for Settings {
@@ -65,7 +65,7 @@ impl Default for Settings {
             rewrite_after: Duration::from_secs(30),
             exposed_after: Duration::from_secs(10),
             report_every: Duration::from_secs(60),
-            tries_at_once: 5,
+            immediate_retries: 5,
         }
     }
 }

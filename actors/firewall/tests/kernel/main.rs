@@ -3,12 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod fixture;
-mod looped;
-mod many;
 mod namespace;
 mod packets;
 mod repair;
-mod rig;
+mod scale;
+mod shell;
 mod slots;
+mod sync_driver;
 mod table;
-mod wires;
+mod topology;

@@ -1,10 +1,10 @@
 //! Tests that send real packets and check the verdicts and drop reasons.
 
 use crate::fixture::policy;
-use crate::looped::Loop;
 use crate::namespace::nft;
-use crate::rig::Rig;
-use crate::wires::{Wires, echo};
+use crate::shell::TestShell;
+use crate::sync_driver::SyncDriver;
+use crate::topology::{Topology, echo};
 use jaco_firewall_core::{FlowFilter, ruleset};
 use nix::sys::socket::{getsockopt, sockopt::TcpMaxSeg};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -16,13 +16,13 @@ const REMOTE: &str = "10.81.0.66";
 
 #[test]
 fn packets_go_where_the_policy_says() {
-    let wires = Wires::new();
+    let topology = Topology::new();
     for port in [53, 7_001, 80] {
-        echo(&wires.host, "0.0.0.0", port);
-        echo(&wires.outside, "0.0.0.0", port);
+        echo(&topology.host, "0.0.0.0", port);
+        echo(&topology.outside, "0.0.0.0", port);
     }
-    wires.host.run(|| Rig::new().write(&ruleset(&policy())).unwrap());
-    let Wires { host, a, b, remote, outside } = &wires;
+    topology.host.run(|| SyncDriver::new().write(&ruleset(&policy())).unwrap());
+    let Topology { host, a, b, remote, outside } = &topology;
     let allowed = [
         // The same scope, both ways.
         (a, A, "10.81.0.66:5000", A),
@@ -42,7 +42,7 @@ fn packets_go_where_the_policy_says() {
         (host, "0.0.0.0", "192.168.7.9:7001", "192.168.7.1"),
     ];
     for (from, source, to, seen) in allowed {
-        let answer = wires.send(from, source, to);
+        let answer = topology.send(from, source, to);
         let answer = answer.unwrap_or_else(|why| panic!("{source} to {to}: {why:?}"));
         assert_eq!(answer.ip().to_string(), seen, "{source} to {to}");
     }
@@ -71,7 +71,7 @@ fn packets_go_where_the_policy_says() {
     ];
     for (from, source, to, reason) in denied {
         assert_eq!(
-            wires.send(from, source, to).unwrap_err(),
+            topology.send(from, source, to).unwrap_err(),
             [reason.to_owned()],
             "{source} to {to}"
         );
@@ -79,9 +79,9 @@ fn packets_go_where_the_policy_says() {
 }
 
 #[test]
-fn a_hole_leaves_no_connection_behind() {
-    let wires = Wires::new();
-    let socket = wires.a.run(|| UdpSocket::bind("10.81.0.2:4000").unwrap());
+fn forbidden_connections_end_when_the_table_is_installed() {
+    let topology = Topology::new();
+    let socket = topology.a.run(|| UdpSocket::bind("10.81.0.2:4000").unwrap());
     socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let answers = move |times: usize| {
         let mut received = [0; 64];
@@ -92,30 +92,30 @@ fn a_hole_leaves_no_connection_behind() {
     };
     // Without a table everything passes, so the connection is established.
     assert!(answers(50));
-    wires.host.run(|| {
+    topology.host.run(|| {
         // Enable conntrack, so that the new table would accept the connection as established.
         nft("add table inet tracker");
         nft("add chain inet tracker forward { type filter hook forward priority 0; }");
         nft("add rule inet tracker forward ct state new accept");
     });
     assert!(answers(50));
-    let this = wires.host.run(|| {
-        let mut this = Loop::start(&policy());
-        this.until(|this| this.core.is_settled());
-        Rig::new().end_flows(Vec::new());
-        this
+    let shell = topology.host.run(|| {
+        let mut shell = TestShell::start(&policy());
+        shell.until(|shell| shell.core.is_settled());
+        SyncDriver::new().end_flows(Vec::new());
+        shell
     });
-    let error = wires.send(&wires.a, A, "10.81.0.130:5000").unwrap_err();
+    let error = topology.send(&topology.a, A, "10.81.0.130:5000").unwrap_err();
     assert_eq!(error, ["cross_scope"]);
     assert!(!answers(5), "the old connection goes on");
-    drop(this);
+    drop(shell);
 }
 
 #[test]
 fn a_revoked_path_ends_for_connections_too() {
-    let wires = Wires::new();
-    let mut this = wires.host.run(|| Loop::start(&policy()));
-    let socket = wires.a.run(|| UdpSocket::bind("10.81.0.2:4000").unwrap());
+    let topology = Topology::new();
+    let mut shell = topology.host.run(|| TestShell::start(&policy()));
+    let socket = topology.a.run(|| UdpSocket::bind("10.81.0.2:4000").unwrap());
     socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let answers = |times: usize| {
         let mut received = [0; 64];
@@ -129,25 +129,25 @@ fn a_revoked_path_ends_for_connections_too() {
     let mut scope = revoked.scopes.pop_first().unwrap();
     scope.remote.clear();
     revoked.scopes.insert(scope);
-    this.enforce(&revoked);
+    shell.enforce(&revoked);
     // Conntrack entries are deleted after the table changes, so a datagram may pass in between.
     let between = FlowFilter::Between {
         source: crate::fixture::net("10.81.0.0/26"),
         destination: crate::fixture::net("10.81.0.64/26"),
         port: None,
     };
-    wires.host.run(move || Rig::new().end_flows(vec![between]));
+    topology.host.run(move || SyncDriver::new().end_flows(vec![between]));
     assert!(!answers(5));
-    assert_eq!(wires.send(&wires.a, A, "10.81.0.66:5000").unwrap_err(), ["cross_scope"]);
+    assert_eq!(topology.send(&topology.a, A, "10.81.0.66:5000").unwrap_err(), ["cross_scope"]);
 }
 
 #[test]
 fn segments_fit_the_mesh_in_both_directions() {
-    let wires = Wires::new();
-    wires.host.ip("link set wg-jaco mtu 1300");
-    wires.host.run(|| Rig::new().write(&ruleset(&policy())).unwrap());
+    let topology = Topology::new();
+    topology.host.ip("link set wg-jaco mtu 1300");
+    topology.host.run(|| SyncDriver::new().write(&ruleset(&policy())).unwrap());
     for (client, server, address) in
-        [(&wires.a, &wires.remote, REMOTE), (&wires.remote, &wires.a, A)]
+        [(&topology.a, &topology.remote, REMOTE), (&topology.remote, &topology.a, A)]
     {
         let listener = server.run(|| TcpListener::bind("0.0.0.0:6000").unwrap());
         let stream = client.run(move || TcpStream::connect((address, 6_000)).unwrap());

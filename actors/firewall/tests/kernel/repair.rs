@@ -1,17 +1,17 @@
 //! Tests that the table is repaired after other processes change it.
 
 use crate::fixture::policy;
-use crate::looped::Loop;
-use crate::namespace::{Namespace, PATIENCE, nft};
-use crate::rig::Rig;
+use crate::namespace::{Namespace, TIMEOUT, nft};
+use crate::shell::TestShell;
+use crate::sync_driver::SyncDriver;
 
 /// The goal is one second, but a busy machine may need longer.
-const REPAIRED_WITHIN: std::time::Duration = PATIENCE;
+const REPAIRED_WITHIN: std::time::Duration = TIMEOUT;
 
 #[test]
 fn what_others_change_is_noticed_and_repaired() {
     Namespace::new().run(|| {
-        let mut this = Loop::start(&policy());
+        let mut shell = TestShell::start(&policy());
         let touches = [
             ("flush ruleset", "the table is gone"),
             ("flush table inet jaco", "chain clamp lacks: "),
@@ -23,38 +23,38 @@ fn what_others_change_is_noticed_and_repaired() {
         ];
         for (touch, shown) in touches {
             nft(touch);
-            let (difference, by, took) = this.repaired();
+            let (difference, by, took) = shell.repaired();
             assert!(difference.contains(shown), "{touch}: {difference}");
             assert_eq!(by.as_deref(), Some("nft"), "{touch}");
             assert!(took < REPAIRED_WITHIN, "{touch}: {took:?}");
-            assert_eq!(Rig::new().read().ruleset, Some(this.wanted()), "{touch}");
+            assert_eq!(SyncDriver::new().read().ruleset, Some(shell.desired()), "{touch}");
         }
     });
 }
 
 #[test]
-fn others_who_write_elsewhere_cost_no_full_write() {
+fn changes_to_other_tables_cause_no_full_write() {
     Namespace::new().run(|| {
-        let mut this = Loop::start(&policy());
-        let before = this.writes;
+        let mut shell = TestShell::start(&policy());
+        let before = shell.writes;
         nft("add table inet other");
-        let mut fenced = policy();
-        fenced.fence = ["10.81.0.5".parse().unwrap()].into();
-        this.enforce(&fenced);
-        assert_eq!(this.writes.0, before.0, "a full write");
-        assert_eq!(Rig::new().read().ruleset, Some(this.wanted()));
+        let mut blocked = policy();
+        blocked.blocked = ["10.81.0.5".parse().unwrap()].into();
+        shell.enforce(&blocked);
+        assert_eq!(shell.writes.0, before.0, "a full write");
+        assert_eq!(SyncDriver::new().read().ruleset, Some(shell.desired()));
     });
 }
 
 #[test]
-fn a_new_life_takes_over_the_table_of_the_old_one() {
+fn a_restarted_core_takes_over_the_table() {
     Namespace::new().run(|| {
-        drop(Loop::start(&policy()));
+        drop(TestShell::start(&policy()));
         let listing = nft("list table inet jaco");
         assert!(listing.contains("jaco-aaaaaaaaaa"), "it stays when the daemon goes\n{listing}");
         let mut other = policy();
         other.scopes.pop_last();
-        let this = Loop::start(&other);
-        assert_eq!(Rig::new().read().ruleset, Some(this.wanted()));
+        let shell = TestShell::start(&other);
+        assert_eq!(SyncDriver::new().read().ruleset, Some(shell.desired()));
     });
 }

@@ -1,9 +1,9 @@
 //! Tests that send real packets to slot addresses.
 
 use crate::fixture::{BRIDGE_A, BRIDGE_B, net, policy};
-use crate::looped::Loop;
 use crate::namespace::Namespace;
-use crate::wires::{ECHO, Wires, echo};
+use crate::shell::TestShell;
+use crate::topology::{ECHO, Topology, echo};
 use jaco_firewall_core::Policy;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
@@ -31,14 +31,14 @@ fn with_slots() -> Policy {
 }
 
 /// A second container on the bridge of scope a.
-fn neighbour(wires: &Wires) -> Namespace {
+fn neighbour(topology: &Topology) -> Namespace {
     let neighbour = Namespace::new();
     // IPv6 router and neighbour solicitations would count as drops.
-    for container in [&wires.a, &neighbour] {
+    for container in [&topology.a, &neighbour] {
         container.set("ipv6/conf/all/disable_ipv6", "1");
     }
-    wires.host.link("vethn", &neighbour, "eth0");
-    wires.host.ip(&format!("link set vethn master {BRIDGE_A}"));
+    topology.host.link("vethn", &neighbour, "eth0");
+    topology.host.ip(&format!("link set vethn master {BRIDGE_A}"));
     neighbour.ip("address add 10.81.0.3/26 dev eth0");
     neighbour.ip("route add default via 10.81.0.1");
     echo(&neighbour, "0.0.0.0", ECHO);
@@ -47,44 +47,46 @@ fn neighbour(wires: &Wires) -> Namespace {
 
 #[test]
 fn a_slot_address_leads_to_its_container_from_its_own_network_alone() {
-    let wires = Wires::new();
-    let _neighbour = neighbour(&wires);
-    let mut filter = wires.host.run(|| Loop::start(&with_slots()));
+    let topology = Topology::new();
+    let _neighbour = neighbour(&topology);
+    let mut firewall = topology.host.run(|| TestShell::start(&with_slots()));
     let seen = |from, source, to: &str| {
-        wires.send(from, source, &format!("{to}:{ECHO}")).map(|seen| seen.ip().to_string())
+        topology.send(from, source, &format!("{to}:{ECHO}")).map(|seen| seen.ip().to_string())
     };
     // Docker Engine loads br_netfilter up to 27.2, and later only for some options.
     for filters_bridges in ["0", "1"] {
         if Path::new("/proc/sys/net/bridge").is_dir() {
-            wires.host.set("bridge/bridge-nf-call-iptables", filters_bridges);
+            topology.host.set("bridge/bridge-nf-call-iptables", filters_bridges);
         }
-        assert_eq!(seen(&wires.a, A.0, NEIGHBOUR.1).unwrap(), A.1);
-        assert_eq!(seen(&wires.a, A.0, NEIGHBOUR.0).unwrap(), A.0);
+        assert_eq!(seen(&topology.a, A.0, NEIGHBOUR.1).unwrap(), A.1);
+        assert_eq!(seen(&topology.a, A.0, NEIGHBOUR.0).unwrap(), A.0);
         assert_eq!(
-            seen(&wires.a, A.0, REMOTE.1).unwrap(),
+            seen(&topology.a, A.0, REMOTE.1).unwrap(),
             A.0,
             "the other node translates the source"
         );
-        assert_eq!(seen(&wires.remote, REMOTE.0, A.0).unwrap(), REMOTE.0);
-        for (from, source, to) in [(&wires.a, A, B), (&wires.b, B, A), (&wires.b, B, REMOTE)] {
+        assert_eq!(seen(&topology.remote, REMOTE.0, A.0).unwrap(), REMOTE.0);
+        for (from, source, to) in
+            [(&topology.a, A, B), (&topology.b, B, A), (&topology.b, B, REMOTE)]
+        {
             assert_eq!(seen(from, source.0, to.1).unwrap_err(), ["cross_scope"]);
         }
     }
     // A container in both networks has a slot address in each.
     let mut joined = with_slots();
-    joined.detours.insert((ip(A.0), net("10.81.0.128/26")));
+    joined.cross_network.insert((ip(A.0), net("10.81.0.128/26")));
     joined.slot_sources.insert((BRIDGE_B.to_owned(), ip(A.0)), ip("10.95.0.131"));
-    filter.enforce(&joined);
-    assert_eq!(seen(&wires.a, A.0, B.1).unwrap(), "10.95.0.131");
+    firewall.enforce(&joined);
+    assert_eq!(seen(&topology.a, A.0, B.1).unwrap(), "10.95.0.131");
 }
 
 #[test]
 fn a_connection_stays_with_its_container_until_that_is_gone() {
-    let wires = Wires::new();
-    let _neighbour = neighbour(&wires);
+    let topology = Topology::new();
+    let _neighbour = neighbour(&topology);
     let mut policy = with_slots();
-    let mut filter = wires.host.run(|| Loop::start(&with_slots()));
-    let open = || wires.a.run(|| UdpSocket::bind((A.0, 0)).unwrap());
+    let mut firewall = topology.host.run(|| TestShell::start(&with_slots()));
+    let open = || topology.a.run(|| UdpSocket::bind((A.0, 0)).unwrap());
     // The neighbour sees the caller's slot address, the far end of the mesh its own.
     let is_seen_as = |socket: &UdpSocket, source: &str| {
         socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -98,10 +100,10 @@ fn a_connection_stays_with_its_container_until_that_is_gone() {
     let old = open();
     assert!(is_seen_as(&old, A.1));
     policy.slot_targets.insert(ip(NEIGHBOUR.1), ip(REMOTE.0));
-    filter.enforce(&policy);
+    firewall.enforce(&policy);
     assert!(is_seen_as(&open(), A.0), "a new connection goes to the successor");
     assert!(is_seen_as(&old, A.1), "an open one stays");
     policy.slot_sources.remove(&(BRIDGE_A.to_owned(), ip(NEIGHBOUR.0)));
-    filter.enforce(&policy);
+    firewall.enforce(&policy);
     assert!(is_seen_as(&old, A.0), "and follows when its container is gone");
 }

@@ -2,34 +2,34 @@
 
 use crate::fixture::{add_scope, policy};
 use crate::namespace::{Namespace, nft};
-use crate::rig::Rig;
-use jaco_firewall_core::{Change, Expr, FaultKind, Rule, Slot, diff, ruleset};
+use crate::sync_driver::SyncDriver;
+use jaco_firewall_core::{Change, Expr, FaultKind, Register, Rule, diff, ruleset};
 
 #[test]
 fn the_whole_table_is_read_as_written() {
     Namespace::new().run(|| {
-        let rig = Rig::new();
-        assert_eq!(rig.read().ruleset, None);
+        let driver = SyncDriver::new();
+        assert_eq!(driver.read().ruleset, None);
         let mut wide = policy();
         wide.block_metadata = true;
         add_scope(&mut wide, "jaco-cccccccccc", "10.82.0.0/24", &["10.82.1.0/24"], true);
-        for wanted in [ruleset(&policy()), ruleset(&wide), ruleset(&policy())] {
-            let written = rig.write(&wanted).unwrap();
-            let found = rig.read();
+        for desired in [ruleset(&policy()), ruleset(&wide), ruleset(&policy())] {
+            let written = driver.write(&desired).unwrap();
+            let found = driver.read();
             assert_eq!(found.generation, written.generation);
             let found = found.ruleset.unwrap();
-            assert_eq!(found.to_string(), wanted.to_string());
-            assert_eq!(found, wanted);
+            assert_eq!(found.to_string(), desired.to_string());
+            assert_eq!(found, desired);
         }
-        assert!(rig.is_quiet(), "our own changes must not be reported");
+        assert!(driver.is_quiet(), "our own changes must not be reported");
     });
 }
 
 #[test]
 fn nft_understands_what_was_written() {
     Namespace::new().run(|| {
-        let rig = Rig::new();
-        rig.write(&ruleset(&policy())).unwrap();
+        let driver = SyncDriver::new();
+        driver.write(&ruleset(&policy())).unwrap();
         let listing = nft("list ruleset");
         for line in [
             "table inet jaco {",
@@ -62,9 +62,9 @@ fn shown_file() -> String {
 #[test]
 fn elements_change_alone() {
     Namespace::new().run(|| {
-        let rig = Rig::new();
+        let driver = SyncDriver::new();
         let before = ruleset(&policy());
-        let generation = rig.write(&before).unwrap().generation;
+        let generation = driver.write(&before).unwrap().generation;
         let handles = || -> Vec<String> {
             let listing = nft("--handle list table inet jaco");
             let lines = listing.lines().filter(|line| line.contains("# handle"));
@@ -75,17 +75,17 @@ fn elements_change_alone() {
         add_scope(&mut wider, "jaco-cccccccccc", "10.81.1.0/26", &["10.81.1.64/26"], true);
         wider.scopes.pop_first();
         wider.host_ports = [9100].into();
-        let wanted = ruleset(&wider);
-        let Change::Elements(delta) = diff(&before, &wanted) else { panic!("other rules") };
-        let written = rig.write_elements(delta.clone(), generation).unwrap();
-        let found = rig.read();
-        assert_eq!((found.ruleset, found.generation), (Some(wanted), written.generation));
+        let desired = ruleset(&wider);
+        let Change::Elements(delta) = diff(&before, &desired) else { panic!("other rules") };
+        let written = driver.write_elements(delta.clone(), generation).unwrap();
+        let found = driver.read();
+        assert_eq!((found.ruleset, found.generation), (Some(desired), written.generation));
         assert_eq!(handles(), rules, "the rules were rewritten");
         // Repeat the update: first with a stale generation, then for elements that are already
         // deleted.
-        let late = rig.write_elements(delta.clone(), generation).unwrap_err();
+        let late = driver.write_elements(delta.clone(), generation).unwrap_err();
         assert_eq!(late.kind, FaultKind::Overtaken);
-        let gone = rig.write_elements(delta, written.generation).unwrap_err();
+        let gone = driver.write_elements(delta, written.generation).unwrap_err();
         assert_eq!(gone.kind, FaultKind::Refused);
         assert!(gone.message.contains("delete from set allow_26"), "{}", gone.message);
     });
@@ -94,26 +94,26 @@ fn elements_change_alone() {
 #[test]
 fn a_refused_transaction_changes_nothing_and_names_its_part() {
     Namespace::new().run(|| {
-        let rig = Rig::new();
+        let driver = SyncDriver::new();
         let good = ruleset(&policy());
         let mut bad = good.clone();
-        let lookup = Expr::Lookup { set: "nowhere".to_owned(), at: Slot(0), inverted: false };
+        let lookup = Expr::Lookup { set: "nowhere".to_owned(), at: Register(0), inverted: false };
         bad.chains.get_mut("input").unwrap().rules.insert(2, Rule(vec![lookup]));
-        assert_eq!(rig.write(&bad).unwrap_err().kind, FaultKind::Refused);
-        assert_eq!(rig.read().ruleset, None);
-        rig.write(&good).unwrap();
-        let fault = rig.write(&bad).unwrap_err();
+        assert_eq!(driver.write(&bad).unwrap_err().kind, FaultKind::Refused);
+        assert_eq!(driver.read().ruleset, None);
+        driver.write(&good).unwrap();
+        let fault = driver.write(&bad).unwrap_err();
         assert!(fault.message.contains("rule 3 of chain input"), "{}", fault.message);
         assert!(fault.message.contains("No such file"), "{}", fault.message);
-        assert_eq!(rig.read().ruleset, Some(good));
+        assert_eq!(driver.read().ruleset, Some(good));
     });
 }
 
 #[test]
 fn what_others_write_into_our_table_never_passes_for_ours() {
     Namespace::new().run(|| {
-        let rig = Rig::new();
-        let wanted = ruleset(&policy());
+        let driver = SyncDriver::new();
+        let desired = ruleset(&policy());
         let touches = [
             "insert rule inet jaco forward accept",
             "add rule inet jaco forward ip saddr 10.81.0.2 ip daddr 10.81.0.130 accept",
@@ -134,28 +134,28 @@ fn what_others_write_into_our_table_never_passes_for_ours() {
             "delete table inet jaco",
         ];
         for touch in touches {
-            rig.write(&wanted).unwrap();
+            driver.write(&desired).unwrap();
             nft(touch);
-            assert_eq!(rig.drift().as_deref(), Some("nft"), "{touch}");
-            assert_ne!(rig.read().ruleset.as_ref(), Some(&wanted), "{touch}");
+            assert_eq!(driver.drift().as_deref(), Some("nft"), "{touch}");
+            assert_ne!(driver.read().ruleset.as_ref(), Some(&desired), "{touch}");
         }
-        rig.write(&wanted).unwrap();
+        driver.write(&desired).unwrap();
         // Changes to other tables are ignored.
         nft("add table inet other");
         nft("add chain inet other forward { type filter hook forward priority 0; }");
         nft("add table ip jaco");
-        assert_eq!(rig.read().ruleset, Some(wanted));
-        assert!(rig.is_quiet());
+        assert_eq!(driver.read().ruleset, Some(desired));
+        assert!(driver.is_quiet());
     });
 }
 
 #[test]
-fn the_table_goes_when_it_is_told_to() {
+fn the_table_can_be_removed() {
     Namespace::new().run(|| {
         assert!(!jaco_firewall::remove_table().unwrap());
-        let rig = Rig::new();
-        rig.write(&ruleset(&policy())).unwrap();
+        let driver = SyncDriver::new();
+        driver.write(&ruleset(&policy())).unwrap();
         assert!(jaco_firewall::remove_table().unwrap());
-        assert_eq!(Rig::new().read().ruleset, None);
+        assert_eq!(SyncDriver::new().read().ruleset, None);
     });
 }

@@ -89,8 +89,8 @@ fn the_last_scope_of_a_block_length_ends_its_connections() {
 }
 
 #[test]
-fn after_a_hole_only_what_may_begin_goes_on() {
-    let filter = FlowFilter::Unlawful(Arc::new(example()));
+fn only_allowed_connections_survive_a_repair() {
+    let filter = FlowFilter::Forbidden(Arc::new(example()));
     // The first scope has egress and remote blocks. The second is internal and only local.
     let (a, remote, b) = ("10.81.0.5", "10.81.0.70", "10.81.0.200");
     let (node, outside) = ("192.168.7.2", "1.2.3.4");

@@ -35,11 +35,11 @@ pub(crate) fn example() -> Policy {
     policy.block_lengths = [26].into();
     add_scope(&mut policy, "jaco-aaaaaaaaaa", block(0, 26), &[block(1, 26), block(2, 26)], false);
     add_scope(&mut policy, "jaco-bbbbbbbbbb", block(3, 26), &[], true);
-    add_junction(&mut policy, 1, 0, 7);
+    attach_to_second_network(&mut policy, 1, 0, 7);
     let (slot, container) = (ip("10.95.255.255"), host(block(1, 26), 2));
     policy.slot_targets = [(slot, container)].into();
     policy.slot_sources = [(("jaco-aaaaaaaaaa".to_owned(), container), slot)].into();
-    policy.fence = [host(block(0, 26), 9)].into();
+    policy.blocked = [host(block(0, 26), 9)].into();
     policy.node_addresses = [ip("192.168.7.1"), ip("192.168.7.2")].into();
     policy.published_tcp = [80, 443].into();
     policy.host_ports = [9100].into();
@@ -65,11 +65,19 @@ pub(crate) fn add_scope(
 pub(crate) fn policies() -> impl Strategy<Value = Policy> {
     let scope = (0..3_usize, 0..3_u32, any::<bool>());
     let ports = || prop::collection::btree_set(prop::sample::select(vec![53_u16, 80, 9100]), 0..3);
-    let fenced = prop::collection::btree_set((0..16_u32, 2..5_u32), 0..2);
+    let blocked = prop::collection::btree_set((0..16_u32, 2..5_u32), 0..2);
     let scopes = prop::collection::vec(scope, 0..6);
-    let junctions = prop::collection::vec((0..6_usize, 0..6_usize, 2..4_u32), 0..4);
-    (scopes, junctions, ports(), ports(), ports(), fenced, any::<bool>()).prop_map(
-        |(scopes, junctions, published_tcp, published_udp, host_ports, fenced, block_metadata)| {
+    let multi_network_rules = prop::collection::vec((0..6_usize, 0..6_usize, 2..4_u32), 0..4);
+    (scopes, multi_network_rules, ports(), ports(), ports(), blocked, any::<bool>()).prop_map(
+        |(
+            scopes,
+            multi_network_rules,
+            published_tcp,
+            published_udp,
+            host_ports,
+            blocked,
+            block_metadata,
+        )| {
             let mut policy = Policy::closed(net("10.80.0.0/12"), net("10.80.0.0/19"));
             policy.block_lengths = [26].into();
             policy.control_ports = [7000, 2375].into();
@@ -83,29 +91,29 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
                 let bridge = format!("jaco-{number:010}");
                 add_scope(&mut policy, &bridge, block(number * 4, len), &remote, internal);
             }
-            for (from, to, number) in junctions {
-                add_junction(&mut policy, from, to, number);
+            for (from, to, number) in multi_network_rules {
+                attach_to_second_network(&mut policy, from, to, number);
             }
-            policy.fence = fenced.into_iter().map(|(b, h)| host(block(b, 26), h)).collect();
+            policy.blocked = blocked.into_iter().map(|(b, h)| host(block(b, 26), h)).collect();
             policy
         },
     )
 }
 
 /// Attaches container `number` of the network with index `from` to the network with index `to`.
-fn add_junction(policy: &mut Policy, from: usize, to: usize, number: u32) {
+fn attach_to_second_network(policy: &mut Policy, from: usize, to: usize, number: u32) {
     let bridges = policy.bridges.clone();
     let (Some((_, own)), Some((name, other))) = (bridges.iter().nth(from), bridges.iter().nth(to))
     else {
         return;
     };
     let address = host(own.block, number);
-    policy.strays.insert((name.clone(), address));
+    policy.cross_bridge.insert((name.clone(), address));
     let scope = policy.scopes.iter().find(|scope| scope.local == other.block);
     let remote = scope.map(|scope| scope.remote.clone()).unwrap_or_default();
-    policy.detours.extend(remote.into_iter().map(|block| (address, block)));
+    policy.cross_network.extend(remote.into_iter().map(|block| (address, block)));
     if own.internal && !other.internal {
-        policy.open.insert(address);
+        policy.egress_exceptions.insert(address);
     }
 }
 

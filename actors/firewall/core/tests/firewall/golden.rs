@@ -35,7 +35,7 @@ fn rules_do_not_depend_on_the_number_of_scopes() {
 }
 
 #[test]
-fn every_element_has_the_bytes_that_its_set_says() {
+fn every_element_has_the_length_of_its_set() {
     let ruleset = ruleset(&example());
     for (name, set) in &ruleset.sets {
         let len = set.key_len() + if jaco_firewall_core::is_map(name) { 4 } else { 0 };

@@ -3,11 +3,11 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod diffing;
-mod driving;
 mod fixture;
 mod golden;
-mod machine;
+mod interpreter;
 mod packets;
 mod random;
+mod reconcile;
 mod state;
 mod world;

@@ -1,34 +1,34 @@
 //! Compares the table's verdicts with an independent reference model of the policy.
 
 use crate::fixture::{block, example, host, ip, policies};
-use crate::machine::{Ct, End, Packet, run};
+use crate::interpreter::{Ct, Outcome, Packet, run};
 use jaco_firewall_core::{Policy, Prefix, Ruleset, ruleset};
 use proptest::prelude::*;
 use std::net::Ipv4Addr;
 
 /// The owner of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Whose {
+enum Owner {
     /// A container or the gateway of a block.
     Block(Prefix),
     /// A node's mesh address.
     Node,
     /// Unused space of the pool.
-    Nobody,
+    Unallocated,
     /// Outside the pool.
-    World,
+    External,
 }
 
-fn whose(policy: &Policy, address: Ipv4Addr) -> Whose {
+fn owner_of(policy: &Policy, address: Ipv4Addr) -> Owner {
     if !policy.pool.contains(address) {
-        return Whose::World;
+        return Owner::External;
     }
     if policy.mesh.contains(address) {
-        return Whose::Node;
+        return Owner::Node;
     }
     let blocks = policy.scopes.iter().flat_map(|scope| scope.remote.iter().chain([&scope.local]));
     let mut holds = blocks.filter(|block| block.contains(address));
-    holds.next().map_or(Whose::Nobody, |block| Whose::Block(*block))
+    holds.next().map_or(Owner::Unallocated, |block| Owner::Block(*block))
 }
 
 fn is_ours(interface: &str) -> bool {
@@ -36,13 +36,13 @@ fn is_ours(interface: &str) -> bool {
 }
 
 /// Returns true if the packet's addresses are valid for its input interface.
-fn is_genuine(policy: &Policy, interface: &str, packet: &Packet) -> bool {
+fn has_valid_source(policy: &Policy, interface: &str, packet: &Packet) -> bool {
     if packet.is_ipv6 || interface == "lo" {
         return true;
     }
     if let Some(bridge) = policy.bridges.get(interface) {
-        let stray = (interface.to_owned(), packet.source);
-        return bridge.block.contains(packet.source) || policy.strays.contains(&stray);
+        let source_key = (interface.to_owned(), packet.source);
+        return bridge.block.contains(packet.source) || policy.cross_bridge.contains(&source_key);
     }
     if interface.starts_with("jaco-") {
         return false;
@@ -66,7 +66,7 @@ fn share_a_scope(policy: &Policy, a: Prefix, b: Prefix) -> bool {
 fn may_pass(policy: &Policy, packet: &Packet) -> bool {
     let (iif, oif) = (packet.iif.as_deref(), packet.oif.as_deref());
     if let Some(iif) = iif
-        && !is_genuine(policy, iif, packet)
+        && !has_valid_source(policy, iif, packet)
     {
         return false;
     }
@@ -77,8 +77,8 @@ fn may_pass(policy: &Policy, packet: &Packet) -> bool {
             if !is_ours(iif) && !is_ours(oif) {
                 return true;
             }
-            let is_fenced = [packet.source, packet.destination];
-            if packet.is_ipv6 || is_fenced.iter().any(|address| policy.fence.contains(address)) {
+            let ends = [packet.source, packet.destination];
+            if packet.is_ipv6 || ends.iter().any(|address| policy.blocked.contains(address)) {
                 return false;
             }
             follows || packet.ct != Ct::Invalid && may_cross(policy, packet, iif, oif)
@@ -95,24 +95,24 @@ fn may_pass(policy: &Policy, packet: &Packet) -> bool {
 
 /// Returns true if a new connection may be forwarded.
 fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
-    let (from, to) = (whose(policy, packet.source), whose(policy, packet.destination));
-    let inside = from != Whose::World && to != Whose::World;
+    let (from, to) = (owner_of(policy, packet.source), owner_of(policy, packet.destination));
+    let inside = from != Owner::External && to != Owner::External;
     if inside && !is_ours(oif) {
         return false;
     }
-    if let (Whose::Block(a), Whose::Block(b)) = (from, to)
+    if let (Owner::Block(a), Owner::Block(b)) = (from, to)
         && share_a_scope(policy, a, b)
     {
         return true;
     }
-    let is_detour = |(address, block): &(Ipv4Addr, Prefix)| {
+    let is_cross_network = |(address, block): &(Ipv4Addr, Prefix)| {
         *address == packet.source && block.contains(packet.destination)
     };
-    if policy.detours.iter().any(is_detour) {
+    if policy.cross_network.iter().any(is_cross_network) {
         return true;
     }
     let to_bridge = oif.starts_with("jaco-");
-    if to_bridge && packet.redirected || iif == "wg-jaco" && from == Whose::Node && to_bridge {
+    if to_bridge && packet.redirected || iif == "wg-jaco" && from == Owner::Node && to_bridge {
         return true;
     }
     if inside || is_ours(oif) {
@@ -123,7 +123,7 @@ fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
         .bridges
         .values()
         .any(|bridge| bridge.internal && bridge.block.contains(packet.source))
-        && !policy.open.contains(&packet.source);
+        && !policy.egress_exceptions.contains(&packet.source);
     let is_control = policy.node_addresses.contains(&packet.destination)
         && [6, 17].contains(&packet.protocol)
         && policy.control_ports.contains(&packet.port);
@@ -148,7 +148,7 @@ fn may_enter(policy: &Policy, packet: &Packet, iif: &str) -> bool {
     let is_dns = has_ports && packet.port == 53;
     let is_host_port = has_ports && policy.host_ports.contains(&packet.port);
     let is_closed = policy.bridges.values().any(|b| b.internal && b.block.contains(packet.source))
-        && !policy.open.contains(&packet.source);
+        && !policy.egress_exceptions.contains(&packet.source);
     is_gateway && (is_dns || is_echo) || is_published && !is_closed || is_host_port
 }
 
@@ -196,11 +196,11 @@ fn packets() -> impl Strategy<Value = Packet> {
 
 /// Sets the input interface that fits the source, so that the packet passes the anti-spoofing
 /// rules.
-fn genuine(policy: &Policy, mut packet: Packet) -> Packet {
+fn with_valid_source(policy: &Policy, mut packet: Packet) -> Packet {
     let home = policy.bridges.iter().find(|(_, bridge)| bridge.block.contains(packet.source));
-    match (home, whose(policy, packet.source)) {
+    match (home, owner_of(policy, packet.source)) {
         (Some((name, _)), _) => packet.iif = Some(name.clone()),
-        (None, Whose::World) => packet.iif = Some("eth0".to_owned()),
+        (None, Owner::External) => packet.iif = Some("eth0".to_owned()),
         (None, _) => packet.iif = Some("wg-jaco".to_owned()),
     }
     packet
@@ -215,16 +215,16 @@ proptest! {
         packets in prop::collection::vec((packets(), any::<bool>()), 64),
     ) {
         let ruleset = ruleset(&policy);
-        for (packet, is_genuine) in packets {
-            let packet = if is_genuine { genuine(&policy, packet) } else { packet };
+        for (packet, has_valid_source) in packets {
+            let packet = if has_valid_source { with_valid_source(&policy, packet) } else { packet };
             let end = run(&ruleset, &packet);
             let expected = may_pass(&policy, &packet);
-            prop_assert_eq!(end == End::Passed, expected, "{:?}: {:?}", packet, end);
+            prop_assert_eq!(end == Outcome::Passed, expected, "{:?}: {:?}", packet, end);
         }
     }
 
     #[test]
-    fn what_has_nothing_to_do_with_us_is_not_touched(policy in policies(), packet in packets()) {
+    fn unrelated_traffic_is_accepted(policy in policies(), packet in packets()) {
         let other = |interface: String| if is_ours(&interface) { "eth1".into() } else { interface };
         let outside = |address| if policy.pool.contains(address) { ip("9.9.9.9") } else { address };
         let packet = Packet {
@@ -234,12 +234,12 @@ proptest! {
             destination: outside(packet.destination),
             ..packet
         };
-        prop_assert_eq!(run(&ruleset(&policy), &packet), End::Passed);
+        prop_assert_eq!(run(&ruleset(&policy), &packet), Outcome::Passed);
     }
 }
 
 #[test]
-fn drops_have_the_reason_that_people_look_for() {
+fn drops_are_counted_under_the_right_reason() {
     let policy = example();
     let ruleset = ruleset(&policy);
     let (a, b) = (block(0, 26), block(3, 26));
@@ -271,7 +271,7 @@ fn drops_have_the_reason_that_people_look_for() {
         (new("wg-jaco", bridge_a, world, host(a, 2)), "spoof"),
     ];
     for (packet, reason) in cases {
-        assert_eq!(run(&ruleset, &packet), End::Dropped(reason.to_owned()), "{packet:?}");
+        assert_eq!(run(&ruleset, &packet), Outcome::Dropped(reason.to_owned()), "{packet:?}");
     }
 }
 

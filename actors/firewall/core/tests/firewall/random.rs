@@ -9,7 +9,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 enum Event {
     Policy(Box<Policy>),
-    Fence(u32),
+    Block(u32),
     /// Another process deletes the table. The flag selects if the core is notified.
     Flush(bool),
     /// Another process deletes a rule or an element. The flag is as for `Flush`.
@@ -25,9 +25,9 @@ enum Event {
 fn events() -> impl Strategy<Value = Event> {
     prop_oneof![
         3 => policies().prop_map(|policy| Event::Policy(Box::new(policy))),
-        1 => (2..9_u32).prop_map(Event::Fence),
+        1 => (2..9_u32).prop_map(Event::Block),
         1 => any::<bool>().prop_map(Event::Flush),
-        2 => (0..100_usize, any::<bool>()).prop_map(|(what, told)| Event::Damage(what, told)),
+        2 => (0..100_usize, any::<bool>()).prop_map(|(what, notify)| Event::Damage(what, notify)),
         1 => Just(Event::Elsewhere),
         1 => any::<bool>().prop_map(Event::Refuse),
         1 => any::<bool>().prop_map(Event::RefuseElements),
@@ -36,12 +36,12 @@ fn events() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn happen(world: &mut World, event: Event) {
+fn apply_event(world: &mut World, event: Event) {
     match event {
         Event::Policy(policy) => world.step(Input::PolicyChanged(Arc::new(*policy))),
-        Event::Fence(number) => world.step(Input::Fenced([host(block(0, 26), number)].into())),
-        Event::Flush(is_told) => world.touch(is_told, |table| *table = None),
-        Event::Damage(what, is_told) => world.touch(is_told, |table| {
+        Event::Block(number) => world.step(Input::Blocked([host(block(0, 26), number)].into())),
+        Event::Flush(notify) => world.tamper(notify, |table| *table = None),
+        Event::Damage(what, notify) => world.tamper(notify, |table| {
             let Some(table) = table else { return };
             let sets = table.sets.len();
             if let Some(set) = table.sets.values_mut().nth(what % (sets + 3)) {
@@ -51,8 +51,8 @@ fn happen(world: &mut World, event: Event) {
             }
         }),
         Event::Elsewhere => world.generation += 1,
-        Event::Refuse(is_so) => world.refuses = is_so,
-        Event::RefuseElements(is_so) => world.refuses_elements = is_so,
+        Event::Refuse(enabled) => world.rejects = enabled,
+        Event::RefuseElements(enabled) => world.rejects_elements = enabled,
         Event::Torn(count) => world.torn = count,
         Event::Time(millis) => world.run(millis),
     }
@@ -62,20 +62,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_history_comes_to_rest(
+    fn every_history_converges(
         first in policies(),
         history in prop::collection::vec(events(), 1..40),
     ) {
         let mut world = World::new();
-        happen(&mut world, Event::Policy(Box::new(first)));
+        apply_event(&mut world, Event::Policy(Box::new(first)));
         for event in history {
-            happen(&mut world, event);
+            apply_event(&mut world, event);
             if world.core.is_settled() && !world.is_damaged {
-                let wanted = ruleset(world.core.policy().unwrap());
-                prop_assert_eq!(world.table.as_ref(), Some(&wanted), "settled on a wrong table");
+                let desired = ruleset(world.core.policy().unwrap());
+                prop_assert_eq!(world.table.as_ref(), Some(&desired), "settled on a wrong table");
             }
         }
-        (world.refuses, world.refuses_elements, world.torn) = (false, false, 0);
+        (world.rejects, world.rejects_elements, world.torn) = (false, false, 0);
         // Covers the maximum back-off and the next periodic read-back.
         world.run(70_000);
         prop_assert!(world.core.is_settled(), "{:?}", world.core.isolation());

@@ -80,7 +80,7 @@ fn service() -> ServiceSpec {
     }
 }
 
-fn wish() -> Command {
+fn apply_command() -> Command {
     let service = service();
     let image =
         ImagePin { reference: "web:1".to_owned(), digest: "sha256:1".to_owned(), local: false };
@@ -162,7 +162,7 @@ fn policy_of(state: State) -> Option<Policy> {
 
 #[test]
 fn blocks_of_the_state_become_bridges_and_scopes() {
-    let mut state = state(vec![init(Some(Ipam::default())), wish(), place()]);
+    let mut state = state(vec![init(Some(Ipam::default())), apply_command(), place()]);
     let implicit = Scope::new(DeploymentName::from("shop"), "_default");
     let elsewhere = NodeId::from("n-2");
     state.nodes.insert(elsewhere.clone(), Arc::new(node("n-2", "192.168.7.2")));
@@ -215,7 +215,7 @@ fn run_at(state: &mut State, node: &str, addresses: [(&str, &str); 2]) {
 
 #[test]
 fn a_container_in_several_networks_may_use_its_default_route_for_all() {
-    let mut state = state(vec![init(Some(Ipam::default())), wish(), place()]);
+    let mut state = state(vec![init(Some(Ipam::default())), apply_command(), place()]);
     state.nodes.insert(NodeId::from("n-2"), Arc::new(node("n-2", "192.168.7.2")));
     let scope = |key: &str| Scope::new(DeploymentName::from("shop"), key);
     for (key, net) in [("_default", "10.90.0.0/26"), ("back", "10.91.0.0/24")] {
@@ -239,27 +239,31 @@ fn a_container_in_several_networks_may_use_its_default_route_for_all() {
     let texts = (in_front.to_string(), in_back.to_string());
     run_at(&mut state, "n-1", [("_default", &texts.0), ("back", &texts.1)]);
     let local = policy_of(state.clone()).unwrap();
-    assert_eq!(local.strays, [(at_front, in_back), (at_back, in_front)].into());
-    let detours = [
+    assert_eq!(local.cross_bridge, [(at_front, in_back), (at_back, in_front)].into());
+    let cross_network = [
         (in_front, net("10.91.0.0/24")),
         (in_back, net("10.90.0.0/26")),
         (in_front, back.into()),
         (in_back, front.into()),
     ];
-    assert_eq!(local.detours, detours.into());
-    assert_eq!(local.open, [in_back].into(), "the internal address gets egress");
+    assert_eq!(local.cross_network, cross_network.into());
+    assert_eq!(local.egress_exceptions, [in_back].into(), "the internal address gets egress");
 
     run_at(&mut state, "n-2", [("_default", "10.90.0.2"), ("back", "10.91.0.2")]);
     let remote = policy_of(state.clone()).unwrap();
-    let detours = [(ip("10.90.0.2"), Prefix::from(back)), (ip("10.91.0.2"), Prefix::from(front))];
-    assert_eq!(remote.detours, detours.into());
-    assert!(remote.strays.is_empty() && remote.open.is_empty(), "they are another node's");
+    let cross_network =
+        [(ip("10.90.0.2"), Prefix::from(back)), (ip("10.91.0.2"), Prefix::from(front))];
+    assert_eq!(remote.cross_network, cross_network.into());
+    assert!(
+        remote.cross_bridge.is_empty() && remote.egress_exceptions.is_empty(),
+        "they are another node's"
+    );
 
     let id = state.instances.keys().next().cloned().unwrap();
     let mut ended = state.instances[&id].as_ref().clone();
     ended.status.state = InstanceState::Stopped;
     state.instances.insert(id, Arc::new(ended));
-    assert!(policy_of(state).unwrap().detours.is_empty());
+    assert!(policy_of(state).unwrap().cross_network.is_empty());
 }
 
 #[test]
@@ -281,7 +285,7 @@ fn ports_that_are_published_at_the_nodes_address_are_open_to_containers() {
         app_protocol: None,
         options: PortOptions::default(),
     });
-    let Command::Apply(mut apply) = wish() else { panic!("not an apply") };
+    let Command::Apply(mut apply) = apply_command() else { panic!("not an apply") };
     apply.spec.services.values_mut().for_each(|service| service.ports = ports.to_vec());
     let mut commands = vec![init(Some(Ipam::default())), Command::Apply(apply)];
     assert_eq!(policy_of(state(commands.clone())).unwrap().published_tcp, [8080].into());

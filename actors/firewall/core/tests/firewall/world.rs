@@ -13,11 +13,11 @@ pub(crate) struct World {
     pub(crate) table: Option<Ruleset>,
     pub(crate) generation: u32,
     /// The kernel rejects all writes.
-    pub(crate) refuses: bool,
+    pub(crate) rejects: bool,
     /// The kernel rejects element updates.
-    pub(crate) refuses_elements: bool,
+    pub(crate) rejects_elements: bool,
     /// The kernel adds a foreign part to every full write.
-    pub(crate) garbles: bool,
+    pub(crate) corrupts: bool,
     /// Number of upcoming read-backs that fail with a conflict.
     pub(crate) torn: u32,
     /// Another process has changed the table since the last full write.
@@ -25,7 +25,7 @@ pub(crate) struct World {
     pub(crate) log: Vec<String>,
     pub(crate) reports: Vec<Report>,
     pub(crate) ended: Vec<FlowFilter>,
-    answers: Vec<Input>,
+    results: Vec<Input>,
 }
 
 impl World {
@@ -36,31 +36,31 @@ impl World {
             now: 1,
             table: None,
             generation: 10,
-            refuses: false,
-            refuses_elements: false,
-            garbles: false,
+            rejects: false,
+            rejects_elements: false,
+            corrupts: false,
             torn: 0,
             is_damaged: false,
             log: Vec::new(),
             reports: Vec::new(),
             ended: Vec::new(),
-            answers: Vec::new(),
+            results: Vec::new(),
         }
     }
 
     /// Delivers an input and completes all resulting operations.
     pub(crate) fn step(&mut self, input: Input) {
         let effects = self.core.step(self.clock(), input);
-        self.obey(effects);
+        self.execute(effects);
         self.settle();
     }
 
     fn settle(&mut self) {
-        while !self.answers.is_empty() {
+        while !self.results.is_empty() {
             self.now += 1;
-            let answer = self.answers.remove(0);
-            let effects = self.core.step(self.clock(), answer);
-            self.obey(effects);
+            let input = self.results.remove(0);
+            let effects = self.core.step(self.clock(), input);
+            self.execute(effects);
         }
     }
 
@@ -76,14 +76,14 @@ impl World {
             if effects.is_empty() && self.core.deadline() == Some(Mono(due)) {
                 self.now += 1;
             }
-            self.obey(effects);
+            self.execute(effects);
             self.settle();
         }
         self.now = self.now.max(end);
     }
 
     /// Changes the table as another process would. Notifies the core if `is_noticed`.
-    pub(crate) fn touch(&mut self, is_noticed: bool, change: impl FnOnce(&mut Option<Ruleset>)) {
+    pub(crate) fn tamper(&mut self, is_noticed: bool, change: impl FnOnce(&mut Option<Ruleset>)) {
         change(&mut self.table);
         self.is_damaged = true;
         self.generation += 1;
@@ -96,25 +96,25 @@ impl World {
         Now { mono: Mono(self.now), wall: Wall(0) }
     }
 
-    fn obey(&mut self, effects: Vec<Effect>) {
+    fn execute(&mut self, effects: Vec<Effect>) {
         self.core.check_invariants();
         let refused = || Fault { kind: FaultKind::Refused, message: "no such file".to_owned() };
         for effect in effects {
             match effect {
                 Effect::Write { op, ruleset } => {
                     self.log.push(format!("{} write", self.now));
-                    if !self.refuses {
+                    if !self.rejects {
                         self.is_damaged = false;
                         let mut table = (*ruleset).clone();
-                        if self.garbles {
+                        if self.corrupts {
                             table.foreign.insert("strange".to_owned());
                         }
                         self.table = Some(table);
                         self.generation += 1;
                     }
                     let written = Written { generation: self.generation };
-                    let result = if self.refuses { Err(refused()) } else { Ok(written) };
-                    self.answers.push(Input::Written { op, result });
+                    let result = if self.rejects { Err(refused()) } else { Ok(written) };
+                    self.results.push(Input::Written { op, result });
                 }
                 Effect::WriteElements { op, delta, generation } => {
                     self.log.push(format!("{} elements {}", self.now, delta.len()));
@@ -122,7 +122,7 @@ impl World {
                         let message = "stale".to_owned();
                         Err(Fault { kind: FaultKind::Overtaken, message })
                     } else if let (false, Some(table)) =
-                        (self.refuses || self.refuses_elements, &mut self.table)
+                        (self.rejects || self.rejects_elements, &mut self.table)
                     {
                         delta.apply(table);
                         self.generation += 1;
@@ -130,7 +130,7 @@ impl World {
                     } else {
                         Err(refused())
                     };
-                    self.answers.push(Input::Written { op, result });
+                    self.results.push(Input::Written { op, result });
                 }
                 Effect::ReadBack { op } => {
                     self.log.push(format!("{} read", self.now));
@@ -140,11 +140,11 @@ impl World {
                     let is_torn = self.torn > 0;
                     self.torn = self.torn.saturating_sub(1);
                     let result = if is_torn { Err(torn) } else { Ok(found) };
-                    self.answers.push(Input::ReadBack { op, result });
+                    self.results.push(Input::ReadBack { op, result });
                 }
                 Effect::EndFlows { op, flows } => {
                     self.ended.extend(flows);
-                    self.answers.push(Input::FlowsEnded { op, result: Ok(0) });
+                    self.results.push(Input::FlowsEnded { op, result: Ok(0) });
                 }
                 Effect::Report(report) => self.reports.push(report),
             }

@@ -47,7 +47,7 @@ pub fn remove_exemptions() {
 /// # Errors
 /// Fails if `iptables` is missing or exits with an error.
 pub fn list_host_filter() -> Result<String, Error> {
-    iptables(&["-S"])?.done()
+    iptables(&["-S"])?.into_result()
 }
 
 /// Returns our rules for the `filter` table, spelled as `iptables -S` prints them.
@@ -71,24 +71,24 @@ fn missing(listed: &str) -> Vec<String> {
 
 fn change(verb: &str, rule: &str) -> Result<(), Error> {
     let args: Vec<&str> = [verb].into_iter().chain(rule.split(' ')).collect();
-    iptables(&args)?.done().map(drop)
+    iptables(&args)?.into_result().map(drop)
 }
 
 fn exempt_raw() -> Result<usize, Error> {
     let listed = iptables(&["-t", "raw", "-S", "PREROUTING"])?;
-    if !listed.is_done || !is_closed(&listed.out) {
+    if !listed.success || !drops_mesh_traffic(&listed.stdout) {
         return Ok(0);
     }
     let rule = ["PREROUTING", "-i", MESH_INTERFACE, "-j", "ACCEPT"];
     // The rule may exist below the engine's drop rules, where it has no effect.
-    while iptables(&[&["-t", "raw", "-D"], &rule[..]].concat())?.is_done {}
+    while iptables(&[&["-t", "raw", "-D"], &rule[..]].concat())?.success {}
     let insert = [&["-t", "raw", "-I", rule[0], "1"], &rule[1..]].concat();
-    iptables(&insert)?.done()?;
+    iptables(&insert)?.into_result()?;
     Ok(1)
 }
 
 /// Returns true if one of the engine's drop rules for our containers precedes our accept rule.
-fn is_closed(listed: &str) -> bool {
+fn drops_mesh_traffic(listed: &str) -> bool {
     let accepts = format!("-A PREROUTING -i {MESH_INTERFACE} -j ACCEPT");
     let from_elsewhere = format!("! -i {BRIDGE_PREFIX}");
     let rules = listed.lines().map(str::trim);
@@ -97,20 +97,20 @@ fn is_closed(listed: &str) -> bool {
 }
 
 /// The result of running `iptables`.
-struct Answer {
-    is_done: bool,
-    out: String,
-    said: String,
+struct Output {
+    success: bool,
+    stdout: String,
+    stderr: String,
 }
 
-impl Answer {
-    fn done(self) -> Result<String, Error> {
-        if self.is_done { Ok(self.out) } else { Err(Error::Exempt { said: self.said }) }
+impl Output {
+    fn into_result(self) -> Result<String, Error> {
+        if self.success { Ok(self.stdout) } else { Err(Error::Exempt { stderr: self.stderr }) }
     }
 }
 
 /// Runs `iptables`, waiting up to 5 s for the xtables lock.
-fn iptables(args: &[&str]) -> Result<Answer, Error> {
+fn iptables(args: &[&str]) -> Result<Output, Error> {
     let output = Command::new("iptables")
         .args(["--wait", "5"])
         .args(args)
@@ -118,8 +118,8 @@ fn iptables(args: &[&str]) -> Result<Answer, Error> {
         .output()
         .map_err(|source| Error::Program { source })?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    let is_done = output.status.success();
-    Ok(Answer { is_done, out: text(&output.stdout), said: text(&output.stderr) })
+    let success = output.status.success();
+    Ok(Output { success, stdout: text(&output.stdout), stderr: text(&output.stderr) })
 }
 
 #[cfg(test)]
@@ -142,9 +142,9 @@ mod tests {
             (vec![POLICY, MESH, OURS], false),
             (vec![POLICY, OURS, MESH], true),
         ] {
-            assert_eq!(is_closed(&rules.concat()), closed, "{rules:?}");
+            assert_eq!(drops_mesh_traffic(&rules.concat()), closed, "{rules:?}");
         }
-        assert!(!is_closed(""));
+        assert!(!drops_mesh_traffic(""));
     }
 
     #[test]

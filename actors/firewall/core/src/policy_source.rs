@@ -1,7 +1,7 @@
 //! Holds the inputs of the policy: the replicated state or an override, and local data.
 
-use crate::desired;
 use crate::policy::Policy;
+use crate::policy_from_state;
 use crate::settings::Options;
 use jaco_model::NodeId;
 use jaco_state::{Seats, State};
@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 /// The latest inputs from which the policy is computed.
 #[derive(Debug)]
-pub(crate) struct Source {
+pub(crate) struct PolicySource {
     me: NodeId,
     options: Options,
     latest: Option<Latest>,
 
-    pub(crate) seats: Seats,
-    fence: BTreeSet<Ipv4Addr>,
+    pub(crate) local_addresses: Seats,
+    blocked: BTreeSet<Ipv4Addr>,
 }
 
 #[derive(Debug)]
@@ -26,9 +26,15 @@ enum Latest {
     Policy(Arc<Policy>),
 }
 
-impl Source {
-    pub(crate) fn new(me: NodeId, options: Options) -> Source {
-        Source { me, options, latest: None, seats: Seats::new(), fence: BTreeSet::new() }
+impl PolicySource {
+    pub(crate) fn new(me: NodeId, options: Options) -> PolicySource {
+        PolicySource {
+            me,
+            options,
+            latest: None,
+            local_addresses: Seats::new(),
+            blocked: BTreeSet::new(),
+        }
     }
 
     pub(crate) fn set_state(&mut self, state: Arc<State>) {
@@ -40,16 +46,18 @@ impl Source {
     }
 
     pub(crate) fn set_blocked(&mut self, addresses: BTreeSet<Ipv4Addr>) {
-        self.fence = addresses;
+        self.blocked = addresses;
     }
 
     /// Computes the policy; `None` until the cluster has a pool.
     pub(crate) fn current(&self) -> Option<Arc<Policy>> {
         let mut policy = match self.latest.as_ref()? {
-            Latest::State(state) => desired::policy(state, &self.me, &self.seats, &self.options)?,
+            Latest::State(state) => {
+                policy_from_state::policy(state, &self.me, &self.local_addresses, &self.options)?
+            }
             Latest::Policy(policy) => policy.as_ref().clone(),
         };
-        policy.fence.extend(self.fence.iter().copied());
+        policy.blocked.extend(self.blocked.iter().copied());
         Some(Arc::new(policy))
     }
 }

@@ -7,30 +7,32 @@ use std::time::Duration;
 
 /// Queued deletions and the one operation in flight.
 #[derive(Debug, Default)]
-pub(crate) struct Flows {
-    waiting: Vec<FlowFilter>,
-    ordered: Option<(OpId, Vec<FlowFilter>)>,
+pub(crate) struct ConntrackQueue {
+    queued: Vec<FlowFilter>,
+    in_flight: Option<(OpId, Vec<FlowFilter>)>,
     not_before: Option<Mono>,
 }
 
-impl Flows {
+impl ConntrackQueue {
     pub(crate) fn add(&mut self, flows: Vec<FlowFilter>) {
-        self.waiting.extend(flows);
+        self.queued.extend(flows);
     }
 
     /// Completes the operation `op`. If it failed, its filters are queued again and wait for
     /// `retry`.
-    pub(crate) fn settle(&mut self, now: Mono, op: OpId, is_done: bool, retry: Duration) {
-        let Some((_, flows)) = self.ordered.take_if(|(ordered, _)| *ordered == op) else { return };
-        if !is_done {
-            self.waiting.extend(flows);
+    pub(crate) fn complete(&mut self, now: Mono, op: OpId, succeeded: bool, retry: Duration) {
+        let Some((_, flows)) = self.in_flight.take_if(|(in_flight, _)| *in_flight == op) else {
+            return;
+        };
+        if !succeeded {
+            self.queued.extend(flows);
             self.not_before = Some(now.plus(retry));
         }
     }
 
     /// Returns the earliest time at which the next operation can start.
     pub(crate) fn due(&self) -> Option<Mono> {
-        let is_idle = self.ordered.is_none() && !self.waiting.is_empty();
+        let is_idle = self.in_flight.is_none() && !self.queued.is_empty();
         is_idle.then(|| self.not_before.unwrap_or(Mono(0)))
     }
 
@@ -40,8 +42,8 @@ impl Flows {
             return None;
         }
         let op = ops.next_id();
-        let flows = std::mem::take(&mut self.waiting);
-        self.ordered = Some((op, flows.clone()));
+        let flows = std::mem::take(&mut self.queued);
+        self.in_flight = Some((op, flows.clone()));
         self.not_before = None;
         Some(Effect::EndFlows { op, flows })
     }

@@ -2,7 +2,7 @@
 //! neighbour.
 
 use crate::fixture::{BRIDGE_A, BRIDGE_B};
-use crate::namespace::{Namespace, PATIENCE};
+use crate::namespace::{Namespace, TIMEOUT};
 use jaco_firewall::drop_counters;
 use jaco_kit::Clock;
 use std::net::{SocketAddr, UdpSocket};
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Port of the echo servers.
 pub(crate) const ECHO: u16 = 5_000;
 
-pub(crate) struct Wires {
+pub(crate) struct Topology {
     /// The host: 10.81.0.1 and 10.81.0.129 on bridges, 10.80.0.1 in the mesh, 192.168.7.1 outside.
     pub(crate) host: Namespace,
     /// Containers of scope a, 10.81.0.2, and of scope b, 10.81.0.130.
@@ -24,8 +24,8 @@ pub(crate) struct Wires {
     pub(crate) outside: Namespace,
 }
 
-impl Wires {
-    pub(crate) fn new() -> Wires {
+impl Topology {
+    pub(crate) fn new() -> Topology {
         let host = Namespace::new();
         let (a, b) = (Namespace::new(), Namespace::new());
         let (remote, outside) = (Namespace::new(), Namespace::new());
@@ -72,7 +72,7 @@ impl Wires {
         for interface in [BRIDGE_A, BRIDGE_B, "wg-jaco", "eth0"] {
             host.set(&format!("ipv4/conf/{interface}/rp_filter"), "0");
         }
-        Wires { host, a, b, remote, outside }
+        Topology { host, a, b, remote, outside }
     }
 
     /// Sends datagrams to an echo server until it replies or the host counts a drop. Returns the
@@ -92,7 +92,7 @@ impl Wires {
         });
         let clock = Clock::new();
         let mut received = [0; 64];
-        while clock.mono().since(jaco_kit_core::Mono(0)) < PATIENCE {
+        while clock.mono().since(jaco_kit_core::Mono(0)) < TIMEOUT {
             let sent = socket.send_to(b"who am I", &to);
             if let Ok((len, from)) = socket.recv_from(&mut received) {
                 assert_eq!(from.to_string(), to, "another address answers");

@@ -16,7 +16,7 @@ pub fn read_table() -> Result<Option<Ruleset>, Error> {
     let mut socket = Socket::open()?;
     let mut found = readback::read(&mut socket);
     for _ in 1..TRIES {
-        if !matches!(found, Err(Error::Overtaken)) {
+        if !matches!(found, Err(Error::Conflict)) {
             break;
         }
         found = readback::read(&mut socket);

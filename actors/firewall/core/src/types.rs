@@ -5,7 +5,7 @@
 
 use crate::expr::Expr;
 use crate::prefix::Prefix;
-use crate::sets::{FENCE, HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
+use crate::sets::{BLOCKED, HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -121,8 +121,8 @@ impl Ruleset {
     /// Returns true if the container with this address is blocked.
     //~ is_blocked
     pub fn fences(&self, address: Ipv4Addr) -> bool {
-        let fence = self.sets.get(FENCE);
-        fence.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
+        let blocked = self.sets.get(BLOCKED);
+        blocked.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
     }
 
     /// Returns the host ports that containers may reach: configured, published TCP, published UDP.

@@ -1,7 +1,7 @@
 //! Formats rulesets as text for golden files, logs and the audit log.
 
-use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Verdict};
-use crate::ruleset::{Chain, ChainKind, Field, Hook, Rule, Ruleset, Set};
+use crate::expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Verdict};
+use crate::types::{Chain, ChainKind, Field, Hook, Rule, Ruleset, Set};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -53,16 +53,16 @@ impl fmt::Display for Rule {
         let mut loaded: BTreeMap<u8, String> = BTreeMap::new();
         let mut words = Vec::new();
         for expr in &self.0 {
-            step(expr, &mut loaded, &mut words);
+            format_expr(expr, &mut loaded, &mut words);
         }
         f.write_str(&words.join(", "))
     }
 }
 
 /// Records a load in `loaded` (descriptions by register), or appends a match or action to `words`.
-fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>) {
-    let held = |loaded: &BTreeMap<u8, String>, slot: u8| {
-        loaded.get(&slot).cloned().unwrap_or_else(|| format!("register {slot}"))
+fn format_expr(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>) {
+    let describe = |loaded: &BTreeMap<u8, String>, register: u8| {
+        loaded.get(&register).cloned().unwrap_or_else(|| format!("register {register}"))
     };
     match expr {
         Expr::Meta { key, to } => {
@@ -74,16 +74,16 @@ fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>)
         Expr::Ct { key: CtKey::State, to } => _ = loaded.insert(to.0, "ct state".to_owned()),
         Expr::Ct { key: CtKey::Status, to } => _ = loaded.insert(to.0, "ct status".to_owned()),
         Expr::Mask { at, mask } => {
-            let name = held(loaded, at.0);
+            let name = describe(loaded, at.0);
             let text = format!("{name} & {}", value_text(&name, mask));
             loaded.insert(at.0, text);
         }
         Expr::Cmp { at, with, value } => {
             let sign = match with {
                 Compare::Equal => "=",
-                Compare::Differ => "!=",
+                Compare::NotEqual => "!=",
             };
-            let name = held(loaded, at.0);
+            let name = describe(loaded, at.0);
             words.push(format!("{name} {sign} {}", value_text(&name, value)));
         }
         Expr::Lookup { set, at, inverted } => {
@@ -91,20 +91,20 @@ fn step(expr: &Expr, loaded: &mut BTreeMap<u8, String>, words: &mut Vec<String>)
             words.push(format!("{} {word} {set}", take_key(loaded, at.0)));
         }
         Expr::Map { set, at, .. } => words.push(format!("{} map {set}", take_key(loaded, at.0))),
-        Expr::Nat { end: End::Source, .. } => words.push("snat".to_owned()),
-        Expr::Nat { end: End::Destination, .. } => words.push("dnat".to_owned()),
+        Expr::Nat { end: AddressField::Source, .. } => words.push("snat".to_owned()),
+        Expr::Nat { end: AddressField::Destination, .. } => words.push("dnat".to_owned()),
         Expr::SetBits { at, bits } => {
-            loaded.insert(at.0, format!("{} | {}", held(loaded, at.0), value_text("", bits)));
+            loaded.insert(at.0, format!("{} | {}", describe(loaded, at.0), value_text("", bits)));
         }
-        Expr::StoreDscp { at } => words.push(format!("set {}", held(loaded, at.0))),
+        Expr::StoreDscp { at } => words.push(format!("set {}", describe(loaded, at.0))),
         Expr::Count(name) => words.push(format!("count {name}")),
         Expr::Masquerade { random: false } => words.push("masquerade".to_owned()),
         Expr::Masquerade { random: true } => words.push("masquerade random".to_owned()),
-        Expr::RouteSegment { to } => {
+        Expr::RouteMss { to } => {
             loaded.insert(to.0, "route mss".to_owned());
         }
         Expr::ToNetworkOrder { .. } => {}
-        Expr::ClampSegment { at } => words.push(format!("clamp mss to {}", held(loaded, at.0))),
+        Expr::ClampMss { at } => words.push(format!("clamp mss to {}", describe(loaded, at.0))),
         Expr::Verdict(Verdict::Accept) => words.push("accept".to_owned()),
         Expr::Verdict(Verdict::Drop) => words.push("drop".to_owned()),
         Expr::Foreign(what) => words.push(format!("foreign {what}")),

@@ -1,17 +1,17 @@
 //! Describes changes that other processes made to the table, and rate-limits repair reports.
 
+use crate::display::element_text;
 use crate::effect::Report;
-use crate::ruleset::{Chain, Ruleset};
-use crate::text::element_text;
+use crate::types::{Chain, Ruleset};
 use jaco_kit_core::Mono;
 use std::time::Duration;
 
 /// Maximum number of differences in a summary.
-const NAMED: usize = 4;
+const MAX_LISTED: usize = 4;
 
 /// A change that another process made to the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Damage {
+pub(crate) struct Drift {
     /// Time of detection.
     pub(crate) since: Mono,
     pub(crate) difference: String,
@@ -21,24 +21,24 @@ pub(crate) struct Damage {
 
 /// Repairs that have not been reported yet.
 #[derive(Debug, Default)]
-pub(crate) struct Repairs {
+pub(crate) struct RepairReporter {
     count: u32,
-    last: Option<(Damage, Duration)>,
-    told: Option<Mono>,
+    last: Option<(Drift, Duration)>,
+    reported_at: Option<Mono>,
 }
 
-impl Repairs {
+impl RepairReporter {
     /// Records a completed repair.
-    pub(crate) fn done(&mut self, now: Mono, damage: Damage) {
-        let took = now.since(damage.since);
+    pub(crate) fn done(&mut self, now: Mono, drift: Drift) {
+        let took = now.since(drift.since);
         self.count = self.count.saturating_add(1);
-        self.last = Some((damage, took));
+        self.last = Some((drift, took));
     }
 
     /// Returns the time of the next report, if there is anything to report.
     pub(crate) fn due(&self, every: Duration) -> Option<Mono> {
         self.last.as_ref()?;
-        Some(self.told.map_or(Mono(0), |told| told.plus(every)))
+        Some(self.reported_at.map_or(Mono(0), |reported_at| reported_at.plus(every)))
     }
 
     /// Takes the report if it is due.
@@ -46,27 +46,27 @@ impl Repairs {
         if self.due(every)? > now {
             return None;
         }
-        let (damage, took) = self.last.take()?;
+        let (drift, took) = self.last.take()?;
         let count = std::mem::take(&mut self.count);
-        self.told = Some(now);
-        let Damage { difference, by, .. } = damage;
+        self.reported_at = Some(now);
+        let Drift { difference, by, .. } = drift;
         Some(Report::Reconciled { difference, by, took, count })
     }
 }
 
 /// Summarises how `found` differs from `desired`.
-pub(crate) fn difference(wanted: &Ruleset, found: Option<&Ruleset>) -> String {
+pub(crate) fn difference(desired: &Ruleset, found: Option<&Ruleset>) -> String {
     let Some(found) = found else { return "the table is gone".to_owned() };
     let mut all = Vec::new();
-    for (name, chain) in &wanted.chains {
+    for (name, chain) in &desired.chains {
         match found.chains.get(name) {
             None => all.push(format!("chain {name} is gone")),
             Some(other) => compare_chains(name, chain, other, &mut all),
         }
     }
-    let strange = found.chains.keys().filter(|name| !wanted.chains.contains_key(*name));
-    all.extend(strange.map(|name| format!("chain {name} is not ours")));
-    for (name, set) in &wanted.sets {
+    let foreign = found.chains.keys().filter(|name| !desired.chains.contains_key(*name));
+    all.extend(foreign.map(|name| format!("chain {name} is not ours")));
+    for (name, set) in &desired.sets {
         let Some(other) = found.sets.get(name) else {
             all.push(format!("set {name} is gone"));
             continue;
@@ -79,27 +79,27 @@ pub(crate) fn difference(wanted: &Ruleset, found: Option<&Ruleset>) -> String {
         let extra = other.elements.difference(&set.elements);
         all.extend(extra.map(|e| format!("set {name} also has {}", element_text(set, e))));
     }
-    let strange = found.sets.keys().filter(|name| !wanted.sets.contains_key(*name));
-    all.extend(strange.map(|name| format!("set {name} is not ours")));
-    if wanted.counters != found.counters {
+    let foreign = found.sets.keys().filter(|name| !desired.sets.contains_key(*name));
+    all.extend(foreign.map(|name| format!("set {name} is not ours")));
+    if desired.counters != found.counters {
         all.push("the counters differ".to_owned());
     }
     all.extend(found.foreign.iter().cloned());
-    let more = all.len().saturating_sub(NAMED);
-    all.truncate(NAMED);
+    let more = all.len().saturating_sub(MAX_LISTED);
+    all.truncate(MAX_LISTED);
     let named = all.join("; ");
     if more > 0 { format!("{named}; and {more} more") } else { named }
 }
 
-fn compare_chains(name: &str, wanted: &Chain, found: &Chain, all: &mut Vec<String>) {
-    if (wanted.kind, wanted.hook, wanted.priority) != (found.kind, found.hook, found.priority) {
-        all.push(format!("chain {name} is attached at {found} instead of {wanted}"));
+fn compare_chains(name: &str, desired: &Chain, found: &Chain, all: &mut Vec<String>) {
+    if (desired.kind, desired.hook, desired.priority) != (found.kind, found.hook, found.priority) {
+        all.push(format!("chain {name} is attached at {found} instead of {desired}"));
     }
-    let lost = wanted.rules.iter().filter(|rule| !found.rules.contains(rule));
+    let lost = desired.rules.iter().filter(|rule| !found.rules.contains(rule));
     all.extend(lost.map(|rule| format!("chain {name} lacks: {rule}")));
-    let extra = found.rules.iter().filter(|rule| !wanted.rules.contains(rule));
+    let extra = found.rules.iter().filter(|rule| !desired.rules.contains(rule));
     all.extend(extra.map(|rule| format!("chain {name} also has: {rule}")));
-    let is_same_set = all.is_empty() && wanted.rules != found.rules;
+    let is_same_set = all.is_empty() && desired.rules != found.rules;
     if is_same_set {
         all.push(format!("chain {name} has its rules in another order"));
     }

@@ -3,8 +3,8 @@
 //! The kernel multicasts every transaction: first its parts, each with the port id of the
 //! requesting socket, then the new generation with the name of the process.
 
+use crate::constants::{ANY_TABLE, GROUP_NFTABLES, family, generation, operation, subsystem};
 use crate::error::Error;
-use crate::numbers::{ANY_TABLE, GROUP_NFTABLES, family, generation, operation, subsystem};
 use crate::socket::Socket;
 use crate::wire::{Frame, find, frames, text};
 use jaco_firewall_core::{Input, TABLE};
@@ -16,19 +16,19 @@ use std::os::fd::OwnedFd;
 const ENOBUFS: i32 = 105;
 
 /// A subscription to nftables notifications.
-pub(crate) struct Watch {
+pub(crate) struct Monitor {
     socket: Socket,
     own_port: u32,
     /// The transaction being received has touched our table.
     is_ours: bool,
 }
 
-impl Watch {
+impl Monitor {
     /// Subscribes. Changes made through the socket `own_port` are ignored.
-    pub(crate) fn open(own_port: u32) -> Result<Watch, Error> {
+    pub(crate) fn open(own_port: u32) -> Result<Monitor, Error> {
         let socket = Socket::open()?;
         socket.join(GROUP_NFTABLES)?;
-        Ok(Watch { socket, own_port, is_ours: false })
+        Ok(Monitor { socket, own_port, is_ours: false })
     }
 
     /// Delivers `Input::Drifted` for each change until `stop` becomes readable.
@@ -42,7 +42,7 @@ impl Watch {
                 return;
             }
             match self.socket.receive() {
-                Ok(Some(received)) => self.hear(&received, deliver),
+                Ok(Some(received)) => self.handle_datagram(&received, deliver),
                 Ok(None) => {}
                 Err(error) => {
                     if !is_overflow(&error) {
@@ -56,19 +56,19 @@ impl Watch {
         }
     }
 
-    fn hear(&mut self, received: &[u8], deliver: &dyn Fn(Input)) {
+    fn handle_datagram(&mut self, received: &[u8], deliver: &dyn Fn(Input)) {
         let own = self.own_port;
         for frame in frames(received).filter(|frame| frame.port != own) {
             match frame.kind.checked_sub(subsystem::NFTABLES << 8) {
-                Some(operation::NEW_GENERATION) => self.end(&frame, deliver),
-                Some(operation) if operation < 1 << 8 => self.is_ours |= is_about_us(&frame),
+                Some(operation::NEW_GENERATION) => self.end_transaction(&frame, deliver),
+                Some(operation) if operation < 1 << 8 => self.is_ours |= concerns_our_table(&frame),
                 _ => {}
             }
         }
     }
 
     /// Handles the generation message, which ends a transaction of another process.
-    fn end(&mut self, frame: &Frame<'_>, deliver: &dyn Fn(Input)) {
+    fn end_transaction(&mut self, frame: &Frame<'_>, deliver: &dyn Fn(Input)) {
         if std::mem::take(&mut self.is_ours) {
             let by = find(frame.body(), generation::PROCESS_NAME).map(text);
             deliver(Input::Drifted { by });
@@ -76,7 +76,7 @@ impl Watch {
     }
 }
 
-fn is_about_us(frame: &Frame<'_>) -> bool {
+fn concerns_our_table(frame: &Frame<'_>) -> bool {
     frame.family() == Some(family::INET)
         && find(frame.body(), ANY_TABLE).map(text).as_deref() == Some(TABLE)
 }

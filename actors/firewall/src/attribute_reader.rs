@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 /// The attributes that have not been consumed yet.
 #[derive(Debug)]
-pub(crate) struct Fields<'a>(BTreeMap<u16, &'a [u8]>);
+pub(crate) struct AttributeReader<'a>(BTreeMap<u16, &'a [u8]>);
 
-impl<'a> Fields<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Fields<'a> {
-        Fields(attributes(bytes).collect())
+impl<'a> AttributeReader<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> AttributeReader<'a> {
+        AttributeReader(attributes(bytes).collect())
     }
 
     /// Takes a value.

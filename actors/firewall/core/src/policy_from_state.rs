@@ -17,7 +17,7 @@ type Container<'a> = (&'a Instance, BTreeMap<Scope, Ipv4Addr>);
 pub(crate) fn policy(
     state: &State,
     me: &NodeId,
-    seats: &Seats,
+    local_addresses: &Seats,
     options: &Options,
 ) -> Option<Policy> {
     let plan = state.cluster.as_ref()?.ipam?;
@@ -35,9 +35,10 @@ pub(crate) fn policy(
         let remote = elsewhere.map(|(_, block)| Prefix::from(block.net)).collect();
         scopes.insert(ScopeBlocks { local, remote });
     }
-    let containers = containers(state, seats);
-    let Junctions { strays, detours, open } = junctions(state, me, &containers);
-    let slot_targets = state.slot_targets(me, seats);
+    let containers = containers(state, local_addresses);
+    let MultiNetworkRules { cross_bridge, cross_network, egress_exceptions } =
+        multi_network_rules(state, me, &containers);
+    let slot_targets = state.slot_targets(me, local_addresses);
     // A lost container may still be running, so it keeps its connections while it is the target of
     // its slot address.
     let in_use = containers.iter().filter(|(instance, own)| {
@@ -50,9 +51,9 @@ pub(crate) fn policy(
         slot_sources: slot_sources(state, me, in_use),
         slot_targets,
         block_lengths,
-        strays,
-        detours,
-        open,
+        cross_bridge,
+        cross_network,
+        egress_exceptions,
         bridges,
         scopes,
         node_addresses: state
@@ -87,26 +88,30 @@ fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
 
 /// Policy entries for containers in several networks. See the fields of [`Policy`].
 #[derive(Debug, Default)]
-struct Junctions {
-    strays: BTreeSet<(String, Ipv4Addr)>,
-    detours: BTreeSet<(Ipv4Addr, Prefix)>,
-    open: BTreeSet<Ipv4Addr>,
+struct MultiNetworkRules {
+    cross_bridge: BTreeSet<(String, Ipv4Addr)>,
+    cross_network: BTreeSet<(Ipv4Addr, Prefix)>,
+    egress_exceptions: BTreeSet<Ipv4Addr>,
 }
 
 /// A cross-network pair is allowed on both nodes: that of the container and that of the block.
-fn junctions(state: &State, me: &NodeId, containers: &[Container<'_>]) -> Junctions {
-    let mut found = Junctions::default();
-    for (instance, seats) in containers {
-        for (scope, address) in seats {
-            for other in seats.keys().filter(|other| *other != scope) {
+fn multi_network_rules(
+    state: &State,
+    me: &NodeId,
+    containers: &[Container<'_>],
+) -> MultiNetworkRules {
+    let mut found = MultiNetworkRules::default();
+    for (instance, by_scope) in containers {
+        for (scope, address) in by_scope {
+            for other in by_scope.keys().filter(|other| *other != scope) {
                 let is_local = instance.node == *me;
                 let blocks = state.blocks_of(other).filter(|(node, _)| is_local || *node == me);
-                found.detours.extend(blocks.map(|(_, block)| (*address, block.net.into())));
+                found.cross_network.extend(blocks.map(|(_, block)| (*address, block.net.into())));
                 let Some(record) = state.scope(other).filter(|_| is_local) else { continue };
-                found.strays.insert((record.bridge.clone(), *address));
+                found.cross_bridge.insert((record.bridge.clone(), *address));
                 let is_closed = state.scope(scope).is_some_and(|own| own.internal);
                 if is_closed && !record.internal {
-                    found.open.insert(*address);
+                    found.egress_exceptions.insert(*address);
                 }
             }
         }
@@ -116,12 +121,13 @@ fn junctions(state: &State, me: &NodeId, containers: &[Container<'_>]) -> Juncti
 
 /// Returns the containers that hold addresses. A `pending` instance with addresses is being
 /// restarted.
-fn containers<'a>(state: &'a State, seats: &Seats) -> Vec<Container<'a>> {
+fn containers<'a>(state: &'a State, local_addresses: &Seats) -> Vec<Container<'a>> {
     let container = |instance: &'a Instance| {
         let status = &instance.status;
         let may_run = status.state.has_process() || status.state == InstanceState::Pending;
         // Local addresses take precedence: they are known before the state has them.
-        let addresses = seats.get(&instance.id).or(may_run.then_some(&status.addresses))?;
+        let addresses =
+            local_addresses.get(&instance.id).or(may_run.then_some(&status.addresses))?;
         Some((instance, state.by_scope(instance, addresses)))
     };
     state.instances.values().filter_map(|instance| container(instance)).collect()
@@ -135,12 +141,12 @@ fn slot_sources<'a>(
     containers: impl Iterator<Item = &'a Container<'a>>,
 ) -> BTreeMap<(String, Ipv4Addr), Ipv4Addr> {
     let mut sources = BTreeMap::new();
-    for (instance, seats) in containers {
-        for scope in seats.keys().filter(|scope| state.block(scope, me).is_some()) {
+    for (instance, by_scope) in containers {
+        for scope in by_scope.keys().filter(|scope| state.block(scope, me).is_some()) {
             if let Some((record, slot)) =
                 state.scope(scope).zip(state.slot_address(instance, scope))
             {
-                sources.extend(seats.values().map(|own| ((record.bridge.clone(), *own), slot)));
+                sources.extend(by_scope.values().map(|own| ((record.bridge.clone(), *own), slot)));
             }
         }
     }

@@ -22,15 +22,15 @@ fn kinds(world: &mut World) -> Vec<String> {
 }
 
 #[test]
-fn a_start_looks_writes_and_tests_itself() {
+fn startup_reads_writes_and_runs_the_self_test() {
     let mut world = started(&example());
     assert_eq!(kinds(&mut world), ["read", "write", "read"]);
     assert_eq!(world.reports, [Report::Isolation(Isolation::Available)]);
-    assert!(matches!(world.ended.as_slice(), [FlowFilter::Unlawful(_)]));
+    assert!(matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]));
 }
 
 #[test]
-fn changes_gather_and_touch_elements_alone() {
+fn changes_are_debounced_and_update_only_elements() {
     let mut world = started(&example());
     let first = world.now;
     let mut policy = example();
@@ -65,18 +65,18 @@ fn what_is_revoked_loses_its_connections() {
 }
 
 #[test]
-fn a_flushed_table_is_back_at_once_and_its_hole_is_closed() {
+fn a_flushed_table_is_restored_and_forbidden_connections_end() {
     let mut world = started(&example());
     kinds(&mut world);
     world.reports.clear();
     world.ended.clear();
     let before = world.now;
-    world.touch(true, |table| *table = None);
+    world.tamper(true, |table| *table = None);
     world.run(200);
     assert_eq!(world.table, Some(ruleset(&example())));
     assert!(world.core.isolation().is_available());
     assert_eq!(kinds(&mut world), ["read", "write", "read"]);
-    assert!(matches!(world.ended.as_slice(), [FlowFilter::Unlawful(_)]));
+    assert!(matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]));
     let [_, _, Report::Reconciled { difference, by, took, count: 1 }] = world.reports.as_slice()
     else {
         panic!("{:?}", world.reports)
@@ -86,7 +86,7 @@ fn a_flushed_table_is_back_at_once_and_its_hole_is_closed() {
 }
 
 #[test]
-fn damage_without_a_notice_is_found_by_the_routine_look() {
+fn the_periodic_read_back_finds_unnotified_drift() {
     let mut world = started(&example());
     let damages: [fn(&mut Ruleset); 5] = [
         |table| {
@@ -102,7 +102,7 @@ fn damage_without_a_notice_is_found_by_the_routine_look() {
         },
     ];
     for damage in damages {
-        world.touch(false, |table| damage(table.as_mut().unwrap()));
+        world.tamper(false, |table| damage(table.as_mut().unwrap()));
         world.run(30_100);
         assert_eq!(world.table, Some(ruleset(&example())));
         assert!(world.core.is_settled());
@@ -110,11 +110,11 @@ fn damage_without_a_notice_is_found_by_the_routine_look() {
 }
 
 #[test]
-fn repairs_are_told_once_a_minute_with_their_number() {
+fn repairs_are_reported_once_a_minute_with_their_count() {
     let mut world = started(&example());
     world.reports.clear();
     for _ in 0..10 {
-        world.touch(true, |table| *table = None);
+        world.tamper(true, |table| *table = None);
         world.run(1_000);
     }
     world.run(120_000);
@@ -130,9 +130,9 @@ fn repairs_are_told_once_a_minute_with_their_number() {
 }
 
 #[test]
-fn a_refusing_kernel_is_asked_less_and_less() {
+fn rejected_writes_are_retried_with_back_off() {
     let mut world = World::new();
-    world.refuses = true;
+    world.rejects = true;
     world.step(Input::PolicyChanged(Arc::new(example())));
     world.run(120_000);
     let tries = world.log.iter().filter(|line| line.ends_with("write")).count();
@@ -142,7 +142,7 @@ fn a_refusing_kernel_is_asked_less_and_less() {
         panic!("{:?}", world.core.isolation())
     };
     assert!(exposed, "no table for two minutes");
-    world.refuses = false;
+    world.rejects = false;
     world.run(40_000);
     assert!(world.core.is_settled());
 }
@@ -150,28 +150,28 @@ fn a_refusing_kernel_is_asked_less_and_less() {
 #[test]
 fn a_table_that_is_not_what_was_written_keeps_containers_from_starting() {
     let mut world = World::new();
-    world.garbles = true;
+    world.corrupts = true;
     world.step(Input::PolicyChanged(Arc::new(example())));
     world.run(10_000);
     assert!(matches!(
         world.core.isolation(),
         Isolation::Unavailable { reason: Reason::SelfTest(_), exposed: false }
     ));
-    let told = |report: &&Report| matches!(report, Report::SelfTestFailed { .. });
-    assert!(world.reports.iter().filter(told).count() >= 2);
+    let is_failure = |report: &&Report| matches!(report, Report::SelfTestFailed { .. });
+    assert!(world.reports.iter().filter(is_failure).count() >= 2);
     assert!(!world.reports.contains(&Report::Isolation(Isolation::Available)));
-    world.garbles = false;
+    world.corrupts = false;
     world.run(40_000);
     assert!(world.core.is_settled());
 }
 
 #[test]
-fn changes_by_others_elsewhere_cost_a_look_and_no_full_write() {
+fn changes_to_other_tables_cause_a_read_but_no_full_write() {
     let mut world = started(&example());
     kinds(&mut world);
     world.generation += 5;
     let mut policy = example();
-    policy.fence.insert(host(block(0, 26), 3));
+    policy.blocked.insert(host(block(0, 26), 3));
     world.step(Input::PolicyChanged(Arc::new(policy.clone())));
     world.run(300);
     assert_eq!(kinds(&mut world), ["elements 1", "read", "elements 1"]);
@@ -180,18 +180,18 @@ fn changes_by_others_elsewhere_cost_a_look_and_no_full_write() {
 }
 
 #[test]
-fn who_is_fenced_here_is_cut_off_whatever_the_policy() {
+fn blocked_containers_are_added_to_any_policy() {
     let mut world = started(&example());
     let lost = host(block(3, 26), 5);
-    world.step(Input::Fenced([lost].into()));
+    world.step(Input::Blocked([lost].into()));
     world.run(300);
     let mut policy = example();
-    policy.fence.insert(lost);
+    policy.blocked.insert(lost);
     assert_eq!(world.table, Some(ruleset(&policy)));
 }
 
 #[test]
-fn at_rest_it_only_looks_twice_a_minute() {
+fn an_idle_core_only_reads_twice_a_minute() {
     let mut world = started(&example());
     kinds(&mut world);
     world.run(300_000);
@@ -202,9 +202,9 @@ fn at_rest_it_only_looks_twice_a_minute() {
 fn changes_that_keep_failing_lead_to_a_full_write() {
     let mut world = started(&example());
     kinds(&mut world);
-    world.refuses_elements = true;
+    world.rejects_elements = true;
     let mut policy = example();
-    policy.fence.insert(host(block(0, 26), 3));
+    policy.blocked.insert(host(block(0, 26), 3));
     world.step(Input::PolicyChanged(Arc::new(policy.clone())));
     world.run(25_000);
     assert!(!world.core.isolation().is_available());
@@ -218,7 +218,7 @@ fn changes_that_keep_failing_lead_to_a_full_write() {
 }
 
 #[test]
-fn torn_looks_are_repeated_at_once_and_many_of_them_after_a_while() {
+fn conflicting_reads_are_retried_immediately_then_with_back_off() {
     let mut world = World::new();
     world.torn = 3;
     world.step(Input::PolicyChanged(Arc::new(example())));
@@ -238,7 +238,7 @@ fn torn_looks_are_repeated_at_once_and_many_of_them_after_a_while() {
 #[test]
 fn without_a_table_for_ten_seconds_the_node_counts_as_exposed() {
     let mut world = World::new();
-    world.refuses = true;
+    world.rejects = true;
     world.step(Input::PolicyChanged(Arc::new(example())));
     let exposed = |world: &World| {
         matches!(world.core.isolation(), Isolation::Unavailable { exposed: true, .. })

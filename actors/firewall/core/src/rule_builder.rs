@@ -1,8 +1,8 @@
 //! A builder that composes nftables rules from named matches and actions.
 
 use crate::Prefix;
-use crate::expr::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
-use crate::ruleset::{Rule, interface_key};
+use crate::expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict};
+use crate::types::{Rule, interface_key};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use jaco_model::spec::PortSpec;
 
@@ -56,73 +56,73 @@ pub(crate) enum Side {
 
 /// One field of a concatenated set key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Part {
+pub(crate) enum KeyPart {
     /// Name of the input interface.
     InName,
     /// Name of the output interface.
     OutName,
     /// A whole address.
-    Address(End),
+    Address(AddressField),
     /// An address masked to this prefix length.
-    Block(End, u8),
+    Block(AddressField, u8),
     /// The destination port.
     Port,
 }
 
 /// Builds a rule. All matches must hold for its action to run.
 #[derive(Debug, Default)]
-pub(crate) struct Builder(Vec<Expr>);
+pub(crate) struct RuleBuilder(Vec<Expr>);
 
 /// The register in which most values are compared.
-const FIRST: Slot = Slot(0);
+const FIRST: Register = Register(0);
 
 /// The register for the result of a map lookup. It lies beyond the longest key.
-const MAPPED: Slot = Slot(8);
+const MAPPED: Register = Register(8);
 
-impl Builder {
+impl RuleBuilder {
     /// Starts a rule that matches every packet.
-    pub(crate) fn new() -> Builder {
-        Builder::default()
+    pub(crate) fn new() -> RuleBuilder {
+        RuleBuilder::default()
     }
 
-    pub(crate) fn ipv4() -> Builder {
-        Builder::new().family(IPV4)
+    pub(crate) fn ipv4() -> RuleBuilder {
+        RuleBuilder::new().family(IPV4)
     }
 
-    pub(crate) fn ipv6() -> Builder {
-        Builder::new().family(IPV6)
+    pub(crate) fn ipv6() -> RuleBuilder {
+        RuleBuilder::new().family(IPV6)
     }
 
-    fn family(self, family: u8) -> Builder {
+    fn family(self, family: u8) -> RuleBuilder {
         self.meta(MetaKey::Family).compare(Compare::Equal, vec![family])
     }
 
     /// Matches any of our bridges, by name prefix.
-    pub(crate) fn bridge(self, side: Side) -> Builder {
+    pub(crate) fn bridge(self, side: Side) -> RuleBuilder {
         self.interface(side, Compare::Equal, BRIDGE_PREFIX.as_bytes().to_vec())
     }
 
     /// Matches the mesh interface.
-    pub(crate) fn mesh(self, side: Side) -> Builder {
+    pub(crate) fn mesh(self, side: Side) -> RuleBuilder {
         self.interface(side, Compare::Equal, interface_key(MESH_INTERFACE).to_vec())
     }
 
     /// Matches interfaces other than our bridges and the mesh.
-    pub(crate) fn not_ours(self, side: Side) -> Builder {
+    pub(crate) fn not_ours(self, side: Side) -> RuleBuilder {
         let mesh = interface_key(MESH_INTERFACE).to_vec();
-        self.interface(side, Compare::Differ, BRIDGE_PREFIX.as_bytes().to_vec()).interface(
+        self.interface(side, Compare::NotEqual, BRIDGE_PREFIX.as_bytes().to_vec()).interface(
             side,
-            Compare::Differ,
+            Compare::NotEqual,
             mesh,
         )
     }
 
     /// Matches interfaces other than loopback.
-    pub(crate) fn not_loopback(self, side: Side) -> Builder {
-        self.interface(side, Compare::Differ, interface_key("lo").to_vec())
+    pub(crate) fn not_loopback(self, side: Side) -> RuleBuilder {
+        self.interface(side, Compare::NotEqual, interface_key("lo").to_vec())
     }
 
-    fn interface(self, side: Side, with: Compare, value: Vec<u8>) -> Builder {
+    fn interface(self, side: Side, with: Compare, value: Vec<u8>) -> RuleBuilder {
         let key = match side {
             Side::In => MetaKey::InName,
             Side::Out => MetaKey::OutName,
@@ -131,16 +131,16 @@ impl Builder {
     }
 
     /// Matches if the address is inside `prefix`.
-    pub(crate) fn within(self, end: End, prefix: Prefix) -> Builder {
-        self.address(place(end), prefix, Compare::Equal)
+    pub(crate) fn within(self, end: AddressField, prefix: Prefix) -> RuleBuilder {
+        self.address(address_field(end), prefix, Compare::Equal)
     }
 
     /// Matches if the address is outside `prefix`.
-    pub(crate) fn outside(self, end: End, prefix: Prefix) -> Builder {
-        self.address(place(end), prefix, Compare::Differ)
+    pub(crate) fn outside(self, end: AddressField, prefix: Prefix) -> RuleBuilder {
+        self.address(address_field(end), prefix, Compare::NotEqual)
     }
 
-    fn address(self, field: (HeaderBase, u32, u32), prefix: Prefix, with: Compare) -> Builder {
+    fn address(self, field: (HeaderBase, u32, u32), prefix: Prefix, with: Compare) -> RuleBuilder {
         let mut rule = self.payload(field, FIRST);
         if prefix.len() < 32 {
             rule.0.push(Expr::Mask { at: FIRST, mask: prefix.mask().octets().to_vec() });
@@ -149,80 +149,83 @@ impl Builder {
     }
 
     /// Matches if `set` contains the concatenation of `parts`.
-    pub(crate) fn listed(self, parts: &[Part], set: &str) -> Builder {
-        self.looked_up(parts, set, false)
+    pub(crate) fn in_set(self, parts: &[KeyPart], set: &str) -> RuleBuilder {
+        self.lookup(parts, set, false)
     }
 
     /// Matches if `set` does not contain the concatenation of `parts`.
-    pub(crate) fn unlisted(self, parts: &[Part], set: &str) -> Builder {
-        self.looked_up(parts, set, true)
+    pub(crate) fn not_in_set(self, parts: &[KeyPart], set: &str) -> RuleBuilder {
+        self.lookup(parts, set, true)
     }
 
-    fn looked_up(self, parts: &[Part], set: &str, inverted: bool) -> Builder {
+    fn lookup(self, parts: &[KeyPart], set: &str, inverted: bool) -> RuleBuilder {
         self.key(parts).with(Expr::Lookup { set: set.to_owned(), at: FIRST, inverted })
     }
 
-    /// Matches if `map` has the key `parts`, and loads its value for [`Builder::translate`].
-    pub(crate) fn mapped(self, parts: &[Part], map: &str) -> Builder {
+    /// Matches if `map` has the key `parts`, and loads its value for [`RuleBuilder::translate`].
+    pub(crate) fn map_lookup(self, parts: &[KeyPart], map: &str) -> RuleBuilder {
         self.key(parts).with(Expr::Map { set: map.to_owned(), at: FIRST, to: MAPPED })
     }
 
-    /// Applies NAT to the address that [`Builder::map_lookup`] loaded.
-    pub(crate) fn translate(self, end: End) -> Rule {
+    /// Applies NAT to the address that [`RuleBuilder::map_lookup`] loaded.
+    pub(crate) fn translate(self, end: AddressField) -> Rule {
         Rule(self.with(Expr::Nat { end, at: MAPPED }).0)
     }
 
     /// Applies SNAT to the client address that the port balancer put into an IP option. Clients in
     /// the pool are skipped: on the same bridge, replies would reach them directly and bypass the
     /// NAT.
-    pub(crate) fn show_client(self, pool: Prefix) -> Rule {
+    pub(crate) fn restore_client_address(self, pool: Prefix) -> Rule {
         let long =
             self.payload(VERSION_AND_LENGTH, FIRST).compare(Compare::Equal, vec![WITH_OPTION]);
         let named =
             long.payload(OPTION, FIRST).compare(Compare::Equal, PortSpec::CLIENT_OPTION.to_vec());
-        named.address(CLIENT, pool, Compare::Differ).payload(CLIENT, MAPPED).translate(End::Source)
+        named
+            .address(CLIENT, pool, Compare::NotEqual)
+            .payload(CLIENT, MAPPED)
+            .translate(AddressField::Source)
     }
 
     /// Tags the packet as sent to a slot address.
-    pub(crate) fn tag(self) -> Builder {
+    pub(crate) fn tag(self) -> RuleBuilder {
         let set = Expr::SetBits { at: FIRST, bits: SLOT_TAG.to_vec() };
         self.payload(DSCP, FIRST).with(set).with(Expr::StoreDscp { at: FIRST })
     }
 
-    /// Matches packets with the [`Builder::tag`]. Any sender can set the tag, so it must not grant
-    /// access.
-    pub(crate) fn tagged(self) -> Builder {
+    /// Matches packets with the [`RuleBuilder::tag`]. Any sender can set the tag, so it must not
+    /// grant access.
+    pub(crate) fn tagged(self) -> RuleBuilder {
         let mask = Expr::Mask { at: FIRST, mask: SLOT_TAG.to_vec() };
         self.payload(DSCP, FIRST).with(mask).compare(Compare::Equal, SLOT_TAG.to_vec())
     }
 
-    fn with(mut self, expr: Expr) -> Builder {
+    fn with(mut self, expr: Expr) -> RuleBuilder {
         self.0.push(expr);
         self
     }
 
-    fn key(mut self, parts: &[Part]) -> Builder {
-        let mut slot = 0;
+    fn key(mut self, parts: &[KeyPart]) -> RuleBuilder {
+        let mut register = 0;
         for part in parts {
-            let at = Slot(slot);
-            slot += 1;
+            let at = Register(register);
+            register += 1;
             match *part {
-                Part::InName => {
+                KeyPart::InName => {
                     self.0.push(Expr::Meta { key: MetaKey::InName, to: at });
                     // An interface name occupies four registers.
-                    slot += 3;
+                    register += 3;
                 }
-                Part::OutName => {
+                KeyPart::OutName => {
                     self.0.push(Expr::Meta { key: MetaKey::OutName, to: at });
-                    slot += 3;
+                    register += 3;
                 }
-                Part::Address(end) => self = self.payload(place(end), at),
-                Part::Block(end, len) => {
-                    self = self.payload(place(end), at);
+                KeyPart::Address(end) => self = self.payload(address_field(end), at),
+                KeyPart::Block(end, len) => {
+                    self = self.payload(address_field(end), at);
                     let mask = Prefix::new(std::net::Ipv4Addr::UNSPECIFIED, len).mask();
                     self.0.push(Expr::Mask { at, mask: mask.octets().to_vec() });
                 }
-                Part::Port => self = self.payload(DESTINATION_PORT, at),
+                KeyPart::Port => self = self.payload(DESTINATION_PORT, at),
             }
         }
 
@@ -230,60 +233,60 @@ impl Builder {
     }
 
     /// Matches `ct state established,related`.
-    pub(crate) fn established(self) -> Builder {
+    pub(crate) fn established(self) -> RuleBuilder {
         self.ct(CtKey::State, CT_ESTABLISHED | CT_RELATED)
     }
 
     /// Matches `ct state invalid`.
-    pub(crate) fn invalid(self) -> Builder {
+    pub(crate) fn invalid(self) -> RuleBuilder {
         self.ct(CtKey::State, CT_INVALID)
     }
 
     /// Matches `ct status dnat`.
-    pub(crate) fn redirected(self) -> Builder {
+    pub(crate) fn redirected(self) -> RuleBuilder {
         self.ct(CtKey::Status, CT_STATUS_DNAT)
     }
 
-    fn ct(mut self, key: CtKey, bits: u32) -> Builder {
+    fn ct(mut self, key: CtKey, bits: u32) -> RuleBuilder {
         self.0.push(Expr::Ct { key, to: FIRST });
         self.0.push(Expr::Mask { at: FIRST, mask: bits.to_ne_bytes().to_vec() });
-        self.compare(Compare::Differ, vec![0; 4])
+        self.compare(Compare::NotEqual, vec![0; 4])
     }
 
     /// Matches a transport protocol.
-    pub(crate) fn protocol(self, number: u8) -> Builder {
+    pub(crate) fn protocol(self, number: u8) -> RuleBuilder {
         self.meta(MetaKey::Protocol).compare(Compare::Equal, vec![number])
     }
 
-    /// Matches a destination port. Must follow [`Builder::protocol`].
-    pub(crate) fn port(self, port: u16) -> Builder {
+    /// Matches a destination port. Must follow [`RuleBuilder::protocol`].
+    pub(crate) fn port(self, port: u16) -> RuleBuilder {
         self.payload(DESTINATION_PORT, FIRST).compare(Compare::Equal, port.to_be_bytes().to_vec())
     }
 
     /// Matches an ICMP echo request.
-    pub(crate) fn echo_request(self) -> Builder {
+    pub(crate) fn echo_request(self) -> RuleBuilder {
         let icmp = self.protocol(ICMP);
         icmp.payload(ICMP_TYPE, FIRST).compare(Compare::Equal, vec![ECHO_REQUEST])
     }
 
     /// Matches TCP SYN and SYN-ACK packets.
-    pub(crate) fn syn(self) -> Builder {
+    pub(crate) fn syn(self) -> RuleBuilder {
         let mut rule = self.protocol(TCP).payload(TCP_FLAGS, FIRST);
         rule.0.push(Expr::Mask { at: FIRST, mask: vec![TCP_SYN | TCP_RST] });
         rule.compare(Compare::Equal, vec![TCP_SYN])
     }
 
-    fn meta(mut self, key: MetaKey) -> Builder {
+    fn meta(mut self, key: MetaKey) -> RuleBuilder {
         self.0.push(Expr::Meta { key, to: FIRST });
         self
     }
 
-    fn payload(mut self, (base, offset, len): (HeaderBase, u32, u32), to: Slot) -> Builder {
+    fn payload(mut self, (base, offset, len): (HeaderBase, u32, u32), to: Register) -> RuleBuilder {
         self.0.push(Expr::Payload { base, offset, len, to });
         self
     }
 
-    fn compare(mut self, with: Compare, value: Vec<u8>) -> Builder {
+    fn compare(mut self, with: Compare, value: Vec<u8>) -> RuleBuilder {
         self.0.push(Expr::Cmp { at: FIRST, with, value });
         self
     }
@@ -309,9 +312,9 @@ impl Builder {
 
     /// Clamps the TCP MSS to that of the route.
     pub(crate) fn clamp(mut self) -> Rule {
-        self.0.push(Expr::RouteSegment { to: FIRST });
+        self.0.push(Expr::RouteMss { to: FIRST });
         self.0.push(Expr::ToNetworkOrder { at: FIRST });
-        self.0.push(Expr::ClampSegment { at: FIRST });
+        self.0.push(Expr::ClampMss { at: FIRST });
         Rule(self.0)
     }
 }
@@ -321,9 +324,9 @@ pub(crate) fn counter(reason: &str) -> String {
     format!("drop_{reason}")
 }
 
-fn place(end: End) -> (HeaderBase, u32, u32) {
+fn address_field(end: AddressField) -> (HeaderBase, u32, u32) {
     match end {
-        End::Source => SOURCE,
-        End::Destination => DESTINATION,
+        AddressField::Source => SOURCE,
+        AddressField::Destination => DESTINATION,
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the core together with the driver, as a shell does.
 
-use crate::namespace::PATIENCE;
+use crate::namespace::TIMEOUT;
 use jaco_firewall::{Driver, DriverHandle};
 use jaco_firewall_core::{
     Effect, FirewallCore, Input, Options, Policy, Report, Ruleset, Settings, ruleset,
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
-pub(crate) struct Loop {
+pub(crate) struct TestShell {
     pub(crate) core: FirewallCore,
     pub(crate) reports: Vec<Report>,
     /// Number of full writes and of element updates.
@@ -22,32 +22,33 @@ pub(crate) struct Loop {
     clock: Clock,
 }
 
-impl Loop {
+impl TestShell {
     /// Starts a core in this thread's namespace and waits until `policy` is installed.
-    pub(crate) fn start(policy: &Policy) -> Loop {
-        let (tell, inputs) = channel();
-        let driver = Driver::spawn(move |input| _ = tell.send(input)).unwrap();
+    pub(crate) fn start(policy: &Policy) -> TestShell {
+        let (sender, inputs) = channel();
+        let driver = Driver::spawn(move |input| _ = sender.send(input)).unwrap();
         let settings = Settings { report_every: Duration::ZERO, ..Settings::default() };
         let core = FirewallCore::new(NodeId::new("n-1"), Options::default(), settings, 1);
         let clock = Clock::new();
-        let mut this = Loop { core, reports: Vec::new(), writes: (0, 0), driver, inputs, clock };
-        this.enforce(policy);
-        this
+        let mut shell =
+            TestShell { core, reports: Vec::new(), writes: (0, 0), driver, inputs, clock };
+        shell.enforce(policy);
+        shell
     }
 
     /// Changes the policy and waits until it is installed.
     pub(crate) fn enforce(&mut self, policy: &Policy) {
         self.step(Input::PolicyChanged(Arc::new(policy.clone())));
-        let wanted = policy.clone();
-        self.until(|this| {
-            this.core.is_settled() && this.core.policy().is_some_and(|known| **known == wanted)
+        let desired = policy.clone();
+        self.until(|shell| {
+            shell.core.is_settled() && shell.core.policy().is_some_and(|known| **known == desired)
         });
     }
 
     /// Runs the core until `condition` holds.
-    pub(crate) fn until(&mut self, is_so: impl Fn(&Loop) -> bool) {
-        let end = self.clock.mono().plus(PATIENCE);
-        while !is_so(self) {
+    pub(crate) fn until(&mut self, condition: impl Fn(&TestShell) -> bool) {
+        let end = self.clock.mono().plus(TIMEOUT);
+        while !condition(self) {
             let now = self.clock.mono();
             assert!(now < end, "timed out: {:?}, {:?}", self.core.isolation(), self.reports);
             let due = self.core.deadline().unwrap_or(end).min(end);
@@ -65,7 +66,7 @@ impl Loop {
     /// Waits for a repair report. Returns the difference, the process name and the repair time.
     pub(crate) fn repaired(&mut self) -> (String, Option<String>, Duration) {
         let is_repair = |report: &Report| matches!(report, Report::Reconciled { .. });
-        self.until(|this| this.core.is_settled() && this.reports.iter().any(is_repair));
+        self.until(|shell| shell.core.is_settled() && shell.reports.iter().any(is_repair));
         let place = self.reports.iter().position(is_repair).unwrap();
         let Report::Reconciled { difference, by, took, .. } = self.reports.remove(place) else {
             unreachable!("the report at this position is a repair");
@@ -74,7 +75,7 @@ impl Loop {
         (difference, by, took)
     }
 
-    pub(crate) fn wanted(&self) -> Ruleset {
+    pub(crate) fn desired(&self) -> Ruleset {
         ruleset(self.core.policy().unwrap())
     }
 

@@ -4,12 +4,12 @@
 //! rules depend only on the pool, the mesh range, the block lengths and `block_metadata`.
 //! Everything that changes at run time is stored in sets.
 
-use crate::expr::End;
+use crate::expr::AddressField;
 use crate::policy::Policy;
-use crate::rule::{Builder, Part, Side, TCP, UDP, counter};
-use crate::ruleset::{Chain, ChainKind, Hook, Rule, Ruleset};
+use crate::rule_builder::{KeyPart, RuleBuilder, Side, TCP, UDP, counter};
+use crate::types::{Chain, ChainKind, Hook, Rule, Ruleset};
 use crate::{Prefix, sets};
-use End::{Destination, Source};
+use AddressField::{Destination, Source};
 use Side::{In, Out};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -61,7 +61,7 @@ pub fn ruleset(policy: &Policy) -> Ruleset {
     Ruleset {
         chains: chains.map(|(name, chain)| (name.to_owned(), chain)).into(),
         counters: REASONS.iter().map(|reason| counter(reason)).collect(),
-        sets: sets::fill(policy, &lengths),
+        sets: sets::build(policy, &lengths),
         foreign: BTreeSet::new(),
     }
 }
@@ -71,17 +71,17 @@ fn pre(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let mut rules = Vec::new();
     // One set per prefix length, because a shorter mask would also match the adjacent block.
     for &len in lengths {
-        let parts = [Part::InName, Part::Block(Source, len)];
-        rules.push(Builder::ipv4().bridge(In).listed(&parts, &sets::bridge_src(len)).accept());
+        let parts = [KeyPart::InName, KeyPart::Block(Source, len)];
+        rules.push(RuleBuilder::ipv4().bridge(In).in_set(&parts, &sets::bridge_src(len)).accept());
     }
-    let stray = [Part::InName, Part::Address(Source)];
-    rules.push(Builder::ipv4().bridge(In).listed(&stray, sets::STRAYS).accept());
+    let source_key = [KeyPart::InName, KeyPart::Address(Source)];
+    rules.push(RuleBuilder::ipv4().bridge(In).in_set(&source_key, sets::CROSS_BRIDGE).accept());
     let (pool, mesh) = (policy.pool, policy.mesh);
-    let other = || Builder::ipv4().not_ours(In).not_loopback(In);
+    let other = || RuleBuilder::ipv4().not_ours(In).not_loopback(In);
     rules.extend([
-        Builder::ipv4().bridge(In).drop("spoof"),
-        Builder::ipv4().mesh(In).outside(Source, pool).drop("spoof"),
-        Builder::ipv4().mesh(In).outside(Destination, pool).drop("spoof"),
+        RuleBuilder::ipv4().bridge(In).drop("spoof"),
+        RuleBuilder::ipv4().mesh(In).outside(Source, pool).drop("spoof"),
+        RuleBuilder::ipv4().mesh(In).outside(Destination, pool).drop("spoof"),
         other().within(Source, pool).drop("spoof"),
         other().within(Destination, mesh).drop("foreign_in"),
     ]);
@@ -91,62 +91,66 @@ fn pre(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
 /// Filters traffic between containers, and between containers and the outside.
 fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let (pool, mesh) = (policy.pool, policy.mesh);
-    let inside = || Builder::ipv4().within(Source, pool).within(Destination, pool);
-    let leaving = || Builder::ipv4().bridge(In).not_ours(Out);
+    let inside = || RuleBuilder::ipv4().within(Source, pool).within(Destination, pool);
+    let egress = || RuleBuilder::ipv4().bridge(In).not_ours(Out);
     let mut rules = vec![
-        Builder::new().not_ours(In).not_ours(Out).accept(),
+        RuleBuilder::new().not_ours(In).not_ours(Out).accept(),
         // Before the rule for established connections, so that blocking also cuts those.
-        Builder::ipv4().listed(&[Part::Address(Source)], sets::FENCE).drop("fence"),
-        Builder::ipv4().listed(&[Part::Address(Destination)], sets::FENCE).drop("fence"),
-        Builder::ipv6().drop("v6"),
-        Builder::new().established().accept(),
-        Builder::new().invalid().drop("invalid"),
+        RuleBuilder::ipv4().in_set(&[KeyPart::Address(Source)], sets::BLOCKED).drop("fence"),
+        RuleBuilder::ipv4().in_set(&[KeyPart::Address(Destination)], sets::BLOCKED).drop("fence"),
+        RuleBuilder::ipv6().drop("v6"),
+        RuleBuilder::new().established().accept(),
+        RuleBuilder::new().invalid().drop("invalid"),
         inside().not_ours(Out).drop("leak"),
     ];
     for &len in lengths {
-        let parts = [Part::Block(Source, len), Part::Block(Destination, len)];
-        rules.push(Builder::ipv4().listed(&parts, &sets::allow(len)).accept());
+        let parts = [KeyPart::Block(Source, len), KeyPart::Block(Destination, len)];
+        rules.push(RuleBuilder::ipv4().in_set(&parts, &sets::allow(len)).accept());
     }
     for &len in lengths {
-        let parts = [Part::Address(Source), Part::Block(Destination, len)];
-        rules.push(Builder::ipv4().listed(&parts, &sets::detours(len)).accept());
+        let parts = [KeyPart::Address(Source), KeyPart::Block(Destination, len)];
+        rules.push(RuleBuilder::ipv4().in_set(&parts, &sets::cross_network(len)).accept());
     }
     // Nodes may reach every container, because the ingress connects from a mesh address.
-    rules.push(Builder::ipv4().mesh(In).bridge(Out).within(Source, mesh).accept());
+    rules.push(RuleBuilder::ipv4().mesh(In).bridge(Out).within(Source, mesh).accept());
     // A slot address must not grant access that the target's own address does not grant.
     rules.push(inside().tagged().drop("cross_scope"));
     // Any other DNAT belongs to a port that the engine has published.
-    rules.push(Builder::ipv4().bridge(Out).redirected().accept());
+    rules.push(RuleBuilder::ipv4().bridge(Out).redirected().accept());
     rules.push(inside().drop("cross_scope"));
     for &len in lengths {
-        let parts = [Part::Block(Source, len)];
-        let closed = leaving().listed(&parts, &sets::no_egress(len));
-        rules.push(closed.unlisted(&[Part::Address(Source)], sets::OPEN).drop("internal"));
+        let parts = [KeyPart::Block(Source, len)];
+        let closed = egress().in_set(&parts, &sets::no_egress(len));
+        rules.push(
+            closed
+                .not_in_set(&[KeyPart::Address(Source)], sets::EGRESS_EXCEPTIONS)
+                .drop("internal"),
+        );
     }
     for protocol in [TCP, UDP] {
-        let node = leaving().listed(&[Part::Address(Destination)], sets::NODE_ADDR);
-        let port = node.protocol(protocol).listed(&[Part::Port], sets::CONTROL_PORTS);
+        let node = egress().in_set(&[KeyPart::Address(Destination)], sets::NODE_ADDR);
+        let port = node.protocol(protocol).in_set(&[KeyPart::Port], sets::CONTROL_PORTS);
         rules.push(port.drop("control"));
     }
     if policy.block_metadata {
-        rules.push(leaving().within(Destination, Prefix::host(METADATA)).drop("metadata"));
+        rules.push(egress().within(Destination, Prefix::host(METADATA)).drop("metadata"));
     }
     rules.extend([
-        leaving().accept(),
-        Builder::new().bridge(Out).drop("foreign_in"),
-        Builder::new().mesh(Out).drop("foreign_in"),
+        egress().accept(),
+        RuleBuilder::new().bridge(Out).drop("foreign_in"),
+        RuleBuilder::new().mesh(Out).drop("foreign_in"),
     ]);
     rules
 }
 
 /// Filters traffic to this host from containers and from the mesh.
 fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
-    let bridge = || Builder::ipv4().bridge(In);
-    let own = [Part::InName, Part::Address(Destination)];
-    let gateway = || bridge().listed(&own, sets::BRIDGE_GW);
-    let node = || Builder::ipv4().mesh(In).within(Source, policy.mesh);
-    let port = |rule: Builder, protocol, set: &str| {
-        rule.protocol(protocol).listed(&[Part::Port], set).accept()
+    let bridge = || RuleBuilder::ipv4().bridge(In);
+    let own = [KeyPart::InName, KeyPart::Address(Destination)];
+    let gateway = || bridge().in_set(&own, sets::BRIDGE_GW);
+    let node = || RuleBuilder::ipv4().mesh(In).within(Source, policy.mesh);
+    let port = |rule: RuleBuilder, protocol, set: &str| {
+        rule.protocol(protocol).in_set(&[KeyPart::Port], set).accept()
     };
     let mut rules = vec![
         bridge().established().accept(),
@@ -158,20 +162,22 @@ fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     ];
     // A published port would let a container leave its internal network.
     for &len in lengths {
-        let closed = bridge().listed(&[Part::Block(Source, len)], &sets::no_egress(len));
-        rules.push(closed.unlisted(&[Part::Address(Source)], sets::OPEN).drop("host"));
+        let closed = bridge().in_set(&[KeyPart::Block(Source, len)], &sets::no_egress(len));
+        rules.push(
+            closed.not_in_set(&[KeyPart::Address(Source)], sets::EGRESS_EXCEPTIONS).drop("host"),
+        );
     }
     rules.extend([
         port(bridge(), TCP, sets::PUBLISHED_TCP),
         port(bridge(), UDP, sets::PUBLISHED_UDP),
-        Builder::new().bridge(In).drop("host"),
-        Builder::ipv4().mesh(In).established().accept(),
+        RuleBuilder::new().bridge(In).drop("host"),
+        RuleBuilder::ipv4().mesh(In).established().accept(),
         node().protocol(UDP).port(PROBE_PORT).accept(),
         node().echo_request().accept(),
         port(node(), TCP, sets::PUBLISHED_TCP),
         port(node(), UDP, sets::PUBLISHED_UDP),
-        Builder::new().mesh(In).drop("host"),
-        Builder::ipv4()
+        RuleBuilder::new().mesh(In).drop("host"),
+        RuleBuilder::ipv4()
             .not_ours(In)
             .not_loopback(In)
             .within(Destination, policy.pool)
@@ -182,28 +188,32 @@ fn input(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
 
 /// Prevents packets for the pool from leaving this host unencrypted.
 fn output(policy: &Policy) -> Vec<Rule> {
-    let pool = Builder::ipv4().within(Destination, policy.pool);
+    let pool = RuleBuilder::ipv4().within(Destination, policy.pool);
     vec![pool.not_ours(Out).not_loopback(Out).drop("leak")]
 }
 
 /// DNAT from a slot address to the slot's container. It happens on the caller's node.
 fn nat_pre() -> Vec<Rule> {
-    let to_slot =
-        Builder::ipv4().bridge(In).mapped(&[Part::Address(Destination)], sets::SLOT_TARGETS);
+    let to_slot = RuleBuilder::ipv4()
+        .bridge(In)
+        .map_lookup(&[KeyPart::Address(Destination)], sets::SLOT_TARGETS);
     vec![to_slot.tag().translate(Destination)]
 }
 
 /// Source NAT. Traffic between the containers' own addresses keeps its source.
 fn nat_post(policy: &Policy) -> Vec<Rule> {
-    let pool = || Builder::ipv4().within(Source, policy.pool);
-    let caller = [Part::OutName, Part::Address(Source)];
+    let pool = || RuleBuilder::ipv4().within(Source, policy.pool);
+    let caller = [KeyPart::OutName, KeyPart::Address(Source)];
     vec![
         // The client option is trusted only from the port balancer of this or another node.
-        Builder::ipv4().listed(&caller, sets::BRIDGE_GW).show_client(policy.pool),
-        Builder::ipv4().bridge(Out).within(Source, policy.mesh).show_client(policy.pool),
+        RuleBuilder::ipv4().in_set(&caller, sets::BRIDGE_GW).restore_client_address(policy.pool),
+        RuleBuilder::ipv4()
+            .bridge(Out)
+            .within(Source, policy.mesh)
+            .restore_client_address(policy.pool),
         // The callee sees the address that the caller's name resolves to. That address is not on
         // any bridge, so replies are routed through this host even within one bridge.
-        pool().tagged().mapped(&caller, sets::SLOT_SOURCES).translate(Source),
+        pool().tagged().map_lookup(&caller, sets::SLOT_SOURCES).translate(Source),
         // The other node filters by the caller's own address.
         pool().mesh(Out).accept(),
         pool().redirected().masquerade(),
@@ -214,5 +224,5 @@ fn nat_post(policy: &Policy) -> Vec<Rule> {
 
 /// TCP MSS clamping to the mesh MTU, for containers whose bridge was created with a larger MTU.
 fn clamp() -> Vec<Rule> {
-    vec![Builder::new().mesh(Out).syn().clamp(), Builder::new().mesh(In).syn().clamp()]
+    vec![RuleBuilder::new().mesh(Out).syn().clamp(), RuleBuilder::new().mesh(In).syn().clamp()]
 }

@@ -34,13 +34,13 @@ pub(crate) enum Ct {
 
 /// The result for a packet, with the reason if it was dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Outcome {
     Passed,
     Dropped(String),
 }
 
 /// Evaluates all chains that the packet traverses.
-pub(crate) fn run(ruleset: &Ruleset, packet: &Packet) -> End {
+pub(crate) fn run(ruleset: &Ruleset, packet: &Packet) -> Outcome {
     let hooks: &[Hook] = match (&packet.iif, &packet.oif) {
         (Some(_), Some(_)) => &[Hook::Prerouting, Hook::Forward],
         (Some(_), None) => &[Hook::Prerouting, Hook::Input],
@@ -52,47 +52,47 @@ pub(crate) fn run(ruleset: &Ruleset, packet: &Packet) -> End {
         chains.sort_by_key(|chain| chain.priority);
         for chain in chains {
             for rule in &chain.rules {
-                match obey(ruleset, rule, packet) {
-                    Some((Verdict::Drop, reason)) => return End::Dropped(reason),
+                match eval_rule(ruleset, rule, packet) {
+                    Some((Verdict::Drop, reason)) => return Outcome::Dropped(reason),
                     Some((Verdict::Accept, _)) => break,
                     None => {}
                 }
             }
         }
     }
-    End::Passed
+    Outcome::Passed
 }
 
 /// Returns the verdict and the drop reason; `None` if the rule does not match or has no verdict.
-fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, String)> {
-    let mut slots = [0_u8; 64];
+fn eval_rule(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, String)> {
+    let mut registers = [0_u8; 64];
     let mut counted = String::new();
     for expr in &rule.0 {
         match expr {
             Expr::Meta { key, to } => {
                 let name = |name: &Option<String>| interface_key(name.as_deref().unwrap_or(""));
                 match key {
-                    MetaKey::InName => put(&mut slots, to.0, &name(&packet.iif)),
-                    MetaKey::OutName => put(&mut slots, to.0, &name(&packet.oif)),
+                    MetaKey::InName => put(&mut registers, to.0, &name(&packet.iif)),
+                    MetaKey::OutName => put(&mut registers, to.0, &name(&packet.oif)),
                     MetaKey::Family => {
-                        put(&mut slots, to.0, &[if packet.is_ipv6 { 10 } else { 2 }]);
+                        put(&mut registers, to.0, &[if packet.is_ipv6 { 10 } else { 2 }]);
                     }
-                    MetaKey::Protocol => put(&mut slots, to.0, &[packet.protocol]),
+                    MetaKey::Protocol => put(&mut registers, to.0, &[packet.protocol]),
                 }
             }
             Expr::Payload { base, offset, len, to } => {
                 let bytes = header(packet, *base);
                 let (from, len) = (*offset as usize, *len as usize);
-                put(&mut slots, to.0, bytes.get(from..from + len)?);
+                put(&mut registers, to.0, bytes.get(from..from + len)?);
             }
-            Expr::Ct { key, to } => put(&mut slots, to.0, &ct(packet, *key).to_ne_bytes()),
+            Expr::Ct { key, to } => put(&mut registers, to.0, &ct(packet, *key).to_ne_bytes()),
             Expr::Mask { at, mask } => {
                 let from = usize::from(at.0) * 4;
-                slots[from..].iter_mut().zip(mask).for_each(|(byte, mask)| *byte &= mask);
+                registers[from..].iter_mut().zip(mask).for_each(|(byte, mask)| *byte &= mask);
             }
             Expr::Cmp { at, with, value } => {
                 let from = usize::from(at.0) * 4;
-                let is_equal = slots[from..].starts_with(value);
+                let is_equal = registers[from..].starts_with(value);
                 if is_equal != (*with == Compare::Equal) {
                     return None;
                 }
@@ -100,7 +100,7 @@ fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, Str
             Expr::Lookup { set, at, inverted } => {
                 let set = &ruleset.sets[set];
                 let from = usize::from(at.0) * 4;
-                if set.elements.contains(&slots[from..from + set.key_len()]) == *inverted {
+                if set.elements.contains(&registers[from..from + set.key_len()]) == *inverted {
                     return None;
                 }
             }
@@ -110,8 +110,7 @@ fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, Str
             }
             Expr::Verdict(verdict) => return Some((*verdict, counted)),
             // MSS clamping does not affect the verdict.
-            Expr::RouteSegment { .. } | Expr::ToNetworkOrder { .. } | Expr::ClampSegment { .. } => {
-            }
+            Expr::RouteMss { .. } | Expr::ToNetworkOrder { .. } | Expr::ClampMss { .. } => {}
             // Test packets are already translated. The driver's kernel tests cover NAT.
             Expr::Masquerade { .. }
             | Expr::Map { .. }
@@ -124,12 +123,12 @@ fn obey(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict, Str
     None
 }
 
-fn put(slots: &mut [u8; 64], slot: u8, value: &[u8]) {
-    let from = usize::from(slot) * 4;
+fn put(registers: &mut [u8; 64], register: u8, value: &[u8]) {
+    let from = usize::from(register) * 4;
     // The kernel clears the rest of the last register.
     let end = from + value.len().next_multiple_of(4);
-    slots[from..end].fill(0);
-    slots[from..from + value.len()].copy_from_slice(value);
+    registers[from..end].fill(0);
+    registers[from..from + value.len()].copy_from_slice(value);
 }
 
 fn header(packet: &Packet, base: HeaderBase) -> Vec<u8> {
