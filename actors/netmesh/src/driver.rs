@@ -1,10 +1,10 @@
 //! Executes the core's operations and delivers their results.
 
+use crate::host_prefixes::is_ours;
 use crate::keys::KeyPair;
-use crate::pool::is_ours;
-use crate::probes::Probes;
+use crate::probe_socket::ProbeSocket;
 use crate::tunnel::{AnyTunnel, Tunnel};
-use crate::{Error, events, links, sysctls};
+use crate::{Error, links, monitor, sysctls};
 use jaco_model::entity::{MeshFacts, MeshKind};
 use jaco_netmesh_core::{Change, Device, Effect, Input, Installed, PeerChange, Probe, PublicKey};
 use rtnetlink::Handle as Netlink;
@@ -63,9 +63,9 @@ pub struct Driver;
 /// leaves the tunnel up.
 #[derive(Clone)]
 pub struct DriverHandle {
-    hands: Arc<Hands>,
+    inner: Arc<Inner>,
     runtime: Handle,
-    _watch: Arc<Watch>,
+    _watch: Arc<AbortOnDrop>,
 }
 
 impl Driver {
@@ -83,16 +83,16 @@ impl Driver {
     ) -> Result<DriverHandle, Error> {
         let runtime = Handle::current();
         let deliver: Deliver = Arc::new(deliver);
-        let key = KeyPair::read_or_make(&config.data_dir)?.public;
+        let key = KeyPair::read_or_generate(&config.data_dir)?.public;
         let tunnel = AnyTunnel::choose(&config, key).await;
         let changed = deliver.clone();
-        let watching = events::watch(config.interface.clone(), move || {
+        let watching = monitor::watch(config.interface.clone(), move || {
             changed(Input::KernelChanged);
         });
-        let watch = Arc::new(Watch(runtime.spawn(watching).abort_handle()));
-        let hands =
-            Hands { interface: config.interface, key, tunnel, probes: Mutex::new(None), deliver };
-        Ok(DriverHandle { hands: Arc::new(hands), runtime, _watch: watch })
+        let watch = Arc::new(AbortOnDrop(runtime.spawn(watching).abort_handle()));
+        let inner =
+            Inner { interface: config.interface, key, tunnel, probes: Mutex::new(None), deliver };
+        Ok(DriverHandle { inner: Arc::new(inner), runtime, _watch: watch })
     }
 
     /// Generates a new private key. The caller must then respawn the driver, which replaces the
@@ -101,7 +101,7 @@ impl Driver {
     /// # Errors
     /// Fails if the key cannot be written. The old key is then kept.
     pub fn rotate_key(data_dir: &Path) -> Result<PublicKey, Error> {
-        KeyPair::make(data_dir).map(|pair| pair.public)
+        KeyPair::generate(data_dir).map(|pair| pair.public)
     }
 }
 
@@ -110,26 +110,26 @@ impl DriverHandle {
     ///
     /// `Notify` and `PublishStatus` are ignored; the caller handles them.
     pub fn run(&self, effect: Effect) {
-        let hands = self.hands.clone();
+        let inner = self.inner.clone();
         match effect {
-            Effect::SendProbe { to, probe, size } => hands.send(to, &probe, size),
+            Effect::SendProbe { to, probe, size } => inner.send(to, &probe, size),
             Effect::Notify(_) | Effect::Show(_) => {}
             Effect::Observe { op, towards } => {
                 self.runtime.spawn(async move {
-                    let result = hands.observe(&towards).await.map_err(|e| e.fault("observe"));
-                    (hands.deliver)(Input::Observed { op, result });
+                    let result = inner.observe(&towards).await.map_err(|e| e.fault("observe"));
+                    (inner.deliver)(Input::Observed { op, result });
                 });
             }
             Effect::Apply { op, changes } => {
                 self.runtime.spawn(async move {
-                    let result = hands.apply(changes).await.map_err(|e| e.fault("apply"));
-                    (hands.deliver)(Input::Applied { op, result });
+                    let result = inner.apply(changes).await.map_err(|e| e.fault("apply"));
+                    (inner.deliver)(Input::Applied { op, result });
                 });
             }
             Effect::Listen { op, address } => {
                 self.runtime.spawn(async move {
-                    let result = hands.listen(address).await.map_err(|e| e.fault("listen"));
-                    (hands.deliver)(Input::Listening { op, result });
+                    let result = inner.listen(address).await.map_err(|e| e.fault("listen"));
+                    (inner.deliver)(Input::Listening { op, result });
                 });
             }
         }
@@ -141,16 +141,16 @@ impl DriverHandle {
     /// Fails if a request to the kernel or the helper fails.
     //~ observe
     pub async fn look(&self) -> Result<Installed, Error> {
-        self.hands.observe(&BTreeSet::new()).await
+        self.inner.observe(&BTreeSet::new()).await
     }
 
     /// Returns the WireGuard implementation in use.
     pub fn kind(&self) -> MeshKind {
-        self.hands.tunnel.kind()
+        self.inner.tunnel.kind()
     }
 
     pub fn public_key(&self) -> PublicKey {
-        self.hands.key
+        self.inner.key
     }
 
     /// Returns this node's mesh facts for the replicated state. `path_mtu` is the core's
@@ -160,7 +160,7 @@ impl DriverHandle {
     }
 
     fn key_text(&self) -> String {
-        self.hands.key.to_string()
+        self.inner.key.to_string()
     }
 
     /// Removes the tunnel and our routes from a node that left the cluster. Its containers must
@@ -169,8 +169,8 @@ impl DriverHandle {
     /// # Errors
     /// Fails if the helper does not exit or the interface cannot be deleted.
     pub async fn remove(&self) -> Result<(), Error> {
-        *lock(&self.hands.probes) = None;
-        self.hands.tunnel.remove().await?;
+        *lock(&self.inner.probes) = None;
+        self.inner.tunnel.remove().await?;
         // The tunnel route went with the interface; the unreachable route remains.
         let netlink = links::connect()?;
         for route in links::our_routes(&links::routes(&netlink).await?, None) {
@@ -184,25 +184,25 @@ impl fmt::Debug for DriverHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DriverHandle")
             .field("kind", &self.kind())
-            .field("key", &self.hands.key)
+            .field("key", &self.inner.key)
             .finish_non_exhaustive()
     }
 }
 
 /// Aborts the monitor task when dropped.
-struct Watch(AbortHandle);
+struct AbortOnDrop(AbortHandle);
 
-impl Drop for Watch {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-struct Hands {
+struct Inner {
     interface: String,
     key: PublicKey,
     tunnel: AnyTunnel,
-    probes: Mutex<Option<Probes>>,
+    probes: Mutex<Option<ProbeSocket>>,
     deliver: Deliver,
 }
 
@@ -210,7 +210,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Hands {
+impl Inner {
     async fn observe(&self, towards: &BTreeSet<IpAddr>) -> Result<Installed, Error> {
         let netlink = links::connect()?;
         let link = links::find(&netlink, &self.interface).await?;
@@ -224,12 +224,12 @@ impl Hands {
             in_use: links::in_use(&netlink, &routes, &is_ours).await?,
             ..Installed::default()
         };
-        let (Some(link), Some(figures)) = (link, self.tunnel.figures().await?) else {
+        let (Some(link), Some(status)) = (link, self.tunnel.status().await?) else {
             return Ok(installed);
         };
         installed.addresses = links::addresses(&netlink, link.index).await?;
-        installed.device = Some(Device { port: figures.port, mtu: link.mtu, is_up: link.is_up });
-        installed.peers = figures.peers;
+        installed.device = Some(Device { port: status.port, mtu: link.mtu, is_up: link.is_up });
+        installed.peers = status.peers;
         Ok(installed)
     }
 
@@ -264,15 +264,19 @@ impl Hands {
             Change::SetSysctl(sysctl) => return sysctls::set(*sysctl, &self.interface),
             _ => links::find(netlink, &self.interface).await?.map(|link| link.index),
         };
-        let there = || {
+        let require_index = || {
             let source = std::io::Error::from(std::io::ErrorKind::NotFound);
             index.ok_or(Error::Io { what: "find the interface", source })
         };
         match change {
-            Change::SetMtu(mtu) => links::set_mtu(netlink, there()?, mtu).await,
-            Change::SetUp(is_up) => links::set_up(netlink, there()?, is_up).await,
-            Change::AddAddress(address) => links::add_address(netlink, there()?, address).await,
-            Change::RemoveAddress(net) => links::remove_address(netlink, there()?, net).await,
+            Change::SetMtu(mtu) => links::set_mtu(netlink, require_index()?, mtu).await,
+            Change::SetUp(is_up) => links::set_up(netlink, require_index()?, is_up).await,
+            Change::AddAddress(address) => {
+                links::add_address(netlink, require_index()?, address).await
+            }
+            Change::RemoveAddress(net) => {
+                links::remove_address(netlink, require_index()?, net).await
+            }
             // The unreachable route needs no interface and is added before the tunnel exists.
             Change::AddRoute(route) => links::add_route(netlink, route, index.unwrap_or(0)).await,
             Change::RemoveRoute(route) => {
@@ -286,8 +290,8 @@ impl Hands {
         // Drop the old socket first, because it may be bound to the same address.
         *lock(&self.probes) = None;
         let deliver = self.deliver.clone();
-        let heard = move |from, probe| deliver(Input::Probed { from, probe });
-        let probes = Probes::open(address, heard).await?;
+        let on_probe = move |from, probe| deliver(Input::Probed { from, probe });
+        let probes = ProbeSocket::open(address, on_probe).await?;
         *lock(&self.probes) = Some(probes);
         Ok(())
     }

@@ -22,7 +22,7 @@ pub enum Error {
     },
     /// The key file at this path is malformed.
     #[error("{0} does not contain a valid private key")]
-    NotAKey(String),
+    InvalidKey(String),
     /// The helper process reported an error or violated the protocol.
     #[error("mesh helper: {0}")]
     Helper(String),

@@ -3,7 +3,7 @@
 //! `wireguard-control` blocks, so every call runs on a blocking thread.
 
 use crate::keys::KeyPair;
-use crate::tunnel::{Figures, Tunnel};
+use crate::tunnel::{Tunnel, TunnelStatus};
 use crate::userspace::Userspace;
 use crate::{Config, Error, links};
 use ipnet::Ipv4Net;
@@ -33,25 +33,25 @@ pub(crate) struct Kernel {
     data_dir: PathBuf,
     key: PublicKey,
     /// Used to stop a helper from an earlier run, which would hold the interface name and the port.
-    before: Userspace,
+    old_helper: Userspace,
 }
 
 impl Kernel {
     pub(crate) fn new(config: &Config, key: PublicKey) -> Kernel {
-        let before = Userspace::new(config, key);
+        let old_helper = Userspace::new(config, key);
         let (interface, data_dir) = (config.interface.clone(), config.data_dir.clone());
-        Kernel { interface, data_dir, key, before }
+        Kernel { interface, data_dir, key, old_helper }
     }
 
     /// Returns true if the kernel supports WireGuard. The query loads the module if necessary.
-    pub(crate) async fn answers() -> bool {
+    pub(crate) async fn is_supported() -> bool {
         // Querying the loopback interface fails with EOPNOTSUPP if the module is present, and with
         // ENOENT if it is not.
-        let asked = blocking("detect WireGuard support", || {
+        let query = blocking("detect WireGuard support", || {
             let name: InterfaceName = "lo".parse()?;
             Device::get(&name, Backend::Kernel).map(|_| ())
         });
-        match asked.await {
+        match query.await {
             Ok(()) => true,
             Err(Error::Io { source, .. }) => source.raw_os_error() == Some(OTHER_KIND),
             Err(_) => false,
@@ -83,17 +83,17 @@ impl Kernel {
 }
 
 impl Tunnel for Kernel {
-    async fn figures(&self) -> Result<Option<Figures>, Error> {
+    async fn status(&self) -> Result<Option<TunnelStatus>, Error> {
         let device = self.device().await?;
         let ours = device.filter(|device| device.public_key == Some(Key(self.key.0)));
-        Ok(ours.map(|device| Figures {
+        Ok(ours.map(|device| TunnelStatus {
             port: device.listen_port.unwrap_or(0),
-            peers: merged(device.peers.into_iter().map(peer)),
+            peers: merge_parts(device.peers.into_iter().map(peer)),
         }))
     }
 
     async fn ensure(&self, port: u16) -> Result<(), Error> {
-        self.before.dismiss().await?;
+        self.old_helper.stop_helper().await?;
         if self.device().await?.is_none() {
             // An interface of another type may occupy the name.
             links::delete(&self.interface).await?;
@@ -105,7 +105,7 @@ impl Tunnel for Kernel {
         });
         let mut update = DeviceUpdate::new().set_private_key(secret.await?).set_listen_port(port);
         // A device with a different key is treated as new, so its peers are discarded.
-        if self.figures().await?.is_none() {
+        if self.status().await?.is_none() {
             update = update.replace_peers();
         }
         match self.update(update).await {
@@ -173,7 +173,7 @@ fn with_nets(first: PeerConfigBuilder, allowed: &BTreeSet<Ipv4Net>) -> Vec<PeerC
 }
 
 /// Merges peers that the kernel split over several messages. Later parts contain only prefixes.
-fn merged(
+fn merge_parts(
     parts: impl Iterator<Item = (PublicKey, InstalledPeer)>,
 ) -> BTreeMap<PublicKey, InstalledPeer> {
     let mut peers: BTreeMap<PublicKey, InstalledPeer> = BTreeMap::new();
@@ -212,9 +212,9 @@ fn age(at: SystemTime) -> std::time::Duration {
 /// Runs `call` on a blocking thread.
 async fn blocking<T: Send + 'static>(
     what: &'static str,
-    ask: impl FnOnce() -> io::Result<T> + Send + 'static,
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
-    let joined = tokio::task::spawn_blocking(ask).await;
+    let joined = tokio::task::spawn_blocking(call).await;
     joined.map_err(|error| Error::io(what)(io::Error::other(error)))?.map_err(Error::io(what))
 }
 
@@ -239,7 +239,7 @@ mod tests {
         };
         let rest = InstalledPeer { allowed: nets(3..5), ..InstalledPeer::default() };
         let other = (PublicKey([2; 32]), InstalledPeer::default());
-        let peers = merged([(key, first.clone()), (key, rest), other].into_iter());
+        let peers = merge_parts([(key, first.clone()), (key, rest), other].into_iter());
         assert_eq!(peers.len(), 2);
         assert_eq!(peers[&key], InstalledPeer { allowed: nets(0..5), ..first });
     }

@@ -34,26 +34,26 @@ impl KeyPair {
         // A key is much shorter; the limit avoids reading a large file.
         file.take(256).read_to_string(&mut text).map_err(Error::io("read the mesh key"))?;
         let key: PublicKey =
-            text.trim_end().parse().map_err(|_| Error::NotAKey(path.display().to_string()))?;
+            text.trim_end().parse().map_err(|_| Error::InvalidKey(path.display().to_string()))?;
         Ok(KeyPair::new(StaticSecret::from(key.0)))
     }
 
     /// Reads the key, or generates it if the file does not exist.
-    pub(crate) fn read_or_make(data_dir: &Path) -> Result<KeyPair, Error> {
+    pub(crate) fn read_or_generate(data_dir: &Path) -> Result<KeyPair, Error> {
         match KeyPair::read(data_dir) {
             Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {}
             other => return other,
         }
-        KeyPair::make(data_dir)
+        KeyPair::generate(data_dir)
     }
 
     /// Generates a key and replaces any existing one.
     ///
     /// The key is written to a temporary file and renamed, so a crash cannot leave a partial key.
-    pub(crate) fn make(data_dir: &Path) -> Result<KeyPair, Error> {
+    pub(crate) fn generate(data_dir: &Path) -> Result<KeyPair, Error> {
         let path = key_path(data_dir);
         let directory = path.parent().unwrap_or(data_dir);
-        private_directory(directory)?;
+        create_private_directory(directory)?;
         let bytes = jaco_kit::Seeds.bytes().map_err(Error::io("generate a mesh key"))?;
         let pair = KeyPair::new(StaticSecret::from(bytes));
         let next = path.with_extension("key.new");
@@ -67,7 +67,7 @@ impl KeyPair {
 }
 
 /// Creates a directory with mode 0700 unless it exists.
-pub(crate) fn private_directory(path: &Path) -> Result<(), Error> {
+pub(crate) fn create_private_directory(path: &Path) -> Result<(), Error> {
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
     made.map_err(Error::io("create a private directory"))
 }
@@ -91,14 +91,14 @@ mod tests {
     #[test]
     fn a_key_is_made_once_and_for_its_owner_alone() {
         let home = tempfile::tempdir().unwrap();
-        let first = KeyPair::read_or_make(home.path()).unwrap();
-        let again = KeyPair::read_or_make(home.path()).unwrap();
+        let first = KeyPair::read_or_generate(home.path()).unwrap();
+        let again = KeyPair::read_or_generate(home.path()).unwrap();
         assert_eq!(first.public, again.public);
         let mode = key_path(home.path()).metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let other = tempfile::tempdir().unwrap();
-        assert_ne!(KeyPair::read_or_make(other.path()).unwrap().public, first.public);
-        let next = KeyPair::make(home.path()).unwrap();
+        assert_ne!(KeyPair::read_or_generate(other.path()).unwrap().public, first.public);
+        let next = KeyPair::generate(home.path()).unwrap();
         assert_ne!(next.public, first.public);
         assert_eq!(KeyPair::read(home.path()).unwrap().public, next.public);
     }
@@ -118,7 +118,7 @@ mod tests {
         let path = key_path(home.path());
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, "something else").unwrap();
-        assert!(matches!(KeyPair::read_or_make(home.path()), Err(Error::NotAKey(_))));
+        assert!(matches!(KeyPair::read_or_generate(home.path()), Err(Error::InvalidKey(_))));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "something else");
     }
 }

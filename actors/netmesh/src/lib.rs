@@ -7,18 +7,18 @@
 
 mod driver;
 mod error;
-mod events;
 pub mod helper;
+mod host_prefixes;
 mod kernel;
 mod keys;
 mod links;
-mod pool;
-mod probes;
+mod monitor;
+mod probe_socket;
 mod sysctls;
 mod tunnel;
 mod userspace;
 
 pub use driver::{Config, Driver, DriverHandle, HelperCommand};
 pub use error::Error;
+pub use host_prefixes::in_use;
 pub use links::{Link, link};
-pub use pool::in_use;

@@ -6,7 +6,7 @@
 use crate::Error;
 use futures_util::{StreamExt, TryStreamExt};
 use ipnet::Ipv4Net;
-use jaco_netmesh_core::{InUse, LAST_METRIC, ROUTE_PROTOCOL, Route};
+use jaco_netmesh_core::{InUse, ROUTE_PROTOCOL, Route, UNREACHABLE_METRIC};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
 use rtnetlink::packet_route::route::{
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// ENODEV, ESRCH, EADDRNOTAVAIL: the object does not exist.
-const GONE: [i32; 3] = [-19, -3, -99];
+const NOT_FOUND: [i32; 3] = [-19, -3, -99];
 /// EEXIST: the object already exists.
 const EXISTS: i32 = -17;
 
@@ -31,14 +31,14 @@ pub(crate) fn connect() -> Result<Handle, Error> {
 }
 
 /// Treats the error codes in `ignored` as success.
-fn settled(
+fn ignore_errors(
     what: &'static str,
     result: Result<(), rtnetlink::Error>,
-    done: &[i32],
+    ignored: &[i32],
 ) -> Result<(), Error> {
     match result {
         Err(rtnetlink::Error::NetlinkError(message))
-            if message.code.is_some_and(|code| done.contains(&code.get())) =>
+            if message.code.is_some_and(|code| ignored.contains(&code.get())) =>
         {
             Ok(())
         }
@@ -73,7 +73,7 @@ pub(crate) async fn find(handle: &Handle, interface: &str) -> Result<Option<Link
         Some(Ok(message)) => Ok(Some(Link::of(&message))),
         None => Ok(None),
         Some(Err(error)) => {
-            settled("find the interface", Err(error), &GONE)?;
+            ignore_errors("find the interface", Err(error), &NOT_FOUND)?;
             Ok(None)
         }
     }
@@ -95,7 +95,7 @@ pub(crate) async fn index(interface: &str) -> Result<Option<u32>, Error> {
 pub(crate) async fn delete(interface: &str) -> Result<(), Error> {
     let handle = connect()?;
     let Some(link) = find(&handle, interface).await? else { return Ok(()) };
-    settled("delete the interface", handle.link().del(link.index).execute().await, &GONE)
+    ignore_errors("delete the interface", handle.link().del(link.index).execute().await, &NOT_FOUND)
 }
 
 pub(crate) async fn set_mtu(handle: &Handle, index: u32, mtu: u16) -> Result<(), Error> {
@@ -132,7 +132,7 @@ fn local_net(message: &AddressMessage) -> Option<Ipv4Net> {
 /// Adds an address as /32.
 pub(crate) async fn add_address(handle: &Handle, index: u32, ip: Ipv4Addr) -> Result<(), Error> {
     let added = handle.address().add(index, IpAddr::V4(ip), 32).execute().await;
-    settled("add the address", added, &[EXISTS])
+    ignore_errors("add the address", added, &[EXISTS])
 }
 
 /// Removes an address if it exists.
@@ -141,7 +141,7 @@ pub(crate) async fn remove_address(handle: &Handle, index: u32, net: Ipv4Net) ->
         .index(index)
         .address(net.addr(), net.prefix_len())
         .build();
-    settled("remove an address", handle.address().del(message).execute().await, &GONE)
+    ignore_errors("remove an address", handle.address().del(message).execute().await, &NOT_FOUND)
 }
 
 /// All IPv4 routes.
@@ -157,24 +157,24 @@ pub(crate) fn our_routes(routes: &[RouteMessage], tunnel: Option<u32>) -> BTreeS
 
 /// Destination, preferred source and output interface of a route.
 #[derive(Default)]
-struct Ends {
+struct RouteFields {
     to: Option<Ipv4Addr>,
     source: Option<Ipv4Addr>,
     out: Option<u32>,
 }
 
-impl Ends {
-    fn of(message: &RouteMessage) -> Ends {
-        let mut ends = Ends::default();
+impl RouteFields {
+    fn of(message: &RouteMessage) -> RouteFields {
+        let mut fields = RouteFields::default();
         for attribute in &message.attributes {
             match attribute {
-                RouteAttribute::Destination(RouteAddress::Inet(ip)) => ends.to = Some(*ip),
-                RouteAttribute::PrefSource(RouteAddress::Inet(ip)) => ends.source = Some(*ip),
-                RouteAttribute::Oif(index) => ends.out = Some(*index),
+                RouteAttribute::Destination(RouteAddress::Inet(ip)) => fields.to = Some(*ip),
+                RouteAttribute::PrefSource(RouteAddress::Inet(ip)) => fields.source = Some(*ip),
+                RouteAttribute::Oif(index) => fields.out = Some(*index),
                 _ => {}
             }
         }
-        ends
+        fields
     }
 }
 
@@ -183,7 +183,7 @@ fn route(message: &RouteMessage, tunnel: Option<u32>) -> Option<Route> {
     if message.header.protocol != RouteProtocol::Other(ROUTE_PROTOCOL) {
         return None;
     }
-    let Ends { to, source, out } = Ends::of(message);
+    let RouteFields { to, source, out } = RouteFields::of(message);
     let to = to.unwrap_or(Ipv4Addr::UNSPECIFIED);
     let to = Ipv4Net::new(to, message.header.destination_prefix_length).ok()?;
     match message.header.kind {
@@ -231,7 +231,7 @@ pub(crate) async fn in_use(
         add(message.header.index, local_net(message).map(|net| net.addr().into()));
     }
     for message in routes.iter().filter(|message| message.header.kind == RouteType::Unicast) {
-        let Ends { to, out, .. } = Ends::of(message);
+        let RouteFields { to, out, .. } = RouteFields::of(message);
         let prefix = message.header.destination_prefix_length;
         add(out.unwrap_or(0), to.and_then(|ip| Ipv4Net::new(ip, prefix).ok()));
     }
@@ -251,7 +251,7 @@ fn message(route: Route, tunnel: u32) -> RouteMessage {
         Route::Unreachable { to } => marked
             .destination_prefix(to.network(), to.prefix_len())
             .kind(RouteType::Unreachable)
-            .priority(LAST_METRIC)
+            .priority(UNREACHABLE_METRIC)
             .build(),
     }
 }
@@ -259,12 +259,16 @@ fn message(route: Route, tunnel: u32) -> RouteMessage {
 /// Adds a route, replacing any with the same destination and metric.
 pub(crate) async fn add_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
     let added = handle.route().add(message(route, tunnel)).replace().execute().await;
-    settled("add a route", added, &[EXISTS])
+    ignore_errors("add a route", added, &[EXISTS])
 }
 
 /// Removes a route if it exists.
 pub(crate) async fn remove_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
-    settled("remove a route", handle.route().del(message(route, tunnel)).execute().await, &GONE)
+    ignore_errors(
+        "remove a route",
+        handle.route().del(message(route, tunnel)).execute().await,
+        &NOT_FOUND,
+    )
 }
 
 /// Returns the smallest first-hop MTU to any address in `towards`, or that of the default route if
@@ -279,7 +283,7 @@ pub(crate) async fn underlay_mtu(
     let towards = if towards.is_empty() { &anywhere } else { towards };
     let mut smallest: Option<u32> = None;
     for ip in towards {
-        let Some((out, cached)) = way(handle, *ip).await else { continue };
+        let Some((out, cached)) = lookup_route(handle, *ip).await else { continue };
         // The tunnel is not its own underlay.
         if Some(out) == tunnel {
             continue;
@@ -293,7 +297,7 @@ pub(crate) async fn underlay_mtu(
 }
 
 /// Returns the output interface for `ip` and the route's MTU, if the kernel has one.
-async fn way(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)> {
+async fn lookup_route(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)> {
     let message = match ip {
         IpAddr::V4(ip) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(ip, 32).build(),
         IpAddr::V6(ip) => {

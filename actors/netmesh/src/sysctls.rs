@@ -20,7 +20,7 @@ pub(crate) fn read_all(interface: &str) -> BTreeMap<Sysctl, u32> {
 pub(crate) fn set(sysctl: Sysctl, interface: &str) -> Result<(), Error> {
     let bridges = strict_bridges().filter(|_| sysctl == Sysctl::ReversePath);
     bridges.chain([interface.to_owned()]).try_for_each(|interface| {
-        match std::fs::write(file(sysctl, &interface), sysctl.wanted().to_string()) {
+        match std::fs::write(file(sysctl, &interface), sysctl.desired().to_string()) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             other => other.map_err(Error::io("set a sysctl")),
         }

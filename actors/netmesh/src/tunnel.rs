@@ -10,7 +10,7 @@ use std::future::Future;
 
 /// The current configuration of a tunnel.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct TunnelStatus {
     /// UDP listen port.
     pub(crate) port: u16,
     pub(crate) peers: BTreeMap<PublicKey, InstalledPeer>,
@@ -19,7 +19,7 @@ pub(crate) struct Figures {
 /// A WireGuard interface with this node's key.
 pub(crate) trait Tunnel {
     /// Reads the configuration; `None` if the interface is missing or has another type or key.
-    fn figures(&self) -> impl Future<Output = Result<Option<Figures>, Error>> + Send;
+    fn status(&self) -> impl Future<Output = Result<Option<TunnelStatus>, Error>> + Send;
 
     /// Creates the interface if necessary and sets its listen port.
     fn ensure(&self, port: u16) -> impl Future<Output = Result<(), Error>> + Send;
@@ -43,7 +43,7 @@ impl AnyTunnel {
     pub(crate) async fn choose(config: &Config, key: PublicKey) -> AnyTunnel {
         let wants_kernel = match config.kind {
             Some(kind) => kind == MeshKind::Kernel,
-            None => Kernel::answers().await,
+            None => Kernel::is_supported().await,
         };
         if wants_kernel {
             AnyTunnel::Kernel(Box::new(Kernel::new(config, key)))
@@ -61,10 +61,10 @@ impl AnyTunnel {
 }
 
 impl Tunnel for AnyTunnel {
-    async fn figures(&self) -> Result<Option<Figures>, Error> {
+    async fn status(&self) -> Result<Option<TunnelStatus>, Error> {
         match self {
-            AnyTunnel::Kernel(tunnel) => tunnel.figures().await,
-            AnyTunnel::Userspace(tunnel) => tunnel.figures().await,
+            AnyTunnel::Kernel(tunnel) => tunnel.status().await,
+            AnyTunnel::Userspace(tunnel) => tunnel.status().await,
         }
     }
 

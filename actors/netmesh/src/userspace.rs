@@ -1,9 +1,9 @@
 //! Controls the userspace helper from the daemon: adopts a running helper or starts a new one.
 
-use crate::helper::protocol::{Answer, Hello, Request, VERSION, receive, send};
+use crate::helper::protocol::{Hello, Request, Response, VERSION, receive, send};
 use crate::helper::{Arguments, Files};
-use crate::keys::private_directory;
-use crate::tunnel::{Figures, Tunnel};
+use crate::keys::create_private_directory;
+use crate::tunnel::{Tunnel, TunnelStatus};
 use crate::{Config, Error, HelperCommand, links};
 use jaco_netmesh_core::{PeerChange, PublicKey};
 use rustix::fs::{FlockOperation, Mode, OFlags};
@@ -19,11 +19,11 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// The helper responds from memory, so a longer delay means that it hangs.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum startup time of the helper, sized for slow hosts.
-const PATIENCE: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between checks while the helper starts or stops.
-const STEP: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A larger log is truncated when a helper starts.
 const LOG_LIMIT: u64 = 1 << 20;
 
@@ -55,22 +55,22 @@ impl Client {
             return Err(Error::Helper("its socket belongs to another user".to_owned()));
         }
         let mut stream = BufReader::new(stream);
-        match ask(&mut stream, &Request::Hello { version: VERSION }).await? {
-            Answer::Hello(hello) => Ok(Client { stream, hello }),
+        match call(&mut stream, &Request::Hello { version: VERSION }).await? {
+            Response::Hello(hello) => Ok(Client { stream, hello }),
             other => Err(Error::Helper(format!("unexpected response {other:?}"))),
         }
     }
 }
 
-async fn ask(stream: &mut BufReader<UnixStream>, request: &Request) -> Result<Answer, Error> {
-    let talk = async {
+async fn call(stream: &mut BufReader<UnixStream>, request: &Request) -> Result<Response, Error> {
+    let exchange = async {
         send(stream, request).await?;
         receive(stream).await?.ok_or_else(|| Error::Helper("connection closed".to_owned()))
     };
-    let silent = || Error::Helper("request timed out".to_owned());
-    match timeout(ANSWER, talk).await.map_err(|_| silent())?? {
-        Answer::Failed { reason } => Err(Error::Helper(reason)),
-        answer => Ok(answer),
+    let timed_out = || Error::Helper("request timed out".to_owned());
+    match timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| timed_out())?? {
+        Response::Failed { reason } => Err(Error::Helper(reason)),
+        response => Ok(response),
     }
 }
 
@@ -87,17 +87,17 @@ impl Userspace {
     }
 
     /// Sends a request to the helper; `None` if no helper with this version and key is running.
-    async fn ask(&self, request: Request) -> Result<Option<Answer>, Error> {
+    async fn call(&self, request: Request) -> Result<Option<Response>, Error> {
         let mut client = self.client.lock().await;
         if client.is_none() {
             *client = Client::connect(&self.files).await.ok();
         }
         let Some(Client { stream, hello }) = client.as_mut() else { return Ok(None) };
-        if !self.fits(hello) {
+        if !self.is_compatible(hello) {
             return Ok(None);
         }
-        match ask(stream, &request).await {
-            Ok(answer) => Ok(Some(answer)),
+        match call(stream, &request).await {
+            Ok(response) => Ok(Some(response)),
             Err(error) => {
                 // Reconnect, so that a late response is not taken for that of the next request.
                 *client = None;
@@ -106,38 +106,38 @@ impl Userspace {
         }
     }
 
-    fn fits(&self, hello: &Hello) -> bool {
+    fn is_compatible(&self, hello: &Hello) -> bool {
         hello.version == VERSION
             && hello.public_key == self.key
             && hello.interface == self.interface
     }
 
     /// Stops the helper that holds the lock: first with a request, then with SIGKILL.
-    pub(crate) async fn dismiss(&self) -> Result<(), Error> {
+    pub(crate) async fn stop_helper(&self) -> Result<(), Error> {
         *self.client.lock().await = None;
-        let is_told = match Client::connect(&self.files).await {
+        let stop_accepted = match Client::connect(&self.files).await {
             Ok(mut client) => {
                 tracing::info!(pid = client.hello.pid, "stopping the mesh helper");
-                ask(&mut client.stream, &Request::Stop).await.is_ok()
+                call(&mut client.stream, &Request::Stop).await.is_ok()
             }
             Err(_) => false,
         };
         for by_force in [false, true] {
             // A helper that did not accept the request will not exit, so skip the wait.
-            if !by_force && !is_told && self.is_held()? {
+            if !by_force && !stop_accepted && self.is_locked()? {
                 continue;
             }
-            if by_force && let Some(pid) = self.holder() {
+            if by_force && let Some(pid) = self.lock_holder() {
                 tracing::warn!(pid = pid.as_raw_nonzero().get(), "killing the hung mesh helper");
                 let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
             }
             let freed = async {
-                while self.is_held()? {
-                    tokio::time::sleep(STEP).await;
+                while self.is_locked()? {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Ok(())
             };
-            if let Ok(freed) = timeout(ANSWER, freed).await {
+            if let Ok(freed) = timeout(RESPONSE_TIMEOUT, freed).await {
                 return freed;
             }
         }
@@ -145,7 +145,7 @@ impl Userspace {
     }
 
     /// Returns true if a helper holds the lock.
-    fn is_held(&self) -> Result<bool, Error> {
+    fn is_locked(&self) -> Result<bool, Error> {
         let opened =
             rustix::fs::open(&self.files.lock, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
         let file = match opened {
@@ -158,19 +158,19 @@ impl Userspace {
 
     /// Returns the process id from the lock file. Ids are reused, so the process must have this
     /// data directory on its command line.
-    fn holder(&self) -> Option<rustix::process::Pid> {
+    fn lock_holder(&self) -> Option<rustix::process::Pid> {
         let text = std::fs::read_to_string(&self.files.lock).ok()?;
         let pid = text.trim().parse().ok().and_then(rustix::process::Pid::from_raw)?;
-        let mut words = Vec::new();
+        let mut cmdline = Vec::new();
         let path = format!("/proc/{}/cmdline", pid.as_raw_nonzero());
-        File::open(path).and_then(|file| file.take(65_536).read_to_end(&mut words)).ok()?;
+        File::open(path).and_then(|file| file.take(65_536).read_to_end(&mut cmdline)).ok()?;
         let ours = self.data_dir.as_os_str().as_encoded_bytes();
-        words.split(|byte| *byte == 0).any(|word| word == ours).then_some(pid)
+        cmdline.split(|byte| *byte == 0).any(|arg| arg == ours).then_some(pid)
     }
 
     /// Starts a helper and waits until it responds.
     async fn start(&self, port: u16) -> Result<(), Error> {
-        private_directory(&self.files.directory)?;
+        create_private_directory(&self.files.directory)?;
         let is_full = self.files.log.metadata().is_ok_and(|log| log.len() > LOG_LIMIT);
         let mut options = File::options();
         options.create(true).append(!is_full).write(true).truncate(is_full);
@@ -181,7 +181,7 @@ impl Userspace {
         if let Some(name) = &self.command.name {
             command.arg0(name);
         }
-        command.args(&self.command.args).args(arguments.to_words()).current_dir("/");
+        command.args(&self.command.args).args(arguments.to_args()).current_dir("/");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let mut command = tokio::process::Command::from(command);
         // The helper must outlive the daemon.
@@ -190,27 +190,27 @@ impl Userspace {
         let ready = async {
             loop {
                 if let Ok(client) = Client::connect(&self.files).await
-                    && self.fits(&client.hello)
+                    && self.is_compatible(&client.hello)
                 {
                     return Ok(client);
                 }
                 if let Ok(Some(status)) = child.try_wait() {
                     return Err(Error::NoTunnel(format!(
                         "it exited during startup, {status}: {}",
-                        self.last_words()
+                        self.last_log_line()
                     )));
                 }
-                tokio::time::sleep(STEP).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         let late = || Error::NoTunnel("it did not start in time".to_owned());
-        let client = timeout(PATIENCE, ready).await.map_err(|_| late())??;
+        let client = timeout(START_TIMEOUT, ready).await.map_err(|_| late())??;
         tracing::info!(pid = client.hello.pid, "mesh helper started");
         *self.client.lock().await = Some(client);
         Ok(())
     }
 
-    fn last_words(&self) -> String {
+    fn last_log_line(&self) -> String {
         let text = std::fs::read(&self.files.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         text.lines().last().unwrap_or_default().chars().take(300).collect()
@@ -218,9 +218,9 @@ impl Userspace {
 }
 
 impl Tunnel for Userspace {
-    async fn figures(&self) -> Result<Option<Figures>, Error> {
-        match self.ask(Request::Peers).await? {
-            Some(Answer::Peers { port, peers }) => Ok(Some(Figures { port, peers })),
+    async fn status(&self) -> Result<Option<TunnelStatus>, Error> {
+        match self.call(Request::Peers).await? {
+            Some(Response::Peers { port, peers }) => Ok(Some(TunnelStatus { port, peers })),
             Some(other) => Err(Error::Helper(format!("unexpected response {other:?}"))),
             None => Ok(None),
         }
@@ -229,26 +229,26 @@ impl Tunnel for Userspace {
     async fn ensure(&self, port: u16) -> Result<(), Error> {
         let has_link = links::index(&self.interface).await?.is_some();
         // A helper without its interface is about to exit and cannot be adopted.
-        if has_link && let Some(figures) = self.figures().await? {
-            if figures.port != port {
-                self.ask(Request::Listen { port }).await?;
+        if has_link && let Some(status) = self.status().await? {
+            if status.port != port {
+                self.call(Request::Listen { port }).await?;
             }
             return Ok(());
         }
-        self.dismiss().await?;
+        self.stop_helper().await?;
         links::delete(&self.interface).await?;
         self.start(port).await
     }
 
     async fn change(&self, changes: Vec<PeerChange>) -> Result<(), Error> {
-        match self.ask(Request::Change { changes }).await? {
+        match self.call(Request::Change { changes }).await? {
             Some(_) => Ok(()),
             None => Err(Error::Helper("not running".to_owned())),
         }
     }
 
     async fn remove(&self) -> Result<(), Error> {
-        self.dismiss().await?;
+        self.stop_helper().await?;
         links::delete(&self.interface).await
     }
 }

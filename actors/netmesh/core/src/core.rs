@@ -14,12 +14,15 @@
 //! Covered by `tests/netmesh/paths.rs`, `random.rs` and `golden.rs`.
 
 use crate::desired::desired;
+use crate::mtu::PathMtu;
+use crate::path_monitor::PathMonitor;
 use crate::plan::{Change, plan};
-use crate::pool::{self, InUse};
+use crate::pool_conflict::{self, InUse};
 use crate::repair::repairs;
-use crate::settings::{FIGHT, LOOK_EVERY, LOOK_EVERY_UNWELL, PROBE_EVERY, RETRY, ROUNDS, Settings};
-use crate::sizes::Sizes;
-use crate::track::Track;
+use crate::settings::{
+    MAX_ROUNDS, OBSERVE_INTERVAL, OBSERVE_INTERVAL_DEGRADED, PROBE_INTERVAL, RETRY, ROUND_WINDOW,
+    Settings,
+};
 use crate::{
     Effect, Input, Installed, Mesh, MeshFault, MeshView, Notice, PathCondition, PathView, Probe,
     PublicKey,
@@ -38,22 +41,22 @@ pub struct NetmeshCore {
     settings: Settings,
     state: Arc<State>,
     ops: OpIds,
-    wanted: Option<Mesh>,
-    sizes: Sizes,
+    desired: Option<Mesh>,
+    path_mtu: PathMtu,
     stage: Stage,
     /// The desired or the installed mesh may have changed since the last observation.
     is_due: bool,
     /// Repairs to apply before the next observation.
-    urgent: Vec<Change>,
+    queued_repairs: Vec<Change>,
     /// Number of rounds of changes for the same desired mesh since `rounds_since`.
     rounds: u32,
     rounds_since: Mono,
-    look_at: Mono,
+    observe_at: Mono,
     retry_at: Option<Mono>,
     backoff: Backoff,
-    tracks: BTreeMap<PublicKey, Track>,
+    monitors: BTreeMap<PublicKey, PathMonitor>,
     suspected: BTreeSet<NodeId>,
-    is_doubted: bool,
+    may_be_stale: bool,
     listening: Option<Ipv4Addr>,
     listen: Option<(OpId, Ipv4Addr)>,
     sequence: u64,
@@ -63,14 +66,14 @@ pub struct NetmeshCore {
     fault: Option<String>,
     has_device: bool,
     conflict: Option<InUse>,
-    shown: Arc<MeshView>,
+    published: Arc<MeshView>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Idle,
-    Looking(OpId),
-    Changing(OpId),
+    Observing(OpId),
+    Applying(OpId),
 }
 
 impl NetmeshCore {
@@ -81,19 +84,19 @@ impl NetmeshCore {
             settings,
             state: Arc::default(),
             ops: OpIds::default(),
-            wanted: None,
-            sizes: Sizes::default(),
+            desired: None,
+            path_mtu: PathMtu::default(),
             stage: Stage::Idle,
             is_due: false,
-            urgent: Vec::new(),
+            queued_repairs: Vec::new(),
             rounds: 0,
             rounds_since: Mono::default(),
-            look_at: Mono::default(),
+            observe_at: Mono::default(),
             retry_at: None,
             backoff,
-            tracks: BTreeMap::new(),
+            monitors: BTreeMap::new(),
             suspected: BTreeSet::new(),
-            is_doubted: false,
+            may_be_stale: false,
             listening: None,
             listen: None,
             sequence: 0,
@@ -103,71 +106,72 @@ impl NetmeshCore {
             fault: None,
             has_device: false,
             conflict: None,
-            shown: Arc::default(),
+            published: Arc::default(),
         }
     }
 
     /// Sets the desired mesh directly instead of deriving it from a state.
-    //~ set_desired
-    pub fn want(&mut self, now: Now, wanted: Option<Mesh>) -> Vec<Effect> {
-        self.update_desired(now.mono, wanted);
-        self.act(now)
+    pub fn set_desired(&mut self, now: Now, desired: Option<Mesh>) -> Vec<Effect> {
+        self.update_desired(now.mono, desired);
+        self.run_due_work(now)
     }
 
-    fn update_desired(&mut self, now: Mono, wanted: Option<Mesh>) {
-        let Some(wanted) = wanted else { return };
-        if self.wanted.as_ref() == Some(&wanted) {
+    fn update_desired(&mut self, now: Mono, desired: Option<Mesh>) {
+        let Some(desired) = desired else { return };
+        if self.desired.as_ref() == Some(&desired) {
             return;
         }
-        self.tracks.retain(|key, _| wanted.peers.contains_key(key));
-        for (key, peer) in &wanted.peers {
-            let track = self.tracks.entry(*key).or_insert_with(|| Track::new(peer.clone(), now));
-            if track.peer.endpoints != peer.endpoints {
+        self.monitors.retain(|key, _| desired.peers.contains_key(key));
+        for (key, peer) in &desired.peers {
+            let monitor =
+                self.monitors.entry(*key).or_insert_with(|| PathMonitor::new(peer.clone(), now));
+            if monitor.peer.endpoints != peer.endpoints {
                 // Makes the next rotation start with the first of the new endpoints.
-                track.turn = peer.endpoints.len().saturating_sub(1);
+                monitor.endpoint_index = peer.endpoints.len().saturating_sub(1);
             }
-            track.peer = peer.clone();
+            monitor.peer = peer.clone();
         }
-        self.wanted = Some(wanted);
+        self.desired = Some(desired);
         self.is_due = true;
         self.rounds = 0;
     }
 
-    fn observed(&mut self, now: Mono, installed: &Installed) -> Vec<Effect> {
+    fn on_observed(&mut self, now: Mono, installed: &Installed) -> Vec<Effect> {
         self.stage = Stage::Idle;
-        self.sizes.underlay(installed.underlay_mtu);
+        self.path_mtu.set_underlay(installed.underlay_mtu);
         self.has_device = installed.device.is_some();
-        for (key, track) in &mut self.tracks {
+        for (key, monitor) in &mut self.monitors {
             let peer = installed.peers.get(key);
-            track.handshake_age = peer.and_then(|peer| peer.handshake_age);
-            track.endpoint = peer.and_then(|peer| peer.endpoint);
+            monitor.handshake_age = peer.and_then(|peer| peer.handshake_age);
+            monitor.endpoint = peer.and_then(|peer| peer.endpoint);
         }
-        let is_well = self.tracks.values().all(|t| t.condition(now) == PathCondition::Ok);
-        self.look_at = now.plus(if is_well { LOOK_EVERY } else { LOOK_EVERY_UNWELL });
-        let Some(mut wanted) = self.wanted.clone() else { return Vec::new() };
+        let is_healthy = self.monitors.values().all(|t| t.condition(now) == PathCondition::Ok);
+        self.observe_at =
+            now.plus(if is_healthy { OBSERVE_INTERVAL } else { OBSERVE_INTERVAL_DEGRADED });
+        let Some(mut desired) = self.desired.clone() else { return Vec::new() };
         let mut effects: Vec<Effect> =
-            self.look_for_conflict(wanted.pool, installed).into_iter().collect();
-        wanted.mtu = self.sizes.mtu(wanted.mtu, self.settings.mtu.is_some());
-        let mut changes = plan(&wanted, installed);
-        if self.is_doubted && self.has_device {
-            changes.retain(is_safe_in_doubt);
+            self.detect_conflict(desired.pool, installed).into_iter().collect();
+        desired.mtu = self.path_mtu.mtu(desired.mtu, self.settings.mtu.is_some());
+        let mut changes = plan(&desired, installed);
+        if self.may_be_stale && self.has_device {
+            changes.retain(is_safe_with_stale_state);
         }
         if changes.is_empty() {
             // Keep the back-off while another process may still be reverting our changes.
-            if self.rounds == 0 || now.since(self.rounds_since) > FIGHT {
+            if self.rounds == 0 || now.since(self.rounds_since) > ROUND_WINDOW {
                 self.backoff.reset();
             }
             self.fault = None;
-            effects.extend(self.listen(wanted.address, installed));
+            effects.extend(self.listen(desired.address, installed));
             return effects;
         }
-        if now.since(self.rounds_since) > FIGHT {
+        if now.since(self.rounds_since) > ROUND_WINDOW {
             (self.rounds, self.rounds_since) = (0, now);
         }
         self.rounds += 1;
-        if self.rounds > ROUNDS {
+        if self.rounds > MAX_ROUNDS {
             let what = format!("changes do not persist: {:?}", changes[0]);
-            self.failed(now, &MeshFault { op: "compare", reason: what });
+            self.on_failure(now, &MeshFault { op: "compare", reason: what });
             return effects;
         }
         effects.push(self.start_apply(changes));
@@ -175,31 +179,31 @@ impl NetmeshCore {
     }
 
     /// Checks if the host uses the pool for something else. Each new conflict is reported once.
-    fn look_for_conflict(&mut self, pool: Ipv4Net, installed: &Installed) -> Option<Effect> {
-        let found = pool::conflict(pool, &installed.in_use).cloned();
+    fn detect_conflict(&mut self, pool: Ipv4Net, installed: &Installed) -> Option<Effect> {
+        let found = pool_conflict::conflict(pool, &installed.in_use).cloned();
         let before = std::mem::replace(&mut self.conflict, found.clone());
-        let news = found.filter(|found| before.as_ref() != Some(found))?;
-        Some(Effect::Notify(Notice::PoolConflict(news)))
+        let new_conflict = found.filter(|found| before.as_ref() != Some(found))?;
+        Some(Effect::Notify(Notice::PoolConflict(new_conflict)))
     }
 
     fn start_apply(&mut self, changes: Vec<Change>) -> Effect {
         let op = self.ops.next_id();
-        self.stage = Stage::Changing(op);
+        self.stage = Stage::Applying(op);
         Effect::Apply { op, changes }
     }
 
-    fn failed(&mut self, now: Mono, fault: &MeshFault) {
+    fn on_failure(&mut self, now: Mono, fault: &MeshFault) {
         self.stage = Stage::Idle;
         self.is_due = true;
         self.retry_at = Some(now.plus(self.backoff.next_delay()));
         self.fault = Some(format!("{}: {}", fault.op, fault.reason));
-        self.urgent.clear();
+        self.queued_repairs.clear();
     }
 
     fn listen(&mut self, address: Ipv4Addr, installed: &Installed) -> Vec<Effect> {
         // The probe socket can be bound only after the address is assigned.
-        let is_there = installed.addresses.contains(&Ipv4Net::from(address));
-        if self.listening == Some(address) || self.listen.is_some() || !is_there {
+        let is_assigned = installed.addresses.contains(&Ipv4Net::from(address));
+        if self.listening == Some(address) || self.listen.is_some() || !is_assigned {
             return Vec::new();
         }
         let op = self.ops.next_id();
@@ -207,8 +211,8 @@ impl NetmeshCore {
         vec![Effect::Listen { op, address }]
     }
 
-    fn listened(&mut self, now: Mono, op: OpId, result: Result<(), MeshFault>) {
-        let Some((_, address)) = self.listen.filter(|(asked, _)| *asked == op) else { return };
+    fn on_listening(&mut self, now: Mono, op: OpId, result: Result<(), MeshFault>) {
+        let Some((_, address)) = self.listen.filter(|(pending, _)| *pending == op) else { return };
         self.listen = None;
         match result {
             Ok(()) => {
@@ -216,7 +220,7 @@ impl NetmeshCore {
                 self.probe_at.get_or_insert(now);
             }
             Err(fault) => {
-                self.failed(now, &fault);
+                self.on_failure(now, &fault);
             }
         }
     }
@@ -227,132 +231,135 @@ impl NetmeshCore {
         // Starting from the wall clock keeps sequence numbers increasing across daemon restarts.
         self.sequence = (self.sequence + 1).max(if self.sequence == 0 { now.wall.0 } else { 0 });
         let is_fixed = self.settings.mtu.is_some();
-        let wanted_mtu = self.wanted.as_ref().map_or(0, |wanted| wanted.mtu);
+        let wanted_mtu = self.desired.as_ref().map_or(0, |desired| desired.mtu);
         let mut too_large = None;
-        for track in self.tracks.values_mut() {
-            let to = track.peer.address;
-            let probe = track.probe(self.sequence);
+        for monitor in self.monitors.values_mut() {
+            let to = monitor.peer.address;
+            let probe = monitor.probe(self.sequence);
             effects.push(Effect::SendProbe { to, probe, size: None });
-            if track.is_too_large(now.mono) {
-                too_large.get_or_insert_with(|| track.peer.node.clone());
+            if monitor.mtu_probes_failed(now.mono) {
+                too_large.get_or_insert_with(|| monitor.peer.node.clone());
             }
-            if let Some(probe) = track.full_probe(now.mono, self.sequence) {
-                let size = Some(self.sizes.mtu(wanted_mtu, is_fixed));
+            if let Some(probe) = monitor.next_mtu_probe(now.mono, self.sequence) {
+                let size = Some(self.path_mtu.mtu(wanted_mtu, is_fixed));
                 effects.push(Effect::SendProbe { to, probe, size });
             }
         }
         if let Some(node) = too_large {
-            effects.extend(self.shrink(now.mono, node, wanted_mtu));
+            effects.extend(self.lower_mtu(now.mono, node, wanted_mtu));
         }
         effects.extend(self.repair(now.mono));
         effects
     }
 
-    fn shrink(&mut self, now: Mono, node: NodeId, wanted: u16) -> Option<Effect> {
-        self.tracks.values_mut().for_each(|track| track.resized(now));
-        let mtu = self.sizes.lower(wanted, self.settings.mtu.is_some())?;
+    fn lower_mtu(&mut self, now: Mono, node: NodeId, desired: u16) -> Option<Effect> {
+        self.monitors.values_mut().for_each(|monitor| monitor.restart_mtu_probe(now));
+        let mtu = self.path_mtu.lower(desired, self.settings.mtu.is_some())?;
         self.is_due = true;
         Some(Effect::Notify(Notice::MtuLowered { node, mtu }))
     }
 
     fn repair(&mut self, now: Mono) -> Vec<Effect> {
-        let repairs = repairs(now, &mut self.tracks, &self.suspected, self.bounced_at);
+        let repairs = repairs(now, &mut self.monitors, &self.suspected, self.bounced_at);
         if repairs.bounces {
             self.bounced_at = Some(now);
         }
         // After a failure, observe before repairing, because the interface may be gone.
         if !repairs.changes.is_empty() && self.fault.is_none() {
-            self.urgent.extend(repairs.changes);
+            self.queued_repairs.extend(repairs.changes);
             self.is_due = true;
         }
         let was_impaired = std::mem::replace(&mut self.is_impaired, repairs.is_impaired);
-        let is_news =
+        let is_new =
             |notice: &Notice| !was_impaired || !matches!(notice, Notice::DataplaneImpaired { .. });
-        repairs.notices.into_iter().filter(is_news).map(Effect::Notify).collect()
+        repairs.notices.into_iter().filter(is_new).map(Effect::Notify).collect()
     }
 
     /// Starts all work that is due and publishes the status. Runs after every input and wake-up.
-    fn act(&mut self, now: Now) -> Vec<Effect> {
+    fn run_due_work(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         if self.probe_at.is_some_and(|at| at <= now.mono) {
             effects.extend(self.probe(now));
-            let next = if self.tracks.is_empty() { None } else { Some(now.mono.plus(PROBE_EVERY)) };
+            let next =
+                if self.monitors.is_empty() { None } else { Some(now.mono.plus(PROBE_INTERVAL)) };
             self.probe_at = next;
-        } else if self.probe_at.is_none() && self.listening.is_some() && !self.tracks.is_empty() {
-            self.probe_at = Some(now.mono.plus(PROBE_EVERY));
+        } else if self.probe_at.is_none() && self.listening.is_some() && !self.monitors.is_empty() {
+            self.probe_at = Some(now.mono.plus(PROBE_INTERVAL));
         }
         let is_waiting = self.retry_at.is_some_and(|at| at > now.mono);
-        if self.stage == Stage::Idle && self.wanted.is_some() && !is_waiting {
+        if self.stage == Stage::Idle && self.desired.is_some() && !is_waiting {
             self.retry_at = None;
-            if !self.urgent.is_empty() {
-                let changes = self.fitting_repairs();
+            if !self.queued_repairs.is_empty() {
+                let changes = self.take_repairs();
                 effects.push(self.start_apply(changes));
-            } else if self.is_due || self.look_at <= now.mono {
+            } else if self.is_due || self.observe_at <= now.mono {
                 effects.push(self.start_observe());
             }
         }
-        effects.extend(self.show(now.mono));
+        effects.extend(self.publish_status(now.mono));
         effects
     }
 
     /// Takes the queued repairs, except those for peers that have been removed.
-    fn fitting_repairs(&mut self) -> Vec<Change> {
-        let peers = self.wanted.as_ref().map(|wanted| &wanted.peers);
+    fn take_repairs(&mut self) -> Vec<Change> {
+        let peers = self.desired.as_ref().map(|desired| &desired.peers);
         let is_wanted = |key: &PublicKey| peers.is_some_and(|peers| peers.contains_key(key));
-        let urgent = std::mem::take(&mut self.urgent);
+        let queued_repairs = std::mem::take(&mut self.queued_repairs);
         let fits = |change: &Change| match change {
             Change::Peer(change) => is_wanted(&change.key()),
             _ => true,
         };
-        urgent.into_iter().filter(fits).collect()
+        queued_repairs.into_iter().filter(fits).collect()
     }
 
     fn start_observe(&mut self) -> Effect {
         let op = self.ops.next_id();
-        self.stage = Stage::Looking(op);
+        self.stage = Stage::Observing(op);
         self.is_due = false;
-        let endpoints = self.tracks.values().flat_map(|track| &track.peer.endpoints);
+        let endpoints = self.monitors.values().flat_map(|monitor| &monitor.peer.endpoints);
         let towards = endpoints.map(|endpoint| endpoint.ip()).collect();
         Effect::Observe { op, towards }
     }
 
-    fn show(&mut self, now: Mono) -> Option<Effect> {
-        let wanted = self.wanted.as_ref()?;
-        let mtu = self.sizes.mtu(wanted.mtu, self.settings.mtu.is_some());
-        let path = |track: &Track| PathView {
-            node: track.peer.node.clone(),
-            address: track.peer.address,
-            condition: track.condition(now),
-            endpoint: track.endpoint,
-            handshake_age: track.handshake_age,
+    fn publish_status(&mut self, now: Mono) -> Option<Effect> {
+        let desired = self.desired.as_ref()?;
+        let mtu = self.path_mtu.mtu(desired.mtu, self.settings.mtu.is_some());
+        let path = |monitor: &PathMonitor| PathView {
+            node: monitor.peer.node.clone(),
+            address: monitor.peer.address,
+            condition: monitor.condition(now),
+            endpoint: monitor.endpoint,
+            handshake_age: monitor.handshake_age,
         };
-        let mut paths: Vec<PathView> = self.tracks.values().map(path).collect();
+        let mut paths: Vec<PathView> = self.monitors.values().map(path).collect();
         paths.sort_by(|a, b| a.node.cmp(&b.node));
         let view = MeshView {
             mtu: self.has_device.then_some(mtu),
-            path_mtu: self.has_device.then_some(self.settings.mtu.unwrap_or(self.sizes.path())),
+            path_mtu: self.has_device.then_some(self.settings.mtu.unwrap_or(self.path_mtu.path())),
             paths,
             conflict: self.conflict.clone(),
             is_impaired: self.is_impaired,
             fault: self.fault.clone(),
         };
-        if view == *self.shown {
+        if view == *self.published {
             return None;
         }
-        self.shown = Arc::new(view);
-        Some(Effect::Show(self.shown.clone()))
+        self.published = Arc::new(view);
+        Some(Effect::Show(self.published.clone()))
     }
 
-    fn probed(&mut self, now: Mono, from: Ipv4Addr, probe: &Probe) {
+    fn on_probe(&mut self, now: Mono, from: Ipv4Addr, probe: &Probe) {
         let sent = self.sequence;
-        if let Some(track) = self.tracks.values_mut().find(|track| track.peer.address == from) {
-            track.probed(now, probe, sent);
+        if let Some(monitor) =
+            self.monitors.values_mut().find(|monitor| monitor.peer.address == from)
+        {
+            monitor.on_probe(now, probe, sent);
         }
     }
 }
 
 /// Returns true if `change` cannot remove anything that a newer state may need.
-fn is_safe_in_doubt(change: &Change) -> bool {
+fn is_safe_with_stale_state(change: &Change) -> bool {
     !matches!(change, Change::Peer(_) | Change::RemoveRoute(_) | Change::RemoveAddress(_))
 }
 
@@ -366,57 +373,57 @@ impl Core for NetmeshCore {
             Input::StateChanged(state) => {
                 // Most state changes concern only containers.
                 if !self.state.has_same_addresses(&state) {
-                    let wanted = desired(&state, &self.settings);
-                    self.update_desired(now.mono, wanted);
+                    let desired = desired(&state, &self.settings);
+                    self.update_desired(now.mono, desired);
                 }
                 self.state = state;
             }
-            Input::Doubted(is_doubted) => {
-                self.is_doubted = is_doubted;
+            Input::Doubted(may_be_stale) => {
+                self.may_be_stale = may_be_stale;
                 self.is_due = true;
             }
             Input::Suspected(nodes) => self.suspected = nodes,
             Input::KernelChanged => self.is_due = true,
-            Input::Observed { op, result } if self.stage == Stage::Looking(op) => match result {
-                Ok(installed) => effects = self.observed(now.mono, &installed),
-                Err(fault) => self.failed(now.mono, &fault),
+            Input::Observed { op, result } if self.stage == Stage::Observing(op) => match result {
+                Ok(installed) => effects = self.on_observed(now.mono, &installed),
+                Err(fault) => self.on_failure(now.mono, &fault),
             },
-            Input::Applied { op, result } if self.stage == Stage::Changing(op) => match result {
+            Input::Applied { op, result } if self.stage == Stage::Applying(op) => match result {
                 Ok(()) => {
                     self.stage = Stage::Idle;
                     self.is_due = true;
                 }
-                Err(fault) => self.failed(now.mono, &fault),
+                Err(fault) => self.on_failure(now.mono, &fault),
             },
             // The result of an operation that is no longer awaited.
             Input::Observed { .. } | Input::Applied { .. } => {}
-            Input::Listening { op, result } => self.listened(now.mono, op, result),
-            Input::Probed { from, probe } => self.probed(now.mono, from, &probe),
+            Input::Listening { op, result } => self.on_listening(now.mono, op, result),
+            Input::Probed { from, probe } => self.on_probe(now.mono, from, &probe),
         }
-        effects.extend(self.act(now));
+        effects.extend(self.run_due_work(now));
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
-        self.act(now)
+        self.run_due_work(now)
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.wanted.as_ref()?;
+        self.desired.as_ref()?;
         let observe = match self.stage {
-            Stage::Idle => Some(self.retry_at.unwrap_or(self.look_at)),
-            Stage::Looking(_) | Stage::Changing(_) => None,
+            Stage::Idle => Some(self.retry_at.unwrap_or(self.observe_at)),
+            Stage::Observing(_) | Stage::Applying(_) => None,
         };
         [observe, self.probe_at].into_iter().flatten().min()
     }
 
     fn check_invariants(&self) {
-        let Some(wanted) = &self.wanted else { return };
+        let Some(desired) = &self.desired else { return };
         let mut all: Vec<Ipv4Net> = Vec::new();
-        for net in wanted.peers.values().flat_map(|peer| &peer.allowed) {
+        for net in desired.peers.values().flat_map(|peer| &peer.allowed) {
             assert!(!all.iter().any(|other| crate::prefixes::overlap(other, net)), "{net} twice");
             all.push(*net);
         }
-        assert!(self.tracks.keys().eq(wanted.peers.keys()), "a path for each peer");
+        assert!(self.monitors.keys().eq(desired.peers.keys()), "a path for each peer");
     }
 }

@@ -1,9 +1,9 @@
 //! Derives this node's mesh configuration from the replicated state.
 
 use crate::PublicKey;
-use crate::mesh::{Mesh, Peer};
-use crate::prefixes::{Owned, aggregated};
+use crate::prefixes::{Claims, aggregated};
 use crate::settings::{MTU_CAP, MTU_FLOOR, Settings};
+use crate::types::{Mesh, Peer};
 use ipnet::Ipv4Net;
 use jaco_model::entity::Node;
 use jaco_state::State;
@@ -19,11 +19,11 @@ pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
     let address = state.nodes.get(&settings.me)?.mesh_address?;
     let mut mtu = MTU_CAP;
     let mut peers: BTreeMap<PublicKey, Peer> = BTreeMap::new();
-    let mut owned = Owned::default();
+    let mut claims = Claims::default();
     // Claim the local prefixes first, so that they are never routed to a peer.
-    owned.take(Ipv4Net::from(address));
+    claims.claim(Ipv4Net::from(address));
     for (_, block) in state.blocks_on(&settings.me) {
-        owned.take(block.net);
+        claims.claim(block.net);
     }
     for node in state.nodes.values().filter(|node| node.id != settings.me) {
         let (Some(facts), Some(address)) = (&node.facts.mesh, node.mesh_address) else { continue };
@@ -33,7 +33,7 @@ pub fn desired(state: &State, settings: &Settings) -> Option<Mesh> {
         }
         let own = std::iter::once(Ipv4Net::from(address));
         let nets = own.chain(state.blocks_on(&node.id).map(|(_, block)| block.net));
-        let allowed: BTreeSet<Ipv4Net> = aggregated(nets.filter(|net| owned.take(*net)));
+        let allowed: BTreeSet<Ipv4Net> = aggregated(nets.filter(|net| claims.claim(*net)));
         mtu = mtu.min(facts.mtu);
         let endpoints = endpoints(node, facts.port);
         peers.insert(key, Peer { node: node.id.clone(), address, endpoints, allowed });

@@ -12,31 +12,31 @@ pub struct PublicKey(pub [u8; 32]);
 
 /// The text is not the canonical base64 encoding of 32 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotAKey;
+pub struct InvalidKey;
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 impl FromStr for PublicKey {
-    type Err = NotAKey;
+    type Err = InvalidKey;
 
-    fn from_str(text: &str) -> Result<PublicKey, NotAKey> {
-        let body = text.strip_suffix('=').filter(|body| body.len() == 43).ok_or(NotAKey)?;
+    fn from_str(text: &str) -> Result<PublicKey, InvalidKey> {
+        let body = text.strip_suffix('=').filter(|body| body.len() == 43).ok_or(InvalidKey)?;
         let mut bytes = [0; 32];
         let (mut held, mut bits, mut filled) = (0_u32, 0, 0);
         for digit in body.bytes() {
-            let value = DIGITS.iter().position(|d| *d == digit).ok_or(NotAKey)?;
-            held = (held << 6) | u32::try_from(value).map_err(|_| NotAKey)?;
+            let value = DIGITS.iter().position(|d| *d == digit).ok_or(InvalidKey)?;
+            held = (held << 6) | u32::try_from(value).map_err(|_| InvalidKey)?;
             bits += 6;
             if bits >= 8 {
                 bits -= 8;
-                let byte = bytes.get_mut(filled).ok_or(NotAKey)?;
-                *byte = u8::try_from((held >> bits) & 0xff).map_err(|_| NotAKey)?;
+                let byte = bytes.get_mut(filled).ok_or(InvalidKey)?;
+                *byte = u8::try_from((held >> bits) & 0xff).map_err(|_| InvalidKey)?;
                 held &= (1 << bits) - 1;
                 filled += 1;
             }
         }
         // 43 digits encode two spare bits. They must be zero, so that each key has one encoding.
-        if held == 0 { Ok(PublicKey(bytes)) } else { Err(NotAKey) }
+        if held == 0 { Ok(PublicKey(bytes)) } else { Err(InvalidKey) }
     }
 }
 
@@ -62,13 +62,13 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-impl fmt::Display for NotAKey {
+impl fmt::Display for InvalidKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("not a key of 32 bytes in base64")
     }
 }
 
-impl std::error::Error for NotAKey {}
+impl std::error::Error for InvalidKey {}
 
 impl Serialize for PublicKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

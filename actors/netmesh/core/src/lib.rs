@@ -9,34 +9,34 @@
 
 mod core;
 mod desired;
-mod installed;
 mod effect;
 mod input;
+mod kernel_model;
 mod key;
-mod mesh;
+mod mtu;
+mod path_monitor;
 mod plan;
-mod pool;
+mod pool_conflict;
 mod prefixes;
 mod probe;
 mod repair;
 mod settings;
-mod sizes;
-mod track;
-mod view;
+mod status;
+mod types;
 
 pub use crate::core::NetmeshCore;
 pub use desired::desired;
-pub use installed::Refused;
 pub use effect::{Effect, Notice};
 pub use input::{Input, MeshFault};
-pub use key::{NotAKey, PublicKey};
-pub use mesh::{
-    Device, Installed, InstalledPeer, KEEPALIVE_SECONDS, LAST_METRIC, Mesh, Peer, ROUTE_PROTOCOL,
-    Route, Sysctl,
-};
+pub use kernel_model::Rejected;
+pub use key::{InvalidKey, PublicKey};
 pub use plan::{Change, PeerChange, plan};
-pub use pool::{InUse, conflict, connected_peers, free_pool, overlaps};
+pub use pool_conflict::{InUse, conflict, connected_peers, free_pool, overlaps};
 pub use prefixes::aggregated;
 pub use probe::{PROBE_PORT, Probe};
 pub use settings::Settings;
-pub use view::{MeshView, PathCondition, PathView};
+pub use status::{MeshView, PathCondition, PathView};
+pub use types::{
+    Device, Installed, InstalledPeer, KEEPALIVE_SECONDS, Mesh, Peer, ROUTE_PROTOCOL, Route, Sysctl,
+    UNREACHABLE_METRIC,
+};

@@ -5,8 +5,8 @@
 //! not touched.
 
 use crate::PublicKey;
-use crate::mesh::{Installed, InstalledPeer, KEEPALIVE_SECONDS, Mesh, Peer, Route, Sysctl};
-use crate::prefixes::common;
+use crate::prefixes::intersection;
+use crate::types::{Installed, InstalledPeer, KEEPALIVE_SECONDS, Mesh, Peer, Route, Sysctl};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -38,29 +38,15 @@ pub enum Change {
 #[serde(rename_all = "snake_case")]
 pub enum PeerChange {
     /// Remove the peer if it exists.
-    Remove {
-        key: PublicKey,
-    },
+    Remove { key: PublicKey },
     /// Replace the peer's allowed IPs.
-    Replace {
-        key: PublicKey,
-        allowed: BTreeSet<Ipv4Net>,
-    },
+    Replace { key: PublicKey, allowed: BTreeSet<Ipv4Net> },
     /// Add to the peer's allowed IPs.
-    Allow {
-        key: PublicKey,
-        allowed: BTreeSet<Ipv4Net>,
-    },
+    Allow { key: PublicKey, allowed: BTreeSet<Ipv4Net> },
     /// Set the peer's endpoint.
-    Aim {
-        key: PublicKey,
-        endpoint: SocketAddr,
-    },
+    Aim { key: PublicKey, endpoint: SocketAddr },
     /// Set the keepalive interval.
-    Keepalive {
-        key: PublicKey,
-        seconds: u16,
-    },
+    Keepalive { key: PublicKey, seconds: u16 },
     /// Add a peer, replacing any peer with the same key.
     Add {
         key: PublicKey,
@@ -73,68 +59,67 @@ pub enum PeerChange {
 /// Returns the changes that turn `installed` into `desired`.
 ///
 /// If the interface is missing, its addresses, routes and peers in `installed` are ignored.
-pub fn plan(wanted: &Mesh, installed: &Installed) -> Vec<Change> {
+pub fn plan(desired: &Mesh, installed: &Installed) -> Vec<Change> {
     let mut changes = Vec::new();
     let empty = Installed::default();
-    let has = if installed.device.is_some() { installed } else { &empty };
+    let actual = if installed.device.is_some() { installed } else { &empty };
     // This route comes first, so that no packet leaves unencrypted during the setup.
-    let catch_all = Route::Unreachable { to: wanted.pool };
+    let catch_all = Route::Unreachable { to: desired.pool };
     if !installed.routes.contains(&catch_all) {
         changes.push(Change::AddRoute(catch_all));
     }
-    let device = has.device;
-    if device.is_none_or(|device| device.port != wanted.port) {
-        changes.push(Change::EnsureDevice { port: wanted.port });
+    let device = actual.device;
+    if device.is_none_or(|device| device.port != desired.port) {
+        changes.push(Change::EnsureDevice { port: desired.port });
     }
-    if device.is_none_or(|device| device.mtu != u32::from(wanted.mtu)) {
-        changes.push(Change::SetMtu(wanted.mtu));
+    if device.is_none_or(|device| device.mtu != u32::from(desired.mtu)) {
+        changes.push(Change::SetMtu(desired.mtu));
     }
     for sysctl in Sysctl::ALL {
         let current = installed.sysctls.get(&sysctl);
         // If the interface exists and the sysctl does not, this kernel lacks the sysctl.
-        if current.map_or(device.is_none(), |value| *value != sysctl.wanted()) {
+        if current.map_or(device.is_none(), |value| *value != sysctl.desired()) {
             changes.push(Change::SetSysctl(sysctl));
         }
     }
-    plan_peers(wanted, has, &mut changes);
-    let address = Ipv4Net::from(wanted.address);
-    if !has.addresses.contains(&address) {
-        changes.push(Change::AddAddress(wanted.address));
+    plan_peers(desired, actual, &mut changes);
+    let address = Ipv4Net::from(desired.address);
+    if !actual.addresses.contains(&address) {
+        changes.push(Change::AddAddress(desired.address));
     }
     if device.is_none_or(|device| !device.is_up) {
         changes.push(Change::SetUp(true));
     }
     // The kernel accepts this route only if the interface is up and has the source address.
-    let tunnel = Route::Tunnel { to: wanted.pool, source: wanted.address };
-    if !has.routes.contains(&tunnel) {
+    let tunnel = Route::Tunnel { to: desired.pool, source: desired.address };
+    if !actual.routes.contains(&tunnel) {
         changes.push(Change::AddRoute(tunnel));
     }
     let others = installed.routes.iter().filter(|route| **route != tunnel && **route != catch_all);
     let gone_with_it = |route: &Route| device.is_none() && matches!(route, Route::Tunnel { .. });
     changes.extend(others.filter(|r| !gone_with_it(r)).map(|r| Change::RemoveRoute(*r)));
-    let others = has.addresses.iter().filter(|other| **other != address);
+    let others = actual.addresses.iter().filter(|other| **other != address);
     changes.extend(others.map(|other| Change::RemoveAddress(*other)));
     changes
 }
 
 /// Plans in three phases: remove obsolete peers, revoke prefixes, grant prefixes.
-fn plan_peers(wanted: &Mesh, installed: &Installed, changes: &mut Vec<Change>) {
-    let strangers = installed.peers.keys().filter(|key| !wanted.peers.contains_key(*key));
-    let mut peers: Vec<PeerChange> =
-        strangers.map(|key| PeerChange::Remove { key: *key }).collect();
-    let mut given = Vec::new();
-    for (key, peer) in &wanted.peers {
+fn plan_peers(desired: &Mesh, installed: &Installed, changes: &mut Vec<Change>) {
+    let obsolete = installed.peers.keys().filter(|key| !desired.peers.contains_key(*key));
+    let mut peers: Vec<PeerChange> = obsolete.map(|key| PeerChange::Remove { key: *key }).collect();
+    let mut grants = Vec::new();
+    for (key, peer) in &desired.peers {
         match installed.peers.get(key) {
-            Some(has) => plan_peer(*key, peer, has, &mut peers, &mut given),
-            None => given.push(added(*key, peer)),
+            Some(actual) => plan_peer(*key, peer, actual, &mut peers, &mut grants),
+            None => grants.push(add_peer(*key, peer)),
         }
     }
-    peers.append(&mut given);
+    peers.append(&mut grants);
     changes.extend(peers.into_iter().map(Change::Peer));
 }
 
 /// Returns the change that adds `peer` with its best endpoint.
-pub(crate) fn added(key: PublicKey, peer: &Peer) -> PeerChange {
+pub(crate) fn add_peer(key: PublicKey, peer: &Peer) -> PeerChange {
     PeerChange::Add {
         key,
         endpoint: peer.endpoints.first().copied(),
@@ -145,34 +130,34 @@ pub(crate) fn added(key: PublicKey, peer: &Peer) -> PeerChange {
 
 fn plan_peer(
     key: PublicKey,
-    wanted: &Peer,
-    has: &InstalledPeer,
-    taken: &mut Vec<PeerChange>,
-    given: &mut Vec<PeerChange>,
+    desired: &Peer,
+    actual: &InstalledPeer,
+    revocations: &mut Vec<PeerChange>,
+    grants: &mut Vec<PeerChange>,
 ) {
-    let mut left = has.allowed.clone();
-    let kept = common(&has.allowed, &wanted.allowed);
-    let loses = !has.allowed.iter().all(|net| wanted.allowed.iter().any(|w| w.contains(net)));
+    let mut left = actual.allowed.clone();
+    let kept = intersection(&actual.allowed, &desired.allowed);
+    let loses = !actual.allowed.iter().all(|net| desired.allowed.iter().any(|w| w.contains(net)));
     if loses {
-        taken.push(PeerChange::Replace { key, allowed: kept.clone() });
+        revocations.push(PeerChange::Replace { key, allowed: kept.clone() });
         left = kept;
     }
-    if left.is_subset(&wanted.allowed) {
-        let more: BTreeSet<Ipv4Net> = wanted.allowed.difference(&left).copied().collect();
+    if left.is_subset(&desired.allowed) {
+        let more: BTreeSet<Ipv4Net> = desired.allowed.difference(&left).copied().collect();
         if !more.is_empty() {
-            given.push(PeerChange::Allow { key, allowed: more });
+            grants.push(PeerChange::Allow { key, allowed: more });
         }
     } else {
         // The addresses are covered by different prefixes, for example after two blocks were
         // aggregated.
-        given.push(PeerChange::Replace { key, allowed: wanted.allowed.clone() });
+        grants.push(PeerChange::Replace { key, allowed: desired.allowed.clone() });
     }
-    if has.keepalive_seconds != KEEPALIVE_SECONDS {
-        given.push(PeerChange::Keepalive { key, seconds: KEEPALIVE_SECONDS });
+    if actual.keepalive_seconds != KEEPALIVE_SECONDS {
+        grants.push(PeerChange::Keepalive { key, seconds: KEEPALIVE_SECONDS });
     }
     // An existing endpoint is kept, because WireGuard may have learned it from the peer's packets.
-    if let (None, Some(endpoint)) = (has.endpoint, wanted.endpoints.first()) {
-        given.push(PeerChange::Aim { key, endpoint: *endpoint });
+    if let (None, Some(endpoint)) = (actual.endpoint, desired.endpoints.first()) {
+        grants.push(PeerChange::Aim { key, endpoint: *endpoint });
     }
 }
 

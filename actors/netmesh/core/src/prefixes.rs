@@ -11,7 +11,7 @@ pub fn aggregated(prefixes: impl IntoIterator<Item = Ipv4Net>) -> BTreeSet<Ipv4N
 }
 
 /// Returns the addresses that are in both sets.
-pub(crate) fn common(a: &BTreeSet<Ipv4Net>, b: &BTreeSet<Ipv4Net>) -> BTreeSet<Ipv4Net> {
+pub(crate) fn intersection(a: &BTreeSet<Ipv4Net>, b: &BTreeSet<Ipv4Net>) -> BTreeSet<Ipv4Net> {
     let mut both = Vec::new();
     for left in a {
         for right in b {
@@ -28,14 +28,14 @@ pub(crate) fn common(a: &BTreeSet<Ipv4Net>, b: &BTreeSet<Ipv4Net>) -> BTreeSet<I
 
 /// A set of disjoint prefixes, claimed first come, first served.
 #[derive(Debug, Default)]
-pub(crate) struct Owned {
+pub(crate) struct Claims {
     /// Keyed by network address.
     nets: BTreeMap<Ipv4Addr, Ipv4Net>,
 }
 
-impl Owned {
+impl Claims {
     /// Claims `net`. Returns false if it overlaps an earlier claim.
-    pub(crate) fn take(&mut self, net: Ipv4Net) -> bool {
+    pub(crate) fn claim(&mut self, net: Ipv4Net) -> bool {
         let net = net.trunc();
         let before = self.nets.range(..=net.broadcast()).next_back();
         // Claims are disjoint, so only the last one that starts before the end of `net` matters.

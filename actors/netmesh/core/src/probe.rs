@@ -17,11 +17,11 @@ const LENGTH: usize = 36;
 pub struct Probe {
     pub sequence: u64,
     /// Latest `sequence` received from the peer.
-    pub heard: u64,
+    pub ack: u64,
     /// Equal to `sequence` in a full-size MTU probe, otherwise 0.
-    pub full: u64,
+    pub mtu_sequence: u64,
     /// Latest non-zero `mtu_sequence` received from the peer.
-    pub heard_full: u64,
+    pub mtu_ack: u64,
 }
 
 impl Probe {
@@ -29,7 +29,7 @@ impl Probe {
     pub fn to_bytes(&self, size: Option<u16>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(LENGTH);
         bytes.extend(MAGIC);
-        for number in [self.sequence, self.heard, self.full, self.heard_full] {
+        for number in [self.sequence, self.ack, self.mtu_sequence, self.mtu_ack] {
             bytes.extend(number.to_be_bytes());
         }
         if let Some(size) = size {
@@ -42,7 +42,7 @@ impl Probe {
     pub fn from_bytes(bytes: &[u8]) -> Option<Probe> {
         let mut numbers = bytes.strip_prefix(&MAGIC)?.chunks_exact(8);
         let mut next = || numbers.next()?.try_into().ok().map(u64::from_be_bytes);
-        Some(Probe { sequence: next()?, heard: next()?, full: next()?, heard_full: next()? })
+        Some(Probe { sequence: next()?, ack: next()?, mtu_sequence: next()?, mtu_ack: next()? })
     }
 }
 
@@ -52,15 +52,15 @@ mod tests {
 
     #[test]
     fn a_probe_comes_back_at_any_size() {
-        let probe = Probe { sequence: 1, heard: u64::MAX, full: 3, heard_full: 4 };
+        let probe = Probe { sequence: 1, ack: u64::MAX, mtu_sequence: 3, mtu_ack: 4 };
         assert_eq!(Probe::from_bytes(&probe.to_bytes(None)), Some(probe));
-        let full = probe.to_bytes(Some(1420));
-        assert_eq!(full.len(), 1392);
-        assert_eq!(Probe::from_bytes(&full), Some(probe));
+        let padded = probe.to_bytes(Some(1420));
+        assert_eq!(padded.len(), 1392);
+        assert_eq!(Probe::from_bytes(&padded), Some(probe));
     }
 
     #[test]
-    fn other_packets_are_no_probes() {
+    fn other_packets_are_not_probes() {
         let bytes = Probe::default().to_bytes(None);
         for end in 0..bytes.len() {
             assert_eq!(Probe::from_bytes(&bytes[..end]), None);

@@ -9,11 +9,11 @@
 //! Repairs require a working control path, because nothing can be repaired if the whole node is
 //! down. Endpoints are also rotated if there is no recent handshake.
 
-use crate::plan::{Change, PeerChange, added};
+use crate::path_monitor::PathMonitor;
+use crate::plan::{Change, PeerChange, add_peer};
 use crate::settings::{
-    BOUNCE_AFTER, BOUNCE_EVERY, HANDSHAKE_STALE, RENEW_AFTER, RENEW_EVERY, TURN_AFTER,
+    BOUNCE_AFTER, BOUNCE_INTERVAL, HANDSHAKE_STALE, RESET_AFTER, RESET_INTERVAL, ROTATE_AFTER,
 };
-use crate::track::Track;
 use crate::{Notice, PublicKey};
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
@@ -34,24 +34,24 @@ pub(crate) struct Repairs {
 /// Plans the repairs for all paths.
 pub(crate) fn repairs(
     now: Mono,
-    tracks: &mut BTreeMap<PublicKey, Track>,
+    monitors: &mut BTreeMap<PublicKey, PathMonitor>,
     suspected: &BTreeSet<NodeId>,
     bounced_at: Option<Mono>,
 ) -> Repairs {
     let mut repairs = Repairs::default();
-    let (mut broken, of) = (0, tracks.len());
-    for (key, track) in tracks.iter_mut() {
-        let Some(bad_for) = track.bad_for(now) else { continue };
-        let is_reachable = !suspected.contains(&track.peer.node);
-        if is_reachable && bad_for > BOUNCE_AFTER {
+    let (mut broken, of) = (0, monitors.len());
+    for (key, monitor) in monitors.iter_mut() {
+        let Some(broken_for) = monitor.broken_for(now) else { continue };
+        let is_reachable = !suspected.contains(&monitor.peer.node);
+        if is_reachable && broken_for > BOUNCE_AFTER {
             broken += 1;
         }
-        if bad_for > TURN_AFTER {
-            repair(now, *key, track, is_reachable, &mut repairs);
+        if broken_for > ROTATE_AFTER {
+            repair(now, *key, monitor, is_reachable, &mut repairs);
         }
     }
     repairs.is_impaired = broken * 2 > of;
-    if repairs.is_impaired && bounced_at.is_none_or(|at| now.since(at) >= BOUNCE_EVERY) {
+    if repairs.is_impaired && bounced_at.is_none_or(|at| now.since(at) >= BOUNCE_INTERVAL) {
         repairs.bounces = true;
         repairs.changes.extend([Change::SetUp(false), Change::SetUp(true)]);
     }
@@ -62,35 +62,41 @@ pub(crate) fn repairs(
 }
 
 /// Plans the repair of one path that has been broken for more than `ROTATE_AFTER`.
-fn repair(now: Mono, key: PublicKey, track: &mut Track, is_reachable: bool, to: &mut Repairs) {
-    let is_silent = track.handshake_age.is_none_or(|age| age > HANDSHAKE_STALE);
-    if is_reachable && !track.is_told {
-        track.is_told = true;
-        let condition = track.condition(now).as_str();
-        to.notices.push(Notice::PathDegraded { node: track.peer.node.clone(), condition });
+fn repair(
+    now: Mono,
+    key: PublicKey,
+    monitor: &mut PathMonitor,
+    is_reachable: bool,
+    to: &mut Repairs,
+) {
+    let lacks_handshake = monitor.handshake_age.is_none_or(|age| age > HANDSHAKE_STALE);
+    if is_reachable && !monitor.is_reported {
+        monitor.is_reported = true;
+        let condition = monitor.condition(now).as_str();
+        to.notices.push(Notice::PathDegraded { node: monitor.peer.node.clone(), condition });
     }
-    let bad_for = track.bad_for(now).unwrap_or_default();
-    let is_renewal_due = track.renewed_at.is_none_or(|at| now.since(at) >= RENEW_EVERY);
-    if is_reachable && bad_for > RENEW_AFTER && is_renewal_due {
-        track.renewed_at = Some(now);
-        let mut peer = track.peer.clone();
-        if let Some(endpoint) = next_endpoint(now, track) {
+    let broken_for = monitor.broken_for(now).unwrap_or_default();
+    let is_reset_due = monitor.reset_at.is_none_or(|at| now.since(at) >= RESET_INTERVAL);
+    if is_reachable && broken_for > RESET_AFTER && is_reset_due {
+        monitor.reset_at = Some(now);
+        let mut peer = monitor.peer.clone();
+        if let Some(endpoint) = next_endpoint(now, monitor) {
             peer.endpoints = vec![endpoint];
         }
         // Removing the peer discards its session and so forces a new handshake.
         to.changes.push(Change::Peer(PeerChange::Remove { key }));
-        to.changes.push(Change::Peer(added(key, &peer)));
-    } else if (is_reachable || is_silent)
-        && now.since(track.turned_at) >= TURN_AFTER
-        && let Some(endpoint) = next_endpoint(now, track)
+        to.changes.push(Change::Peer(add_peer(key, &peer)));
+    } else if (is_reachable || lacks_handshake)
+        && now.since(monitor.rotated_at) >= ROTATE_AFTER
+        && let Some(endpoint) = next_endpoint(now, monitor)
     {
         to.changes.push(Change::Peer(PeerChange::Aim { key, endpoint }));
     }
 }
 
-fn next_endpoint(now: Mono, track: &mut Track) -> Option<SocketAddr> {
-    let endpoints = &track.peer.endpoints;
-    track.turned_at = now;
-    track.turn = (track.turn + 1).checked_rem(endpoints.len())?;
-    endpoints.get(track.turn).copied()
+fn next_endpoint(now: Mono, monitor: &mut PathMonitor) -> Option<SocketAddr> {
+    let endpoints = &monitor.peer.endpoints;
+    monitor.rotated_at = now;
+    monitor.endpoint_index = (monitor.endpoint_index + 1).checked_rem(endpoints.len())?;
+    endpoints.get(monitor.endpoint_index).copied()
 }

@@ -25,36 +25,36 @@ pub(crate) const OVERHEAD: u32 = 80;
 /// Bytes by which the MTU is lowered when MTU probes are lost.
 pub(crate) const MTU_STEP: u16 = 20;
 /// Number of consecutive lost MTU probes after which the MTU is lowered.
-pub(crate) const FULL_TRIES: u8 = 3;
-pub(crate) const PROBE_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const MTU_PROBE_ATTEMPTS: u8 = 3;
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time from a successful MTU probe to the next.
-pub(crate) const FULL_EVERY: Duration = Duration::from_secs(30);
+pub(crate) const MTU_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// An MTU probe that is not acknowledged within this time is lost.
-pub(crate) const FULL_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const MTU_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A direction without a successful probe for this long is broken.
-pub(crate) const QUIET: Duration = Duration::from_millis(2_500);
+pub(crate) const PATH_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Maximum number of probes by which a valid acknowledgement may lag.
-pub(crate) const IN_FLIGHT: u64 = 20;
+pub(crate) const MAX_ACK_LAG: u64 = 20;
 /// Time until a broken path tries the next endpoint, and between further attempts.
-pub(crate) const TURN_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const ROTATE_AFTER: Duration = Duration::from_secs(5);
 /// Time until the peer of a broken path is removed and added again.
-pub(crate) const RENEW_AFTER: Duration = Duration::from_secs(15);
+pub(crate) const RESET_AFTER: Duration = Duration::from_secs(15);
 /// Minimum time between two resets of one peer.
-pub(crate) const RENEW_EVERY: Duration = Duration::from_secs(60);
+pub(crate) const RESET_INTERVAL: Duration = Duration::from_secs(60);
 /// If most paths are broken for this long, the interface is set down and up.
 pub(crate) const BOUNCE_AFTER: Duration = Duration::from_secs(60);
 /// Minimum time between two interface bounces.
-pub(crate) const BOUNCE_EVERY: Duration = Duration::from_secs(600);
+pub(crate) const BOUNCE_INTERVAL: Duration = Duration::from_secs(600);
 /// WireGuard repeats the handshake every two minutes, so an older one indicates no live session.
 pub(crate) const HANDSHAKE_STALE: Duration = Duration::from_secs(180);
 /// Time between periodic reads of the installed configuration.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(30);
+pub(crate) const OBSERVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Replaces [`OBSERVE_INTERVAL`] while any path is broken.
-pub(crate) const LOOK_EVERY_UNWELL: Duration = Duration::from_secs(5);
+pub(crate) const OBSERVE_INTERVAL_DEGRADED: Duration = Duration::from_secs(5);
 /// More rounds of changes than this within [`ROUND_WINDOW`], for the same desired mesh, mean that
 /// another process reverts them.
-pub(crate) const ROUNDS: u32 = 10;
+pub(crate) const MAX_ROUNDS: u32 = 10;
 /// Time over which rounds are counted.
-pub(crate) const FIGHT: Duration = Duration::from_secs(10);
+pub(crate) const ROUND_WINDOW: Duration = Duration::from_secs(10);
 /// Initial and maximum back-off after a failure.
 pub(crate) const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));

@@ -1,7 +1,7 @@
 //! The userspace tunnel: gotatun on a TUN interface.
 
-use super::tun::{self, FromKernel, Gone, ToKernel};
-use super::udp::Sockets;
+use super::tun::{self, DeletionWatch, TunReader, TunWriter};
+use super::udp::SocketFactory;
 use crate::Error;
 use crate::keys::KeyPair;
 use gotatun::device::{Device, DeviceBuilder, Peer};
@@ -14,8 +14,8 @@ use std::net::{IpAddr, SocketAddr};
 
 /// A userspace WireGuard device. It forwards packets until it is dropped.
 pub(crate) struct Tunnel {
-    device: Device<(Sockets, ToKernel, FromKernel)>,
-    gone: Gone,
+    device: Device<(SocketFactory, TunWriter, TunReader)>,
+    deletion: DeletionWatch,
 }
 
 impl Tunnel {
@@ -23,9 +23,9 @@ impl Tunnel {
     pub(crate) async fn open(interface: &str, port: u16, key: KeyPair) -> Result<Tunnel, Error> {
         let failed = |error: gotatun::device::Error| Error::Tunnel(error.to_string());
         let opened = tun::open(interface);
-        let (to, from, gone) = opened.map_err(|error| Error::Tunnel(error.to_string()))?;
+        let (to, from, deletion) = opened.map_err(|error| Error::Tunnel(error.to_string()))?;
         let device = DeviceBuilder::new()
-            .with_udp(Sockets::new())
+            .with_udp(SocketFactory::new())
             .with_ip_pair(to, from)
             .with_private_key(key.secret)
             .with_listen_port(port)
@@ -35,7 +35,7 @@ impl Tunnel {
         // gotatun binds no socket if the device is built without peers, nor when a peer is added
         // later. Clearing the empty peer list makes it bind.
         device.clear_peers().await.map_err(failed)?;
-        Ok(Tunnel { device, gone })
+        Ok(Tunnel { device, deletion })
     }
 
     /// Listens on another port.
@@ -86,7 +86,7 @@ impl Tunnel {
     pub(crate) async fn peers(&self) -> (u16, BTreeMap<PublicKey, InstalledPeer>) {
         let (port, peers) =
             self.device.read(async |device| (device.listen_port(), device.peers().await)).await;
-        let told = peers.into_iter().map(|found| {
+        let installed = peers.into_iter().map(|found| {
             let key = PublicKey(found.peer.public_key.to_bytes());
             let peer = InstalledPeer {
                 // A dual-stack socket reports IPv4-mapped IPv6 addresses.
@@ -102,14 +102,14 @@ impl Tunnel {
             };
             (key, peer)
         });
-        (port, told.collect())
+        (port, installed.collect())
     }
 
     /// Waits until the tunnel fails, for example because its interface was deleted.
     pub(crate) async fn ended(&mut self) {
         tokio::select! {
             () = self.device.wait() => {}
-            () = self.gone.wait() => {}
+            () = self.deletion.wait() => {}
         }
     }
 }

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Maximum time to wait for tasks before the process exits.
-const LAST_TASKS: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The helper's files below a data directory.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    pub(crate) fn to_words(&self) -> [OsString; 6] {
+    pub(crate) fn to_args(&self) -> [OsString; 6] {
         [
             "--data-dir".into(),
             self.data_dir.clone().into(),
@@ -69,13 +69,13 @@ impl Arguments {
         ]
     }
 
-    fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Arguments, Error> {
+    fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Arguments, Error> {
         let (mut data_dir, mut interface, mut port) = (None, None, None);
-        let mut words = words.into_iter();
-        while let Some(word) = words.next() {
-            let name = word.to_string_lossy().into_owned();
+        let mut args = args.into_iter();
+        while let Some(arg) = args.next() {
+            let name = arg.to_string_lossy().into_owned();
             let missing = || Error::Helper(format!("{name} needs a value"));
-            let value = words.next().ok_or_else(missing)?;
+            let value = args.next().ok_or_else(missing)?;
             match name.as_str() {
                 "--data-dir" => data_dir = Some(PathBuf::from(value)),
                 "--interface" => interface = value.into_string().ok(),
@@ -101,7 +101,7 @@ impl Arguments {
 /// interface or the socket cannot be created, or the interface is deleted.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
     let arguments = Arguments::parse(args)?;
-    end_at_panics();
+    abort_on_panic();
     // Detach from the daemon's terminal and its signals. This fails only for a process group
     // leader, which already has its own group.
     let _ = rustix::process::setsid();
@@ -115,17 +115,17 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
     let ended = runtime.block_on(serve::serve(&arguments, &files));
     // The tunnel's tasks hold the port and the interface until they are dropped. The next holder of
     // the lock needs both, so the lock is released last.
-    runtime.shutdown_timeout(LAST_TASKS);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     drop(lock);
     ended
 }
 
 /// Aborts the process on any panic, as release builds do. A panicked task would leave a broken
 /// tunnel that appears to run, whereas the daemon replaces a helper that has exited.
-fn end_at_panics() {
-    let tell = std::panic::take_hook();
+fn abort_on_panic() {
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tell(panic);
+        default_hook(panic);
         std::process::abort();
     }));
 }
@@ -135,18 +135,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_come_back() {
+    fn arguments_round_trip() {
         let arguments = Arguments {
             data_dir: PathBuf::from("/var/lib/jaco"),
             interface: "wg-jaco".to_owned(),
             port: 51820,
         };
-        assert_eq!(Arguments::parse(arguments.to_words()).unwrap(), arguments);
+        assert_eq!(Arguments::parse(arguments.to_args()).unwrap(), arguments);
     }
 
     #[test]
-    fn wrong_words_are_refused() {
-        let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
+    fn invalid_arguments_are_rejected() {
+        let args = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
         for text in [
             "",
             "--data-dir",
@@ -154,7 +154,7 @@ mod tests {
             "--data-dir /d --interface wg --port 70000",
             "--data-dir /d --interface wg --port 1 --other 2",
         ] {
-            assert!(Arguments::parse(words(text)).is_err(), "{text}");
+            assert!(Arguments::parse(args(text)).is_err(), "{text}");
         }
     }
 }

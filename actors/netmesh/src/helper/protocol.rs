@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWr
 pub const VERSION: u32 = 1;
 
 /// Maximum line length in bytes. 50 peers with 1,000 prefixes each need about a tenth of it.
-const LINE: u64 = 16 << 20;
+const MAX_LINE: u64 = 16 << 20;
 
 /// A request from the daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) enum Request {
 /// A response from the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Hello(Hello),
     Done,
     Peers { port: u16, peers: BTreeMap<PublicKey, InstalledPeer> },
@@ -57,7 +57,7 @@ pub(crate) async fn receive<T: DeserializeOwned>(
     from: &mut (impl AsyncBufRead + Unpin),
 ) -> Result<Option<T>, Error> {
     let mut line = Vec::new();
-    from.take(LINE).read_until(b'\n', &mut line).await.map_err(Error::io("read a line"))?;
+    from.take(MAX_LINE).read_until(b'\n', &mut line).await.map_err(Error::io("read a line"))?;
     if line.is_empty() {
         return Ok(None);
     }

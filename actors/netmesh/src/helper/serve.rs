@@ -1,10 +1,10 @@
 //! The helper's control socket. It serves one request at a time, only to the same user or root.
 
 use super::device::Tunnel;
-use super::protocol::{Answer, Hello, Request, VERSION, receive, send};
+use super::protocol::{Hello, Request, Response, VERSION, receive, send};
 use super::{Arguments, Files};
 use crate::Error;
-use crate::keys::{KeyPair, private_directory};
+use crate::keys::{KeyPair, create_private_directory};
 use rustix::fs::{FlockOperation, Mode, OFlags};
 use std::fs::File;
 use std::io::Write;
@@ -15,7 +15,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
 /// Time between checks that the socket file still exists.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Serves until a stop request arrives or the interface is deleted. The caller holds the lock.
 pub(super) async fn serve(arguments: &Arguments, files: &Files) -> Result<(), Error> {
@@ -38,7 +38,7 @@ pub(super) async fn serve(arguments: &Arguments, files: &Files) -> Result<(), Er
 
 /// Takes the lock that allows one helper per data directory, and writes the process id into it.
 pub(super) fn lock(files: &Files) -> Result<File, Error> {
-    private_directory(&files.directory)?;
+    create_private_directory(&files.directory)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
     let opened = rustix::fs::open(&files.lock, flags, Mode::RUSR | Mode::WUSR);
     let mut file = File::from(opened.map_err(|e| Error::io("open the helper's lock")(e.into()))?);
@@ -63,7 +63,7 @@ fn listen(files: &Files) -> Result<UnixListener, Error> {
 }
 
 /// A request and the channel for its response.
-type Asked = (Request, oneshot::Sender<Answer>);
+type PendingRequest = (Request, oneshot::Sender<Response>);
 
 async fn accept(
     listener: &UnixListener,
@@ -71,14 +71,14 @@ async fn accept(
     hello: &Hello,
     files: &Files,
 ) -> Result<(), Error> {
-    let mut look = tokio::time::interval(LOOK_EVERY);
-    let (ask, mut asked) = mpsc::channel::<Asked>(16);
+    let mut socket_check = tokio::time::interval(SOCKET_CHECK_INTERVAL);
+    let (sender, mut requests) = mpsc::channel::<PendingRequest>(16);
     loop {
         tokio::select! {
             () = tunnel.ended() => return Err(Error::Tunnel("the interface is gone".to_owned())),
             accepted = listener.accept() => match accepted {
-                Ok((stream, _)) if is_ours(&stream) => {
-                    tokio::spawn(talk(stream, ask.clone()));
+                Ok((stream, _)) if is_authorized(&stream) => {
+                    tokio::spawn(serve_connection(stream, sender.clone()));
                 }
                 Ok(_) => tracing::warn!("mesh helper rejected a connection from another user"),
                 // Usually temporary, such as running out of file descriptors.
@@ -87,22 +87,22 @@ async fn accept(
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             },
-            _ = look.tick() => if !matches!(files.socket.try_exists(), Ok(true)) {
+            _ = socket_check.tick() => if !matches!(files.socket.try_exists(), Ok(true)) {
                 return Err(Error::Helper("its socket is gone".to_owned()));
             },
-            Some((request, reply)) = asked.recv() => {
+            Some((request, reply)) = requests.recv() => {
                 let is_stop = request == Request::Stop;
                 let is_listen = matches!(request, Request::Listen { .. });
-                let answer = handle_request(request, tunnel, hello).await;
-                let is_deaf = is_listen && matches!(answer, Answer::Failed { .. });
+                let response = handle_request(request, tunnel, hello).await;
+                let listen_failed = is_listen && matches!(response, Response::Failed { .. });
                 // The daemon may have disconnected.
-                let _ = reply.send(answer);
+                let _ = reply.send(response);
                 if is_stop {
                     return Ok(());
                 }
                 // The tunnel is useless without a port. The next helper reports the cause at
                 // startup.
-                if is_deaf {
+                if listen_failed {
                     return Err(Error::Tunnel("the port cannot be opened".to_owned()));
                 }
             },
@@ -111,39 +111,39 @@ async fn accept(
 }
 
 /// Serves one connection until it closes or sends an invalid request.
-async fn talk(stream: UnixStream, ask: mpsc::Sender<Asked>) {
+async fn serve_connection(stream: UnixStream, sender: mpsc::Sender<PendingRequest>) {
     let mut stream = BufReader::new(stream);
     while let Ok(Some(request)) = receive(&mut stream).await {
-        let (reply, answer) = oneshot::channel();
-        if ask.send((request, reply)).await.is_err() {
+        let (reply, response) = oneshot::channel();
+        if sender.send((request, reply)).await.is_err() {
             return;
         }
-        let Ok(answer) = answer.await else { return };
-        if send(&mut stream, &answer).await.is_err() {
+        let Ok(response) = response.await else { return };
+        if send(&mut stream, &response).await.is_err() {
             return;
         }
     }
 }
 
-async fn handle_request(request: Request, tunnel: &Tunnel, hello: &Hello) -> Answer {
+async fn handle_request(request: Request, tunnel: &Tunnel, hello: &Hello) -> Response {
     let done = |result: Result<(), Error>| match result {
-        Ok(()) => Answer::Done,
-        Err(error) => Answer::Failed { reason: error.to_string() },
+        Ok(()) => Response::Done,
+        Err(error) => Response::Failed { reason: error.to_string() },
     };
     match request {
-        Request::Hello { .. } => Answer::Hello(hello.clone()),
+        Request::Hello { .. } => Response::Hello(hello.clone()),
         Request::Listen { port } => done(tunnel.listen(port).await),
         Request::Change { changes } => done(tunnel.change(changes).await),
         Request::Peers => {
             let (port, peers) = tunnel.peers().await;
-            Answer::Peers { port, peers }
+            Response::Peers { port, peers }
         }
-        Request::Stop => Answer::Done,
+        Request::Stop => Response::Done,
     }
 }
 
 /// Returns true if the client runs as this user or as root.
-fn is_ours(stream: &UnixStream) -> bool {
+fn is_authorized(stream: &UnixStream) -> bool {
     let own = rustix::process::geteuid();
     let other = rustix::net::sockopt::socket_peercred(stream);
     other.is_ok_and(|other| other.uid == own || other.uid.is_root())

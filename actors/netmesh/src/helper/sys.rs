@@ -10,22 +10,22 @@ use tokio::io::unix::AsyncFd;
 /// `TUNSETOFFLOAD` of linux/if_tun.h.
 const TUNSETOFFLOAD: rustix::ioctl::Opcode = 0x4004_54d0;
 /// The reader accepts partial checksums.
-const SUMS: usize = 0x01;
+const TUN_F_CSUM: usize = 0x01;
 /// The reader accepts unsegmented TCP over IPv4.
-const TCP4: usize = 0x02;
+const TUN_F_TSO4: usize = 0x02;
 
 /// Enables checksum and TCP segmentation offload.
 ///
 /// # Errors
 /// Fails if the kernel does not support them.
 #[expect(unsafe_code, reason = "there is no safe call for it; see the module doc")]
-pub(super) fn take_large_pieces(tun: &impl AsRawFd) -> io::Result<()> {
+pub(super) fn enable_offloads(tun: &impl AsRawFd) -> io::Result<()> {
     // SAFETY: `tun` owns the descriptor and is borrowed for the length of this function.
     let fd = unsafe { BorrowedFd::borrow_raw(tun.as_raw_fd()) };
     // SAFETY: `TUNSETOFFLOAD` takes its flags by value, and both flags are valid for it.
-    let order = unsafe { IntegerSetter::<TUNSETOFFLOAD>::new_usize(SUMS | TCP4) };
+    let request = unsafe { IntegerSetter::<TUNSETOFFLOAD>::new_usize(TUN_F_CSUM | TUN_F_TSO4) };
     // SAFETY: the kernel changes flags of the interface and touches no memory of ours.
-    unsafe { ioctl(fd, order) }.map_err(io::Error::from)
+    unsafe { ioctl(fd, request) }.map_err(io::Error::from)
 }
 
 /// Registers a duplicate of the descriptor for error readiness.

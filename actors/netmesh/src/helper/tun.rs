@@ -1,6 +1,6 @@
 //! Packet I/O on the TUN interface, with TCP offloads.
 
-use super::offload::{FRAME_MAX, Joiner, cut};
+use super::offload::{Coalescer, FRAME_MAX, segment};
 use super::sys;
 use gotatun::packet::{Ip, Packet, PacketBufPool};
 use gotatun::tun::tun::{self, AbstractDevice, AsyncDevice};
@@ -14,30 +14,30 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::JoinSet;
 
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const MTU_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum number of buffered frames.
-const WAITING_MAX: usize = 32;
+const MAX_BUFFERED: usize = 32;
 
 /// Writes packets to the TUN interface.
 ///
 /// gotatun does not signal the end of a batch. A packet that could be merged with the next is
 /// buffered until the sending task yields, which lets the flush task run. Any other packet is
 /// written immediately, after the buffered ones.
-pub(super) struct ToKernel {
-    waiting: Arc<Waiting>,
+pub(super) struct TunWriter {
+    buffered: Arc<WriteBuffer>,
     /// Aborts the flush task when dropped.
     _writer: JoinSet<()>,
 }
 
 /// Buffered frames, shared with the flush task.
-struct Waiting {
+struct WriteBuffer {
     device: Arc<AsyncDevice>,
-    joiner: Mutex<Joiner>,
-    begins: Notify,
+    coalescer: Mutex<Coalescer>,
+    non_empty: Notify,
 }
 
 /// Reads packets from the TUN interface.
-pub(super) struct FromKernel {
+pub(super) struct TunReader {
     device: Arc<AsyncDevice>,
     frame: Box<[u8]>,
     packets: Vec<Packet<Ip>>,
@@ -47,9 +47,9 @@ pub(super) struct FromKernel {
 }
 
 /// Detects the deletion of the interface.
-pub(super) struct Gone(AsyncFd<OwnedFd>);
+pub(super) struct DeletionWatch(AsyncFd<OwnedFd>);
 
-impl Gone {
+impl DeletionWatch {
     /// Waits until the interface is deleted. The kernel signals this as an error without readable
     /// data, which does not wake a reader.
     pub(super) async fn wait(&self) {
@@ -62,52 +62,53 @@ impl Gone {
 ///
 /// # Errors
 /// Fails if the kernel cannot create it or the name is in use.
-pub(super) fn open(name: &str) -> Result<(ToKernel, FromKernel, Gone), tun::Error> {
-    let mut wanted = tun::Configuration::default();
-    wanted.tun_name(name);
-    wanted.platform_config(|platform| {
+pub(super) fn open(name: &str) -> Result<(TunWriter, TunReader, DeletionWatch), tun::Error> {
+    let mut config = tun::Configuration::default();
+    config.tun_name(name);
+    config.platform_config(|platform| {
         platform.vnet_hdr(true);
     });
-    let device = tun::create_as_async(&wanted)?;
-    if let Err(error) = sys::take_large_pieces(&*device) {
+    let device = tun::create_as_async(&config)?;
+    if let Err(error) = sys::enable_offloads(&*device) {
         tracing::warn!(%error, "cannot enable TCP segmentation offload");
     }
-    let gone = Gone(sys::watch_errors(&*device)?);
-    let (told, mtu) = watch::channel(device.mtu()?);
+    let deletion = DeletionWatch(sys::watch_errors(&*device)?);
+    let (mtu_sender, mtu) = watch::channel(device.mtu()?);
     let device = Arc::new(device);
     let mut watching = JoinSet::new();
-    watching.spawn(watch_mtu(device.clone(), told));
-    let joiner = Mutex::new(Joiner::default());
-    let waiting = Arc::new(Waiting { device: device.clone(), joiner, begins: Notify::new() });
+    watching.spawn(watch_mtu(device.clone(), mtu_sender));
+    let coalescer = Mutex::new(Coalescer::default());
+    let buffered =
+        Arc::new(WriteBuffer { device: device.clone(), coalescer, non_empty: Notify::new() });
     let mut writer = JoinSet::new();
-    writer.spawn(write(waiting.clone()));
+    writer.spawn(flush(buffered.clone()));
     let frame = vec![0; FRAME_MAX].into_boxed_slice();
-    let from = FromKernel { device, frame, packets: Vec::new(), mtu, _watch: watching };
-    Ok((ToKernel { waiting, _writer: writer }, from, gone))
+    let from = TunReader { device, frame, packets: Vec::new(), mtu, _watch: watching };
+    Ok((TunWriter { buffered, _writer: writer }, from, deletion))
 }
 
 /// Polls the MTU. Notifications would need a netlink socket, and a short delay is acceptable.
-async fn watch_mtu(device: Arc<AsyncDevice>, told: watch::Sender<u16>) {
+async fn watch_mtu(device: Arc<AsyncDevice>, mtu_sender: watch::Sender<u16>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(MTU_POLL_INTERVAL).await;
         // A deleted interface is reported by `DeletionWatch`.
         if let Ok(mtu) = device.mtu() {
-            told.send_if_modified(|old| std::mem::replace(old, mtu) != mtu);
+            mtu_sender.send_if_modified(|old| std::mem::replace(old, mtu) != mtu);
         }
     }
 }
 
 /// Flushes the buffer each time it becomes non-empty.
-async fn write(waiting: Arc<Waiting>) {
+async fn flush(buffered: Arc<WriteBuffer>) {
     loop {
-        waiting.begins.notified().await;
-        waiting.write(&mut *waiting.joiner.lock().await).await;
+        buffered.non_empty.notified().await;
+        buffered.flush(&mut *buffered.coalescer.lock().await).await;
     }
 }
 
-impl Waiting {
-    async fn write(&self, joiner: &mut Joiner) {
-        for frame in joiner.take() {
+impl WriteBuffer {
+    async fn flush(&self, coalescer: &mut Coalescer) {
+        for frame in coalescer.take() {
             // A rejected frame is dropped, as on any interface that is down.
             if let Err(error) = self.device.send(frame).await {
                 tracing::trace!(%error, "cannot write a packet to the interface");
@@ -116,27 +117,27 @@ impl Waiting {
     }
 }
 
-impl IpSend for ToKernel {
+impl IpSend for TunWriter {
     async fn send(&mut self, packet: Packet<Ip>) -> io::Result<()> {
-        let mut joiner = self.waiting.joiner.lock().await;
-        let is_first = joiner.len() == 0;
-        if !joiner.add(&packet.into_bytes()) || joiner.len() >= WAITING_MAX {
-            self.waiting.write(&mut joiner).await;
+        let mut coalescer = self.buffered.coalescer.lock().await;
+        let is_first = coalescer.len() == 0;
+        if !coalescer.add(&packet.into_bytes()) || coalescer.len() >= MAX_BUFFERED {
+            self.buffered.flush(&mut coalescer).await;
         } else if is_first {
-            self.waiting.begins.notify_one();
+            self.buffered.non_empty.notify_one();
         }
         Ok(())
     }
 }
 
-impl IpRecv for FromKernel {
+impl IpRecv for TunReader {
     async fn recv<'a>(
         &'a mut self,
         pool: &mut PacketBufPool,
     ) -> io::Result<impl Iterator<Item = Packet<Ip>> + Send + 'a> {
         let length = self.device.recv(&mut self.frame).await?;
         let packets = &mut self.packets;
-        cut(self.frame.get(..length).unwrap_or_default(), |parts, finish| {
+        segment(self.frame.get(..length).unwrap_or_default(), |parts, finish| {
             let mut packet = pool.get();
             let buffer = packet.buf_mut();
             buffer.clear();

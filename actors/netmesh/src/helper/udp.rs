@@ -29,21 +29,24 @@ const MESSAGE_MAX: usize = 65_536;
 const BUFFER: usize = 4 << 20;
 
 /// Opens sockets.
-pub(super) struct Sockets(UdpSocketFactory);
+pub(super) struct SocketFactory(UdpSocketFactory);
 
-impl Sockets {
-    pub(super) fn new() -> Sockets {
-        Sockets(UdpSocketFactory { recv_buffer_size: Some(BUFFER), send_buffer_size: Some(BUFFER) })
+impl SocketFactory {
+    pub(super) fn new() -> SocketFactory {
+        SocketFactory(UdpSocketFactory {
+            recv_buffer_size: Some(BUFFER),
+            send_buffer_size: Some(BUFFER),
+        })
     }
 }
 
-impl UdpTransportFactory for Sockets {
+impl UdpTransportFactory for SocketFactory {
     type Send = Sender;
     type Recv = Receiver;
 
     async fn bind(&mut self, params: &UdpTransportFactoryParams) -> io::Result<(Sender, Receiver)> {
         let (sender, receiver) = self.0.bind(params).await?;
-        let sender = Sender { socket: sender, cuts: Arc::new(AtomicBool::new(true)) };
+        let sender = Sender { socket: sender, use_gso: Arc::new(AtomicBool::new(true)) };
         Ok((sender, Receiver(receiver)))
     }
 }
@@ -52,16 +55,16 @@ impl UdpTransportFactory for Sockets {
 pub(super) struct Receiver(UdpSocket);
 
 /// One buffer per message of a `recvmmsg` call.
-pub(super) struct Room(Vec<Vec<u8>>);
+pub(super) struct RecvBuffers(Vec<Vec<u8>>);
 
-impl Default for Room {
-    fn default() -> Room {
-        Room(vec![vec![0; MESSAGE_MAX]; MESSAGES_MAX])
+impl Default for RecvBuffers {
+    fn default() -> RecvBuffers {
+        RecvBuffers(vec![vec![0; MESSAGE_MAX]; MESSAGES_MAX])
     }
 }
 
 impl UdpRecv for Receiver {
-    type RecvManyBuf = Room;
+    type RecvManyBuf = RecvBuffers;
 
     async fn recv_from(&mut self, pool: &mut PacketBufPool) -> io::Result<(Packet, SocketAddr)> {
         self.0.recv_from(pool).await
@@ -69,20 +72,20 @@ impl UdpRecv for Receiver {
 
     async fn recv_many_from(
         &mut self,
-        Room(room): &mut Room,
+        RecvBuffers(buffers): &mut RecvBuffers,
         pool: &mut PacketBufPool,
         packets: &mut Vec<(Packet, SocketAddr)>,
     ) -> io::Result<()> {
         let socket = self.0.socket();
         let take = || {
-            let mut slices: Vec<_> = room.iter_mut().map(|one| [IoSliceMut::new(one)]).collect();
-            let told = Some(nix::cmsg_space!(i32));
-            let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(MESSAGES_MAX, told);
+            let mut slices: Vec<_> = buffers.iter_mut().map(|one| [IoSliceMut::new(one)]).collect();
+            let cmsg = Some(nix::cmsg_space!(i32));
+            let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(MESSAGES_MAX, cmsg);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             for message in recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)? {
                 let Some(from) = message.address.as_ref().and_then(source) else { continue };
                 // The control message gives the segment size of a coalesced message.
-                let size = message.cmsgs().into_iter().flatten().find_map(|told| match told {
+                let size = message.cmsgs().into_iter().flatten().find_map(|cmsg| match cmsg {
                     ControlMessageOwned::UdpGroSegments(size) => usize::try_from(size).ok(),
                     _ => None,
                 });
@@ -112,20 +115,20 @@ fn source(address: &SockaddrStorage) -> Option<SocketAddr> {
 pub(super) struct Sender {
     socket: UdpSocket,
     /// Cleared once UDP GSO turns out to be unsupported.
-    cuts: Arc<AtomicBool>,
+    use_gso: Arc<AtomicBool>,
 }
 
 impl Sender {
     /// Sends packets as one GSO message. All but the last must have the same length.
-    async fn send_together(&self, packets: &[(Packet, SocketAddr)]) -> io::Result<()> {
+    async fn send_gso(&self, packets: &[(Packet, SocketAddr)]) -> io::Result<()> {
         let Some((first, to)) = packets.first() else { return Ok(()) };
         let size = u16::try_from(first.len()).map_err(io::Error::other)?;
         let to = SockaddrStorage::from(*to);
         let socket = self.socket.socket();
         let send = || {
             let slices: Vec<IoSlice<'_>> = packets.iter().map(|(p, _)| IoSlice::new(p)).collect();
-            let cut = [ControlMessage::UdpGsoSegments(&size)];
-            sendmsg(socket.as_raw_fd(), &slices, &cut, MsgFlags::MSG_DONTWAIT, Some(&to))
+            let cmsgs = [ControlMessage::UdpGsoSegments(&size)];
+            sendmsg(socket.as_raw_fd(), &slices, &cmsgs, MsgFlags::MSG_DONTWAIT, Some(&to))
                 .map_err(io::Error::from)
         };
         socket.async_io(Interest::WRITABLE, send).await.map(drop)
@@ -148,17 +151,17 @@ impl UdpSend for Sender {
         buffer: &mut Self::SendManyBuf,
         packets: &mut Vec<(Packet, SocketAddr)>,
     ) -> io::Result<()> {
-        while self.cuts.load(Ordering::Relaxed) && !packets.is_empty() {
-            let count = together(packets);
+        while self.use_gso.load(Ordering::Relaxed) && !packets.is_empty() {
+            let count = gso_batch_len(packets);
             if count == 1 && packets.len() == 1 {
                 break;
             }
-            match self.send_together(&packets[..count]).await {
+            match self.send_gso(&packets[..count]).await {
                 Ok(()) => drop(packets.drain(..count)),
                 Err(error) => {
                     if error.raw_os_error() == Some(Errno::EIO as i32) {
                         tracing::info!("disabling UDP segmentation offload: not supported");
-                        self.cuts.store(false, Ordering::Relaxed);
+                        self.use_gso.store(false, Ordering::Relaxed);
                     }
                     // Send the rest without GSO. That may work, for example for packets above the
                     // path MTU.
@@ -182,11 +185,11 @@ impl UdpSend for Sender {
 }
 
 /// Returns the number of leading packets that fit into one GSO message.
-fn together(packets: &[(Packet, SocketAddr)]) -> usize {
+fn gso_batch_len(packets: &[(Packet, SocketAddr)]) -> usize {
     let Some((first, to)) = packets.first() else { return 0 };
     let (mut count, mut bytes) = (0, 0);
-    for (packet, its) in packets.iter().take(PACKETS_MAX) {
-        if its != to || packet.len() > first.len() || bytes + packet.len() > BYTES_MAX {
+    for (packet, destination) in packets.iter().take(PACKETS_MAX) {
+        if destination != to || packet.len() > first.len() || bytes + packet.len() > BYTES_MAX {
             break;
         }
         (count, bytes) = (count + 1, bytes + packet.len());
@@ -203,13 +206,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_of_one_length_to_one_place_leave_together() {
+    fn packets_of_equal_length_and_destination_are_batched() {
         let to = |port| SocketAddr::from(([10, 0, 0, 1], port));
         let list = |packets: &[(usize, u16)]| {
             let packet = |length| Packet::copy_from(vec![0_u8; length].as_slice());
             let made: Vec<_> =
                 packets.iter().map(|(len, port)| (packet(*len), to(*port))).collect();
-            together(&made)
+            gso_batch_len(&made)
         };
         assert_eq!(list(&[]), 0);
         assert_eq!(list(&[(100, 1)]), 1);
@@ -221,18 +224,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_leaves_together_is_taken_together() {
+    async fn a_batch_is_received_as_its_packets() {
         let params = UdpTransportFactoryParams { addr: None, port: 0, fwmark: None };
-        let (sender, mut receiver) = Sockets::new().bind(&params).await.unwrap();
+        let (sender, mut receiver) = SocketFactory::new().bind(&params).await.unwrap();
         let port = UdpSend::local_addr(&sender).unwrap().unwrap().port();
         let to = SocketAddr::from(([127, 0, 0, 1], port));
         let lengths: Vec<usize> = [[700; 50].as_slice(), &[31], &[900; 40]].concat();
         let packet = |length: &usize| (Packet::copy_from(vec![7; *length].as_slice()), to);
         let mut packets: Vec<_> = lengths.iter().map(packet).collect();
         sender.send_many_to(&mut Default::default(), &mut packets).await.unwrap();
-        let (mut room, mut pool, mut taken) = (Room::default(), PacketBufPool::new(4), Vec::new());
+        let (mut buffers, mut pool, mut taken) =
+            (RecvBuffers::default(), PacketBufPool::new(4), Vec::new());
         while taken.len() < lengths.len() {
-            let more = receiver.recv_many_from(&mut room, &mut pool, &mut taken);
+            let more = receiver.recv_many_from(&mut buffers, &mut pool, &mut taken);
             tokio::time::timeout(std::time::Duration::from_secs(20), more).await.unwrap().unwrap();
         }
         assert_eq!(taken.iter().map(|(packet, _)| packet.len()).collect::<Vec<_>>(), lengths);
@@ -240,10 +244,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_leaves_together_arrives_one_by_one() {
+    async fn a_plain_socket_receives_a_batch_as_single_packets() {
         let params =
             UdpTransportFactoryParams { addr: Some([127, 0, 0, 1].into()), port: 0, fwmark: None };
-        let (sender, _receiver) = Sockets::new().bind(&params).await.unwrap();
+        let (sender, _receiver) = SocketFactory::new().bind(&params).await.unwrap();
         let other = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         other.set_read_timeout(Some(std::time::Duration::from_secs(20))).unwrap();
         let to = other.local_addr().unwrap();

@@ -47,7 +47,7 @@ fn a_tunnel_of_the_kernel_takes_the_place_of_a_helpers_and_the_other_way_round()
     let helper = world.helper(0);
     drop(node);
     let node = world.start_as(0, MeshKind::Kernel);
-    node.want(mesh(0, [peer(1, other.handle.public_key(), &[])]));
+    node.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
     if is_offered {
         node.wait_for_paths(1);
         let ended = || !is_alive(helper);
@@ -64,7 +64,7 @@ fn a_tunnel_of_the_kernel_takes_the_place_of_a_helpers_and_the_other_way_round()
     }
     drop(node);
     let node = world.start_as(0, MeshKind::Userspace);
-    node.want(mesh(0, [peer(1, other.handle.public_key(), &[])]));
+    node.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
     node.wait_for_paths(1);
     assert!(is_alive(world.helper(0)));
     other.wait_for_paths(1);

@@ -19,7 +19,7 @@ fn a_helper_outlives_its_daemon_and_is_adopted() {
     drop(first);
     assert!(world.ping(0, 9000, "no daemon", 50) >= 45);
     let second = world.start(0);
-    second.want(mesh(0, [peer(1, key, &[])]));
+    second.set_desired(mesh(0, [peer(1, key, &[])]));
     second.wait_for_paths(1);
     assert_eq!(world.helper(0), pid);
     assert!(is_alive(pid));
@@ -39,8 +39,8 @@ fn another_key_replaces_the_helper() {
     std::fs::remove_file(world.home(0).join("keys/wg.key")).unwrap();
     let second = world.start(0);
     assert_ne!(second.handle.public_key(), key);
-    second.want(mesh(0, [peer(1, other.handle.public_key(), &[])]));
-    other.want(mesh(1, [peer(0, second.handle.public_key(), &[])]));
+    second.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
+    other.set_desired(mesh(1, [peer(0, second.handle.public_key(), &[])]));
     second.wait_for_paths(1);
     other.wait_for_paths(1);
     assert_ne!(world.helper(0), pid);
@@ -69,7 +69,7 @@ fn a_helper_that_hangs_is_killed() {
     let stopped = rustix::process::Pid::from_raw(pid).unwrap();
     rustix::process::kill_process(stopped, rustix::process::Signal::STOP).unwrap();
     let second = world.start(0);
-    second.want(mesh(0, [peer(1, other.handle.public_key(), &[])]));
+    second.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
     second.wait_for_paths(1);
     assert!(!is_alive(pid));
 }
@@ -79,7 +79,7 @@ fn without_a_helper_the_node_says_why() {
     let world = World::with([MeshKind::Userspace; 2]);
     let kind = Some(MeshKind::Userspace);
     let node = Node::start_with(&world.hosts[0], world.home(0), kind, "/bin/false".into());
-    node.want(mesh(0, []));
+    node.set_desired(mesh(0, []));
     node.wait("a fault", |view| {
         let fault = view.fault.as_deref().unwrap_or_default();
         fault.contains("no WireGuard in the kernel") && view.mtu.is_none()
@@ -89,14 +89,14 @@ fn without_a_helper_the_node_says_why() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_told_and_the_old_one_does_not_linger() {
+fn a_port_in_use_is_reported_until_it_is_free() {
     let world = World::with([MeshKind::Userspace; 2]);
     let [node, other] = world.connected();
     let taken = world.hosts[0]
         .run(|| async { tokio::net::UdpSocket::bind("0.0.0.0:51999").await.unwrap() });
-    let mut wanted = mesh(0, [peer(1, other.handle.public_key(), &[])]);
-    wanted.port = 51999;
-    node.want(wanted);
+    let mut desired = mesh(0, [peer(1, other.handle.public_key(), &[])]);
+    desired.port = 51999;
+    node.set_desired(desired);
     node.wait("a fault", |view| view.fault.is_some());
     drop(taken);
     node.wait_for_paths(1);
@@ -113,7 +113,7 @@ async fn is_port_free() -> bool {
 }
 
 #[test]
-fn the_port_is_free_once_the_helper_is_said_to_be_gone() {
+fn the_port_is_free_once_removal_returns() {
     let world = World::with([MeshKind::Userspace; 2]);
     let [node, _other] = world.connected();
     let handle = node.handle.clone();

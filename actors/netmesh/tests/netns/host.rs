@@ -10,10 +10,10 @@ use std::time::Duration;
 type Job = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// A timeout that is long enough for a slow, busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Multiplies a timeout by `JACO_TEST_PATIENCE`, which is set in guests with an emulated CPU.
-pub(crate) fn patience(limit: Duration) -> Duration {
+pub(crate) fn scale_timeout(limit: Duration) -> Duration {
     let factor = std::env::var("JACO_TEST_PATIENCE").ok().and_then(|text| text.parse().ok());
     limit * factor.unwrap_or(1)
 }
@@ -41,7 +41,7 @@ impl Host {
                 }
             });
         });
-        let namespace = made.recv_timeout(patience(PATIENCE)).unwrap();
+        let namespace = made.recv_timeout(scale_timeout(TIMEOUT)).unwrap();
         Host { jobs: Some(jobs), thread: Some(thread), namespace }
     }
 
@@ -59,7 +59,7 @@ impl Host {
         self.spawn(move || async move {
             let _ = send.send(job().await);
         });
-        done.recv_timeout(patience(PATIENCE)).expect("the job timed out or panicked")
+        done.recv_timeout(scale_timeout(TIMEOUT)).expect("the job timed out or panicked")
     }
 
     /// Starts `job` in the namespace without waiting for it.

@@ -10,10 +10,10 @@ mod world;
 
 mod choice;
 mod helper;
-mod life;
 mod peers;
 mod pool;
 mod repair;
+mod restart;
 mod traffic;
 
 use std::ffi::OsString;

@@ -33,14 +33,14 @@ pub(crate) fn kind(host: usize) -> MeshKind {
 
 pub(crate) struct Node {
     pub(crate) handle: DriverHandle,
-    want: mpsc::UnboundedSender<Mesh>,
+    set_desired: mpsc::UnboundedSender<Mesh>,
     view: watch::Receiver<Arc<MeshView>>,
-    seen: Arc<Seen>,
+    seen: Arc<History>,
 }
 
 /// Records of the core's operations.
 #[derive(Default)]
-struct Seen {
+struct History {
     /// Rounds of changes since the start.
     rounds: Mutex<Vec<Vec<Change>>>,
     /// The last observation that needed no changes. Cleared when the desired mesh changes.
@@ -71,9 +71,9 @@ impl Node {
                 args: args.into_iter().map(Into::into).collect(),
             },
         };
-        let (want, wants) = mpsc::unbounded_channel();
+        let (set_desired, updates) = mpsc::unbounded_channel();
         let (show, view) = watch::channel(Arc::default());
-        let seen = Arc::new(Seen::default());
+        let seen = Arc::new(History::default());
         let see = seen.clone();
         let handle = host.run(move || async move {
             let (send, inputs) = mpsc::unbounded_channel();
@@ -81,26 +81,26 @@ impl Node {
                 let _ = send.send(input);
             };
             let handle = Driver::spawn(config, deliver).await.unwrap();
-            tokio::task::spawn_local(shell(handle.clone(), inputs, wants, show, see));
+            tokio::task::spawn_local(shell(handle.clone(), inputs, updates, show, see));
             handle
         });
-        Node { handle, want, view, seen }
+        Node { handle, set_desired, view, seen }
     }
 
-    pub(crate) fn want(&self, mesh: Mesh) {
+    pub(crate) fn set_desired(&self, mesh: Mesh) {
         *self.seen.settled.lock().unwrap() = None;
-        assert!(self.want.send(mesh).is_ok());
+        assert!(self.set_desired.send(mesh).is_ok());
     }
 
     /// Waits until the published status satisfies `condition`.
     #[track_caller]
-    pub(crate) fn wait(&self, what: &str, fits: impl Fn(&MeshView) -> bool) {
+    pub(crate) fn wait(&self, what: &str, condition: impl Fn(&MeshView) -> bool) {
         let view = self.view.clone();
         let limit = Duration::from_secs(40);
         crate::world::wait(
             what,
             limit,
-            || fits(&view.borrow()),
+            || condition(&view.borrow()),
             || format!("{:?}", &**view.borrow()),
         );
     }
@@ -131,9 +131,9 @@ impl Node {
 async fn shell(
     handle: DriverHandle,
     mut inputs: mpsc::UnboundedReceiver<Input>,
-    mut wants: mpsc::UnboundedReceiver<Mesh>,
+    mut updates: mpsc::UnboundedReceiver<Mesh>,
     show: watch::Sender<Arc<MeshView>>,
-    seen: Arc<Seen>,
+    seen: Arc<History>,
 ) {
     let clock = Clock::new();
     let me = NodeId::new("me");
@@ -154,10 +154,10 @@ async fn shell(
                 }
                 core.step(clock.now(), input)
             }
-            wanted = wants.recv() => match wanted {
-                Some(wanted) => {
+            desired = updates.recv() => match desired {
+                Some(desired) => {
                     *seen.settled.lock().unwrap() = None;
-                    core.want(clock.now(), Some(wanted))
+                    core.set_desired(clock.now(), Some(desired))
                 }
                 None => return,
             },
@@ -176,7 +176,7 @@ async fn shell(
         let mut settled = seen.settled.lock().unwrap();
         if is_changed {
             *settled = None;
-        } else if observed.is_some() && looks_no_further(&effects) {
+        } else if observed.is_some() && is_up_to_date(&effects) {
             *settled = observed;
         }
         drop(settled);
@@ -192,6 +192,6 @@ async fn shell(
 }
 
 /// Returns true if the core did not immediately request another observation.
-fn looks_no_further(effects: &[Effect]) -> bool {
+fn is_up_to_date(effects: &[Effect]) -> bool {
     !effects.iter().any(|effect| matches!(effect, Effect::Observe { .. }))
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(40);
 
 /// Returns a peer for which no node is running.
-fn stranger(
+fn absent_peer(
     number: u8,
     key: [u8; 32],
     blocks: impl IntoIterator<Item = Ipv4Net>,
@@ -33,8 +33,8 @@ fn keys_that_differ_in_their_last_byte_are_different_peers() {
         key[30] = last;
         key
     };
-    let both = [stranger(1, key(1), [net("10.81.0.0/26")]), stranger(2, key(2), [])];
-    node.want(mesh(0, both.clone()));
+    let both = [absent_peer(1, key(1), [net("10.81.0.0/26")]), absent_peer(2, key(2), [])];
+    node.set_desired(mesh(0, both.clone()));
     let installed = node.settled();
     let keys: Vec<_> = installed.peers.keys().copied().collect();
     assert_eq!(keys, [PublicKey(key(1)), PublicKey(key(2))]);
@@ -43,7 +43,7 @@ fn keys_that_differ_in_their_last_byte_are_different_peers() {
         assert_eq!(installed.peers[key].endpoint, peer.endpoints.first().copied());
         assert_eq!(installed.peers[key].keepalive_seconds, 25);
     }
-    node.want(mesh(0, [both[1].clone()]));
+    node.set_desired(mesh(0, [both[1].clone()]));
     let installed = node.settled();
     assert_eq!(installed.peers.into_keys().collect::<Vec<_>>(), [PublicKey(key(2))]);
 }
@@ -63,8 +63,8 @@ fn a_block_moves_between_peers() {
     for has_it in [false, true, false, true] {
         let blocks: &[&str] = if has_it { &["10.81.0.0/26"] } else { &[] };
         let others = if has_it { vec![] } else { vec![net("10.81.0.0/26")] };
-        let peers = [peer(1, key, blocks), stranger(1, [8; 32], others)];
-        nodes[0].want(mesh(0, peers.clone()));
+        let peers = [peer(1, key, blocks), absent_peer(1, [8; 32], others)];
+        nodes[0].set_desired(mesh(0, peers.clone()));
         let installed = nodes[0].settled();
         for (key, peer) in &peers {
             assert_eq!(installed.peers[key].allowed, peer.allowed);
@@ -91,32 +91,32 @@ fn many_peers_with_many_blocks_are_as_wanted_at_once() {
         let first = 300 + u32::from(number);
         // One peer has more prefixes than fit into a netlink message.
         let blocks = if number == 1 { 0..300 } else { first..first + 1 };
-        peers.push(stranger(number, [100 + number; 32], blocks.map(block)));
+        peers.push(absent_peer(number, [100 + number; 32], blocks.map(block)));
     }
     let before = nodes[0].rounds().len();
-    let wanted = mesh(0, peers);
-    nodes[0].want(wanted.clone());
+    let desired = mesh(0, peers);
+    nodes[0].set_desired(desired.clone());
     let installed = nodes[0].settled();
     // Paths to the absent peers are repaired meanwhile, but no prefix may be added twice.
     let made = nodes[0].rounds().split_off(before).concat();
-    for key in wanted.peers.keys() {
+    for key in desired.peers.keys() {
         let is_made = |change: &&Change| matches!(change, Change::Peer(PeerChange::Allow { key: other, .. }) if other == key);
         assert_eq!(made.iter().filter(is_made).count(), 0, "{key}");
     }
-    assert!(installed.peers.keys().eq(wanted.peers.keys()));
-    for (key, peer) in &wanted.peers {
+    assert!(installed.peers.keys().eq(desired.peers.keys()));
+    for (key, peer) in &desired.peers {
         assert_eq!(installed.peers[key].allowed, peer.allowed, "{key}");
         assert!(installed.peers[key].endpoint.is_some(), "{key}");
     }
     // Remove one block from the large peer.
-    let mut less = wanted.clone();
+    let mut less = desired.clone();
     let large = less.peers.get_mut(&PublicKey([101; 32])).unwrap();
     assert!(large.allowed.remove(&block(150)));
-    nodes[0].want(less.clone());
+    nodes[0].set_desired(less.clone());
     let installed = nodes[0].settled();
     let has: &BTreeSet<Ipv4Net> = &installed.peers[&PublicKey([101; 32])].allowed;
     assert_eq!(has, &less.peers[&PublicKey([101; 32])].allowed);
-    nodes[0].want(mesh(0, [peer(1, nodes[1].handle.public_key(), &[])]));
+    nodes[0].set_desired(mesh(0, [peer(1, nodes[1].handle.public_key(), &[])]));
     assert_eq!(nodes[0].settled().peers.len(), 1);
     nodes[0].wait_for_paths(1);
 }
@@ -128,11 +128,11 @@ fn endpoints_are_tried_in_turn_and_a_host_that_moves_is_followed() {
     let (_, mut silent) = peer(0, nodes[0].handle.public_key(), &[]);
     // Without an endpoint, node 1 cannot initiate the handshake.
     silent.endpoints.clear();
-    nodes[1].want(mesh(1, [(nodes[0].handle.public_key(), silent)]));
-    let (key, mut wanted) = peer(1, nodes[1].handle.public_key(), &[]);
-    let right = wanted.endpoints[0];
-    wanted.endpoints.insert(0, SocketAddr::from(([192, 168, 77, 200], 51820)));
-    nodes[0].want(mesh(0, [(key, wanted)]));
+    nodes[1].set_desired(mesh(1, [(nodes[0].handle.public_key(), silent)]));
+    let (key, mut desired) = peer(1, nodes[1].handle.public_key(), &[]);
+    let right = desired.endpoints[0];
+    desired.endpoints.insert(0, SocketAddr::from(([192, 168, 77, 200], 51820)));
+    nodes[0].set_desired(mesh(0, [(key, desired)]));
     nodes[0].wait_for_paths(1);
     nodes[1].wait_for_paths(1);
     nodes[0].wait("the right endpoint is shown", |view| view.paths[0].endpoint == Some(right));

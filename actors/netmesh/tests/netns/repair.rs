@@ -104,7 +104,7 @@ fn an_interface_that_is_set_down_or_loses_its_address_is_repaired() {
 }
 
 #[test]
-fn kernel_settings_are_made() {
+fn sysctls_are_set() {
     let world = World::new();
     let _nodes = world.connected();
     let read = |file: &'static str| {

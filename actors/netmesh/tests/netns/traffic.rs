@@ -19,8 +19,8 @@ fn hosts_reach_each_other_and_the_wire_sees_no_clear_text() {
     let nodes = world.connected();
     world.echo(1, 9000);
     world.captured();
-    let came = world.ping(0, 9000, TEXT, 50);
-    assert!(came >= 45, "{came} of 50 came back");
+    let replies = world.ping(0, 9000, TEXT, 50);
+    assert!(replies >= 45, "{replies} of 50 came back");
     let seen = world.captured();
     assert!(seen.len() > 50 * 2 * TEXT.len(), "the wire was looked at: {} bytes", seen.len());
     assert!(!contains(&seen, TEXT), "clear text on the wire");
@@ -43,39 +43,39 @@ fn peers_come_and_go_while_packets_flow() {
     let world = World::new();
     let nodes = world.connected();
     world.echo(1, 9000);
-    let came = Arc::new(AtomicU32::new(u32::MAX));
-    let count = came.clone();
+    let replies = Arc::new(AtomicU32::new(u32::MAX));
+    let count = replies.clone();
     world.hosts[0].spawn(move || async move {
         count.store(ping(0, 9000, TEXT, 300).await, Ordering::SeqCst);
     });
     let other = peer(1, nodes[1].handle.public_key(), &["10.81.0.0/26"]);
-    let stranger = |at: u8| {
+    let absent_peer = |at: u8| {
         let (_, mut peer) = peer(usize::from(at), PublicKey([at; 32]), &[]);
         peer.allowed.insert(format!("10.90.{at}.0/26").parse().unwrap());
         (PublicKey([at; 32]), peer)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     for round in 0..10_u8 {
-        let peers = (0..round % 4).map(|at| stranger(20 + at)).chain([other.clone()]);
-        nodes[0].want(mesh(0, peers));
+        let peers = (0..round % 4).map(|at| absent_peer(20 + at)).chain([other.clone()]);
+        nodes[0].set_desired(mesh(0, peers));
         runtime.block_on(async { tokio::time::sleep(Duration::from_millis(200)).await });
     }
-    let ended = || came.load(Ordering::SeqCst) != u32::MAX;
+    let ended = || replies.load(Ordering::SeqCst) != u32::MAX;
     wait("all packets are sent", Duration::from_secs(40), ended, String::new);
-    let came = came.load(Ordering::SeqCst);
-    assert!(came >= 295, "{came} of 300 came back");
+    let replies = replies.load(Ordering::SeqCst);
+    assert!(replies >= 295, "{replies} of 300 came back");
     // Traffic stops when the peer is removed and resumes when it is added again.
-    nodes[0].want(mesh(0, []));
+    nodes[0].set_desired(mesh(0, []));
     nodes[0].wait_for_paths(0);
     let gone = || world.ping(0, 9000, TEXT, 3) == 0;
     wait("the peer is gone", Duration::from_secs(30), gone, String::new);
-    nodes[0].want(mesh(0, [other]));
+    nodes[0].set_desired(mesh(0, [other]));
     nodes[0].wait_for_paths(1);
     assert!(world.ping(0, 9000, TEXT, 20) >= 18);
 }
 
 #[test]
-fn full_packets_pass_at_the_size_of_the_way() {
+fn full_size_packets_pass_at_the_path_mtu() {
     let world = World::new();
     for host in [0, 1] {
         world.set_wire_mtu(host, 1400);

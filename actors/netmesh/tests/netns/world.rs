@@ -1,6 +1,6 @@
 //! The test topology: two hosts and a switch that captures all packets.
 
-use crate::host::{Host, patience};
+use crate::host::{Host, scale_timeout};
 use crate::node::{Node, PORT, kind};
 use ipnet::Ipv4Net;
 use jaco_model::NodeId;
@@ -119,7 +119,7 @@ impl World {
     pub(crate) fn connected(&self) -> [Node; 2] {
         let nodes = [self.start(0), self.start(1)];
         for at in [0, 1] {
-            nodes[at].want(mesh(at, [peer(1 - at, nodes[1 - at].handle.public_key(), &[])]));
+            nodes[at].set_desired(mesh(at, [peer(1 - at, nodes[1 - at].handle.public_key(), &[])]));
         }
         for node in &nodes {
             node.wait_for_paths(1);
@@ -214,22 +214,22 @@ pub(crate) async fn ping(host: usize, port: u16, text: &str, count: u32) -> u32 
 /// Sends `text` `count` times, 10 ms apart. Returns the number of replies.
 pub(crate) async fn ping_from(from: Ipv4Addr, to: SocketAddr, text: &str, count: u32) -> u32 {
     let socket = UdpSocket::bind((from, 0)).await.unwrap();
-    let (mut came, mut packet) = (0, [0; 2048]);
+    let (mut replies, mut packet) = (0, [0; 2048]);
     for _ in 0..count {
         let _ = socket.send_to(text.as_bytes(), to).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
         while socket.try_recv(&mut packet).is_ok() {
-            came += 1;
+            replies += 1;
         }
     }
     // The last replies may still be in flight.
     let rest = async {
-        while came < count && socket.recv(&mut packet).await.is_ok() {
-            came += 1;
+        while replies < count && socket.recv(&mut packet).await.is_ok() {
+            replies += 1;
         }
     };
     let _ = tokio::time::timeout(Duration::from_secs(2), rest).await;
-    came
+    replies
 }
 
 /// Returns the desired mesh of `host` with these peers.
@@ -260,7 +260,7 @@ pub(crate) fn wait(
     mut holds: impl FnMut() -> bool,
     seen: impl Fn() -> String,
 ) {
-    let limit = patience(limit);
+    let limit = scale_timeout(limit);
     let clock = jaco_kit::Clock::new();
     let start = clock.mono();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();

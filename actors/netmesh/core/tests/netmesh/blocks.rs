@@ -1,6 +1,6 @@
 //! Tests that allocated blocks become the allowed IPs of peers.
 
-use crate::model::{key, net};
+use crate::fixture::{key, net};
 use crate::state::node;
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, Step};
 use jaco_model::entity::{Documents, ImagePin, Ipam, Origin, Slot};
@@ -98,7 +98,7 @@ fn deploy(state: &mut State, deployment: &str) {
     let pin =
         ImagePin { reference: "web:1".to_owned(), digest: "sha256:1".to_owned(), local: false };
     let deployment = DeploymentName::from(deployment);
-    let wish = ApplyDeployment {
+    let apply = ApplyDeployment {
         spec: DeploymentSpec {
             name: deployment.clone(),
             services: [(web.clone(), service())].into(),
@@ -120,7 +120,7 @@ fn deploy(state: &mut State, deployment: &str) {
         },
         privileged: BTreeMap::new(),
     };
-    run(state, Command::Apply(Box::new(wish)));
+    run(state, Command::Apply(Box::new(apply)));
     let replica = name::replica_id(&deployment, &web, 0);
     let slot = Slot::Index(0);
     let add = Step::AddReplica { replica: replica.clone(), deployment, service: web, slot };

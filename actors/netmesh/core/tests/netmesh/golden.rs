@@ -59,7 +59,7 @@ fn large_packets_are_lost() {
     net.set_largest(1450);
     net.run(90_000);
     assert_eq!(net.view(1).mtu, Some(1360));
-    net.kernel(1).has.underlay_mtu = Some(1440);
+    net.kernel(1).installed.underlay_mtu = Some(1440);
     net.set_largest(1440);
     net.run(40_000);
     assert_eq!(net.view(1).mtu, Some(1360));

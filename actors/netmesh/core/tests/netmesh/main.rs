@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod blocks;
+mod fixture;
 mod golden;
-mod model;
 mod paths;
 mod random;
 mod state;

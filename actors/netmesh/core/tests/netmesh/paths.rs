@@ -1,6 +1,6 @@
 //! Tests of several cores on a simulated network with virtual time and cut links.
 
-use crate::model::{Kernel, endpoint, mesh, peer};
+use crate::fixture::{Kernel, endpoint, mesh, peer};
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::NodeId;
 use jaco_netmesh_core::{
@@ -17,7 +17,7 @@ struct Node {
     kernel: Kernel,
     view: Arc<MeshView>,
     log: Vec<String>,
-    refuses: bool,
+    rejects: bool,
 }
 
 /// A simulated network of nodes, numbered from 1.
@@ -41,21 +41,21 @@ impl Net {
             let me = NodeId::new(format!("n{number}"));
             let settings = Settings { me, port: 51820, mtu: None, seed: u64::from(number) };
             let mut kernel = Kernel::default();
-            kernel.has.underlay_mtu = Some(1500);
+            kernel.installed.underlay_mtu = Some(1500);
             let core = NetmeshCore::new(settings);
             let view = Arc::default();
-            (number, Node { core, kernel, view, log: Vec::new(), refuses: false })
+            (number, Node { core, kernel, view, log: Vec::new(), rejects: false })
         };
         let nodes = (1..=count).map(node).collect();
         let mut net = Net { nodes, now: 0, cut: BTreeSet::new(), largest: 1500, handshakes: true };
         for number in 1..=count {
-            let mut wanted = mesh((1..=count).filter(|at| *at != number).map(|at| peer(at, &[])));
-            wanted.address = address(number);
-            for peer in wanted.peers.values_mut() {
+            let mut desired = mesh((1..=count).filter(|at| *at != number).map(|at| peer(at, &[])));
+            desired.address = address(number);
+            for peer in desired.peers.values_mut() {
                 peer.endpoints.push(endpoint(200));
             }
             let now = net.clock();
-            let effects = net.nodes.get_mut(&number).unwrap().core.want(now, Some(wanted));
+            let effects = net.nodes.get_mut(&number).unwrap().core.set_desired(now, Some(desired));
             net.perform(number, effects);
         }
         net
@@ -65,7 +65,7 @@ impl Net {
         Now { mono: Mono(self.now), wall: Wall(1_767_225_600_000 + self.now) }
     }
 
-    pub(crate) fn give(&mut self, number: u8, input: Input) {
+    pub(crate) fn deliver(&mut self, number: u8, input: Input) {
         let now = self.clock();
         let node = self.nodes.get_mut(&number).unwrap();
         let effects = node.core.step(now, input);
@@ -92,19 +92,24 @@ impl Net {
         let refused = || MeshFault { op: "test", reason: "refused".to_owned() };
         match effect {
             Effect::Observe { op, .. } => {
-                for peer in node.kernel.has.peers.values_mut() {
+                for peer in node.kernel.installed.peers.values_mut() {
                     peer.handshake_age = self.handshakes.then_some(std::time::Duration::ZERO);
                 }
-                let has = node.kernel.has.clone();
-                let result = if node.refuses { Err(refused()) } else { Ok(has) };
+                let installed = node.kernel.installed.clone();
+                let result = if node.rejects { Err(refused()) } else { Ok(installed) };
                 Some((number, Input::Observed { op, result }))
             }
             Effect::Apply { op, changes } => {
                 for change in &changes {
-                    node.log.push(format!("{:>4}.{} {}", at / 10, at % 10, told(change)));
+                    node.log.push(format!(
+                        "{:>4}.{} {}",
+                        at / 10,
+                        at % 10,
+                        describe_change(change)
+                    ));
                 }
                 let begins = changes.iter().any(|it| matches!(it, Change::EnsureDevice { .. }));
-                if node.kernel.has.device.is_none() && !begins {
+                if node.kernel.installed.device.is_none() && !begins {
                     return Some((number, Input::Applied { op, result: Err(refused()) }));
                 }
                 node.kernel.apply(&changes);
@@ -119,7 +124,7 @@ impl Net {
                 passes(to, size.unwrap_or(100) + 80).then_some((to, input))
             }
             Effect::Notify(notice) => {
-                node.log.push(format!("{:>4}.{} {}", at / 10, at % 10, noticed(&notice)));
+                node.log.push(format!("{:>4}.{} {}", at / 10, at % 10, describe_notice(&notice)));
                 None
             }
             Effect::Show(view) => {
@@ -178,7 +183,7 @@ impl Net {
 }
 
 /// Formats a change for the log, with keys shortened to their first byte.
-fn told(change: &Change) -> String {
+fn describe_change(change: &Change) -> String {
     match change {
         Change::Peer(PeerChange::Add { key, endpoint, .. }) => {
             format!("add peer {} at {}", key.0[0], endpoint.unwrap())
@@ -191,7 +196,7 @@ fn told(change: &Change) -> String {
     }
 }
 
-fn noticed(notice: &Notice) -> String {
+fn describe_notice(notice: &Notice) -> String {
     match notice {
         Notice::PathDegraded { node, condition } => {
             format!("{}: {node} {condition}", notice.kind())
@@ -229,7 +234,7 @@ fn nothing_is_repaired_where_the_whole_node_is_down() {
     for other in [1, 2] {
         net.cut(other, 3);
         net.cut(3, other);
-        net.give(other, Input::Suspected([NodeId::new("n3")].into()));
+        net.deliver(other, Input::Suspected([NodeId::new("n3")].into()));
     }
     net.run(120_000);
     assert_eq!(net.condition(1, 3), PathCondition::Dead);
@@ -238,56 +243,56 @@ fn nothing_is_repaired_where_the_whole_node_is_down() {
 }
 
 #[test]
-fn damage_is_repaired_and_what_cannot_be_looked_at_is_tried_again() {
+fn drift_is_repaired_and_failed_observations_are_retried() {
     let mut net = Net::new(2);
     net.run(2_000);
     net.log(1);
-    net.kernel(1).has.routes.clear();
-    net.give(1, Input::KernelChanged);
+    net.kernel(1).installed.routes.clear();
+    net.deliver(1, Input::KernelChanged);
     assert_eq!(net.log(1).len(), 2);
-    assert_eq!(net.kernel(1).has.routes.len(), 2);
-    net.nodes.get_mut(&1).unwrap().refuses = true;
-    net.kernel(1).has.routes.clear();
-    net.give(1, Input::KernelChanged);
+    assert_eq!(net.kernel(1).installed.routes.len(), 2);
+    net.nodes.get_mut(&1).unwrap().rejects = true;
+    net.kernel(1).installed.routes.clear();
+    net.deliver(1, Input::KernelChanged);
     assert_eq!(net.view(1).fault.as_deref(), Some("test: refused"));
     net.run(20_000);
-    assert!(net.kernel(1).has.routes.is_empty());
-    net.nodes.get_mut(&1).unwrap().refuses = false;
+    assert!(net.kernel(1).installed.routes.is_empty());
+    net.nodes.get_mut(&1).unwrap().rejects = false;
     net.run(40_000);
-    assert_eq!(net.kernel(1).has.routes.len(), 2);
+    assert_eq!(net.kernel(1).installed.routes.len(), 2);
     assert_eq!(net.view(1).fault, None);
 }
 
 /// Path repairs become due more often than the back-off expires. They must not starve the
 /// observation.
 #[test]
-fn an_interface_that_went_without_a_word_comes_back() {
+fn an_interface_deleted_without_an_event_is_recreated() {
     let mut net = Net::new(3);
     net.run(2_000);
-    net.kernel(1).has.lose_device();
-    net.nodes.get_mut(&1).unwrap().refuses = true;
+    net.kernel(1).installed.lose_device();
+    net.nodes.get_mut(&1).unwrap().rejects = true;
     net.cut(1, 2);
     net.cut(2, 1);
     net.run(120_000);
-    net.nodes.get_mut(&1).unwrap().refuses = false;
+    net.nodes.get_mut(&1).unwrap().rejects = false;
     net.run(90_000);
     net.cut.clear();
     net.run(10_000);
-    assert!(is_as_it_should_be(net.kernel(1)), "{:?}", net.view(1).fault);
+    assert!(is_configured(net.kernel(1)), "{:?}", net.view(1).fault);
     assert_eq!(net.condition(1, 2), PathCondition::Ok);
 }
 
 #[test]
-fn a_setting_that_does_not_hold_is_not_fought_for_without_pause() {
+fn a_reverted_setting_is_reapplied_with_back_off() {
     let mut net = Net::new(2);
     net.run(2_000);
     net.log(1);
     // Another process keeps resetting the MTU.
     for _ in 0..400 {
-        if let Some(device) = &mut net.kernel(1).has.device {
+        if let Some(device) = &mut net.kernel(1).installed.device {
             device.mtu = 1500;
         }
-        net.give(1, Input::KernelChanged);
+        net.deliver(1, Input::KernelChanged);
         net.run(50);
     }
     let log = net.log(1);
@@ -296,41 +301,41 @@ fn a_setting_that_does_not_hold_is_not_fought_for_without_pause() {
     // The error clears once the interference stops.
     net.run(60_000);
     assert_eq!(net.view(1).fault, None);
-    assert!(is_as_it_should_be(net.kernel(1)));
+    assert!(is_configured(net.kernel(1)));
 }
 
-fn is_as_it_should_be(kernel: &Kernel) -> bool {
-    kernel.has.device.is_some_and(|device| device.mtu == 1420 && device.is_up)
+fn is_configured(kernel: &Kernel) -> bool {
+    kernel.installed.device.is_some_and(|device| device.mtu == 1420 && device.is_up)
 }
 
 #[test]
-fn an_old_state_takes_nothing_from_a_tunnel_that_is_there() {
+fn a_stale_state_removes_nothing_from_an_existing_tunnel() {
     let mut net = Net::new(3);
     net.run(2_000);
     net.log(1);
-    net.give(1, Input::Doubted(true));
+    net.deliver(1, Input::Doubted(true));
     let mut old = mesh([peer(2, &["10.81.0.0/26"])]);
     old.pool = "10.80.0.0/13".parse().unwrap();
     let now = net.clock();
-    let effects = net.nodes.get_mut(&1).unwrap().core.want(now, Some(old));
+    let effects = net.nodes.get_mut(&1).unwrap().core.set_desired(now, Some(old));
     net.perform(1, effects);
     net.run(2_000);
-    assert_eq!(net.kernel(1).has.peers.len(), 2);
-    assert_eq!(net.kernel(1).has.routes.len(), 4);
-    net.give(1, Input::Doubted(false));
-    assert_eq!(net.kernel(1).has.peers.len(), 1);
-    assert_eq!(net.kernel(1).has.routes.len(), 2);
+    assert_eq!(net.kernel(1).installed.peers.len(), 2);
+    assert_eq!(net.kernel(1).installed.routes.len(), 4);
+    net.deliver(1, Input::Doubted(false));
+    assert_eq!(net.kernel(1).installed.peers.len(), 1);
+    assert_eq!(net.kernel(1).installed.routes.len(), 2);
 }
 
 #[test]
 fn strange_probes_are_harmless() {
     let mut net = Net::new(2);
     net.run(3_000);
-    let old = Probe { sequence: 7, heard: 3, full: 9, heard_full: u64::MAX };
-    let future = Probe { sequence: u64::MAX, heard: u64::MAX, full: 0, heard_full: 0 };
+    let old = Probe { sequence: 7, ack: 3, mtu_sequence: 9, mtu_ack: u64::MAX };
+    let future = Probe { sequence: u64::MAX, ack: u64::MAX, mtu_sequence: 0, mtu_ack: 0 };
     for probe in [old, future, Probe::default()] {
         for from in [address(2), address(77), Ipv4Addr::new(203, 0, 113, 1)] {
-            net.give(1, Input::Probed { from, probe });
+            net.deliver(1, Input::Probed { from, probe });
         }
     }
     net.run(3_000);

@@ -1,6 +1,6 @@
 //! Properties of plans and of aggregation, over random meshes.
 
-use crate::model::{Kernel, endpoint, is_as_wanted, key, mesh};
+use crate::fixture::{Kernel, endpoint, key, matches_desired, mesh};
 use ipnet::Ipv4Net;
 use jaco_model::NodeId;
 use jaco_netmesh_core::{
@@ -50,20 +50,20 @@ prop_compose! {
 /// Simulates a change by another process.
 fn damage(kernel: &mut Kernel, kind: u8) {
     match kind % 7 {
-        0 => kernel.has.device = None,
-        1 => kernel.has.routes.clear(),
-        2 => kernel.has.addresses = BTreeSet::from(["10.9.9.9/24".parse().unwrap()]),
+        0 => kernel.installed.device = None,
+        1 => kernel.installed.routes.clear(),
+        2 => kernel.installed.addresses = BTreeSet::from(["10.9.9.9/24".parse().unwrap()]),
         3 => {
-            kernel.has.peers.pop_first();
+            kernel.installed.peers.pop_first();
         }
         4 => {
-            if let Some(device) = &mut kernel.has.device {
+            if let Some(device) = &mut kernel.installed.device {
                 *device = Device { port: 1, mtu: 576, is_up: false };
             }
-            kernel.has.routes.retain(|route| matches!(route, Route::Unreachable { .. }));
+            kernel.installed.routes.retain(|route| matches!(route, Route::Unreachable { .. }));
         }
-        5 => kernel.has.sysctls.values_mut().for_each(|value| *value = 7),
-        _ => kernel.has.peers.values_mut().for_each(|peer| {
+        5 => kernel.installed.sysctls.values_mut().for_each(|value| *value = 7),
+        _ => kernel.installed.peers.values_mut().for_each(|peer| {
             peer.keepalive_seconds = 0;
             peer.allowed.pop_last();
         }),
@@ -72,30 +72,30 @@ fn damage(kernel: &mut Kernel, kind: u8) {
 
 proptest! {
     #[test]
-    fn plans_lead_to_what_is_wanted_and_then_nowhere(
+    fn plans_converge_to_the_desired_mesh(
         steps in prop::collection::vec((meshes(), 0_u8..7, any::<bool>()), 1..6),
     ) {
         let mut kernel = Kernel::default();
-        for (wanted, kind, is_damaged) in steps {
+        for (desired, kind, is_damaged) in steps {
             if is_damaged {
                 damage(&mut kernel, kind);
             }
-            kernel.apply(&plan(&wanted, &kernel.has));
+            kernel.apply(&plan(&desired, &kernel.installed));
             // The sysctls of a new interface may need a second round.
-            kernel.apply(&plan(&wanted, &kernel.has));
-            prop_assert!(is_as_wanted(&wanted, &kernel.has), "{:?}", kernel.has);
-            prop_assert_eq!(plan(&wanted, &kernel.has), vec![]);
+            kernel.apply(&plan(&desired, &kernel.installed));
+            prop_assert!(matches_desired(&desired, &kernel.installed), "{:?}", kernel.installed);
+            prop_assert_eq!(plan(&desired, &kernel.installed), vec![]);
         }
     }
 
     #[test]
     fn peers_that_stay_as_they_are_are_not_touched(before in meshes(), after in meshes()) {
         let mut kernel = Kernel::default();
-        kernel.apply(&plan(&before, &kernel.has));
+        kernel.apply(&plan(&before, &kernel.installed));
         let allowed =
             |mesh: &Mesh, key: PublicKey| mesh.peers.get(&key).map(|peer| peer.allowed.clone());
         let same = |key: PublicKey| allowed(&before, key) == allowed(&after, key);
-        for change in plan(&after, &kernel.has) {
+        for change in plan(&after, &kernel.installed) {
             if let Change::Peer(change) = change {
                 prop_assert!(!same(change.key()), "{:?}", change);
             }
@@ -105,16 +105,16 @@ proptest! {
     #[test]
     fn addresses_that_stay_with_a_peer_are_never_taken_away(before in meshes(), after in meshes()) {
         let mut kernel = Kernel::default();
-        kernel.apply(&plan(&before, &kernel.has));
+        kernel.apply(&plan(&before, &kernel.installed));
         let holds = |allowed: &BTreeSet<Ipv4Net>, at: u32| allowed.iter().any(|net| net.contains(&block(at)));
         let stay = |key: PublicKey, at: u32| {
             let both = (before.peers.get(&key), after.peers.get(&key));
             matches!(both, (Some(b), Some(a)) if holds(&b.allowed, at) && holds(&a.allowed, at))
         };
-        let changes = plan(&after, &kernel.has);
+        let changes = plan(&after, &kernel.installed);
         for change in changes {
             kernel.apply(std::slice::from_ref(&change));
-            for (key, peer) in &kernel.has.peers {
+            for (key, peer) in &kernel.installed.peers {
                 for at in (0..BLOCKS).filter(|at| stay(*key, *at)) {
                     prop_assert!(holds(&peer.allowed, at), "{} of {:?}", block(at), key);
                 }
@@ -142,12 +142,12 @@ proptest! {
 #[test]
 fn a_moved_block_leaves_its_old_peer_before_it_reaches_the_new_one() {
     let with = |first: &[&str], second: &[&str]| {
-        mesh([crate::model::peer(2, first), crate::model::peer(3, second)])
+        mesh([crate::fixture::peer(2, first), crate::fixture::peer(3, second)])
     };
     let mut kernel = Kernel::default();
     let blocks = ["10.81.0.0/26", "10.81.0.64/26"];
-    kernel.apply(&plan(&with(&blocks, &[]), &kernel.has));
-    let changes = plan(&with(&blocks[..1], &blocks[1..]), &kernel.has);
+    kernel.apply(&plan(&with(&blocks, &[]), &kernel.installed));
+    let changes = plan(&with(&blocks[..1], &blocks[1..]), &kernel.installed);
     let own = |at: u8| format!("10.80.0.{at}/32").parse().unwrap();
     let expected = vec![
         Change::Peer(PeerChange::Replace {
@@ -166,10 +166,10 @@ fn a_moved_block_leaves_its_old_peer_before_it_reaches_the_new_one() {
 fn only_the_whole_key_tells_peers_apart() {
     let mut near = key(2);
     near.0[31] ^= 1;
-    let (_, peer) = crate::model::peer(2, &[]);
+    let (_, peer) = crate::fixture::peer(2, &[]);
     let mut kernel = Kernel::default();
-    kernel.apply(&plan(&mesh([(key(2), peer.clone())]), &kernel.has));
-    kernel.apply(&plan(&mesh([(near, peer)]), &kernel.has));
-    let keys: BTreeMap<_, _> = kernel.has.peers.keys().map(|key| (*key, ())).collect();
+    kernel.apply(&plan(&mesh([(key(2), peer.clone())]), &kernel.installed));
+    kernel.apply(&plan(&mesh([(near, peer)]), &kernel.installed));
+    let keys: BTreeMap<_, _> = kernel.installed.peers.keys().map(|key| (*key, ())).collect();
     assert_eq!(keys, BTreeMap::from([(near, ())]));
 }

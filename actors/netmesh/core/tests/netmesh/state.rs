@@ -1,6 +1,6 @@
 //! Tests of the mesh that is derived from the replicated state.
 
-use crate::model::{key, net};
+use crate::fixture::{key, net};
 use jaco_model::entity::{MeshFacts, MeshKind, Node, NodeFacts, NodeStatus};
 use jaco_model::{NodeId, NodeName};
 use jaco_netmesh_core::{Settings, desired};
@@ -45,13 +45,18 @@ fn settings(mtu: Option<u16>) -> Settings {
 fn each_other_node_with_a_key_is_a_peer() {
     let mut without = node(4, "192.168.1.4:7001");
     without.facts.mesh = None;
-    let mut homeless = node(5, "192.168.1.5:7001");
-    homeless.mesh_address = None;
+    let mut no_address = node(5, "192.168.1.5:7001");
+    no_address.mesh_address = None;
     let mut small = node(3, "[fd00::3]:7001");
     small.facts.mesh.as_mut().unwrap().mtu = 1380;
     small.facts.api_address = "203.0.113.3:7000".to_owned();
-    let state =
-        state([node(1, "192.168.1.1:7001"), node(2, "192.168.1.2:7001"), small, without, homeless]);
+    let state = state([
+        node(1, "192.168.1.1:7001"),
+        node(2, "192.168.1.2:7001"),
+        small,
+        without,
+        no_address,
+    ]);
     let mesh = desired(&state, &settings(None)).unwrap();
     assert_eq!(mesh.address, Ipv4Addr::new(10, 80, 0, 1));
     assert_eq!(mesh.pool, net("10.80.0.0/12"));
@@ -75,7 +80,7 @@ fn a_node_without_an_address_has_no_mesh() {
 }
 
 #[test]
-fn what_is_given_twice_has_one_holder() {
+fn duplicate_keys_and_addresses_have_one_owner() {
     let mut same_key = node(3, "192.168.1.3:7001");
     same_key.facts.mesh.as_mut().unwrap().public_key = key(2).to_string();
     let mut same_address = node(4, "192.168.1.4:7001");

@@ -7,15 +7,15 @@
 //!
 //! This module only transforms bytes. The I/O is in `tun.rs`.
 
-mod cut;
-mod join;
-mod sum;
+mod checksum;
+mod coalesce;
+mod segment;
 
 #[cfg(test)]
 mod tests;
 
-pub(super) use cut::cut;
-pub(super) use join::Joiner;
+pub(super) use coalesce::Coalescer;
+pub(super) use segment::segment;
 
 /// Size of the virtio-net header.
 pub(super) const HEADER: usize = 10;
@@ -23,45 +23,45 @@ pub(super) const HEADER: usize = 10;
 pub(super) const FRAME_MAX: usize = HEADER + 65_535;
 
 /// `VIRTIO_NET_HDR_F_NEEDS_CSUM`: the checksum is partial.
-const UNFINISHED: u8 = 1;
+const NEEDS_CSUM: u8 = 1;
 /// `VIRTIO_NET_HDR_GSO_TCPV4`.
-const TCP4: u8 = 1;
+const GSO_TCPV4: u8 = 1;
 /// Protocol number of TCP.
 const TCP: u8 = 6;
 /// Offset of the checksum in the TCP header.
-const SUM_AT: usize = 16;
+const TCP_CHECKSUM_OFFSET: usize = 16;
 
 /// `struct virtio_net_hdr`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Piece {
-    /// [`UNFINISHED`] or 0.
+struct VirtioNetHeader {
+    /// [`NEEDS_CSUM`] or 0.
     flags: u8,
     /// [`GSO_TCPV4`], or 0 for a single packet. No other type is enabled.
-    kind: u8,
+    gso_type: u8,
     /// Size of the IP and TCP headers.
     headers: u16,
     /// Payload size of each segment (`gso_size`).
     size: u16,
     /// Offset at which checksumming starts.
-    sum_start: u16,
+    csum_start: u16,
     /// Offset of the checksum field from `csum_start`.
-    sum_offset: u16,
+    csum_offset: u16,
 }
 
-impl Piece {
+impl VirtioNetHeader {
     /// Splits a frame into the header and the packet.
-    fn read(frame: &[u8]) -> Option<(Piece, &[u8])> {
+    fn read(frame: &[u8]) -> Option<(VirtioNetHeader, &[u8])> {
         let (header, packet) = frame.split_first_chunk::<HEADER>()?;
-        let [flags, kind, numbers @ ..] = *header;
+        let [flags, gso_type, numbers @ ..] = *header;
         let number = |at: usize| u16::from_ne_bytes([numbers[at], numbers[at + 1]]);
         let (headers, size) = (number(0), number(2));
-        let (sum_start, sum_offset) = (number(4), number(6));
-        Some((Piece { flags, kind, headers, size, sum_start, sum_offset }, packet))
+        let (csum_start, csum_offset) = (number(4), number(6));
+        Some((VirtioNetHeader { flags, gso_type, headers, size, csum_start, csum_offset }, packet))
     }
 
     fn write(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&[self.flags, self.kind]);
-        for number in [self.headers, self.size, self.sum_start, self.sum_offset] {
+        out.extend_from_slice(&[self.flags, self.gso_type]);
+        for number in [self.headers, self.size, self.csum_start, self.csum_offset] {
             out.extend_from_slice(&number.to_ne_bytes());
         }
     }

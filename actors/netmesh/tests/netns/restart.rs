@@ -17,7 +17,7 @@ fn a_tunnel_outlives_its_daemon_and_is_taken_over_unchanged() {
     drop(first);
     assert!(world.ping(0, 9000, "no daemon", 50) >= 45);
     let second = world.start(0);
-    second.want(mesh(0, [peer(1, key, &[])]));
+    second.set_desired(mesh(0, [peer(1, key, &[])]));
     second.settled();
     // On a slow host, lost MTU probes lower the MTU, and a new daemon resets it.
     let mut changes = second.rounds().concat();
@@ -42,13 +42,13 @@ fn another_key_takes_the_place_of_the_old_one() {
     assert_ne!(key, old);
     let second = world.start(0);
     assert_eq!(second.handle.public_key(), key);
-    second.want(mesh(0, [peer(1, other.handle.public_key(), &[])]));
+    second.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
     // The peer still has the old key.
     second.settled();
     other.wait("the old key is not heard any more", |view| {
         view.paths.iter().all(|path| path.condition == PathCondition::Dead)
     });
-    other.want(mesh(1, [peer(0, key, &[])]));
+    other.set_desired(mesh(1, [peer(0, key, &[])]));
     second.wait_for_paths(1);
     other.wait_for_paths(1);
     assert_eq!(other.settled().peers.into_keys().collect::<Vec<_>>(), [key]);
@@ -58,9 +58,9 @@ fn another_key_takes_the_place_of_the_old_one() {
 fn another_port_is_listened_on() {
     let world = World::new();
     let [node, other] = world.connected();
-    let mut wanted = mesh(0, [peer(1, other.handle.public_key(), &[])]);
-    wanted.port = 51900;
-    node.want(wanted);
+    let mut desired = mesh(0, [peer(1, other.handle.public_key(), &[])]);
+    desired.port = 51900;
+    node.set_desired(desired);
     assert_eq!(node.settled().device.unwrap().port, 51900);
     node.wait_for_paths(1);
     // The peer learns the new port from incoming packets.

@@ -14,24 +14,24 @@ const PACKET: usize = 65_536;
 
 /// A socket that receives until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Probes {
+pub(crate) struct ProbeSocket {
     socket: Arc<UdpSocket>,
     receiving: AbortHandle,
 }
 
-impl Probes {
+impl ProbeSocket {
     /// Binds the socket and calls `on_probe` with the sender and content of each probe.
     pub(crate) async fn open(
         address: Ipv4Addr,
-        heard: impl Fn(Ipv4Addr, Probe) + Send + 'static,
-    ) -> Result<Probes, Error> {
+        on_probe: impl Fn(Ipv4Addr, Probe) + Send + 'static,
+    ) -> Result<ProbeSocket, Error> {
         let socket = UdpSocket::bind((address, PROBE_PORT)).await;
         let socket = Arc::new(socket.map_err(Error::io("bind the probe socket"))?);
         // Set DF, because a fragmented MTU probe would prove nothing.
         set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE)
             .map_err(|error| Error::io("disable fragmentation")(error.into()))?;
-        let receiving = tokio::spawn(receive(socket.clone(), heard)).abort_handle();
-        Ok(Probes { socket, receiving })
+        let receiving = tokio::spawn(receive(socket.clone(), on_probe)).abort_handle();
+        Ok(ProbeSocket { socket, receiving })
     }
 
     /// Sends a probe. A failed send counts as packet loss.
@@ -43,20 +43,20 @@ impl Probes {
     }
 }
 
-impl Drop for Probes {
+impl Drop for ProbeSocket {
     fn drop(&mut self) {
         self.receiving.abort();
     }
 }
 
-async fn receive(socket: Arc<UdpSocket>, heard: impl Fn(Ipv4Addr, Probe)) {
+async fn receive(socket: Arc<UdpSocket>, on_probe: impl Fn(Ipv4Addr, Probe)) {
     let mut packet = vec![0; PACKET];
     loop {
         match socket.recv_from(&mut packet).await {
             Ok((length, from)) if from.port() == PROBE_PORT => {
                 let probe = packet.get(..length).and_then(Probe::from_bytes);
                 if let (IpAddr::V4(ip), Some(probe)) = (from.ip(), probe) {
-                    heard(ip, probe);
+                    on_probe(ip, probe);
                 }
             }
             Ok(_) => {}

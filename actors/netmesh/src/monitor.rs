@@ -14,9 +14,9 @@ use rtnetlink::{MulticastGroup, new_multicast_connection};
 use std::time::Duration;
 
 /// A burst ends after this long without a message.
-const BURST: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 /// Delay before subscribing again after a failure.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Calls `changed` after each burst of changes. Never returns.
 pub(crate) async fn watch(interface: String, changed: impl Fn()) {
@@ -25,7 +25,7 @@ pub(crate) async fn watch(interface: String, changed: impl Fn()) {
             Ok(()) => tracing::warn!(interface, "the netlink event stream ended"),
             Err(error) => tracing::warn!(interface, %error, "cannot subscribe to netlink events"),
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
         // Events may have been missed in the meantime.
         changed();
     }
@@ -39,7 +39,7 @@ async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
     let mut is_due = false;
     loop {
         let message = if is_due {
-            match tokio::time::timeout(BURST, messages.next()).await {
+            match tokio::time::timeout(DEBOUNCE, messages.next()).await {
                 Ok(message) => message,
                 Err(_) => {
                     is_due = false;
@@ -51,13 +51,13 @@ async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
             messages.next().await
         };
         let Some((message, _)) = message else { break };
-        is_due |= concerns(&message, interface, &mut index);
+        is_due |= is_relevant(&message, interface, &mut index);
     }
     connection.abort();
     Ok(())
 }
 
-fn concerns(
+fn is_relevant(
     message: &NetlinkMessage<RouteNetlinkMessage>,
     interface: &str,
     index: &mut Option<u32>,
@@ -76,14 +76,14 @@ fn concerns(
         RouteNetlinkMessage::DelLink(link) => is_named(link, interface),
         RouteNetlinkMessage::NewAddress(_) | RouteNetlinkMessage::DelAddress(_) => true,
         RouteNetlinkMessage::NewRoute(route) | RouteNetlinkMessage::DelRoute(route) => {
-            is_settled(route.header.protocol)
+            is_stable(route.header.protocol)
         }
         _ => false,
     }
 }
 
 /// Returns true for our own, static and DHCP routes. Those of routing daemons change too often.
-fn is_settled(protocol: RouteProtocol) -> bool {
+fn is_stable(protocol: RouteProtocol) -> bool {
     use RouteProtocol::{Boot, Dhcp, Other, Static};
     matches!(protocol, Other(ROUTE_PROTOCOL) | Boot | Static | Dhcp)
 }

@@ -43,31 +43,31 @@ pub(crate) fn mesh(peers: impl IntoIterator<Item = (PublicKey, Peer)>) -> Mesh {
 /// A fake kernel that panics on any change that a real one would reject.
 #[derive(Debug, Default)]
 pub(crate) struct Kernel {
-    pub(crate) has: Installed,
+    pub(crate) installed: Installed,
 }
 
 impl Kernel {
     pub(crate) fn apply(&mut self, changes: &[Change]) {
         for change in changes {
-            let applied = self.has.apply(change);
+            let applied = self.installed.apply(change);
             assert_eq!(applied, Ok(()), "{change:?} of {changes:?}");
         }
     }
 }
 
 /// Returns true if the installed configuration matches the desired one.
-pub(crate) fn is_as_wanted(wanted: &Mesh, has: &Installed) -> bool {
-    let device = Device { port: wanted.port, mtu: u32::from(wanted.mtu), is_up: true };
-    let tunnel = Route::Tunnel { to: wanted.pool, source: wanted.address };
-    let catch_all = Route::Unreachable { to: wanted.pool };
+pub(crate) fn matches_desired(desired: &Mesh, installed: &Installed) -> bool {
+    let device = Device { port: desired.port, mtu: u32::from(desired.mtu), is_up: true };
+    let tunnel = Route::Tunnel { to: desired.pool, source: desired.address };
+    let catch_all = Route::Unreachable { to: desired.pool };
     let allowed = |mesh: &Mesh| -> BTreeMap<PublicKey, BTreeSet<Ipv4Net>> {
         mesh.peers.iter().map(|(key, peer)| (*key, peer.allowed.clone())).collect()
     };
-    let installed: BTreeMap<_, _> =
-        has.peers.iter().map(|(key, peer)| (*key, peer.allowed.clone())).collect();
-    has.device == Some(device)
-        && has.addresses == BTreeSet::from([Ipv4Net::from(wanted.address)])
-        && has.routes == BTreeSet::from([tunnel, catch_all])
-        && has.sysctls.iter().all(|(sysctl, value)| *value == sysctl.wanted())
-        && installed == allowed(wanted)
+    let actual: BTreeMap<_, _> =
+        installed.peers.iter().map(|(key, peer)| (*key, peer.allowed.clone())).collect();
+    installed.device == Some(device)
+        && installed.addresses == BTreeSet::from([Ipv4Net::from(desired.address)])
+        && installed.routes == BTreeSet::from([tunnel, catch_all])
+        && installed.sysctls.iter().all(|(sysctl, value)| *value == sysctl.desired())
+        && actual == allowed(desired)
 }

@@ -1,49 +1,11 @@
-//! Inputs of the mesh core.
+//! Effects of the mesh core.
 
-use crate::{Change, InUse, Installed, MeshView, Probe};
+use crate::{Change, InUse, MeshView, Probe};
 use jaco_kit_core::OpId;
 use jaco_model::NodeId;
-use jaco_state::State;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-
-/// An input of the mesh core. A variant with an `op` completes the operation with that id.
-#[derive(Clone, Debug)]
-pub enum Input {
-    /// The replicated state changed.
-    StateChanged(Arc<State>),
-    /// True if the following states may lack acknowledged writes. While it is true, the peers of an
-    /// existing tunnel are not changed, and no route or address is removed.
-    //~ StateMayBeStale
-    Doubted(bool),
-    /// The peers that liveness probes cannot reach over the control path.
-    Suspected(BTreeSet<NodeId>),
-    /// The interface, its addresses or our routes may have been changed.
-    KernelChanged,
-    /// Outcome of [`Effect::Observe`].
-    Observed {
-        op: OpId,
-        result: Result<Installed, MeshFault>,
-    },
-    /// Outcome of [`Effect::Apply`].
-    Applied {
-        op: OpId,
-        /// `Ok` when all changes were made.
-        result: Result<(), MeshFault>,
-    },
-    /// Outcome of [`Effect::Listen`].
-    Listening {
-        op: OpId,
-        result: Result<(), MeshFault>,
-    },
-    /// A probe arrived through the tunnel.
-    Probed {
-        /// Mesh address of the sender, authenticated by WireGuard.
-        from: Ipv4Addr,
-        probe: Probe,
-    },
-}
 
 /// An effect of the mesh core. Each operation is completed by exactly one input with the same `op`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,10 +17,7 @@ pub enum Effect {
         towards: BTreeSet<IpAddr>,
     },
     /// Apply changes in order, stopping at the first failure. Completed by `Applied`.
-    Apply {
-        op: OpId,
-        changes: Vec<Change>,
-    },
+    Apply { op: OpId, changes: Vec<Change> },
     /// Bind the probe socket, replacing the previous one. Completed by `Listening`.
     Listen {
         op: OpId,
@@ -98,10 +57,7 @@ pub enum Notice {
     /// Something else on this host uses addresses of the cluster's pool.
     PoolConflict(InUse),
     /// Most paths (`broken` out of `of`) are down, although their control paths work.
-    DataplaneImpaired {
-        broken: usize,
-        of: usize,
-    },
+    DataplaneImpaired { broken: usize, of: usize },
 }
 
 impl Notice {
@@ -114,13 +70,4 @@ impl Notice {
             Notice::DataplaneImpaired { .. } => "dataplane_impaired",
         }
     }
-}
-
-/// The error of a failed operation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-//~ MeshError
-pub struct MeshFault {
-    /// The step that failed, such as `apply`.
-    pub op: &'static str,
-    pub reason: String,
 }

@@ -1,6 +1,6 @@
 //! The Internet checksum (RFC 1071) for IPv4 and TCP.
 
-use super::{SUM_AT, TCP};
+use super::{TCP, TCP_CHECKSUM_OFFSET};
 
 /// Adds `bytes` to a running ones' complement sum, without folding it.
 pub(super) fn add(sum: u64, bytes: &[u8]) -> u64 {
@@ -28,7 +28,7 @@ pub(super) fn fold(sum: u64) -> u16 {
 }
 
 /// Returns the sum of the TCP pseudo-header. `length` covers the TCP header and payload.
-pub(super) fn pseudo(packet: &[u8], length: usize) -> u64 {
+pub(super) fn pseudo_header(packet: &[u8], length: usize) -> u64 {
     let addresses = packet.get(12..20).unwrap_or_default();
     add(u64::from(TCP) + length as u64, addresses)
 }
@@ -42,16 +42,16 @@ pub(super) fn finish_ip(packet: &mut [u8], end: usize) {
 
 /// Writes the checksum of the TCP segment that begins at `start`.
 pub(super) fn finish_tcp(packet: &mut [u8], start: usize) {
-    put(packet, start + SUM_AT, 0);
+    put(packet, start + TCP_CHECKSUM_OFFSET, 0);
     let part = packet.get(start..).unwrap_or_default();
-    let sum = !fold(add(pseudo(packet, part.len()), part));
-    put(packet, start + SUM_AT, sum);
+    let sum = !fold(add(pseudo_header(packet, part.len()), part));
+    put(packet, start + TCP_CHECKSUM_OFFSET, sum);
 }
 
 /// Returns true if the TCP checksum is valid.
-pub(super) fn is_right(packet: &[u8], start: usize) -> bool {
+pub(super) fn is_valid(packet: &[u8], start: usize) -> bool {
     let part = packet.get(start..).unwrap_or_default();
-    fold(add(pseudo(packet, part.len()), part)) == 0xffff
+    fold(add(pseudo_header(packet, part.len()), part)) == 0xffff
 }
 
 /// Writes a big-endian `u16`. Does nothing if `at` is out of bounds.

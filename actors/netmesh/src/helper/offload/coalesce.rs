@@ -3,7 +3,9 @@
 //! Only consecutive segments of a flow are merged, and only if segmenting the frame again yields
 //! the same packets. Coalescing is therefore invisible to the receiver.
 
-use super::{HEADER, Layout, Piece, SUM_AT, TCP4, UNFINISHED, sum};
+use super::{
+    GSO_TCPV4, HEADER, Layout, NEEDS_CSUM, TCP_CHECKSUM_OFFSET, VirtioNetHeader, checksum,
+};
 
 /// Maximum number of segments in a frame.
 const PACKETS_MAX: usize = 64;
@@ -15,7 +17,7 @@ const PSH: u8 = 0x08;
 
 /// Buffers packets for the kernel and merges consecutive TCP segments.
 #[derive(Debug, Default)]
-pub(in crate::helper) struct Joiner {
+pub(in crate::helper) struct Coalescer {
     groups: Vec<Group>,
     /// Buffers of earlier groups, kept for reuse.
     spare: Vec<Vec<u8>>,
@@ -36,7 +38,7 @@ struct Group {
     next: Option<u32>,
 }
 
-impl Joiner {
+impl Coalescer {
     /// Adds a packet. Returns true if a following segment could be merged with it.
     pub(in crate::helper) fn add(&mut self, packet: &[u8]) -> bool {
         let found = Layout::of(packet);
@@ -44,14 +46,14 @@ impl Joiner {
         // Only the newest group of a flow may grow; otherwise its segments would be reordered.
         if let (Some(layout), Some(flow)) = (found, flow)
             && let Some(last) = self.groups.iter_mut().rev().find(|g| g.flow == Some(flow))
-            && last.takes(packet, layout)
+            && last.can_append(packet, layout)
         {
             last.push(packet, layout);
             return last.next.is_some();
         }
         let mut frame = self.spare.pop().unwrap_or_default();
         frame.clear();
-        Piece::default().write(&mut frame);
+        VirtioNetHeader::default().write(&mut frame);
         frame.extend_from_slice(packet);
         let layout = found.unwrap_or(Layout { tcp: 0, data: 0 });
         let size = packet.len() - layout.data;
@@ -85,7 +87,7 @@ impl Group {
     }
 
     /// Returns true if `packet`, which belongs to the same flow, can be appended.
-    fn takes(&self, packet: &[u8], layout: Layout) -> bool {
+    fn can_append(&self, packet: &[u8], layout: Layout) -> bool {
         let own = self.packet();
         let data = packet.len() - layout.data;
         let same = |range: std::ops::Range<usize>| own.get(range.clone()) == packet.get(range);
@@ -104,7 +106,7 @@ impl Group {
             && same(tcp + 8..tcp + 13)
             && same(tcp + 14..tcp + 16)
             && same(tcp + 18..end)
-            && is_plain(packet, layout)
+            && is_mergeable(packet, layout)
     }
 
     fn push(&mut self, packet: &[u8], layout: Layout) {
@@ -123,23 +125,23 @@ impl Group {
             return;
         }
         let Layout { tcp, data } = self.layout;
-        let piece = Piece {
-            flags: UNFINISHED,
-            kind: TCP4,
+        let vnet = VirtioNetHeader {
+            flags: NEEDS_CSUM,
+            gso_type: GSO_TCPV4,
             headers: data as u16,
             size: self.size as u16,
-            sum_start: tcp as u16,
-            sum_offset: SUM_AT as u16,
+            csum_start: tcp as u16,
+            csum_offset: TCP_CHECKSUM_OFFSET as u16,
         };
         let mut header = Vec::with_capacity(HEADER);
-        piece.write(&mut header);
+        vnet.write(&mut header);
         let (before, packet) = self.frame.split_at_mut(HEADER);
         before.copy_from_slice(&header);
-        sum::put(packet, 2, packet.len() as u16);
-        sum::finish_ip(packet, tcp);
+        checksum::put(packet, 2, packet.len() as u16);
+        checksum::finish_ip(packet, tcp);
         // With `NEEDS_CSUM`, the kernel expects only the sum of the pseudo-header here.
-        let part = sum::fold(sum::pseudo(packet, packet.len() - tcp));
-        sum::put(packet, tcp + SUM_AT, part);
+        let part = checksum::fold(checksum::pseudo_header(packet, packet.len() - tcp));
+        checksum::put(packet, tcp + TCP_CHECKSUM_OFFSET, part);
     }
 }
 
@@ -158,18 +160,18 @@ fn sequence(packet: &[u8], layout: Layout) -> u32 {
 
 /// Returns true if further segments may be appended to this first one.
 fn may_begin(packet: &[u8], layout: Layout) -> bool {
-    packet[layout.tcp + 13] & PSH == 0 && is_plain(packet, layout)
+    packet[layout.tcp + 13] & PSH == 0 && is_mergeable(packet, layout)
 }
 
 /// Returns true if the segment has DF set, no flags but ACK and PSH, the right length and valid
 /// checksums. Merging recomputes the checksums and would otherwise hide corruption.
-fn is_plain(packet: &[u8], layout: Layout) -> bool {
+fn is_mergeable(packet: &[u8], layout: Layout) -> bool {
     let length = usize::from(u16::from_be_bytes([packet[2], packet[3]]));
-    let is_whole = packet[6] & 0x40 != 0;
+    let has_df = packet[6] & 0x40 != 0;
     let flags = packet[layout.tcp + 13];
-    is_whole
+    has_df
         && length == packet.len()
         && flags & !PSH == ACK
-        && sum::fold(sum::add(0, &packet[..layout.tcp])) == 0xffff
-        && sum::is_right(packet, layout.tcp)
+        && checksum::fold(checksum::add(0, &packet[..layout.tcp])) == 0xffff
+        && checksum::is_valid(packet, layout.tcp)
 }

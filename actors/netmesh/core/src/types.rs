@@ -42,7 +42,7 @@ pub const ROUTE_PROTOCOL: u8 = 201;
 
 /// Metric of the unreachable route: almost the maximum, so it applies only without the tunnel
 /// route.
-pub const LAST_METRIC: u32 = 4_294_967_294;
+pub const UNREACHABLE_METRIC: u32 = 4_294_967_294;
 
 /// The mesh configuration as read from the kernel and the tunnel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,9 +98,7 @@ pub enum Route {
         source: Ipv4Addr,
     },
     /// Rejects packets, so that they cannot leave unencrypted while the tunnel route is missing.
-    Unreachable {
-        to: Ipv4Net,
-    },
+    Unreachable { to: Ipv4Net },
 }
 
 /// A sysctl that the mesh needs.
@@ -121,7 +119,7 @@ impl Sysctl {
         [Sysctl::IpForward, Sysctl::ReversePath, Sysctl::SendRedirects, Sysctl::DisableIpv6];
 
     /// Returns the required value.
-    pub fn wanted(self) -> u32 {
+    pub fn desired(self) -> u32 {
         match self {
             Sysctl::IpForward | Sysctl::DisableIpv6 => 1,
             Sysctl::ReversePath => 2,

@@ -13,7 +13,7 @@ use std::io;
 /// Fails if a netlink request fails.
 pub fn in_use() -> Result<BTreeSet<InUse>, Error> {
     // The calling thread may already run a tokio runtime, and runtimes cannot be nested.
-    let asked = std::thread::spawn(|| {
+    let worker = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Error::io("start an event loop"))?;
         runtime.block_on(async {
@@ -22,7 +22,7 @@ pub fn in_use() -> Result<BTreeSet<InUse>, Error> {
         })
     });
     let panicked = |_| Error::io("list addresses")(io::Error::other("the thread panicked"));
-    asked.join().map_err(panicked)?
+    worker.join().map_err(panicked)?
 }
 
 /// Returns true for the mesh interface and our bridges.

@@ -1,0 +1,49 @@
+//! Inputs of the mesh core.
+
+use crate::{Installed, Probe};
+use jaco_kit_core::OpId;
+use jaco_model::NodeId;
+use jaco_state::State;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// An input of the mesh core. A variant with an `op` completes the operation with that id.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// The replicated state changed.
+    StateChanged(Arc<State>),
+    /// True if the following states may lack acknowledged writes. While it is true, the peers of an
+    /// existing tunnel are not changed, and no route or address is removed.
+    //~ StateMayBeStale
+    Doubted(bool),
+    /// The peers that liveness probes cannot reach over the control path.
+    Suspected(BTreeSet<NodeId>),
+    /// The interface, its addresses or our routes may have been changed.
+    KernelChanged,
+    /// Outcome of `Effect::Observe`.
+    Observed { op: OpId, result: Result<Installed, MeshFault> },
+    /// Outcome of `Effect::Apply`.
+    Applied {
+        op: OpId,
+        /// `Ok` when all changes were made.
+        result: Result<(), MeshFault>,
+    },
+    /// Outcome of `Effect::Listen`.
+    Listening { op: OpId, result: Result<(), MeshFault> },
+    /// A probe arrived through the tunnel.
+    Probed {
+        /// Mesh address of the sender, authenticated by WireGuard.
+        from: Ipv4Addr,
+        probe: Probe,
+    },
+}
+
+/// The error of a failed operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+//~ MeshError
+pub struct MeshFault {
+    /// The step that failed, such as `apply`.
+    pub op: &'static str,
+    pub reason: String,
+}
