@@ -3,9 +3,9 @@
 //! dns → listener of each node → ACME enabled → certificate → last error → order → rate limits →
 //! loaded by each node.
 
-use crate::chain::{Broken, Chain, Link};
-use crate::door::{dns_link, door_links};
-use crate::links::View;
+use crate::chain::{BrokenLink, Chain, Link};
+use crate::checks::Context;
+use crate::ingress::{dns_link, listener_links};
 use jaco_model::entity::ClockSuspicion;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::WhyView;
@@ -16,21 +16,21 @@ use jaco_state::{
 };
 use std::collections::BTreeSet;
 
-pub(crate) fn explain(view: View<'_>, host: &str) -> WhyView {
+pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {
     let mut chain = Chain::new("cert", host.to_owned());
-    let routes = routes_of_host(view.state, host);
+    let routes = routes_of_host(cx.state, host);
     let Some((owner, first)) = owner_of(&routes) else {
-        dns_link(view, &mut chain, host);
+        dns_link(cx, &mut chain, host);
         let detail = format!("no route has the domain {host}, so no certificate is requested");
         let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all certificates";
-        chain.add("route", "state", Err(Broken::new("no_route", detail, fix)));
+        chain.add("route", "state", Err(BrokenLink::new("no_route", detail, fix)));
         return chain.end("");
     };
-    dns_link(view, &mut chain, host);
-    door_links(view, &mut chain, Some(&first.tls));
+    dns_link(cx, &mut chain, host);
+    listener_links(cx, &mut chain, Some(&first.tls));
     let detail = format!("{} belongs to {}", first.domain, owner.name);
     chain.add("route", "state", Ok(detail));
-    links(view, &mut chain, host, &routes);
+    links(cx, &mut chain, host, &routes);
     chain.end(match first.tls {
         TlsMode::Off => "no certificate is needed",
         _ => "the certificate is valid and in use",
@@ -38,7 +38,7 @@ pub(crate) fn explain(view: View<'_>, host: &str) -> WhyView {
 }
 
 /// Adds the certificate's links.
-pub(crate) fn links(view: View<'_>, chain: &mut Chain, host: &str, routes: &[RouteOf<'_>]) {
+pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, host: &str, routes: &[RouteOf<'_>]) {
     let Some((owner, route)) = owner_of(routes) else { return };
     match &route.tls {
         TlsMode::Off => {
@@ -46,39 +46,44 @@ pub(crate) fn links(view: View<'_>, chain: &mut Chain, host: &str, routes: &[Rou
             chain.add("certificate", "state", Ok(detail.to_owned()));
             return;
         }
-        TlsMode::Own(secret) => own(view, chain, secret),
-        TlsMode::Auto if wildcard(view, chain, &route.domain, &owner.name) => {}
-        TlsMode::Auto => auto(view, chain, &route.domain),
+        TlsMode::Own(secret) => own_certificate_link(cx, chain, secret),
+        TlsMode::Auto if wildcard_links(cx, chain, &route.domain, &owner.name) => {}
+        TlsMode::Auto => acme_links(cx, chain, &route.domain),
     }
-    if chain.holds() {
-        loaded(view, chain, host);
+    if chain.is_intact() {
+        loaded_links(cx, chain, host);
     }
 }
 
 /// Adds a broken link for each node that has not loaded the certificate from the state.
-fn loaded(view: View<'_>, chain: &mut Chain, host: &str) {
-    for id in view.state.nodes.keys() {
-        let Some(door) = view.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
-        if door.https.is_empty() || door.has_certificate {
+fn loaded_links(cx: Context<'_>, chain: &mut Chain, host: &str) {
+    for id in cx.state.nodes.keys() {
+        let Some(ingress) = cx.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
+        if ingress.https.is_empty() || ingress.has_certificate {
             continue;
         }
-        let node = view.host(id);
+        let node = cx.host(id);
         let detail = format!("{node} has not loaded the certificate of {host} yet");
         let fix = format!("wait for replication; if this persists, run `jaco why node {node}`");
-        chain.add("loaded", &node, Err(Broken::new("cert_not_loaded", detail, fix)));
+        chain.add("loaded", &node, Err(BrokenLink::new("cert_not_loaded", detail, fix)));
     }
 }
 
 /// Adds the wildcard certificate that covers or will cover `domain`. Returns false if there is
 /// none.
-fn wildcard(view: View<'_>, chain: &mut Chain, domain: &str, owner: &DeploymentName) -> bool {
-    let (state, now) = (view.state, view.known.now);
+fn wildcard_links(
+    cx: Context<'_>,
+    chain: &mut Chain,
+    domain: &str,
+    owner: &DeploymentName,
+) -> bool {
+    let (state, now) = (cx.state, cx.observed.now);
     let wildcards = Wildcards::of(state);
     let Some(found) = wildcards.instead(state, domain, owner, now) else { return false };
-    let above = found.domain;
+    let parent = found.domain;
     let detail = match found.validity {
-        Some(_) => format!("the certificate of {above} also covers {domain}"),
-        None => format!("{domain} is waiting for the certificate of {above}, which will cover it"),
+        Some(_) => format!("the certificate of {parent} also covers {domain}"),
+        None => format!("{domain} is waiting for the certificate of {parent}, which will cover it"),
     };
     chain.add("wildcard", "state", Ok(detail));
     match (found.tls, found.validity) {
@@ -86,13 +91,13 @@ fn wildcard(view: View<'_>, chain: &mut Chain, domain: &str, owner: &DeploymentN
             let detail = format!("from the secret {secret}, valid until {end}");
             let fix = replace_secret_fix(secret);
             let alarm = own_certificate_alarm(end, now);
-            chain.add("certificate", "state", dated(alarm, detail, fix));
+            chain.add("certificate", "state", expiry_link(alarm, detail, fix));
         }
-        _ => auto(view, chain, above),
+        _ => acme_links(cx, chain, parent),
     }
     // The wildcard's renewal is overdue, so the domain orders its own certificate.
     if !found.suffices(now) {
-        trouble(chain, &certificate(state, domain), now);
+        last_error_link(chain, &certificate(state, domain), now);
     }
     true
 }
@@ -101,55 +106,55 @@ fn replace_secret_fix(secret: &str) -> String {
     format!("put a new certificate chain and key into the secret {secret}, and apply")
 }
 
-fn own(view: View<'_>, chain: &mut Chain, secret: &str) {
-    let now = view.known.now;
+fn own_certificate_link(cx: Context<'_>, chain: &mut Chain, secret: &str) {
+    let now = cx.observed.now;
     let fix = replace_secret_fix(secret);
-    let link: Link = match &view.known.own_certificate {
+    let link: Link = match &cx.observed.own_certificate {
         None => Ok(format!("from the secret {secret}")),
         Some(Err(why)) => {
             let detail = format!("the certificate in the secret {secret} cannot be read: {why}");
-            Err(Broken::new(ErrorCode::CertInvalid, detail, fix))
+            Err(BrokenLink::new(ErrorCode::CertInvalid, detail, fix))
         }
         Some(Ok(end)) => {
             let detail = format!("from the secret {secret}, valid until {end}");
-            dated(own_certificate_alarm(*end, now), detail, fix)
+            expiry_link(own_certificate_alarm(*end, now), detail, fix)
         }
     };
     chain.add("certificate", "state", link);
 }
 
 /// Returns the link of an existing certificate, which is broken if it has an expiry alarm.
-fn dated(alarm: Option<CertificateAlarm>, detail: String, fix: String) -> Link {
+fn expiry_link(alarm: Option<CertificateAlarm>, detail: String, fix: String) -> Link {
     let code = match alarm {
         None => return Ok(detail),
         Some(CertificateAlarm::Expired) => "expired",
         Some(CertificateAlarm::Ends { .. }) => "expires_soon",
         Some(CertificateAlarm::Overdue) => "renewal_overdue",
     };
-    let words = alarm.map(|alarm| format!("; {alarm}")).unwrap_or_default();
-    Err(Broken::new(code, format!("{detail}{words}"), fix))
+    let suffix = alarm.map(|alarm| format!("; {alarm}")).unwrap_or_default();
+    Err(BrokenLink::new(code, format!("{detail}{suffix}"), fix))
 }
 
-fn auto(view: View<'_>, chain: &mut Chain, domain: &str) {
-    let (state, now) = (view.state, view.known.now);
+fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
+    let (state, now) = (cx.state, cx.observed.now);
     if !acme_domains(state).contains_key(domain) {
         let detail = format!("{domain} cannot have an automatic certificate");
         let fix = "a wildcard needs the dns-01 challenge or your own certificate";
-        chain.add("certificate", "state", Err(Broken::new("cert_unavailable", detail, fix)));
+        chain.add("certificate", "state", Err(BrokenLink::new("cert_unavailable", detail, fix)));
         return;
     }
     let row = certificate(state, domain);
     let has_failed = row.last_error.is_some();
     if row.not_after.is_none() {
         // The missing certificate is only a symptom, so the possible causes come first.
-        disabled(view, chain);
-        trouble(chain, &row, now);
+        acme_disabled_link(cx, chain);
+        last_error_link(chain, &row, now);
         order_link(chain, &row);
-        rate_limit_links(view, chain, domain);
-        if row.order.is_none() && chain.holds() {
+        rate_limit_links(cx, chain, domain);
+        if row.order.is_none() && chain.is_intact() {
             let detail = "no order has started yet; the leader starts one within a minute";
             let fix = "try again shortly; plain HTTP is served in the meantime";
-            chain.add("order", "state", Err(Broken::new("pending", detail, fix)));
+            chain.add("order", "state", Err(BrokenLink::new("pending", detail, fix)));
         }
         return;
     }
@@ -159,33 +164,34 @@ fn auto(view: View<'_>, chain: &mut Chain, domain: &str) {
     let fix = match has_failed {
         true => "see the failure below; the current certificate is still served".to_owned(),
         false => "the leader renews it; if this persists, run \
-                  `jaco audit --type certificate_failed`".to_owned(),
+                  `jaco audit --type certificate_failed`"
+            .to_owned(),
     };
     let alarm = row.alarm(now);
     if alarm.is_some() {
-        disabled(view, chain);
+        acme_disabled_link(cx, chain);
     }
-    chain.add_since("certificate", "state", row.issued_at, dated(alarm, detail, fix));
-    trouble(chain, &row, now);
+    chain.add_since("certificate", "state", row.issued_at, expiry_link(alarm, detail, fix));
+    last_error_link(chain, &row, now);
     order_link(chain, &row);
     // Rate limits matter only if an order is due.
     if alarm.is_some() || has_failed {
-        rate_limit_links(view, chain, domain);
+        rate_limit_links(cx, chain, domain);
     }
 }
 
 /// Adds a broken link if ACME is disabled on any node, because no certificate is ordered while such
 /// a node is the leader.
-fn disabled(view: View<'_>, chain: &mut Chain) {
-    let nodes = view.state.nodes.keys();
-    let told: Vec<_> =
-        nodes.filter_map(|id| Some((id, view.facts(id)?.door.as_ref()?.orders?))).collect();
-    let off = told.iter().filter(|(_, orders)| !orders);
-    let off: Vec<String> = off.map(|(id, _)| view.host(id)).collect();
+fn acme_disabled_link(cx: Context<'_>, chain: &mut Chain) {
+    let nodes = cx.state.nodes.keys();
+    let settings: Vec<_> =
+        nodes.filter_map(|id| Some((id, cx.facts(id)?.door.as_ref()?.orders?))).collect();
+    let off = settings.iter().filter(|(_, orders)| !orders);
+    let off: Vec<String> = off.map(|(id, _)| cx.host(id)).collect();
     if off.is_empty() {
         return;
     }
-    let detail = match off.len() == told.len() {
+    let detail = match off.len() == settings.len() {
         true => "`acme_enabled` is false: no certificate is ordered or renewed".to_owned(),
         false => format!(
             "`acme_enabled` is false on {}: no certificate is ordered while it is the leader",
@@ -194,7 +200,7 @@ fn disabled(view: View<'_>, chain: &mut Chain) {
     };
     let fix = "set `acme_enabled: true` in jacod.yaml of all nodes and restart them; or serve the \
                route with a certificate of your own, or with `tls: off`";
-    chain.add("orders", "state", Err(Broken::new("acme_disabled", detail, fix)));
+    chain.add("orders", "state", Err(BrokenLink::new("acme_disabled", detail, fix)));
 }
 
 /// Adds the order in progress.
@@ -207,14 +213,14 @@ fn order_link(chain: &mut Chain, row: &CertificateRow) {
         Some(_) => Ok(detail),
         None => {
             let fix = "wait: validation starts once every node can answer the CA's challenge";
-            Err(Broken::new("pending", detail, fix))
+            Err(BrokenLink::new("pending", detail, fix))
         }
     };
     chain.add("order", "state", link);
 }
 
 /// Adds the error of the last order.
-fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
+fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
     if let Some(error) = &row.last_error {
         let class = row.class.as_deref().unwrap_or("refused");
         let times = match row.attempts {
@@ -231,44 +237,44 @@ fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
         });
         let next = next.unwrap_or_default();
         let detail = format!("failed {times} ({class}): {error}{next}");
-        let broken = Broken::new(code_of(class), detail, fix_of(class, &row.domain));
+        let broken = BrokenLink::new(code_of(class), detail, fix_for(class, &row.domain));
         chain.add("last_error", "state", Err(broken));
     }
 }
 
 /// Returns the (directory, contact) of the accounts that may order for `domain`. A domain without a
 /// contact uses the cluster's, which is not in the state, so every account is a candidate.
-fn accounts(view: View<'_>, domain: &str) -> BTreeSet<(String, String)> {
-    let Some(wish) = acme_domains(view.state).remove(domain) else { return BTreeSet::new() };
-    let state = view.state;
+fn accounts(cx: Context<'_>, domain: &str) -> BTreeSet<(String, String)> {
+    let Some(config) = acme_domains(cx.state).remove(domain) else { return BTreeSet::new() };
+    let state = cx.state;
     let all = state.acme_accounts.keys().chain(state.acme_standings.keys());
-    let ours = |key: &&(String, String)| wish.contact.is_empty() || key.1 == wish.contact;
+    let ours = |key: &&(String, String)| config.contact.is_empty() || key.1 == config.contact;
     all.filter(ours).cloned().collect()
 }
 
 /// Adds everything that delays new orders: rate limits of the CA, clock skew, and JACO's own
 /// budget, which stays below the CA's limits.
-fn rate_limit_links(view: View<'_>, chain: &mut Chain, domain: &str) {
-    let (state, now) = (view.state, view.known.now);
+fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
+    let (state, now) = (cx.state, cx.observed.now);
     if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
         let detail = format!("its registered domain is rate limited until {until}");
-        let fix = fix_of("rate_limited", domain);
-        chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
+        let fix = fix_for("rate_limited", domain);
+        chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
     }
-    for key in accounts(view, domain) {
+    for key in accounts(cx, domain) {
         let ca = &key.0;
         let held = state.acme_accounts.get(&key).and_then(|account| account.held_until);
         if let Some(until) = held.filter(|until| *until > now) {
             let detail = format!("{ca} has rate limited this account until {until}");
             let fix = "wait: orders resume automatically; existing certificates are still served";
-            chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
+            chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
         }
         let clock = state.acme_standings.get(&key).and_then(|standing| standing.clock);
         if let Some(ClockSuspicion { authority: theirs, cluster }) = clock {
             let detail = format!("the time at {ca} was {theirs} when cluster time was {cluster}");
             let fix = "synchronise the nodes' clocks (`timedatectl`, chrony); orders are paused \
                        until then";
-            chain.add("clock", "state", Err(Broken::new(ErrorCode::ClockSkew, detail, fix)));
+            chain.add("clock", "state", Err(BrokenLink::new(ErrorCode::ClockSkew, detail, fix)));
         }
         chain.add("budget", "state", budget(&acme_budget(state, &key, domain, now), ca));
     }
@@ -284,7 +290,7 @@ fn budget(left: &AcmeBudget, ca: &str) -> Link {
         return Ok(detail);
     }
     let fix = "wait: orders resume automatically when the oldest one leaves the time window";
-    Err(Broken::new("budget", detail, fix))
+    Err(BrokenLink::new("budget", detail, fix))
 }
 
 fn code_of(class: &str) -> String {
@@ -296,7 +302,7 @@ fn code_of(class: &str) -> String {
 }
 
 /// Returns the suggested fix for a class of order failures.
-fn fix_of(class: &str, domain: &str) -> String {
+fn fix_for(class: &str, domain: &str) -> String {
     match class {
         "validation" => format!(
             "let the CA reach port 80 of every address that {domain} resolves to; run \
@@ -308,12 +314,18 @@ fn fix_of(class: &str, domain: &str) -> String {
              allow the CA"
         ),
         "dns" => "check that the provider in `acme_dns` accepts the record and that the zone's \
-                  name servers return it".to_owned(),
+                  name servers return it"
+            .to_owned(),
         "operator" => "the CA permanently rejected the name or the account; correct the reported \
-                       problem and apply again".to_owned(),
-        "account" => "read the CA's error and check `acme_email`, `acme_ca` and `acme_eab`".to_owned(),
+                       problem and apply again"
+            .to_owned(),
+        "account" => {
+            "read the CA's error and check `acme_email`, `acme_ca` and `acme_eab`".to_owned()
+        }
         "rate_limited" => "wait: the order is retried when the CA's rate limit ends".to_owned(),
         "refused" => "read the CA's error and check `acme_email` and `acme_ca`".to_owned(),
-        _ => "the order is retried automatically; check that the leader can reach the CA".to_owned(),
+        _ => {
+            "the order is retried automatically; check that the leader can reach the CA".to_owned()
+        }
     }
 }

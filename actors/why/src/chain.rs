@@ -10,30 +10,34 @@ pub(crate) struct Chain {
 }
 
 /// A failed check: a stable code for scripts, the finding, and a suggested fix.
-pub(crate) struct Broken {
+pub(crate) struct BrokenLink {
     pub(crate) code: String,
     pub(crate) detail: String,
     pub(crate) fix: String,
 }
 
-impl Broken {
+impl BrokenLink {
     pub(crate) fn new(
         code: impl ToString,
         detail: impl Into<String>,
         fix: impl Into<String>,
-    ) -> Broken {
-        Broken { code: code.to_string(), detail: detail.into(), fix: fix.into() }
+    ) -> BrokenLink {
+        BrokenLink { code: code.to_string(), detail: detail.into(), fix: fix.into() }
     }
 
     /// Creates a broken link from an error. The error's own hint takes precedence over `fix`.
-    pub(crate) fn of(fault: &Fault, detail: impl Into<String>, fix: impl Into<String>) -> Broken {
+    pub(crate) fn of(
+        fault: &Fault,
+        detail: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> BrokenLink {
         let fix = fault.detail("hint").map_or_else(|| fix.into(), str::to_owned);
-        Broken::new(fault.code, detail, fix)
+        BrokenLink::new(fault.code, detail, fix)
     }
 }
 
 /// The result of one check, with its description.
-pub(crate) type Link = Result<String, Broken>;
+pub(crate) type Link = Result<String, BrokenLink>;
 
 impl Chain {
     pub(crate) fn new(kind: &str, subject: String) -> Chain {
@@ -75,7 +79,7 @@ impl Chain {
     }
 
     /// Adds a link that, if broken, replaces any earlier broken link as the summary.
-    pub(crate) fn add_above_all(&mut self, step: &str, source: &str, link: Link) {
+    pub(crate) fn add_overriding(&mut self, step: &str, source: &str, link: Link) {
         if link.is_err() {
             self.view.ok = true;
         }
@@ -83,14 +87,14 @@ impl Chain {
     }
 
     /// Returns true if no link is broken so far.
-    pub(crate) fn holds(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.view.ok
     }
 
     /// Returns the explanation. `summary` is used only if no link is broken.
-    pub(crate) fn end(mut self, well: impl Into<String>) -> WhyView {
+    pub(crate) fn end(mut self, summary: impl Into<String>) -> WhyView {
         if self.view.ok {
-            self.view.summary = well.into();
+            self.view.summary = summary.into();
         }
         self.view
     }
@@ -126,8 +130,8 @@ mod tests {
     fn the_first_broken_link_is_the_answer() {
         let mut chain = Chain::new("path", "a to b".to_owned());
         assert!(chain.add("one", "state", Ok("fine".to_owned())));
-        assert!(!chain.add("two", "state", Err(Broken::new("x", "not so", "mend it"))));
-        assert!(!chain.add("three", "n1", Err(Broken::new("y", "nor this", "other"))));
+        assert!(!chain.add("two", "state", Err(BrokenLink::new("x", "not so", "mend it"))));
+        assert!(!chain.add("three", "n1", Err(BrokenLink::new("y", "nor this", "other"))));
         let view = chain.end("all is well");
         assert_eq!(view.summary, "broken at two: not so");
         assert_eq!(view.hint.as_deref(), Some("mend it"));

@@ -20,7 +20,7 @@ pub struct Look {
     /// Interface names of the bridges to report on.
     pub bridges: BTreeSet<String>,
     /// A query to evaluate with the node's DNS responder.
-    pub ask: Option<Ask>,
+    pub ask: Option<DnsQuery>,
     /// Name of the container to inspect.
     pub container: Option<String>,
     /// The host to look up in the ingress. An empty string requests only the listeners.
@@ -36,7 +36,7 @@ pub struct Flow {
 
 /// A DNS query on behalf of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ask {
+pub struct DnsQuery {
     /// The container's address.
     pub source: Ipv4Addr,
     pub name: String,
@@ -186,7 +186,7 @@ pub struct Upstream {
 /// A container's status according to the engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ ContainerFacts
+//~ ContainerStatus
 pub struct Container {
     /// The error from querying the engine.
     pub unread: Option<String>,

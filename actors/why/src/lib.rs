@@ -13,22 +13,22 @@ mod facts;
 mod subject;
 
 mod chain;
-mod links;
-mod seat;
+mod checks;
+mod endpoint;
 
 mod address;
 mod cert;
-mod door;
-mod meaning;
+mod ingress;
 mod name;
+mod name_target;
 mod node;
 mod path;
 mod replica;
 mod route;
 
 pub use facts::{
-    Ask, Bridge, Container, Door, Facts, Filter, Flow, Known, Look, Mesh, Names, Peer, Resolved,
-    Table, Told, Upstream,
+    Bridge, Container, DnsQuery, Door, Facts, Filter, Flow, Known, Look, Mesh, Names, Peer,
+    Resolved, Table, Told, Upstream,
 };
 
 use jaco_model::view::{WhyQuestion, WhyView};
@@ -36,7 +36,7 @@ use jaco_model::{Fault, NodeId};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use subject::{End, Subject};
+use subject::{Destination, Subject};
 
 /// A question resolved against one snapshot of the state.
 #[derive(Clone, Debug)]
@@ -62,16 +62,17 @@ impl Case {
     //~ requests
     pub fn looks(&self) -> BTreeMap<NodeId, Look> {
         let state = &self.state;
-        let mut looks = match &self.subject {
-            Subject::Replica(slot) => replica::looks(state, slot),
-            Subject::Node(node) => node::looks(node),
-            Subject::Name { name, from } => name::looks(state, name, from),
-            Subject::Path { from, to, .. } => path::looks(state, from, to),
-            Subject::Route { host, .. } | Subject::Cert { host } => door::looks(state, host),
+        let mut requests = match &self.subject {
+            Subject::Replica(slot) => replica::requests(state, slot),
+            Subject::Node(node) => node::requests(node),
+            Subject::Name { name, from } => name::requests(state, name, from),
+            Subject::Path { from, to, .. } => path::requests(state, from, to),
+            Subject::Route { host, .. } | Subject::Cert { host } => ingress::requests(state, host),
         };
         // Do not wait for nodes that are down or unknown.
-        looks.retain(|node, _| state.nodes.get(node).is_some_and(|node| !seat::is_down(node)));
-        looks
+        requests
+            .retain(|node, _| state.nodes.get(node).is_some_and(|node| !endpoint::is_down(node)));
+        requests
     }
 
     /// Returns the hostname that the caller must resolve for [`Observations::resolved`].
@@ -79,26 +80,26 @@ impl Case {
         match &self.subject {
             Subject::Route { host, .. }
             | Subject::Cert { host }
-            | Subject::Path { to: End::Domain(host), .. } => Some(host),
+            | Subject::Path { to: Destination::Domain(host), .. } => Some(host),
             _ => None,
         }
     }
 
     /// Builds the explanation from the collected facts.
-    pub fn explain(&self, known: &Known) -> WhyView {
-        let view = links::View { state: &self.state, known };
+    pub fn explain(&self, observed: &Known) -> WhyView {
+        let cx = checks::Context { state: &self.state, observed };
         match &self.subject {
             Subject::Replica(slot) => {
                 let replica = self.state.replicas.get(&slot.replica);
                 let failure =
                     replica.map(|it| jaco_state::last_failure(&self.state, &it.deployment));
-                WhyView { failure: failure.unwrap_or_default(), ..replica::explain(view, slot) }
+                WhyView { failure: failure.unwrap_or_default(), ..replica::explain(cx, slot) }
             }
-            Subject::Node(node) => node::explain(view, node),
-            Subject::Name { name, from } => name::explain(view, name, from),
-            Subject::Path { from, to, port } => path::explain(view, from, to, port.as_ref()),
-            Subject::Route { host, path } => route::explain(view, host, path),
-            Subject::Cert { host } => cert::explain(view, host),
+            Subject::Node(node) => node::explain(cx, node),
+            Subject::Name { name, from } => name::explain(cx, name, from),
+            Subject::Path { from, to, port } => path::explain(cx, from, to, port.as_ref()),
+            Subject::Route { host, path } => route::explain(cx, host, path),
+            Subject::Cert { host } => cert::explain(cx, host),
         }
     }
 }

@@ -1,61 +1,60 @@
 //! `jaco why node`: checks a node's reachability, engine, ingress, firewall, mesh and DNS
 //! responder.
 
-use crate::chain::{Broken, Chain, Link, list};
-use crate::door::door_link;
+use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::checks::{Context, check_responder, daemon_log_fix};
+use crate::endpoint::is_down;
 use crate::facts::{Facts, Look};
-use crate::links::{View, check_responder, daemon_log_fix};
-use crate::seat::is_down;
+use crate::ingress::listener_link;
 use jaco_model::entity::Node;
 use jaco_model::view::WhyView;
 use jaco_model::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 
 /// Queries only the node itself. The empty `host` requests the ingress listeners without a route.
-pub(crate) fn looks(id: &NodeId) -> BTreeMap<NodeId, Look> {
+pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, Look> {
     [(id.clone(), Look { host: Some(String::new()), ..Look::default() })].into()
 }
 
-pub(crate) fn explain(view: View<'_>, id: &NodeId) -> WhyView {
-    let host = view.host(id);
+pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
+    let host = cx.host(id);
     let mut chain = Chain::new("node", host.clone());
-    view.node_link(&mut chain, "node", id);
-    let Some(node) = view.state.nodes.get(id) else { return chain.end("") };
-    if view.known.suspects.contains(id) {
-        let detail =
-            format!("{host} is suspected: this node or most other nodes cannot reach it");
-            let fix = "allow 7001/tcp between the nodes; until then, traffic is routed around it";
-        chain.add("suspicion", "state", Err(Broken::new("suspect", detail, fix)));
+    cx.node_link(&mut chain, "node", id);
+    let Some(node) = cx.state.nodes.get(id) else { return chain.end("") };
+    if cx.observed.suspects.contains(id) {
+        let detail = format!("{host} is suspected: this node or most other nodes cannot reach it");
+        let fix = "allow 7001/tcp between the nodes; until then, traffic is routed around it";
+        chain.add("suspicion", "state", Err(BrokenLink::new("suspect", detail, fix)));
     }
     if is_down(node) {
         return chain.end("");
     }
-    chain.add("work", "state", takes_work(node));
+    chain.add("work", "state", schedulable_link(node));
     chain.add("engine", "state", engine(node));
-    if let Some(door) = view.facts(id).and_then(|facts| facts.door.as_ref()) {
-        chain.add("listener", &host, door_link(&host, door, None));
+    if let Some(ingress) = cx.facts(id).and_then(|facts| facts.door.as_ref()) {
+        chain.add("listener", &host, listener_link(&host, ingress, None));
     }
-    if let Some(facts) = view.facts(id) {
-        view.isolation_link(&mut chain, id);
-        if view.state.nodes.len() > 1 {
-            chain.add("mesh", &host, mesh(view, id, facts));
+    if let Some(facts) = cx.facts(id) {
+        cx.isolation_link(&mut chain, id);
+        if cx.state.nodes.len() > 1 {
+            chain.add("mesh", &host, mesh(cx, id, facts));
         }
-        chain.add("names", &host, dns_link(view, id, facts));
+        chain.add("names", &host, dns_link(cx, id, facts));
     }
     chain.end(format!("{host} is healthy"))
 }
 
-fn takes_work(node: &Node) -> Link {
+fn schedulable_link(node: &Node) -> Link {
     if node.leaving.is_some() {
         let detail = "it is being removed, and its replicas are moving to other nodes";
-        return Err(Broken::new(
+        return Err(BrokenLink::new(
             "leaving",
             detail,
             "no action is needed; `jaco node list` shows the progress",
         ));
     }
     if !node.schedulable {
-        return Err(Broken::new(
+        return Err(BrokenLink::new(
             "cordoned",
             "it is cordoned and accepts no new replicas",
             "run `jaco node list` for details",
@@ -72,42 +71,41 @@ fn engine(node: &Node) -> Link {
     if let Some(first) = conditions.first() {
         let detail = format!("the node reports {}", list(&conditions));
         let fix = format!("run `jaco doctor` on {} for details", node.name);
-        return Err(Broken::new(first, detail, fix));
+        return Err(BrokenLink::new(first, detail, fix));
     }
     if facts.engine_version.is_empty() {
         let fix = format!("`systemctl status docker` on {}", node.name);
         let detail = "the Docker Engine does not respond";
-        return Err(Broken::new(ErrorCode::DockerError, detail, fix));
+        return Err(BrokenLink::new(ErrorCode::DockerError, detail, fix));
     }
     Ok(format!("Docker Engine {} is running", facts.engine_version))
 }
 
-fn mesh(view: View<'_>, id: &NodeId, facts: &Facts) -> Link {
-    view.tunnel(id, facts)?;
-    let (mesh, host) = (&facts.mesh, view.host(id));
+fn mesh(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
+    cx.tunnel(id, facts)?;
+    let (mesh, host) = (&facts.mesh, cx.host(id));
     let broken: Vec<String> = mesh
         .paths
         .iter()
         .filter(|(_, condition)| *condition != "ok")
-        .map(|(node, condition)| format!("{} ({condition})", view.host(node)))
+        .map(|(node, condition)| format!("{} ({condition})", cx.host(node)))
         .collect();
     if !broken.is_empty() {
         let detail = format!("container traffic does not pass to and from {}", list(&broken));
-        let fix =
-            "allow the mesh port, UDP 51820, between the nodes in both directions";
-        return Err(Broken::new("mesh_dead", detail, fix));
+        let fix = "allow the mesh port, UDP 51820, between the nodes in both directions";
+        return Err(BrokenLink::new("mesh_dead", detail, fix));
     }
     if let Some(fault) = &mesh.fault {
         let fix = daemon_log_fix(&host);
-        return Err(Broken::new("mesh_down", fault.clone(), fix));
+        return Err(BrokenLink::new("mesh_down", fault.clone(), fix));
     }
     let (kind, mtu) = (&mesh.kind, mesh.mtu);
     Ok(format!("{kind} tunnel with MTU {mtu}, probes pass both ways to every other node"))
 }
 
-fn dns_link(view: View<'_>, id: &NodeId, facts: &Facts) -> Link {
-    let used = view.state.blocks_on(id).filter(|(_, block)| block.idle_since.is_none());
+fn dns_link(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
+    let used = cx.state.blocks_on(id).filter(|(_, block)| block.idle_since.is_none());
     let gateways: Vec<_> = used.map(|(_, block)| block.gateway()).collect();
-    check_responder(&view.host(id), facts, &gateways)?;
+    check_responder(&cx.host(id), facts, &gateways)?;
     Ok(format!("DNS is served on {} bridges", gateways.len()))
 }

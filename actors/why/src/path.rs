@@ -5,12 +5,12 @@
 //! chain ends with the check that the firewalls drop the traffic.
 
 use crate::address;
-use crate::chain::{Broken, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::checks::Context;
+use crate::endpoint::{Endpoint, endpoint_at};
 use crate::facts::{Flow, Look};
-use crate::links::View;
-use crate::replica::fix_of;
-use crate::seat::{Seat, seat_at};
-use crate::subject::{End, Port, Slot};
+use crate::replica::fix_for;
+use crate::subject::{Destination, Port, Slot};
 use jaco_model::entity::Scope;
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::WhyView;
@@ -20,18 +20,20 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// A path between two containers.
-struct Way<'s> {
-    source: Seat<'s>,
-    target: Seat<'s>,
+struct ContainerPath<'s> {
+    source: Endpoint<'s>,
+    target: Endpoint<'s>,
     /// A network that both are in; `None` if they are isolated from each other.
     scope: Option<Scope>,
     /// `None` while either container has no address.
     flow: Option<Flow>,
 }
 
-impl<'s> Way<'s> {
-    fn of(source: Seat<'s>, target: Seat<'s>, at: Option<Ipv4Addr>) -> Way<'s> {
-        let address = |seat: &Seat<'_>, scope: &Scope| seat.networks.get(scope).copied().flatten();
+impl<'s> ContainerPath<'s> {
+    fn of(source: Endpoint<'s>, target: Endpoint<'s>, at: Option<Ipv4Addr>) -> ContainerPath<'s> {
+        let address = |endpoint: &Endpoint<'_>, scope: &Scope| {
+            endpoint.networks.get(scope).copied().flatten()
+        };
         // An explicit target address also selects the network.
         let wanted = at.and_then(|at| target.scope_at(at));
         let shared = |scope: &&Scope| wanted.is_none_or(|wanted| wanted == *scope);
@@ -46,7 +48,7 @@ impl<'s> Way<'s> {
             None => (source.any_address(), at.or_else(|| target.any_address())),
         };
         let flow = ends.0.zip(ends.1).map(|(from, to)| Flow { from, to });
-        Way { source, target, scope, flow }
+        ContainerPath { source, target, scope, flow }
     }
 
     /// Returns true if both containers are on the same node.
@@ -56,259 +58,276 @@ impl<'s> Way<'s> {
 }
 
 /// A path with its target resolved.
-enum Leads<'s> {
-    To(Box<Way<'s>>),
+enum ResolvedPath<'s> {
+    Container(Box<ContainerPath<'s>>),
     /// From a container to an address that no container has.
-    Out(Seat<'s>, Ipv4Addr),
+    Address(Endpoint<'s>, Ipv4Addr),
 }
 
 /// Returns `None` if either replica has no container or the target is an unresolved domain.
-fn leads<'s>(state: &'s State, from: &Slot, to: &End) -> Option<Leads<'s>> {
-    let source = Seat::of(state, from.instance(state)?);
+fn resolve_path<'s>(state: &'s State, from: &Slot, to: &Destination) -> Option<ResolvedPath<'s>> {
+    let source = Endpoint::of(state, from.instance(state)?);
     Some(match to {
-        End::Slot(slot) => {
-            let target = Seat::of(state, slot.instance(state)?);
-            Leads::To(Box::new(Way::of(source, target, None)))
+        Destination::Slot(slot) => {
+            let target = Endpoint::of(state, slot.instance(state)?);
+            ResolvedPath::Container(Box::new(ContainerPath::of(source, target, None)))
         }
-        End::Domain(_) => return None,
-        End::Address(called) => {
+        Destination::Domain(_) => return None,
+        Destination::Address(called) => {
             // Translate a slot address as the firewall of the source's node does.
             let at = state
                 .slot_targets(source.node(), &BTreeMap::new())
                 .get(called)
                 .copied()
                 .unwrap_or(*called);
-            match seat_at(state, at) {
-                Some(target) => Leads::To(Box::new(Way::of(source, target, Some(at)))),
-                None => Leads::Out(source, at),
+            match endpoint_at(state, at) {
+                Some(target) => {
+                    ResolvedPath::Container(Box::new(ContainerPath::of(source, target, Some(at))))
+                }
+                None => ResolvedPath::Address(source, at),
             }
         }
     })
 }
 
 /// Requests facts from the nodes of the source and the target.
-pub(crate) fn looks(state: &State, from: &Slot, to: &End) -> BTreeMap<NodeId, Look> {
-    if let (End::Domain(_), Some(source)) = (to, from.instance(state)) {
+pub(crate) fn requests(state: &State, from: &Slot, to: &Destination) -> BTreeMap<NodeId, Look> {
+    if let (Destination::Domain(_), Some(source)) = (to, from.instance(state)) {
         return [(source.node.clone(), Look::default())].into();
     }
-    match leads(state, from, to) {
+    match resolve_path(state, from, to) {
         None => BTreeMap::new(),
-        Some(Leads::Out(source, at)) => {
+        Some(ResolvedPath::Address(source, at)) => {
             let flows = source.any_address().map(|from| Flow { from, to: at });
-            let look = Look { flows: flows.into_iter().collect(), ..Look::default() };
-            [(source.node().clone(), look)].into()
+            let request = Look { flows: flows.into_iter().collect(), ..Look::default() };
+            [(source.node().clone(), request)].into()
         }
-        Some(Leads::To(way)) => {
-            let bridge = way.scope.as_ref().and_then(|scope| state.scope(scope));
-            let look = Look {
-                flows: way.flow.into_iter().collect(),
+        Some(ResolvedPath::Container(path)) => {
+            let bridge = path.scope.as_ref().and_then(|scope| state.scope(scope));
+            let request = Look {
+                flows: path.flow.into_iter().collect(),
                 bridges: bridge.map(|record| record.bridge.clone()).into_iter().collect(),
                 ..Look::default()
             };
-            let (source, target) = (way.source.node(), way.target.node());
-            let peer = |node: &NodeId| (!way.is_local()).then(|| node.clone());
-            let mut looks = BTreeMap::new();
-            looks.insert(source.clone(), Look { peer: peer(target), ..look.clone() });
-            let container = Some(way.target.name());
-            looks.insert(target.clone(), Look { peer: peer(source), container, ..look });
-            looks
+            let (source, target) = (path.source.node(), path.target.node());
+            let peer = |node: &NodeId| (!path.is_local()).then(|| node.clone());
+            let mut requests = BTreeMap::new();
+            requests.insert(source.clone(), Look { peer: peer(target), ..request.clone() });
+            let container = Some(path.target.name());
+            requests.insert(target.clone(), Look { peer: peer(source), container, ..request });
+            requests
         }
     }
 }
 
-pub(crate) fn explain(view: View<'_>, from: &Slot, to: &End, port: Option<&Port>) -> WhyView {
+pub(crate) fn explain(
+    cx: Context<'_>,
+    from: &Slot,
+    to: &Destination,
+    port: Option<&Port>,
+) -> WhyView {
     let end = match to {
-        End::Slot(slot) => slot.replica.to_string(),
-        End::Address(address) => address.to_string(),
-        End::Domain(domain) => domain.clone(),
+        Destination::Slot(slot) => slot.replica.to_string(),
+        Destination::Address(address) => address.to_string(),
+        Destination::Domain(domain) => domain.clone(),
     };
     let suffix = port.map(|port| format!(":{}/{}", port.number, port.protocol));
     let suffix = suffix.unwrap_or_default();
     let subject = format!("{} to {end}{suffix}", from.replica);
     let mut chain = Chain::new("path", subject);
-    container_link(view, &mut chain, "source", from);
-    if let End::Slot(slot) = to {
-        container_link(view, &mut chain, "target", slot);
+    container_link(cx, &mut chain, "source", from);
+    if let Destination::Slot(slot) = to {
+        container_link(cx, &mut chain, "target", slot);
     }
     let mut resolved = None;
-    if let End::Domain(domain) = to {
-        let node = from.instance(view.state).map(|source| &source.node);
-        resolved = address::resolve(view, &mut chain, node, domain).map(End::Address);
+    if let Destination::Domain(domain) = to {
+        let node = from.instance(cx.state).map(|source| &source.node);
+        resolved = address::resolve(cx, &mut chain, node, domain).map(Destination::Address);
     }
     let to = resolved.as_ref().unwrap_or(to);
-    match leads(view.state, from, to) {
+    match resolve_path(cx.state, from, to) {
         None => {}
-        Some(Leads::Out(source, at)) => address::explain(view, &mut chain, &source, at, port),
-        Some(Leads::To(way)) => {
-            if let End::Address(at) = to {
-                let detail = format!("{at} is {}", describe(view, &way.target));
+        Some(ResolvedPath::Address(source, at)) => {
+            address::explain(cx, &mut chain, &source, at, port)
+        }
+        Some(ResolvedPath::Container(path)) => {
+            if let Destination::Address(at) = to {
+                let detail = format!("{at} is {}", describe(cx, &path.target));
                 chain.add("target", "state", Ok(detail));
             }
-            between(view, &mut chain, &way, port);
+            container_path_links(cx, &mut chain, &path, port);
         }
     }
     chain.end("allowed and open")
 }
 
 /// Adds the check that a replica has a running container.
-pub(crate) fn container_link(view: View<'_>, chain: &mut Chain, step: &str, slot: &Slot) {
+pub(crate) fn container_link(cx: Context<'_>, chain: &mut Chain, step: &str, slot: &Slot) {
     let replica = &slot.replica;
     let fix = format!("run `jaco why {replica}` for details");
-    let Some(instance) = slot.instance(view.state) else {
-        let waiting = view.state.replicas.get(replica).and_then(|slot| slot.waiting.clone());
+    let Some(instance) = slot.instance(cx.state) else {
+        let waiting = cx.state.replicas.get(replica).and_then(|slot| slot.waiting.clone());
         let broken = match waiting {
-            Some(fault) => {
-                Broken::of(&fault, format!("{replica} is not scheduled: {}", fault.message), fix)
-            }
-            None => Broken::new("pending", format!("{replica} has no container yet"), fix),
+            Some(fault) => BrokenLink::of(
+                &fault,
+                format!("{replica} is not scheduled: {}", fault.message),
+                fix,
+            ),
+            None => BrokenLink::new("pending", format!("{replica} has no container yet"), fix),
         };
         chain.add(step, "state", Err(broken));
         return;
     };
     let status = &instance.status;
-    let mut detail = describe(view, &Seat::of(view.state, instance));
+    let mut detail = describe(cx, &Endpoint::of(cx.state, instance));
     if let Some(fault) = status.fault.as_ref() {
         detail = format!("{detail}: {}: {}", fault.code, fault.message);
     }
     let link = match (&status.fault, status.state.has_process()) {
         (_, true) => Ok(detail),
-        (Some(fault), false) => Err(Broken::of(fault, detail, fix_of(fault.code, replica))),
-        (None, false) => Err(Broken::new(status.state.as_str(), detail, fix)),
+        (Some(fault), false) => Err(BrokenLink::of(fault, detail, fix_for(fault.code, replica))),
+        (None, false) => Err(BrokenLink::new(status.state.as_str(), detail, fix)),
     };
     chain.add_since(step, "state", Some(status.since), link);
 }
 
 /// Formats a container as `shop-web-0.g1 of shop/web on node-1, running`.
-pub(crate) fn describe(view: View<'_>, seat: &Seat<'_>) -> String {
-    let instance = seat.instance;
-    let (name, host, state) = (seat.name(), view.host(&instance.node), instance.status.state);
+pub(crate) fn describe(cx: Context<'_>, endpoint: &Endpoint<'_>) -> String {
+    let instance = endpoint.instance;
+    let (name, host, state) = (endpoint.name(), cx.host(&instance.node), instance.status.state);
     let service = format!("{}/{}", instance.deployment, instance.service);
     format!("{name} of {service} on {host}, {}", state.as_str())
 }
 
-fn between(view: View<'_>, chain: &mut Chain, way: &Way<'_>, port: Option<&Port>) {
-    let (source, target) = (way.source.node(), way.target.node());
-    chain.add("network", "state", network(view, way));
-    let Some(scope) = &way.scope else {
-        if let Some(flow) = way.flow {
-            view.node_link(chain, "source_node", source);
-            view.wall_link(chain, "source_filter", source, flow);
-            if !way.is_local() {
-                view.node_link(chain, "target_node", target);
-                view.wall_link(chain, "target_filter", target, flow);
+fn container_path_links(
+    cx: Context<'_>,
+    chain: &mut Chain,
+    path: &ContainerPath<'_>,
+    port: Option<&Port>,
+) {
+    let (source, target) = (path.source.node(), path.target.node());
+    chain.add("network", "state", network(cx, path));
+    let Some(scope) = &path.scope else {
+        if let Some(flow) = path.flow {
+            cx.node_link(chain, "source_node", source);
+            cx.flow_dropped_link(chain, "source_filter", source, flow);
+            if !path.is_local() {
+                cx.node_link(chain, "target_node", target);
+                cx.flow_dropped_link(chain, "target_filter", target, flow);
             }
         }
         return;
     };
-    chain.add("addresses", "state", addresses(view, way, scope));
-    view.node_link(chain, "source_node", source);
-    if !way.is_local() {
-        view.node_link(chain, "target_node", target);
+    chain.add("addresses", "state", addresses(cx, path, scope));
+    cx.node_link(chain, "source_node", source);
+    if !path.is_local() {
+        cx.node_link(chain, "target_node", target);
     }
-    if let Some(flow) = way.flow {
-        view.filter_link(chain, "source_filter", source, flow);
-        if !way.is_local() {
-            view.mesh_link(chain, "source_mesh", source, target);
-            view.mesh_link(chain, "target_mesh", target, source);
-            view.filter_link(chain, "target_filter", target, flow);
+    if let Some(flow) = path.flow {
+        cx.flow_allowed_link(chain, "source_filter", source, flow);
+        if !path.is_local() {
+            cx.mesh_link(chain, "source_mesh", source, target);
+            cx.mesh_link(chain, "target_mesh", target, source);
+            cx.flow_allowed_link(chain, "target_filter", target, flow);
         }
     }
-    view.bridge_link(chain, "target_bridge", target, scope);
-    engine_link(view, chain, "target_container", &way.target);
-    if chain.holds() {
-        chain.add("port", "state", port_link(way, port));
+    cx.bridge_link(chain, "target_bridge", target, scope);
+    engine_link(cx, chain, "target_container", &path.target);
+    if chain.is_intact() {
+        chain.add("port", "state", port_link(path, port));
     }
 }
 
 /// Adds the container's status as reported by the engine of its node.
-pub(crate) fn engine_link(view: View<'_>, chain: &mut Chain, step: &str, seat: &Seat<'_>) {
-    let Some(found) = view.facts(seat.node()).and_then(|facts| facts.container.as_ref()) else {
+pub(crate) fn engine_link(cx: Context<'_>, chain: &mut Chain, step: &str, endpoint: &Endpoint<'_>) {
+    let Some(found) = cx.facts(endpoint.node()).and_then(|facts| facts.container.as_ref()) else {
         return;
     };
-    let (host, name) = (view.host(seat.node()), seat.name());
+    let (host, name) = (cx.host(endpoint.node()), endpoint.name());
     let link = match (&found.unread, found.state.as_deref()) {
         (Some(why), _) => {
             let detail = format!("the engine of {host} cannot inspect {name}: {why}");
             let fix = format!("check Docker on {host}: `systemctl status docker`");
-            Err(Broken::new(ErrorCode::DockerError, detail, fix))
+            Err(BrokenLink::new(ErrorCode::DockerError, detail, fix))
         }
         (None, Some("running")) => Ok(format!("the engine reports that {name} is running")),
         (None, Some(state)) => {
             let detail = format!("the engine reports that {name} is {state}");
-            let fix = fix_of(ErrorCode::ContainerExited, &seat.instance.id.replica);
-            Err(Broken::new(ErrorCode::ContainerExited, detail, fix))
+            let fix = fix_for(ErrorCode::ContainerExited, &endpoint.instance.id.replica);
+            Err(BrokenLink::new(ErrorCode::ContainerExited, detail, fix))
         }
         (None, None) => {
             let detail = format!("the engine has no container {name}");
             let fix = "the node recreates it automatically; try again in a few seconds";
-            Err(Broken::new(ErrorCode::ContainerExited, detail, fix))
+            Err(BrokenLink::new(ErrorCode::ContainerExited, detail, fix))
         }
     };
     chain.add(step, &host, link);
 }
 
-fn network(view: View<'_>, way: &Way<'_>) -> Link {
-    let own_way = |seat: &Seat<'_>| {
-        let name = &seat.instance.id.replica;
-        let what = match seat.mode {
+fn network(cx: Context<'_>, path: &ContainerPath<'_>) -> Link {
+    let unsupported_mode = |endpoint: &Endpoint<'_>| {
+        let name = &endpoint.instance.id.replica;
+        let what = match endpoint.mode {
             NetworkMode::Host => "uses the host's network, which JACO does not filter",
             NetworkMode::None => "has no network",
-            _ if seat.networks.is_empty() => "belongs to a revision that is no longer stored",
+            _ if endpoint.networks.is_empty() => "belongs to a revision that is no longer stored",
             _ => return None,
         };
         let fix = "give the service networks instead of network_mode".to_owned();
-        Some(Broken::new("no_network", format!("{name} {what}"), fix))
+        Some(BrokenLink::new("no_network", format!("{name} {what}"), fix))
     };
-    if let Some(broken) = own_way(&way.source).or_else(|| own_way(&way.target)) {
+    if let Some(broken) = unsupported_mode(&path.source).or_else(|| unsupported_mode(&path.target))
+    {
         return Err(broken);
     }
-    if let Some(scope) = &way.scope {
+    if let Some(scope) = &path.scope {
         return Ok(format!("both are in the network {scope}"));
     }
-    let (source, target) = (way.source.instance, way.target.instance);
-    let of = |seat: &Seat<'_>| {
-        format!("{} is in {}", seat.instance.id.replica, networks(seat.networks.keys()))
+    let (source, target) = (path.source.instance, path.target.instance);
+    let of = |endpoint: &Endpoint<'_>| {
+        format!("{} is in {}", endpoint.instance.id.replica, list(endpoint.networks.keys()))
     };
-    let both = format!("{}, {}", of(&way.source), of(&way.target));
+    let both = format!("{}, {}", of(&path.source), of(&path.target));
     let what = match source.deployment == target.deployment {
         true => "no network in common",
         false => "deployments are isolated",
     };
     let here = (&source.deployment, &source.service);
     let there = (&target.deployment, &target.service);
-    let fix = view.wall_fix(&here, &there, way.target.networks.keys());
-    Err(Broken::new("cross_scope", format!("{what}: {both}"), fix))
+    let fix = cx.shared_network_fix(&here, &there, path.target.networks.keys());
+    Err(BrokenLink::new("cross_scope", format!("{what}: {both}"), fix))
 }
 
-fn addresses(view: View<'_>, way: &Way<'_>, scope: &Scope) -> Link {
-    let at = |seat: &Seat<'_>| {
-        let address = seat.networks.get(scope).copied().flatten();
-        let block = view.block(scope, seat.node());
+fn addresses(cx: Context<'_>, path: &ContainerPath<'_>, scope: &Scope) -> Link {
+    let at = |endpoint: &Endpoint<'_>| {
+        let address = endpoint.networks.get(scope).copied().flatten();
+        let block = cx.block(scope, endpoint.node());
         match (address, block) {
             (Some(address), Some(block)) if block.net.contains(&address) => {
-                Ok(format!("{address} in {} of {}", block.net, view.host(seat.node())))
+                Ok(format!("{address} in {} of {}", block.net, cx.host(endpoint.node())))
             }
             (Some(address), _) => Err(format!(
                 "{} has {address}, which is not in a block of {scope} on {}",
-                seat.name(),
-                view.host(seat.node())
+                endpoint.name(),
+                cx.host(endpoint.node())
             )),
-            (None, _) => Err(format!("{} has no address in {scope} yet", seat.name())),
+            (None, _) => Err(format!("{} has no address in {scope} yet", endpoint.name())),
         }
     };
-    let both = at(&way.source).and_then(|from| Ok((from, at(&way.target)?)));
+    let both = at(&path.source).and_then(|from| Ok((from, at(&path.target)?)));
     let (from, to) = both.map_err(|detail| {
         let fix = "addresses are assigned when the container starts; run `jaco why` on the replica \
                    to see what it is waiting for";
-        Broken::new("no_address", detail, fix)
+        BrokenLink::new("no_address", detail, fix)
     })?;
     Ok(format!("from {from} to {to}"))
 }
 
 /// JACO does not filter ports within a network, so this checks only that the target is ready.
-fn port_link(way: &Way<'_>, port: Option<&Port>) -> Link {
-    let status = &way.target.instance.status;
-    let replica = &way.target.instance.id.replica;
+fn port_link(path: &ContainerPath<'_>, port: Option<&Port>) -> Link {
+    let status = &path.target.instance.status;
+    let replica = &path.target.instance.id.replica;
     let what = match port {
         Some(port) => format!("{}/{} is open, like every port", port.number, port.protocol),
         None => "every port is open".to_owned(),
@@ -326,5 +345,5 @@ fn port_link(way: &Way<'_>, port: Option<&Port>) -> Link {
         .fault
         .as_ref()
         .map_or_else(|| status.state.as_str().to_owned(), |fault| fault.code.to_string());
-    Err(Broken::new(code, detail, format!("run `jaco why {replica}` for details")))
+    Err(BrokenLink::new(code, detail, format!("run `jaco why {replica}` for details")))
 }

@@ -3,11 +3,11 @@
 //! manifest → scheduling → node → dependencies → isolation → pull → start → health → addresses →
 //! firewall → bridge → DNS. The first unfinished link is the replica's current stage.
 
-use crate::chain::{Broken, Chain, Link, list};
-use crate::facts::{Ask, Facts, Flow, Look, Told};
-use crate::links::View;
+use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::checks::Context;
+use crate::endpoint::Endpoint;
+use crate::facts::{DnsQuery, Facts, Flow, Look, Told};
 use crate::path::engine_link;
-use crate::seat::Seat;
 use crate::subject::Slot;
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
 use jaco_model::view::WhyView;
@@ -16,57 +16,57 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 
 /// Requests facts from the replica's node.
-pub(crate) fn looks(state: &State, slot: &Slot) -> BTreeMap<NodeId, Look> {
+pub(crate) fn requests(state: &State, slot: &Slot) -> BTreeMap<NodeId, Look> {
     let Some(instance) = slot.instance(state) else { return BTreeMap::new() };
-    let seat = Seat::of(state, instance);
-    let records = seat.networks.keys().filter_map(|scope| state.scope(scope));
+    let endpoint = Endpoint::of(state, instance);
+    let records = endpoint.networks.keys().filter_map(|scope| state.scope(scope));
     let name = instance.service.to_string();
-    let look = Look {
+    let request = Look {
         // A flow to itself checks that the firewall has the container's block.
-        flows: seat.any_address().map(|at| Flow { from: at, to: at }).into_iter().collect(),
+        flows: endpoint.any_address().map(|at| Flow { from: at, to: at }).into_iter().collect(),
         bridges: records.map(|record| record.bridge.clone()).collect(),
-        ask: seat.any_address().map(|source| Ask { source, name }),
+        ask: endpoint.any_address().map(|source| DnsQuery { source, name }),
         container: Some(instance.id.to_string()),
         peer: None,
         host: None,
     };
-    [(instance.node.clone(), look)].into()
+    [(instance.node.clone(), request)].into()
 }
 
-pub(crate) fn explain(view: View<'_>, slot: &Slot) -> WhyView {
+pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let mut chain = Chain::new("replica", slot.replica.to_string());
-    let Some(replica) = view.state.replicas.get(&slot.replica) else { return chain.end("") };
-    let instance = slot.instance(view.state);
-    manifest(view, &mut chain, replica, instance);
+    let Some(replica) = cx.state.replicas.get(&slot.replica) else { return chain.end("") };
+    let instance = slot.instance(cx.state);
+    manifest(cx, &mut chain, replica, instance);
     let Some(instance) = instance else {
         chain.add("scheduling", "state", waiting(replica));
         return chain.end("");
     };
-    let (host, id) = (view.host(&instance.node), &instance.id);
+    let (host, id) = (cx.host(&instance.node), &instance.id);
     let placed = format!("{id} was placed on {host}");
     chain.add_since("scheduling", "state", Some(instance.created_at), Ok(placed));
-    view.node_link(&mut chain, "node", &instance.node);
-    let seat = Seat::of(view.state, instance);
+    cx.node_link(&mut chain, "node", &instance.node);
+    let endpoint = Endpoint::of(cx.state, instance);
     for stage in Stage::ALL {
-        let pull = view.facts(&instance.node).and_then(|facts| facts.container.as_ref());
+        let pull = cx.facts(&instance.node).and_then(|facts| facts.container.as_ref());
         let pull = pull.and_then(|container| container.pull.clone());
-        let (since, link) = stage_link(view, stage, replica, instance, pull);
+        let (since, link) = stage_link(cx, stage, replica, instance, pull);
         if let Some(link) = link {
             chain.add_since(stage.name(), "state", since, link);
         }
     }
     if instance.status.state.has_process() {
-        engine_link(view, &mut chain, "container", &seat);
-        network(view, &mut chain, &seat);
+        engine_link(cx, &mut chain, "container", &endpoint);
+        network(cx, &mut chain, &endpoint);
     }
     chain.end(format!("{id} is {} on {host}", instance.status.state.as_str()))
 }
 
-fn manifest(view: View<'_>, chain: &mut Chain, replica: &Replica, instance: Option<&Instance>) {
+fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Option<&Instance>) {
     let (deployment, service) = (&replica.deployment, &replica.service);
     let record = match instance {
-        Some(instance) => view.state.revision(deployment, instance.revision),
-        None => view.state.current(deployment),
+        Some(instance) => cx.state.revision(deployment, instance.revision),
+        None => cx.state.current(deployment),
     };
     let since = record.map(|record| record.applied_at);
     let link = match record {
@@ -79,7 +79,11 @@ fn manifest(view: View<'_>, chain: &mut Chain, replica: &Replica, instance: Opti
         }
         _ => {
             let detail = format!("{deployment} no longer has the service {service}");
-            Err(Broken::new(ErrorCode::UnknownService, detail, "wait: the replica is being removed"))
+            Err(BrokenLink::new(
+                ErrorCode::UnknownService,
+                detail,
+                "wait: the replica is being removed",
+            ))
         }
     };
     chain.add_since("manifest", "state", since, link);
@@ -88,7 +92,7 @@ fn manifest(view: View<'_>, chain: &mut Chain, replica: &Replica, instance: Opti
 fn waiting(replica: &Replica) -> Link {
     let Some(fault) = &replica.waiting else {
         let detail = "not scheduled yet; the leader places it within a second";
-        return Err(Broken::new("pending", detail, "try again shortly"));
+        return Err(BrokenLink::new("pending", detail, "try again shortly"));
     };
     let reasons = fault.details.iter().filter(|(key, _)| *key != "hint");
     let reasons: Vec<String> = reasons.map(|(key, why)| format!("{key}: {why}")).collect();
@@ -96,7 +100,7 @@ fn waiting(replica: &Replica) -> Link {
         true => fault.message.clone(),
         false => format!("{} ({})", fault.message, reasons.join("; ")),
     };
-    Err(Broken::of(fault, detail, fix_of(fault.code, &replica.id)))
+    Err(BrokenLink::of(fault, detail, fix_for(fault.code, &replica.id)))
 }
 
 /// The startup stages of an instance, in order.
@@ -137,7 +141,7 @@ impl Stage {
 
 /// Returns the timestamp and the link of a stage. The link is `None` if there is nothing to report.
 fn stage_link(
-    view: View<'_>,
+    cx: Context<'_>,
     stage: Stage,
     replica: &Replica,
     instance: &Instance,
@@ -151,27 +155,25 @@ fn stage_link(
             n => format!(", restarted {n} times"),
         };
         let detail = format!("{}: {}{restarts}", status.state.as_str(), fault.message);
-        let broken = Broken::of(fault, detail, fix_of(fault.code, &replica.id));
+        let broken = BrokenLink::of(fault, detail, fix_for(fault.code, &replica.id));
         return (Some(status.since), Some(Err(broken)));
     }
     let at_fault = fault.map(Stage::of);
     let is_ahead = at_fault.is_some_and(|at| stage > at);
     let pending = |detail: String| {
         let fix = format!("in progress; run `jaco wait {}`", replica.deployment);
-        Some(Err(Broken::new(status.state.as_str(), detail, fix)))
+        Some(Err(BrokenLink::new(status.state.as_str(), detail, fix)))
     };
     match stage {
         // Stages after the failed one have not been reached.
         _ if is_ahead => (None, None),
-        Stage::Dependencies => (None, dependencies(view, instance)),
+        Stage::Dependencies => (None, dependencies(cx, instance)),
         Stage::Isolation => (None, None),
         Stage::Pull => match status.state {
-            InstanceState::Pending => {
-                (Some(status.since), pending("waiting to start".to_owned()))
-            }
+            InstanceState::Pending => (Some(status.since), pending("waiting to start".to_owned())),
             InstanceState::Pulling => {
-                let far = pull.map(|far| format!(", {far}")).unwrap_or_default();
-                (Some(status.since), pending(format!("the image is being pulled{far}")))
+                let progress = pull.map(|progress| format!(", {progress}")).unwrap_or_default();
+                (Some(status.since), pending(format!("the image is being pulled{progress}")))
             }
             _ => (None, Some(Ok(format!("{} is present", instance.image.digest)))),
         },
@@ -180,20 +182,20 @@ fn stage_link(
     }
 }
 
-fn dependencies(view: View<'_>, instance: &Instance) -> Option<Link> {
-    let (spec, service) = view.state.specs_of(instance)?;
+fn dependencies(cx: Context<'_>, instance: &Instance) -> Option<Link> {
+    let (spec, service) = cx.state.specs_of(instance)?;
     if service.depends_on.is_empty() {
         return None;
     }
     // Dependencies only gate the start, so they are not checked afterwards.
     let has_begun = !matches!(instance.status.state, InstanceState::Pending);
-    let met = |one| jaco_state::dependency_met(view.state, &spec.name, one);
+    let met = |one| jaco_state::dependency_met(cx.state, &spec.name, one);
     let unmet = service.depends_on.iter().find_map(|one| met(one).err()).filter(|_| !has_begun);
     let names = list(service.depends_on.iter().map(|one| one.service.to_string()));
     Some(match unmet {
         Some(fault) => {
             let detail = fault.message.clone();
-            Err(Broken::of(&fault, detail, fix_of(fault.code, &instance.id.replica)))
+            Err(BrokenLink::of(&fault, detail, fix_for(fault.code, &instance.id.replica)))
         }
         None => Ok(format!("dependencies were met: {names}")),
     })
@@ -213,7 +215,7 @@ fn started(
         Failed | Lost | Stopped => {
             let detail = format!("its container is {}", status.state.as_str());
             let fix = format!("`jaco get replica {}` shows its history", instance.id.replica);
-            Some(Err(Broken::new(status.state.as_str(), detail, fix)))
+            Some(Err(BrokenLink::new(status.state.as_str(), detail, fix)))
         }
         Completed => Some(Ok(format!("{container}exited with code 0 and is not restarted"))),
         _ if instance.desired == Desired::Stop => pending("it is being stopped".to_owned()),
@@ -236,8 +238,11 @@ fn health(
         Starting => (Some(status.since), pending("started but not ready yet".to_owned())),
         Degraded => {
             let (detail, replica) = ("was ready, but fails its health check", &instance.id.replica);
-            let broken =
-                Broken::new(ErrorCode::Unhealthy, detail, fix_of(ErrorCode::Unhealthy, replica));
+            let broken = BrokenLink::new(
+                ErrorCode::Unhealthy,
+                detail,
+                fix_for(ErrorCode::Unhealthy, replica),
+            );
             (Some(status.since), Some(Err(broken)))
         }
         Updating | Draining => (
@@ -249,32 +254,32 @@ fn health(
 }
 
 /// Adds the network checks of a running container.
-fn network(view: View<'_>, chain: &mut Chain, seat: &Seat<'_>) {
-    if seat.networks.is_empty() {
+fn network(cx: Context<'_>, chain: &mut Chain, endpoint: &Endpoint<'_>) {
+    if endpoint.networks.is_empty() {
         return;
     }
-    let (node, host) = (seat.node(), view.host(seat.node()));
-    chain.add("addresses", "state", addresses(view, seat));
-    if let Some(at) = seat.any_address() {
-        view.filter_link(chain, "filter", node, Flow { from: at, to: at });
+    let (node, host) = (endpoint.node(), cx.host(endpoint.node()));
+    chain.add("addresses", "state", addresses(cx, endpoint));
+    if let Some(at) = endpoint.any_address() {
+        cx.flow_allowed_link(chain, "filter", node, Flow { from: at, to: at });
     }
-    for scope in seat.networks.keys() {
-        view.bridge_link(chain, "bridge", node, scope);
+    for scope in endpoint.networks.keys() {
+        cx.bridge_link(chain, "bridge", node, scope);
     }
-    if let Some(facts) = view.facts(node)
-        && let Some(link) = dns_link(seat, facts)
+    if let Some(facts) = cx.facts(node)
+        && let Some(link) = dns_link(endpoint, facts)
     {
         chain.add("names", &host, link);
     }
 }
 
-fn addresses(view: View<'_>, seat: &Seat<'_>) -> Link {
+fn addresses(cx: Context<'_>, endpoint: &Endpoint<'_>) -> Link {
     let mut listed = Vec::new();
-    for (scope, address) in &seat.networks {
-        let block = view.block(scope, seat.node());
+    for (scope, address) in &endpoint.networks {
+        let block = cx.block(scope, endpoint.node());
         let Some(address) = address else {
             let detail = format!("it has no address in {scope} yet");
-            return Err(Broken::new("no_address", detail, "try again in a few seconds"));
+            return Err(BrokenLink::new("no_address", detail, "try again in a few seconds"));
         };
         listed.push(match block {
             Some(block) => format!("{address} of {} in {scope}", block.net),
@@ -285,27 +290,27 @@ fn addresses(view: View<'_>, seat: &Seat<'_>) -> Link {
 }
 
 /// Checks that the service name resolves to this container on the container's own node.
-fn dns_link(seat: &Seat<'_>, facts: &Facts) -> Option<Link> {
-    let service = &seat.instance.service;
-    let own: Vec<_> = seat.networks.values().flatten().collect();
+fn dns_link(endpoint: &Endpoint<'_>, facts: &Facts) -> Option<Link> {
+    let service = &endpoint.instance.service;
+    let own: Vec<_> = endpoint.networks.values().flatten().collect();
     let link = match facts.names.told.as_ref()? {
         Told::Addresses(all) if own.iter().any(|at| all.contains(at)) => {
             Ok(format!("{service} resolves to {}", list(all)))
         }
-        _ if !seat.instance.status.state.is_ready() => {
+        _ if !endpoint.instance.status.state.is_ready() => {
             let detail = format!("{service} does not resolve to this replica until it is ready");
-            Err(Broken::new("dns_no_data", detail, "see the previous step"))
+            Err(BrokenLink::new("dns_no_data", detail, "see the previous step"))
         }
         _ => {
             let detail = format!("{service} does not resolve to this replica although it is ready");
-            Err(Broken::new("dns_no_data", detail, "try again in a second"))
+            Err(BrokenLink::new("dns_no_data", detail, "try again in a second"))
         }
     };
     Some(link)
 }
 
 /// Returns the suggested fix for an error code.
-pub(crate) fn fix_of(code: ErrorCode, replica: &ReplicaId) -> String {
+pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
     match code {
         ErrorCode::Unschedulable => {
             "lower reservations, change the constraint, or add a node".to_owned()

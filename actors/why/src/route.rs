@@ -3,10 +3,10 @@
 //! dns → listener of each node → route → replicas → upstreams of each node → certificate.
 
 use crate::cert;
-use crate::chain::{Broken, Chain, Link, list};
-use crate::door::{dns_link, door_links};
-use crate::links::View;
-use crate::replica::fix_of;
+use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::checks::Context;
+use crate::ingress::{dns_link, listener_links};
+use crate::replica::fix_for;
 use crate::subject::domains;
 use jaco_model::entity::{Desired, Instance, Replica};
 use jaco_model::suggest::closest;
@@ -14,29 +14,29 @@ use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
 use jaco_state::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host, shown_instance};
 
-pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
+pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let shown = if path == "/" { host.to_owned() } else { format!("{host}{path}") };
     let mut chain = Chain::new("route", shown);
-    dns_link(view, &mut chain, host);
-    let routes = routes_of_host(view.state, host);
+    dns_link(cx, &mut chain, host);
+    let routes = routes_of_host(cx.state, host);
     let tls = routes.first().map(|(_, route)| &route.tls);
-    door_links(view, &mut chain, tls);
-    if routes.is_empty() && fallbacks(view, &mut chain) {
+    listener_links(cx, &mut chain, tls);
+    if routes.is_empty() && fallbacks(cx, &mut chain) {
         return chain.end("has no route; served by the service that publishes the port");
     }
-    let found = route(view, &mut chain, host, path, &routes);
+    let found = route(cx, &mut chain, host, path, &routes);
     let Some((spec, route)) = found else { return chain.end("") };
     match &route.target {
         Some(target) => {
             let service = (&spec.name, &target.service);
-            let ready = replicas(view, &mut chain, service);
-            choices(view, &mut chain, service, ready);
+            let ready = replicas(cx, &mut chain, service);
+            upstream_links(cx, &mut chain, service, ready);
         }
         None => {
             chain.add("answer", "state", Ok("the ingress responds directly".to_owned()));
         }
     }
-    cert::links(view, &mut chain, host, &routes);
+    cert::links(cx, &mut chain, host, &routes);
     let to = route.target.as_ref().map_or("the ingress itself".to_owned(), |target| {
         format!("{}/{} port {}", spec.name, target.service, target.port)
     });
@@ -44,16 +44,16 @@ pub(crate) fn explain(view: View<'_>, host: &str, path: &str) -> WhyView {
 }
 
 /// Adds the services that publish port 80 or 443. Returns true if there is any.
-fn fallbacks(view: View<'_>, chain: &mut Chain) -> bool {
+fn fallbacks(cx: Context<'_>, chain: &mut Chain) -> bool {
     let mut is_found = false;
-    for spec in routed_specs(view.state) {
+    for spec in routed_specs(cx.state) {
         for (name, service) in &spec.services {
             let ports = service.ports.iter().filter(|port| port.is_fallback());
             let ports: Vec<u16> = ports.filter_map(|port| port.published).collect();
             if !ports.is_empty() {
                 let detail = format!("{}/{name} publishes {}", spec.name, list(ports));
                 is_found = chain.add("fallback", "state", Ok(detail));
-                replicas(view, chain, (&spec.name, name));
+                replicas(cx, chain, (&spec.name, name));
             }
         }
     }
@@ -62,14 +62,14 @@ fn fallbacks(view: View<'_>, chain: &mut Chain) -> bool {
 
 /// Adds the route that matches, and returns it if it is served.
 fn route<'a>(
-    view: View<'_>,
+    cx: Context<'_>,
     chain: &mut Chain,
     host: &str,
     path: &str,
     routes: &[RouteOf<'a>],
 ) -> Option<RouteOf<'a>> {
     let Some((owner, first)) = owner_of(routes) else {
-        chain.add("route", "state", Err(unknown(view, host)));
+        chain.add("route", "state", Err(unknown(cx, host)));
         return None;
     };
     let via = match first.domain == host {
@@ -80,7 +80,7 @@ fn route<'a>(
         let paths = list(routes.iter().map(|(_, route)| route.path.as_str()));
         let detail = format!("no route of {host}{via} matches {path}; its routes cover {paths}");
         let fix = format!("add a route without a path, or with this one, to {}", owner.name);
-        chain.add("route", "state", Err(Broken::new("no_route", detail, fix)));
+        chain.add("route", "state", Err(BrokenLink::new("no_route", detail, fix)));
         return None;
     };
     let shares = |name: &DeploymentName| {
@@ -88,18 +88,18 @@ fn route<'a>(
         own.any(|(_, route)| route.shared_with.contains(name))
     };
     let link = match spec.name == owner.name || shares(&spec.name) {
-        true => Ok(described(spec, route, &via)),
+        true => Ok(describe_route(spec, route, &via)),
         false => {
             let (owner, name) = (&owner.name, &spec.name);
             let detail = format!("{host} belongs to {owner}, so the route of {name} is not served");
             let fix = format!("list {name} under `shared_with` of a route of {owner}, and apply");
-            Err(Broken::new(ErrorCode::HostClaimed, detail, fix))
+            Err(BrokenLink::new(ErrorCode::HostClaimed, detail, fix))
         }
     };
     chain.add("route", "state", link).then_some((spec, route))
 }
 
-fn described(
+fn describe_route(
     spec: &jaco_model::spec::DeploymentSpec,
     route: &jaco_model::spec::RouteSpec,
     via: &str,
@@ -113,27 +113,27 @@ fn described(
     }
 }
 
-fn unknown(view: View<'_>, host: &str) -> Broken {
-    let known: Vec<String> = domains(view.state).collect();
+fn unknown(cx: Context<'_>, host: &str) -> BrokenLink {
+    let known: Vec<String> = domains(cx.state).collect();
     let near = closest(host, known.iter().map(String::as_str));
     let fix = match near {
         Some(near) => format!("did you mean {near}? `jaco get routes` lists all routes"),
         None => "add a route to jaco.yaml and apply; `jaco get routes` lists all routes".to_owned(),
     };
-    Broken::new("no_route", format!("no deployment has a route for {host}"), fix)
+    BrokenLink::new("no_route", format!("no deployment has a route for {host}"), fix)
 }
 
 /// Adds the readiness of the service's replicas and returns the number that are ready.
 fn replicas(
-    view: View<'_>,
+    cx: Context<'_>,
     chain: &mut Chain,
     (deployment, service): (&DeploymentName, &ServiceName),
 ) -> usize {
-    let slots = view.state.replicas.values().map(AsRef::as_ref);
+    let slots = cx.state.replicas.values().map(AsRef::as_ref);
     let slots: Vec<&Replica> =
         slots.filter(|slot| slot.deployment == *deployment && slot.service == *service).collect();
     let serving = |slot: &&&Replica| {
-        let mut all = view.state.instances_of(&slot.id);
+        let mut all = cx.state.instances_of(&slot.id);
         all.any(|one| one.status.state.is_ready() && one.desired == Desired::Run)
     };
     let ready = slots.iter().filter(serving).count();
@@ -143,65 +143,65 @@ fn replicas(
         (None, 0) => {
             let detail = format!("{deployment}/{service} has no replica");
             let fix = format!("`jaco scale {deployment}/{service}=1`");
-            Err(Broken::new("no_upstream", detail, fix))
+            Err(BrokenLink::new("no_upstream", detail, fix))
         }
         (None, _) => Ok(format!("{ready} of {total} ready")),
-        (Some(slot), 0) => Err(nobody(view, slot, total)),
+        (Some(slot), 0) => Err(no_ready_replica(cx, slot, total)),
         (Some(slot), _) => {
-            let (words, _) = why_not(view, slot);
-            Ok(format!("{ready} of {total} ready; {words}"))
+            let (description, _) = describe_not_ready(cx, slot);
+            Ok(format!("{ready} of {total} ready; {description}"))
         }
     };
     chain.add("replicas", "state", link);
     ready
 }
 
-fn nobody(view: View<'_>, slot: &Replica, total: usize) -> Broken {
-    let (words, code) = why_not(view, slot);
-    let detail = format!("none of {total} is ready: {words}");
+fn no_ready_replica(cx: Context<'_>, slot: &Replica, total: usize) -> BrokenLink {
+    let (description, code) = describe_not_ready(cx, slot);
+    let detail = format!("none of {total} is ready: {description}");
     let fix = match code {
-        Some(code) => fix_of(code, &slot.id),
+        Some(code) => fix_for(code, &slot.id),
         None => format!("run `jaco why {}` for details", slot.id),
     };
-    Broken::new("no_upstream", detail, fix)
+    BrokenLink::new("no_upstream", detail, fix)
 }
 
 /// Describes a replica that is not ready, and returns its error code.
-fn why_not(view: View<'_>, slot: &Replica) -> (String, Option<ErrorCode>) {
-    let instance: Option<&Instance> = shown_instance(view.state, slot).map(AsRef::as_ref);
+fn describe_not_ready(cx: Context<'_>, slot: &Replica) -> (String, Option<ErrorCode>) {
+    let instance: Option<&Instance> = shown_instance(cx.state, slot).map(AsRef::as_ref);
     let fault = match instance {
         Some(instance) => instance.status.fault.as_ref(),
         None => slot.waiting.as_ref(),
     };
     let state = instance.map_or("pending", |instance| instance.status.state.as_str());
-    let at = instance.map(|one| format!(" on {}", view.host(&one.node))).unwrap_or_default();
+    let at = instance.map(|one| format!(" on {}", cx.host(&one.node))).unwrap_or_default();
     let because = fault.map(|fault| format!(" ({}: {})", fault.code, fault.message));
-    let words = format!("{} is {state}{at}{}", slot.id, because.unwrap_or_default());
-    (words, fault.map(|fault| fault.code))
+    let description = format!("{} is {state}{at}{}", slot.id, because.unwrap_or_default());
+    (description, fault.map(|fault| fault.code))
 }
 
 /// Adds each node whose ingress has fewer upstreams than there are ready replicas.
-fn choices(
-    view: View<'_>,
+fn upstream_links(
+    cx: Context<'_>,
     chain: &mut Chain,
     (deployment, service): (&DeploymentName, &ServiceName),
     ready: usize,
 ) {
     let key = format!("{deployment}/{service}");
-    for id in view.state.nodes.keys() {
-        let Some(door) = view.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
-        if ready == 0 || (door.http.is_empty() && door.https.is_empty()) {
+    for id in cx.state.nodes.keys() {
+        let Some(ingress) = cx.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
+        if ready == 0 || (ingress.http.is_empty() && ingress.https.is_empty()) {
             continue;
         }
-        let host = view.host(id);
-        match door.upstreams.get(&key).copied().unwrap_or_default() {
+        let host = cx.host(id);
+        match ingress.upstreams.get(&key).copied().unwrap_or_default() {
             0 => {
                 let detail = format!(
                     "{host} uses none of the {ready} ready replicas: it considers their nodes \
                      down, or its state is stale"
                 );
                 let fix = format!("`jaco why node {host}`");
-                chain.add("upstreams", &host, Err(Broken::new("no_upstream", detail, fix)));
+                chain.add("upstreams", &host, Err(BrokenLink::new("no_upstream", detail, fix)));
             }
             some if some < ready => {
                 let detail = format!("{host} uses {some} of the {ready} ready replicas");

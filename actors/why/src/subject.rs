@@ -1,6 +1,6 @@
 //! Parses a question and resolves its subject in the state.
 
-use crate::seat::hostname;
+use crate::endpoint::hostname;
 use jaco_model::entity::{Instance, Node, Replica};
 use jaco_model::name::ANY_HOST;
 use jaco_model::suggest::closest;
@@ -15,7 +15,7 @@ pub(crate) enum Subject {
     Replica(Slot),
     Node(NodeId),
     Name { name: String, from: Slot },
-    Path { from: Slot, to: End, port: Option<Port> },
+    Path { from: Slot, to: Destination, port: Option<Port> },
     Route { host: String, path: String },
     Cert { host: String },
 }
@@ -30,7 +30,7 @@ pub(crate) struct Slot {
 
 /// The target of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Destination {
     Slot(Slot),
     Address(Ipv4Addr),
     Domain(String),
@@ -108,9 +108,11 @@ fn path(state: &State, from: &str, to: &str) -> Result<Subject, Fault> {
     // Instance ids such as `shop-web-0.g1` contain a dot too.
     let is_domain = to.contains('.') && !to.contains('/') && to.parse::<InstanceId>().is_err();
     let to = match to.parse::<Ipv4Addr>() {
-        Ok(address) => End::Address(address),
-        Err(_) if is_domain && find_slot(state, to).is_none() => End::Domain(host_and_path(to)?.0),
-        Err(_) => End::Slot(known_slot(state, to)?),
+        Ok(address) => Destination::Address(address),
+        Err(_) if is_domain && find_slot(state, to).is_none() => {
+            Destination::Domain(host_and_path(to)?.0)
+        }
+        Err(_) => Destination::Slot(known_slot(state, to)?),
     };
     Ok(Subject::Path { from, to, port })
 }

@@ -5,8 +5,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod door;
-mod well;
+mod fake_facts;
+mod ingress;
 mod world;
 
 use jaco_model::view::{WhyQuestion, WhyView};
@@ -26,7 +26,7 @@ fn chains_are_as_written() {
     assert!(!files.is_empty());
     for file in files {
         let before = std::fs::read_to_string(&file).unwrap();
-        let after = tell(&before);
+        let after = run_script(&before);
         if update {
             std::fs::write(&file, after).unwrap();
         } else {
@@ -36,9 +36,9 @@ fn chains_are_as_written() {
 }
 
 /// Runs the blocks of a file and returns it with their outputs.
-fn tell(text: &str) -> String {
+fn run_script(text: &str) -> String {
     let mut world = World::new();
-    let mut told = String::new();
+    let mut result = String::new();
     for block in text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
         let commands = block.split("\n----").next().unwrap_or_default();
         let mut output = String::new();
@@ -48,13 +48,15 @@ fn tell(text: &str) -> String {
                 None => world.run(line),
             }
         }
-        let separator = if told.is_empty() { "" } else { "\n" };
+        let separator = if result.is_empty() { "" } else { "\n" };
         match output.is_empty() {
-            true => writeln!(told, "{separator}{commands}").unwrap(),
-            false => writeln!(told, "{separator}{commands}\n----\n{}", output.trim_end()).unwrap(),
+            true => writeln!(result, "{separator}{commands}").unwrap(),
+            false => {
+                writeln!(result, "{separator}{commands}\n----\n{}", output.trim_end()).unwrap()
+            }
         }
     }
-    told
+    result
 }
 
 fn why(world: &World, line: &str) -> String {
@@ -77,10 +79,10 @@ fn why(world: &World, line: &str) -> String {
             return format!("{fault}{}\n", near.unwrap_or_default());
         }
     };
-    shown(&case.explain(&well::known(world, &case.looks())))
+    render(&case.explain(&fake_facts::observations(world, &case.looks())))
 }
 
-fn shown(view: &WhyView) -> String {
+fn render(view: &WhyView) -> String {
     let mut text = format!("{} {}: {}\n", view.kind, view.subject, view.summary);
     for step in &view.chain {
         let mark = if step.ok { "+" } else { "-" };

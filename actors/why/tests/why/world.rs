@@ -1,6 +1,6 @@
 //! A healthy cluster of three nodes and three deployments, and commands that inject failures.
 
-use crate::door::DoorFacts;
+use crate::ingress::ExternalFacts;
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Step};
 use jaco_model::entity::{
     Documents, ImagePin, InstanceState, Ipam, MeshFacts, MeshKind, Node, NodeFacts, NodeStatus,
@@ -25,12 +25,12 @@ use std::sync::Arc;
 pub(crate) struct World {
     pub(crate) state: State,
     /// Overrides of a node's facts, such as `mesh n2 dead`.
-    pub(crate) sights: Vec<(NodeId, Vec<String>)>,
+    pub(crate) overrides: Vec<(NodeId, Vec<String>)>,
     /// Nodes that do not respond, with the error.
     pub(crate) silent: BTreeMap<NodeId, String>,
     /// Nodes that the local node suspects to be down.
     pub(crate) suspects: Vec<NodeId>,
-    pub(crate) door: DoorFacts,
+    pub(crate) ingress: ExternalFacts,
 }
 
 impl World {
@@ -45,10 +45,10 @@ impl World {
     pub(crate) fn new() -> World {
         let mut world = World {
             state: State::default(),
-            sights: Vec::new(),
+            overrides: Vec::new(),
             silent: BTreeMap::new(),
             suspects: Vec::new(),
-            door: DoorFacts::default(),
+            ingress: ExternalFacts::default(),
         };
         world.send(Command::InitCluster(Box::new(InitCluster {
             cluster_id: ClusterId::from("c1"),
@@ -100,7 +100,7 @@ impl World {
                 self.send(Command::Schedule { based_on: 0, steps });
             }
             ["well"] => {
-                self.sights.clear();
+                self.overrides.clear();
                 self.silent.clear();
                 self.suspects.clear();
             }
@@ -112,9 +112,9 @@ impl World {
             ["suspect", node] => self.suspects.push(id(node)),
             ["sees", node, words @ ..] => {
                 let words = words.iter().map(|word| (*word).to_owned()).collect();
-                self.sights.push((id(node), words));
+                self.overrides.push((id(node), words));
             }
-            _ => assert!(self.run_door(&words), "unknown command: {line}"),
+            _ => assert!(self.run_ingress_command(&words), "unknown command: {line}"),
         }
     }
 

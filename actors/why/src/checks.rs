@@ -1,8 +1,8 @@
 //! Checks that several explanations share: node status, firewall, mesh and bridges.
 
-use crate::chain::{Broken, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::endpoint::{hostname, is_down};
 use crate::facts::{Facts, Filter, Flow, Known, Table};
-use crate::seat::{hostname, is_down};
 use jaco_model::entity::{Block, Scope};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::State;
@@ -13,19 +13,19 @@ pub(crate) type Service<'s> = (&'s DeploymentName, &'s ServiceName);
 
 /// The data that every check reads.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
+pub(crate) struct Context<'a> {
     pub(crate) state: &'a State,
-    pub(crate) known: &'a Known,
+    pub(crate) observed: &'a Known,
 }
 
-impl<'a> View<'a> {
+impl<'a> Context<'a> {
     pub(crate) fn host(&self, node: &NodeId) -> String {
         hostname(self.state, node)
     }
 
     /// Returns the facts of a node that was queried and responded.
     pub(crate) fn facts(&self, node: &NodeId) -> Option<&'a Facts> {
-        self.known.facts.get(node)?.as_ref().ok()
+        self.observed.facts.get(node)?.as_ref().ok()
     }
 
     pub(crate) fn block(&self, scope: &Scope, node: &NodeId) -> Option<&'a Block> {
@@ -35,8 +35,8 @@ impl<'a> View<'a> {
     /// Adds the check that a node is up and responds.
     pub(crate) fn node_link(&self, chain: &mut Chain, step: &str, node: &NodeId) {
         let link = self.node(node);
-        let is_asked = self.known.facts.contains_key(node);
-        let source = if is_asked && link.is_ok() { self.host(node) } else { "state".to_owned() };
+        let is_queried = self.observed.facts.contains_key(node);
+        let source = if is_queried && link.is_ok() { self.host(node) } else { "state".to_owned() };
         chain.add(step, &source, link);
     }
 
@@ -44,21 +44,25 @@ impl<'a> View<'a> {
         let host = self.host(node);
         let Some(member) = self.state.nodes.get(node) else {
             let detail = format!("{host} is no longer in the cluster");
-            return Err(Broken::new(ErrorCode::NodeLost, detail, "wait: its replicas are rescheduled"));
+            return Err(BrokenLink::new(
+                ErrorCode::NodeLost,
+                detail,
+                "wait: its replicas are rescheduled",
+            ));
         };
         if is_down(member) {
             let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
             let fix = format!("bring {host} back; `jaco node list` shows when it was last seen");
-            return Err(Broken::new("node_down", detail, fix));
+            return Err(BrokenLink::new("node_down", detail, fix));
         }
-        match self.known.facts.get(node) {
+        match self.observed.facts.get(node) {
             Some(Err(why)) => {
                 let detail = format!("{host} does not respond: {why}");
                 let fix = format!(
                     "check that the daemon is running on {host} and that 7001/tcp is open between \
                      the nodes; its containers may still be running"
                 );
-                Err(Broken::new(ErrorCode::NodeUnreachable, detail, fix))
+                Err(BrokenLink::new(ErrorCode::NodeUnreachable, detail, fix))
             }
             Some(Ok(_)) => Ok(format!("{host} is reachable")),
             None => Ok(format!("{host} is {}", member.status.as_str())),
@@ -66,7 +70,13 @@ impl<'a> View<'a> {
     }
 
     /// Adds the check that a node's firewall allows `flow`, the first flow of its request.
-    pub(crate) fn filter_link(&self, chain: &mut Chain, step: &str, node: &NodeId, flow: Flow) {
+    pub(crate) fn flow_allowed_link(
+        &self,
+        chain: &mut Chain,
+        step: &str,
+        node: &NodeId,
+        flow: Flow,
+    ) {
         if let Some(facts) = self.facts(node) {
             let link = self.firewall(node, &facts.filter, flow);
             chain.add(step, &self.host(node), link);
@@ -76,10 +86,10 @@ impl<'a> View<'a> {
     fn firewall(&self, node: &NodeId, filter: &Filter, flow: Flow) -> Link {
         let host = self.host(node);
         let (from, to) = (self.range(flow.from), self.range(flow.to));
-        let table = filter_table(&host, filter)?;
+        let table = firewall_table(&host, filter)?;
         if let Some(blocked) = [flow.from, flow.to].into_iter().find(|a| table.fenced.contains(a)) {
             let detail = format!("{blocked} is blocked by the firewall of {host}");
-            return Err(Broken::new(
+            return Err(BrokenLink::new(
                 "fence",
                 detail,
                 "it is unblocked when the replica regains its lease",
@@ -90,10 +100,10 @@ impl<'a> View<'a> {
             let fix = format!(
                 "the node repairs this within a second; if it persists, check the log of {host}"
             );
-            return Err(Broken::new("cross_scope", detail, fix));
+            return Err(BrokenLink::new("cross_scope", detail, fix));
         }
         match &filter.fault {
-            Some(fault) => Err(no_filter(&host, fault.clone())),
+            Some(fault) => Err(isolation_unavailable(&host, fault.clone())),
             None => {
                 let rules = table.rules;
                 Ok(format!("active with {rules} rules, {from} to {to} is allowed"))
@@ -102,20 +112,26 @@ impl<'a> View<'a> {
     }
 
     /// Adds the check that a node's firewall drops `flow`, which crosses isolated networks.
-    pub(crate) fn wall_link(&self, chain: &mut Chain, step: &str, node: &NodeId, flow: Flow) {
+    pub(crate) fn flow_dropped_link(
+        &self,
+        chain: &mut Chain,
+        step: &str,
+        node: &NodeId,
+        flow: Flow,
+    ) {
         let Some(facts) = self.facts(node) else { return };
         let host = self.host(node);
         let (from, to) = (self.range(flow.from), self.range(flow.to));
-        let link = match filter_table(&host, &facts.filter) {
+        let link = match firewall_table(&host, &facts.filter) {
             Err(broken) => Err(broken),
-            Ok(table) if table.allowed.first() == Some(&true) => Err(no_filter(
+            Ok(table) if table.allowed.first() == Some(&true) => Err(isolation_unavailable(
                 &host,
                 format!("{host} allows {from} to {to}, but should drop it"),
             )),
             Ok(_) => Ok(format!("active, {from} to {to} is dropped as cross_scope")),
         };
         // A gap in the isolation matters more than the denial that is already in the chain.
-        chain.add_above_all(step, &host, link);
+        chain.add_overriding(step, &host, link);
     }
 
     /// Adds the check that a node's firewall is installed and verified.
@@ -124,8 +140,10 @@ impl<'a> View<'a> {
         let host = self.host(node);
         // A read error comes first, then the reported error, which explains a missing table.
         let link = match &facts.filter.fault {
-            Some(fault) if facts.filter.unread.is_none() => Err(no_filter(&host, fault.clone())),
-            _ => filter_table(&host, &facts.filter)
+            Some(fault) if facts.filter.unread.is_none() => {
+                Err(isolation_unavailable(&host, fault.clone()))
+            }
+            _ => firewall_table(&host, &facts.filter)
                 .map(|table| format!("active with {} rules", table.rules)),
         };
         chain.add("filter", &host, link);
@@ -145,19 +163,19 @@ impl<'a> View<'a> {
         self.tunnel(node, facts)?;
         let Some(peer) = mesh.peer.as_ref() else {
             let detail = format!("the tunnel of {host} does not have {there} as a peer");
-            return Err(Broken::new("mesh_no_peer", detail, log));
+            return Err(BrokenLink::new("mesh_no_peer", detail, log));
         };
         if peer.carries.first() == Some(&false) {
             let detail = format!("the tunnel of {host} does not route this network to {there}");
-            return Err(Broken::new("mesh_no_peer", detail, log));
+            return Err(BrokenLink::new("mesh_no_peer", detail, log));
         }
         let at = peer.endpoint.map_or_else(|| "no address".to_owned(), |at| at.to_string());
-        let shaken = match peer.handshake_seconds {
+        let handshake = match peer.handshake_seconds {
             Some(seconds) => format!("last handshake {seconds} s ago"),
             None => "no handshake yet".to_owned(),
         };
         let tunnel =
-            format!("{} tunnel with MTU {} to {there} at {at}, {shaken}", mesh.kind, mesh.mtu);
+            format!("{} tunnel with MTU {} to {there} at {at}, {handshake}", mesh.kind, mesh.mtu);
         let port = peer.endpoint.map_or(51820, |at| at.port());
         let fix = format!(
             "allow UDP {port} between {host} and {there} in both directions; the mesh then \
@@ -166,11 +184,11 @@ impl<'a> View<'a> {
         match mesh.paths.get(other).map(String::as_str) {
             Some("dead") => {
                 let detail = format!("{tunnel}: {host} receives no probes from {there}");
-                Err(Broken::new("mesh_dead", detail, fix))
+                Err(BrokenLink::new("mesh_dead", detail, fix))
             }
             Some("one_way") => {
                 let detail = format!("{tunnel}: probes pass from {there} to {host}, but not back");
-                Err(Broken::new("mesh_one_way", detail, fix))
+                Err(BrokenLink::new("mesh_one_way", detail, fix))
             }
             Some(_) => Ok(format!("{tunnel}; probes pass both ways")),
             None => Ok(format!("{tunnel}; not probed yet")),
@@ -178,11 +196,11 @@ impl<'a> View<'a> {
     }
 
     /// Checks that a node's tunnel is up and that the pool is routed into it.
-    pub(crate) fn tunnel(&self, node: &NodeId, facts: &Facts) -> Result<(), Broken> {
+    pub(crate) fn tunnel(&self, node: &NodeId, facts: &Facts) -> Result<(), BrokenLink> {
         let (host, mesh) = (self.host(node), &facts.mesh);
         let log = daemon_log_fix(&host);
         let because = mesh.fault.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        let broken = |code: &str, detail: String| Err(Broken::new(code, detail, log.clone()));
+        let broken = |code: &str, detail: String| Err(BrokenLink::new(code, detail, log.clone()));
         if mesh.kind.is_empty() {
             return broken("mesh_down", format!("{host} has no mesh{because}"));
         }
@@ -210,8 +228,10 @@ impl<'a> View<'a> {
             record.engine_name
         );
         let link = match facts.bridges.get(bridge) {
-            None => Err(Broken::new("bridge_down", format!("{host} has no bridge {bridge}"), fix)),
-            Some(found) if !found.is_up => Err(Broken::new(
+            None => {
+                Err(BrokenLink::new("bridge_down", format!("{host} has no bridge {bridge}"), fix))
+            }
+            Some(found) if !found.is_up => Err(BrokenLink::new(
                 "bridge_down",
                 format!("the bridge {bridge} of {host} is down"),
                 fix,
@@ -223,7 +243,7 @@ impl<'a> View<'a> {
 
     /// Suggests how to put two services into a common network. `scopes` are the networks of
     /// `there`.
-    pub(crate) fn wall_fix<'s>(
+    pub(crate) fn shared_network_fix<'s>(
         &self,
         here: &Service<'_>,
         there: &Service<'_>,
@@ -266,26 +286,26 @@ impl<'a> View<'a> {
     }
 
     /// Returns true if `node` is suspected in `facts`, or by the local node if there are no facts.
-    pub(crate) fn doubts(&self, facts: Option<&Facts>, node: &NodeId) -> bool {
-        facts.map_or(&self.known.suspects, |facts| &facts.suspects).contains(node)
+    pub(crate) fn is_suspected(&self, facts: Option<&Facts>, node: &NodeId) -> bool {
+        facts.map_or(&self.observed.suspects, |facts| &facts.suspects).contains(node)
     }
 }
 
-fn filter_table<'f>(host: &str, filter: &'f Filter) -> Result<&'f Table, Broken> {
+fn firewall_table<'f>(host: &str, filter: &'f Filter) -> Result<&'f Table, BrokenLink> {
     let detail = match (&filter.unread, &filter.table) {
         (None, Some(table)) => return Ok(table),
         (None, None) => format!("the firewall is not installed on {host}"),
         (Some(why), _) => format!("the firewall of {host} cannot be read: {why}"),
     };
-    Err(no_filter(host, detail))
+    Err(isolation_unavailable(host, detail))
 }
 
-fn no_filter(host: &str, detail: String) -> Broken {
+fn isolation_unavailable(host: &str, detail: String) -> BrokenLink {
     let fix = format!(
         "the node restores its firewall automatically; if this persists, check the log of {host} \
          and run `jaco doctor` there"
     );
-    Broken::new(ErrorCode::IsolationUnavailable, detail, fix)
+    BrokenLink::new(ErrorCode::IsolationUnavailable, detail, fix)
 }
 
 pub(crate) fn daemon_log_fix(host: &str) -> String {
@@ -293,8 +313,13 @@ pub(crate) fn daemon_log_fix(host: &str) -> String {
 }
 
 /// Checks that the DNS responder of `host` is running and listens on all `gateways`.
-pub(crate) fn check_responder(host: &str, facts: &Facts, gateways: &[Ipv4Addr]) -> Result<(), Broken> {
-    let missing: Vec<_> = gateways.iter().filter(|at| !facts.names.listening.contains(*at)).collect();
+pub(crate) fn check_responder(
+    host: &str,
+    facts: &Facts,
+    gateways: &[Ipv4Addr],
+) -> Result<(), BrokenLink> {
+    let missing: Vec<_> =
+        gateways.iter().filter(|at| !facts.names.listening.contains(*at)).collect();
     let detail = if !facts.names.is_there {
         format!("the DNS responder of {host} is not running")
     } else if !missing.is_empty() {
@@ -303,5 +328,5 @@ pub(crate) fn check_responder(host: &str, facts: &Facts, gateways: &[Ipv4Addr]) 
         return Ok(());
     };
     let fix = format!("another process may be using port 53; {}", daemon_log_fix(host));
-    Err(Broken::new("dns_down", detail, fix))
+    Err(BrokenLink::new("dns_down", detail, fix))
 }

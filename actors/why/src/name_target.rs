@@ -1,6 +1,6 @@
 //! Determines the target of a DNS name from the deployed specs, independently of any responder.
 
-use crate::seat::Seat;
+use crate::endpoint::Endpoint;
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Replica, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, Protocol, ServiceSpec};
@@ -13,15 +13,15 @@ const ZONE: &str = "jaco.internal";
 
 /// The target of a name, as seen from one container.
 #[derive(Debug)]
-pub(crate) enum Meaning<'s> {
+pub(crate) enum NameTarget<'s> {
     /// A service by one of its names.
-    Service(Named<'s>),
+    Service(ServiceMatch<'s>),
     /// One replica.
     Replica(&'s Replica),
     /// A reverse lookup.
     Reverse,
     /// An external name.
-    Outside,
+    External,
     /// A name that has the form of a cluster name but matches nothing.
     Unknown {
         /// The most similar name that the container can resolve.
@@ -33,15 +33,15 @@ pub(crate) enum Meaning<'s> {
 
 /// A service that matches a name.
 #[derive(Debug)]
-pub(crate) struct Named<'s> {
+pub(crate) struct ServiceMatch<'s> {
     pub(crate) spec: &'s DeploymentSpec,
     pub(crate) service: &'s ServiceSpec,
-    pub(crate) by: By,
+    pub(crate) by: NameKind,
 }
 
 /// The kind of name that matched a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum By {
+pub(crate) enum NameKind {
     /// The service name.
     Name,
     /// A network alias, valid only in the networks that declare it.
@@ -52,14 +52,14 @@ pub(crate) enum By {
     Port,
 }
 
-impl Named<'_> {
+impl ServiceMatch<'_> {
     /// Returns the networks in which `name` resolves.
     pub(crate) fn scopes(&self, name: &str) -> Vec<Scope> {
         let all = scopes(self.spec, self.service);
-        if self.by != By::Alias {
+        if self.by != NameKind::Alias {
             return all;
         }
-        let word = bare(self.spec.name.as_str(), name);
+        let word = strip_suffixes(self.spec.name.as_str(), name);
         let attached = self.service.container.networks.iter();
         let named =
             attached.filter(|one| one.aliases.iter().any(|a| a.eq_ignore_ascii_case(&word)));
@@ -76,24 +76,28 @@ pub(crate) fn scopes(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Scope>
 }
 
 /// Strips the zone and the deployment from the end of `name`.
-fn bare(deployment: &str, name: &str) -> String {
+fn strip_suffixes(deployment: &str, name: &str) -> String {
     let name = name.strip_suffix(ZONE).map_or(name, |rest| rest.trim_end_matches('.'));
     let short = name.strip_suffix(deployment).and_then(|rest| rest.strip_suffix('.'));
     short.unwrap_or(name).to_owned()
 }
 
 /// Looks up `name`, which must be in lower case, as seen from `endpoint`.
-pub(crate) fn meaning<'s>(state: &'s State, seat: &Seat<'_>, name: &str) -> Meaning<'s> {
+pub(crate) fn find_target<'s>(
+    state: &'s State,
+    endpoint: &Endpoint<'_>,
+    name: &str,
+) -> NameTarget<'s> {
     if name.ends_with(".in-addr.arpa") {
-        return Meaning::Reverse;
+        return NameTarget::Reverse;
     }
     let rest = name.strip_suffix(ZONE).and_then(|rest| rest.strip_suffix('.'));
     let is_zoned = rest.is_some();
     let rest = rest.unwrap_or(name);
-    let own = &seat.instance.deployment;
-    let guests = guests(state, seat);
+    let own = &endpoint.instance.deployment;
+    let connected_deployments = connected_deployments(state, endpoint);
     // The container's own deployment takes precedence over those it shares a network with.
-    for deployment in std::iter::once(own).chain(&guests) {
+    for deployment in std::iter::once(own).chain(&connected_deployments) {
         if let Some(found) = in_deployment(state, deployment, rest) {
             return found;
         }
@@ -109,27 +113,27 @@ pub(crate) fn meaning<'s>(state: &'s State, seat: &Seat<'_>, name: &str) -> Mean
         let known = names_of(state, deployment);
         let near = closest(word, known.iter().map(String::as_str));
         let near = near.map(|near| format!("{near}.{deployment}.{ZONE}"));
-        return Meaning::Unknown { near, elsewhere: Vec::new() };
+        return NameTarget::Unknown { near, elsewhere: Vec::new() };
     }
     if rest.contains('.') && !is_zoned && !rest.starts_with("tasks.") && !rest.starts_with('_') {
-        return Meaning::Outside;
+        return NameTarget::External;
     }
     let mut known = names_of(state, own);
-    known.extend(guests.iter().flat_map(|guest| names_of(state, guest)));
+    known.extend(connected_deployments.iter().flat_map(|guest| names_of(state, guest)));
     let near = closest(rest, known.iter().map(String::as_str)).map(str::to_owned);
     let has = |name: &&DeploymentName| in_deployment(state, name, rest).is_some();
     let elsewhere = state.deployments.keys().filter(has).cloned().collect();
-    Meaning::Unknown { near, elsewhere }
+    NameTarget::Unknown { near, elsewhere }
 }
 
 /// Returns the other deployments that share a network with `endpoint`.
-fn guests(state: &State, seat: &Seat<'_>) -> BTreeSet<DeploymentName> {
+fn connected_deployments(state: &State, endpoint: &Endpoint<'_>) -> BTreeSet<DeploymentName> {
     let shares = |name: &&DeploymentName| {
-        **name != seat.instance.deployment
+        **name != endpoint.instance.deployment
             && state.current(name).is_some_and(|record| {
                 let services = record.spec.services.values();
                 let mut all = services.flat_map(|service| scopes(&record.spec, service));
-                all.any(|scope| seat.networks.contains_key(&scope))
+                all.any(|scope| endpoint.networks.contains_key(&scope))
             })
     };
     state.deployments.keys().filter(shares).cloned().collect()
@@ -139,41 +143,45 @@ fn in_deployment<'s>(
     state: &'s State,
     deployment: &DeploymentName,
     word: &str,
-) -> Option<Meaning<'s>> {
+) -> Option<NameTarget<'s>> {
     let spec = &state.current(deployment)?.spec;
-    let named = |word: &str, by: By| {
+    let named = |word: &str, by: NameKind| {
         let service =
             spec.services.values().find(|one| one.name.as_str().eq_ignore_ascii_case(word));
-        service.map(|service| Named { spec, service, by })
+        service.map(|service| ServiceMatch { spec, service, by })
     };
     let aliased = |word: &str| {
         let has = |service: &&ServiceSpec| {
             let mut aliases = service.container.networks.iter().flat_map(|one| &one.aliases);
             aliases.any(|alias| alias.eq_ignore_ascii_case(word))
         };
-        spec.services.values().find(has).map(|service| Named { spec, service, by: By::Alias })
+        spec.services.values().find(has).map(|service| ServiceMatch {
+            spec,
+            service,
+            by: NameKind::Alias,
+        })
     };
-    if let Some(found) = named(word, By::Name) {
-        return Some(Meaning::Service(found));
+    if let Some(found) = named(word, NameKind::Name) {
+        return Some(NameTarget::Service(found));
     }
     if let Some(found) = aliased(word) {
-        return Some(Meaning::Service(found));
+        return Some(NameTarget::Service(found));
     }
-    if let Some(found) = word.strip_prefix("tasks.").and_then(|word| named(word, By::Tasks)) {
-        return Some(Meaning::Service(found));
+    if let Some(found) = word.strip_prefix("tasks.").and_then(|word| named(word, NameKind::Tasks)) {
+        return Some(NameTarget::Service(found));
     }
     if let Some((port, protocol, word)) = srv(word) {
-        let found = named(word, By::Port).or_else(|| aliased(word))?;
+        let found = named(word, NameKind::Port).or_else(|| aliased(word))?;
         let has = found
             .service
             .ports
             .iter()
             .any(|spec| spec.name.as_deref() == Some(port) && spec.protocol == protocol);
-        return has.then_some(Meaning::Service(Named { by: By::Port, ..found }));
+        return has.then_some(NameTarget::Service(ServiceMatch { by: NameKind::Port, ..found }));
     }
     let replicas = state.replicas.values().map(AsRef::as_ref);
     let mut replicas = replicas.filter(|one: &&Replica| one.deployment == *deployment);
-    replicas.find(|one| one.id.as_str().eq_ignore_ascii_case(word)).map(Meaning::Replica)
+    replicas.find(|one| one.id.as_str().eq_ignore_ascii_case(word)).map(NameTarget::Replica)
 }
 
 /// Parses `_<port>._<tcp|udp>.<name>`.

@@ -18,21 +18,21 @@ const DIRECTORY: &str = "https://ca.test/dir";
 const TODAY: u64 = 20_463 * DAY;
 
 /// Observations that come neither from the state nor from the nodes.
-pub(crate) struct DoorFacts {
+pub(crate) struct ExternalFacts {
     pub(crate) resolved: Resolved,
     pub(crate) own_certificate: Option<Result<WallMs, String>>,
     pub(crate) now: WallMs,
 }
 
-impl Default for DoorFacts {
-    fn default() -> DoorFacts {
+impl Default for ExternalFacts {
+    fn default() -> ExternalFacts {
         let all = ["192.0.2.1", "192.0.2.2", "192.0.2.3"].map(|at| at.parse().unwrap());
-        DoorFacts { resolved: Ok(all.into()), own_certificate: None, now: WallMs(TODAY) }
+        ExternalFacts { resolved: Ok(all.into()), own_certificate: None, now: WallMs(TODAY) }
     }
 }
 
 /// Returns the ingress facts of a node that is in sync with the state.
-pub(crate) fn door(state: &State, host: &str) -> Door {
+pub(crate) fn ingress(state: &State, host: &str) -> Door {
     let routes = routes_of_host(state, host);
     let targets = routes.iter().filter_map(|(spec, route)| {
         let service = &route.target.as_ref()?.service;
@@ -58,21 +58,21 @@ pub(crate) fn door(state: &State, host: &str) -> Door {
 
 impl World {
     /// Runs an ingress command. Returns false if `words` is not one.
-    pub(crate) fn run_door(&mut self, words: &[&str]) -> bool {
+    pub(crate) fn run_ingress_command(&mut self, words: &[&str]) -> bool {
         match words {
             // route web.shop shop/web [auto|dns|off|own] [shared with …]
             ["route", domain, to, options @ ..] => self.route(domain, to, options),
             ["publish", port] => self.publish(port.parse().unwrap()),
-            ["resolves", "nothing", why @ ..] => self.door.resolved = Err(why.join(" ")),
+            ["resolves", "nothing", why @ ..] => self.ingress.resolved = Err(why.join(" ")),
             ["resolves", all @ ..] => {
-                self.door.resolved = Ok(all.iter().map(|at| at.parse().unwrap()).collect());
+                self.ingress.resolved = Ok(all.iter().map(|at| at.parse().unwrap()).collect());
             }
             ["own", "until", days] => {
                 let end = WallMs(TODAY + days.parse::<u64>().unwrap() * DAY);
-                self.door.own_certificate = Some(Ok(end));
+                self.ingress.own_certificate = Some(Ok(end));
             }
             ["own", "broken"] => {
-                self.door.own_certificate = Some(Err("it has no certificate".to_owned()));
+                self.ingress.own_certificate = Some(Err("it has no certificate".to_owned()));
             }
             ["order", domain, kind, step] => self.order(domain, kind, step),
             ["ordered", domain] => drop(self.state.acme_orders.remove(*domain)),

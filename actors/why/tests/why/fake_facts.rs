@@ -1,7 +1,7 @@
 //! Fake node facts: healthy unless a test overrides them. DNS answers come from the real DNS core.
 
 use crate::world::World;
-use jaco_dns_core::{DnsCore, Effect, Input, Settings, Told as Said, Zones, tell};
+use jaco_dns_core::{DnsCore, Effect, Input, Settings, Told as CoreAnswer, Zones, tell};
 use jaco_kit_core::{Core, Now};
 use jaco_model::NodeId;
 use jaco_model::entity::Scope;
@@ -14,24 +14,24 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// Collects the facts of all queried nodes.
-pub(crate) fn known(world: &World, looks: &BTreeMap<NodeId, Look>) -> Known {
-    let answer = |(node, look): (&NodeId, &Look)| {
+pub(crate) fn observations(world: &World, requests: &BTreeMap<NodeId, Look>) -> Known {
+    let answer = |(node, request): (&NodeId, &Look)| {
         let seen = match world.silent.get(node) {
             Some(why) => Err(why.clone()),
-            None => Ok(facts(world, node, look)),
+            None => Ok(facts(world, node, request)),
         };
         (node.clone(), seen)
     };
     Known {
-        facts: looks.iter().map(answer).collect(),
+        facts: requests.iter().map(answer).collect(),
         suspects: world.suspects.iter().cloned().collect(),
-        resolved: Some(world.door.resolved.clone()),
-        own_certificate: world.door.own_certificate.clone(),
-        now: world.door.now,
+        resolved: Some(world.ingress.resolved.clone()),
+        own_certificate: world.ingress.own_certificate.clone(),
+        now: world.ingress.now,
     }
 }
 
-fn facts(world: &World, node: &NodeId, look: &Look) -> Facts {
+fn facts(world: &World, node: &NodeId, request: &Look) -> Facts {
     let state = &world.state;
     let others = state.nodes.keys().filter(|other| *other != node);
     let mut facts = Facts {
@@ -41,7 +41,7 @@ fn facts(world: &World, node: &NodeId, look: &Look) -> Facts {
                 rules: 61,
                 host_ports: [9100].into(),
                 published_tcp: [443].into(),
-                allowed: look.flows.iter().map(|flow| allows(world, *flow)).collect(),
+                allowed: request.flows.iter().map(|flow| allows(world, *flow)).collect(),
                 ..Table::default()
             }),
             ..Filter::default()
@@ -52,14 +52,14 @@ fn facts(world: &World, node: &NodeId, look: &Look) -> Facts {
             mtu: 1420,
             has_route: true,
             paths: others.map(|other| (other.clone(), "ok".to_owned())).collect(),
-            peer: look.peer.as_ref().map(|peer| Peer {
+            peer: request.peer.as_ref().map(|peer| Peer {
                 endpoint: format!("192.0.2.{}:51820", &peer.as_str()[1..]).parse().ok(),
                 handshake_seconds: Some(12),
-                carries: look.flows.iter().map(|_| true).collect(),
+                carries: request.flows.iter().map(|_| true).collect(),
             }),
             ..Mesh::default()
         },
-        bridges: look
+        bridges: request
             .bridges
             .iter()
             .map(|name| (name.clone(), Bridge { is_up: true, mtu: 1420 }))
@@ -69,18 +69,18 @@ fn facts(world: &World, node: &NodeId, look: &Look) -> Facts {
             listening: state.blocks_on(node).map(|(_, block)| block.gateway()).collect(),
             told: None,
         },
-        container: look
+        container: request
             .container
             .as_ref()
             .map(|_| Container { state: Some("running".to_owned()), ..Container::default() }),
-        door: look.host.as_ref().map(|host| crate::door::door(state, host)),
+        door: request.host.as_ref().map(|host| crate::ingress::ingress(state, host)),
         ..Facts::default()
     };
-    for (_, words) in world.sights.iter().filter(|(seer, _)| seer == node) {
+    for (_, words) in world.overrides.iter().filter(|(owner, _)| owner == node) {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        change(&mut facts, &words);
+        apply_override(&mut facts, &words);
     }
-    if let Some(ask) = &look.ask {
+    if let Some(ask) = &request.ask {
         let upstreams = upstreams(world, node);
         let zones = zones(world, node, &facts);
         facts.names.told = Some(dns_answer(tell(&zones, ask.source, &ask.name), upstreams));
@@ -98,7 +98,7 @@ fn allows(world: &World, flow: Flow) -> bool {
 }
 
 /// Applies the override of a `sees` command.
-fn change(facts: &mut Facts, words: &[&str]) {
+fn apply_override(facts: &mut Facts, words: &[&str]) {
     match words {
         ["no", "table"] => facts.filter.table = None,
         ["empty", "table"] => {
@@ -119,10 +119,10 @@ fn change(facts: &mut Facts, words: &[&str]) {
             facts.mesh.paths.insert(NodeId::from(*node), (*condition).to_owned());
         }
         ["http", "taken"] => {
-            let door = facts.door.as_mut().unwrap();
-            door.http.clear();
+            let ingress = facts.door.as_mut().unwrap();
+            ingress.http.clear();
             let why = "Address already in use (os error 98)".to_owned();
-            door.closed.insert("http 0.0.0.0:80".to_owned(), why);
+            ingress.closed.insert("http 0.0.0.0:80".to_owned(), why);
         }
         ["no", "door"] => facts.door = Some(Door::default()),
         ["no", "upstreams"] => facts.door.as_mut().unwrap().upstreams.clear(),
@@ -149,8 +149,8 @@ fn change(facts: &mut Facts, words: &[&str]) {
 
 /// Parses `sees n1 upstreams ADDRESS[!] …`. A `!` marks a failing resolver.
 fn upstreams(world: &World, node: &NodeId) -> Vec<Upstream> {
-    let sights = world.sights.iter().filter(|(seer, _)| seer == node);
-    let mut lists = sights.filter(|(_, words)| words[0] == "upstreams");
+    let overrides = world.overrides.iter().filter(|(owner, _)| owner == node);
+    let mut lists = overrides.filter(|(_, words)| words[0] == "upstreams");
     let list = lists.next_back().map(|(_, words)| words[1..].to_vec());
     let list = list.unwrap_or_else(|| vec!["198.51.100.53:53".to_owned()]);
     let read = |text: &String| Upstream {
@@ -172,16 +172,16 @@ fn zones(world: &World, node: &NodeId, facts: &Facts) -> Arc<Zones> {
     served.last().unwrap_or_default()
 }
 
-fn dns_answer(said: Said, upstreams: Vec<Upstream>) -> Told {
-    match said {
-        Said::NoName => Told::NoName,
-        Said::Stranger => Told::Stranger,
-        Said::Addresses(addresses) => Told::Addresses(addresses),
-        Said::Services(targets) => Told::Services(targets),
-        Said::Pointer(name) => Told::Pointer(name),
-        Said::Empty => Told::Empty,
-        Said::Missing => Told::Missing,
-        Said::Refused => Told::Refused,
-        Said::Forward(_) => Told::Forward(upstreams),
+fn dns_answer(answer: CoreAnswer, upstreams: Vec<Upstream>) -> Told {
+    match answer {
+        CoreAnswer::NoName => Told::NoName,
+        CoreAnswer::Stranger => Told::Stranger,
+        CoreAnswer::Addresses(addresses) => Told::Addresses(addresses),
+        CoreAnswer::Services(targets) => Told::Services(targets),
+        CoreAnswer::Pointer(name) => Told::Pointer(name),
+        CoreAnswer::Empty => Told::Empty,
+        CoreAnswer::Missing => Told::Missing,
+        CoreAnswer::Refused => Told::Refused,
+        CoreAnswer::Forward(_) => Told::Forward(upstreams),
     }
 }

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 
 /// A container and its network attachments.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat<'s> {
+pub(crate) struct Endpoint<'s> {
     pub(crate) instance: &'s Instance,
     pub(crate) mode: NetworkMode,
     /// The networks, each with the container's address if known. A container that shares another's
@@ -17,11 +17,11 @@ pub(crate) struct Seat<'s> {
     pub(crate) networks: BTreeMap<Scope, Option<Ipv4Addr>>,
 }
 
-impl<'s> Seat<'s> {
-    pub(crate) fn of(state: &'s State, instance: &'s Instance) -> Seat<'s> {
+impl<'s> Endpoint<'s> {
+    pub(crate) fn of(state: &'s State, instance: &'s Instance) -> Endpoint<'s> {
         let Some((spec, service)) = state.specs_of(instance) else {
             let (mode, networks) = (NetworkMode::default(), BTreeMap::new());
-            return Seat { instance, mode, networks };
+            return Endpoint { instance, mode, networks };
         };
         let mode = service.container.network_mode.clone();
         let (holder, holder_spec) = match &mode {
@@ -37,7 +37,7 @@ impl<'s> Seat<'s> {
                 *known = address.parse().ok();
             }
         }
-        Seat { instance, mode, networks }
+        Endpoint { instance, mode, networks }
     }
 
     pub(crate) fn node(&self) -> &'s NodeId {
@@ -55,7 +55,7 @@ impl<'s> Seat<'s> {
     }
 
     /// Returns the networks that both containers are in.
-    pub(crate) fn shared<'a>(&'a self, other: &'a Seat<'_>) -> impl Iterator<Item = &'a Scope> {
+    pub(crate) fn shared<'a>(&'a self, other: &'a Endpoint<'_>) -> impl Iterator<Item = &'a Scope> {
         self.networks.keys().filter(|scope| other.networks.contains_key(*scope))
     }
 
@@ -66,13 +66,13 @@ impl<'s> Seat<'s> {
 }
 
 /// Finds the running container that has `address`.
-pub(crate) fn seat_at<'s>(state: &'s State, address: Ipv4Addr) -> Option<Seat<'s>> {
+pub(crate) fn endpoint_at<'s>(state: &'s State, address: Ipv4Addr) -> Option<Endpoint<'s>> {
     let text = address.to_string();
     let has = |instance: &&'s Instance| {
         instance.status.state.has_process()
             && instance.status.addresses.values().any(|own| *own == text)
     };
-    state.instances.values().map(AsRef::as_ref).find(has).map(|found| Seat::of(state, found))
+    state.instances.values().map(AsRef::as_ref).find(has).map(|found| Endpoint::of(state, found))
 }
 
 /// Returns a node's hostname, or its id if the node is not in the state.

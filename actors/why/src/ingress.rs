@@ -1,0 +1,139 @@
+//! Checks shared by route and certificate explanations: public DNS and the ingress listeners.
+
+use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::checks::Context;
+use crate::endpoint::is_down;
+use crate::facts::{Door, Look, Resolved};
+use jaco_model::NodeId;
+use jaco_model::entity::Node;
+use jaco_model::spec::TlsMode;
+use jaco_state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+/// Queries all nodes, because every node serves every host.
+pub(crate) fn requests(state: &State, host: &str) -> BTreeMap<NodeId, Look> {
+    let request = Look { host: Some(host.to_owned()), ..Look::default() };
+    state.nodes.keys().map(|node| (node.clone(), request.clone())).collect()
+}
+
+/// Adds the addresses that `host` resolves to.
+pub(crate) fn dns_link(cx: Context<'_>, chain: &mut Chain, host: &str) {
+    if let Some(resolved) = &cx.observed.resolved {
+        chain.add("dns", "dns", dns(cx, host, resolved));
+    }
+}
+
+fn dns(cx: Context<'_>, host: &str, resolved: &Resolved) -> Link {
+    let all = match resolved {
+        Ok(all) if !all.is_empty() => all,
+        other => {
+            let why = other.as_ref().err().map(|why| format!(": {why}")).unwrap_or_default();
+            let nodes: BTreeSet<IpAddr> =
+                cx.state.nodes.values().filter_map(|n| advertised_address(n)).collect();
+            let detail = format!("{host} does not resolve{why}");
+            let fix = format!(
+                "give {host} an A record that points to the nodes; they advertise {}",
+                list(nodes)
+            );
+            return Err(BrokenLink::new("dns", detail, fix));
+        }
+    };
+    let addresses = all.iter().map(|address| {
+        match cx.state.nodes.values().find(|n| advertised_address(n) == Some(*address)) {
+            Some(node) => format!("{address} ({})", node.name),
+            None => address.to_string(),
+        }
+    });
+    let addresses = list(addresses);
+    let nodes = cx.state.nodes.values().filter(|node| resolves_to(cx, node));
+    Ok(match (nodes.count(), all.len()) {
+        (0, _) => format!(
+            "{host} resolves to {addresses}: not a node address, so NAT or a proxy must forward it"
+        ),
+        (matched, total) if matched < total => {
+            format!("{host} resolves to {addresses}; not all of them are nodes of this cluster")
+        }
+        _ => format!("{host} resolves to {addresses}"),
+    })
+}
+
+/// Returns the address that a node advertises to its peers.
+fn advertised_address(node: &Node) -> Option<IpAddr> {
+    let advertised = node.facts.address.parse::<SocketAddr>().ok();
+    advertised.or(node.facts.endpoints.first().copied()).map(|address| address.ip())
+}
+
+/// Returns true if the host resolves to `node`.
+fn resolves_to(cx: Context<'_>, node: &Node) -> bool {
+    let resolved = cx.observed.resolved.as_ref().and_then(|resolved| resolved.as_ref().ok());
+    resolved.zip(advertised_address(node)).is_some_and(|(all, address)| all.contains(&address))
+}
+
+/// Adds the listeners of each node. A node that is down is reported only if the host resolves to
+/// it.
+pub(crate) fn listener_links(cx: Context<'_>, chain: &mut Chain, tls: Option<&TlsMode>) {
+    for (id, node) in &cx.state.nodes {
+        if is_down(node) {
+            if resolves_to(cx, node) {
+                cx.node_link(chain, "node", id);
+            }
+            continue;
+        }
+        let Some(facts) = cx.facts(id) else {
+            cx.node_link(chain, "node", id);
+            continue;
+        };
+        if let Some(ingress) = &facts.door {
+            chain.add("listener", &cx.host(id), listener_link(&cx.host(id), ingress, tls));
+        }
+    }
+}
+
+pub(crate) fn listener_link(host: &str, ingress: &Door, tls: Option<&TlsMode>) -> Link {
+    // For a route only the HTTP proxy's sockets matter; for a node (`tls` is `None`) all do. A
+    // route still works if another process holds only the IPv6 port.
+    let has_ipv4 = |key: &str| {
+        let port = key.split_once(" [::]:").map(|(_, port)| format!("0.0.0.0:{port}"));
+        port.is_some_and(|address| {
+            ingress.http.contains(&address) || ingress.https.contains(&address)
+        })
+    };
+    let matters = |key: &&String| tls.is_none() || (key.starts_with("http") && !has_ipv4(key));
+    if let Some(key) = ingress.closed.keys().find(matters) {
+        let (why, port) = (&ingress.closed[key], key.rsplit(':').next().unwrap_or_default());
+        let detail = format!("{host} cannot listen on {key}: {why}");
+        let fix = format!(
+            "`ss -ltnp 'sport = :{port}'` on {host} shows the process; stop it or set \
+             `ingress.http_addr` and `ingress.https_addr`; the node retries every 5 s"
+        );
+        return Err(BrokenLink::new("port_in_use", detail, fix));
+    }
+    if ingress.http.is_empty() && ingress.https.is_empty() {
+        return Ok(format!("{host} runs no ingress (`ingress.enabled`); other nodes serve"));
+    }
+    let needs_https = tls.is_some_and(|tls| *tls != TlsMode::Off);
+    if needs_https && ingress.https.is_empty() {
+        let detail = format!("{host} listens only for HTTP");
+        let fix = format!("set `ingress.https_addr` on {host}");
+        return Err(BrokenLink::new("no_https", detail, fix));
+    }
+    let open = ingress.http.iter().chain(&ingress.https);
+    Ok(format!("{host} listens on {}", list(open)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_that_is_taken_for_ipv6_alone_breaks_no_route() {
+        let closed = [("http [::]:80".to_owned(), "in use".to_owned())];
+        let mut ingress = Door { closed: closed.into(), ..Door::default() };
+        ingress.http.insert("0.0.0.0:80".to_owned());
+        assert!(listener_link("n1", &ingress, Some(&TlsMode::Off)).is_ok());
+        assert!(listener_link("n1", &ingress, None).is_err(), "all sockets count for a node");
+        ingress.http.clear();
+        assert!(listener_link("n1", &ingress, Some(&TlsMode::Off)).is_err());
+    }
+}
