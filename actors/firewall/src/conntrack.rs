@@ -1,9 +1,9 @@
-//! Forgets connections: reads what the kernel tracks, and deletes what a filter matches.
+//! Deletes the conntrack entries that match a filter.
 //!
-//! Attributes are those of linux/netfilter/nfnetlink_conntrack.h.
+//! The attributes are defined in linux/netfilter/nfnetlink_conntrack.h.
 
+use crate::constants::{family, subsystem};
 use crate::error::Error;
-use crate::numbers::{family, subsystem};
 use crate::socket::Socket;
 use crate::wire::{find, number};
 use jaco_firewall_core::{Flow, FlowFilter};
@@ -27,30 +27,30 @@ const SOURCE: u16 = 1;
 const DESTINATION: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
 
-/// The destination was replaced: `IPS_DST_NAT`.
+/// `IPS_DST_NAT`.
 const STATUS_REDIRECTED: u32 = 1 << 5;
 
-/// The source was replaced: `IPS_SRC_NAT`.
+/// `IPS_SRC_NAT`.
 const STATUS_MASQUERADED: u32 = 1 << 4;
 
-/// The attribute holds others: `NLA_F_NESTED`.
+/// `NLA_F_NESTED`.
 const NESTED: u16 = 0x8000;
 
-/// Forgets all connections that any of the filters matches; how many there were.
-pub(crate) fn forget(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usize, Error> {
+/// Deletes all entries that match any of `filters` and returns their number.
+pub(crate) fn delete_matching(socket: &mut Socket, filters: &[FlowFilter]) -> Result<usize, Error> {
     let all = socket.list(subsystem::CONNTRACK, GET, family::IPV4, |_| {})?;
-    let mut forgotten = 0;
+    let mut deleted = 0;
     for entry in all {
         let Some(flow) = flow(&entry) else { continue };
         if filters.iter().any(|filter| filter.matches(&flow)) {
-            forgotten += usize::from(delete(socket, &entry)?);
+            deleted += usize::from(delete(socket, &entry)?);
         }
     }
-    Ok(forgotten)
+    Ok(deleted)
 }
 
-/// What a connection is to us. Who answers is known from the answers' source, whatever address
-/// the connection was opened to.
+/// Converts a conntrack entry. The server address comes from the reply tuple, because DNAT may have
+/// changed the original destination.
 fn flow(entry: &[u8]) -> Option<Flow> {
     let (original, reply) = (find(entry, ORIGINAL)?, find(entry, REPLY)?);
     let address = |tuple, end| -> Option<Ipv4Addr> {
@@ -67,10 +67,10 @@ fn flow(entry: &[u8]) -> Option<Flow> {
     Some(Flow { source, destination, port, redirected_from, masqueraded })
 }
 
-/// Deletes exactly this connection, not a later one of the same addresses.
+/// Deletes one entry. Passing its id protects a newer connection with the same tuple.
 fn delete(socket: &mut Socket, entry: &[u8]) -> Result<bool, Error> {
     let Some(original) = find(entry, ORIGINAL) else { return Ok(false) };
-    socket.order(subsystem::CONNTRACK, DELETE, family::IPV4, |body| {
+    socket.execute(subsystem::CONNTRACK, DELETE, family::IPV4, |body| {
         body.bytes(ORIGINAL | NESTED, original);
         for kind in [ID, ZONE] {
             if let Some(value) = find(entry, kind) {

@@ -1,27 +1,26 @@
-//! How much was dropped, and why.
+//! Reads the counters of dropped packets.
 
+use crate::constants::{ANY_TABLE, family, object, operation, subsystem};
 use crate::error::Error;
-use crate::numbers::{ANY_TABLE, family, object, operation, subsystem};
 use crate::socket::Socket;
 use crate::wire::{find, text};
 use jaco_firewall_core::TABLE;
 use std::collections::BTreeMap;
 
-/// What a counter has counted since the table was last written in full.
+/// The value of a drop counter. A full write of the table resets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counted {
-    /// Packets.
+pub struct DropCounter {
     pub packets: u64,
-    /// Bytes, with their headers.
+    /// Includes headers.
     pub bytes: u64,
 }
 
-/// The counters of our table by reason, such as `cross_scope`; none without a table. Takes well
-/// under a millisecond.
+/// Returns the drop counters by reason, such as `cross_scope`. The map is empty if the table does
+/// not exist. Takes well under a millisecond.
 ///
 /// # Errors
-/// When the kernel does not answer.
-pub fn drop_counters() -> Result<BTreeMap<String, Counted>, Error> {
+/// Fails if the netlink request fails.
+pub fn drop_counters() -> Result<BTreeMap<String, DropCounter>, Error> {
     let objects =
         Socket::open()?.list(subsystem::NFTABLES, operation::GET_OBJECT, family::INET, |body| {
             _ = body.text(ANY_TABLE, TABLE)
@@ -30,7 +29,7 @@ pub fn drop_counters() -> Result<BTreeMap<String, Counted>, Error> {
         let name = find(body, object::NAME).map(text)?;
         let data = find(body, object::DATA)?;
         let count = |kind| find(data, kind)?.try_into().ok().map(u64::from_be_bytes);
-        let counted = Counted {
+        let counted = DropCounter {
             packets: count(object::COUNTER_PACKETS)?,
             bytes: count(object::COUNTER_BYTES)?,
         };

@@ -1,8 +1,8 @@
-//! Rulesets and changes of elements as transactions.
+//! Encodes rulesets and element updates as nftables transactions.
 
+use crate::constants::{ANY_TABLE, LIST_ITEM, chain, element, flag, object, operation, rule, set};
+use crate::constants::{table, verdict};
 use crate::expr;
-use crate::numbers::{ANY_TABLE, LIST_ITEM, chain, element, flag, object, operation, rule, set};
-use crate::numbers::{table, verdict};
 use crate::socket::Batch;
 use crate::wire::Body;
 use jaco_firewall_core::{
@@ -10,30 +10,31 @@ use jaco_firewall_core::{
 };
 use std::collections::BTreeSet;
 
-/// Elements in one message: its length is a number of 16 bits.
-const ELEMENTS_AT_ONCE: usize = 1_000;
+/// Maximum number of elements per message, because the length of an attribute has 16 bits.
+const ELEMENTS_PER_MESSAGE: usize = 1_000;
 
-/// Types of fields that `nft` shows; the kernel does not look at them.
-pub(crate) mod shown {
+/// Data type ids that `nft` uses to display elements. The kernel does not interpret them.
+pub(crate) mod type_id {
     pub(crate) const ADDRESS: u32 = 7;
     pub(crate) const PORT: u32 = 13;
     pub(crate) const INTERFACE: u32 = 41;
-    /// Bits of each type in that of a concatenation.
+    /// Bits per field in the type id of a concatenation.
     pub(crate) const BITS: u32 = 6;
 }
 
-/// Replaces the whole table, whether it is there or not, without a moment in between.
-pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
+/// Creates or replaces the whole table atomically.
+pub(crate) fn replace_table(ruleset: &Ruleset) -> Batch {
     let mut batch = Batch::default();
     let mut on_table = |operation, flags, what: &str| {
         batch.add(operation, flags, format!("{what} table {TABLE}"), |body| {
             body.text(ANY_TABLE, TABLE).number(table::FLAGS, 0);
         });
     };
-    // Only what is there can be deleted.
-    on_table(operation::NEW_TABLE, flag::CREATE, "make");
+    // Deleting a missing table fails, so create it first.
+    on_table(operation::NEW_TABLE, flag::CREATE, "create");
     on_table(operation::DEL_TABLE, 0, "delete");
-    on_table(operation::NEW_TABLE, flag::CREATE, "make");
+    on_table(operation::NEW_TABLE, flag::CREATE, "create");
+    // Counters and sets must exist before the rules that refer to them.
     for name in &ruleset.counters {
         batch.add(operation::NEW_OBJECT, flag::CREATE, format!("counter {name}"), |body| {
             body.text(ANY_TABLE, TABLE).text(object::NAME, name);
@@ -46,15 +47,15 @@ pub(crate) fn everything(ruleset: &Ruleset) -> Batch {
     }
     for (name, chain) in &ruleset.chains {
         add_chain(&mut batch, name, chain);
-        for (place, rule) in (1..).zip(&chain.rules) {
-            add_rule(&mut batch, name, place, rule);
+        for (position, rule) in (1..).zip(&chain.rules) {
+            add_rule(&mut batch, name, position, rule);
         }
     }
     batch
 }
 
-/// Deletes the table; refused when there is none.
-pub(crate) fn nothing() -> Batch {
+/// Deletes the table. The kernel rejects this if the table does not exist.
+pub(crate) fn delete_table() -> Batch {
     let mut batch = Batch::default();
     batch.add(operation::DEL_TABLE, 0, format!("delete table {TABLE}"), |body| {
         body.text(ANY_TABLE, TABLE);
@@ -65,6 +66,7 @@ pub(crate) fn nothing() -> Batch {
 /// Deletes and adds elements.
 pub(crate) fn elements(delta: &Delta) -> Batch {
     let mut batch = Batch::default();
+    // Delete first: a map key whose value changes is in both lists.
     for (set, elements) in &delta.removed {
         add_elements(&mut batch, operation::DEL_ELEMENT, set, elements);
     }
@@ -76,11 +78,12 @@ pub(crate) fn elements(delta: &Delta) -> Batch {
 
 fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
     batch.add(operation::NEW_SET, flag::CREATE, format!("set {name}"), |body| {
-        let key_type = set.fields.iter().fold(0, |all, field| all << shown::BITS | shown(*field));
+        let key_type =
+            set.fields.iter().fold(0, |all, field| all << type_id::BITS | type_id(*field));
         body.text(ANY_TABLE, TABLE).text(set::NAME, name);
         body.number(set::FLAGS, set_flags(name));
         if is_map(name) {
-            body.number(set::DATA_TYPE, shown::ADDRESS)
+            body.number(set::DATA_TYPE, type_id::ADDRESS)
                 .number(set::DATA_LEN, len(Field::Address.width()));
         }
         body.number(set::KEY_TYPE, key_type).number(set::KEY_LEN, len(set.key_len()));
@@ -88,7 +91,7 @@ fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
     });
 }
 
-/// Keys of several fields need no flag unless they are ranges, and Linux before 5.7 refuses it.
+/// `NFT_SET_CONCAT` is omitted: only ranges need it, and Linux before 5.7 rejects it.
 pub(crate) fn set_flags(name: &str) -> u32 {
     if is_map(name) { set::FLAG_MAP } else { 0 }
 }
@@ -98,7 +101,7 @@ fn add_elements(batch: &mut Batch, operation: u16, name: &str, elements: &BTreeS
     let (flags, verb) = if is_new { (flag::CREATE, "add to") } else { (0, "delete from") };
     let value_len = if is_map(name) { Field::Address.width() } else { 0 };
     let elements: Vec<&Element> = elements.iter().collect();
-    for some in elements.chunks(ELEMENTS_AT_ONCE) {
+    for some in elements.chunks(ELEMENTS_PER_MESSAGE) {
         batch.add(operation, flags, format!("{verb} set {name}"), |body| {
             body.text(ANY_TABLE, TABLE).text(element::SET, name);
             body.nest(element::ELEMENTS, |list| {
@@ -131,8 +134,8 @@ fn add_chain(batch: &mut Batch, name: &str, chain: &Chain) {
     });
 }
 
-fn add_rule(batch: &mut Batch, chain: &str, place: u32, rule: &Rule) {
-    let name = format!("rule {place} of chain {chain} ({rule})");
+fn add_rule(batch: &mut Batch, chain: &str, position: u32, rule: &Rule) {
+    let name = format!("rule {position} of chain {chain} ({rule})");
     batch.add(operation::NEW_RULE, flag::CREATE | flag::APPEND, name, |body| {
         body.text(ANY_TABLE, TABLE).text(rule::CHAIN, chain);
         body.nest(rule::EXPRESSIONS, |list| {
@@ -141,11 +144,11 @@ fn add_rule(batch: &mut Batch, chain: &str, place: u32, rule: &Rule) {
     });
 }
 
-fn shown(field: Field) -> u32 {
+fn type_id(field: Field) -> u32 {
     match field {
-        Field::Address => shown::ADDRESS,
-        Field::Interface => shown::INTERFACE,
-        Field::Port => shown::PORT,
+        Field::Address => type_id::ADDRESS,
+        Field::Interface => type_id::INTERFACE,
+        Field::Port => type_id::PORT,
     }
 }
 
@@ -164,7 +167,7 @@ pub(crate) fn hook_number(hook: Hook) -> u32 {
     }
 }
 
-/// What the kernel calls a kind of chain.
+/// Returns the kernel's name of a chain type.
 pub(crate) fn kind_name(kind: ChainKind) -> &'static str {
     match kind {
         ChainKind::Filter => "filter",

@@ -1,12 +1,15 @@
-//! Expressions of rules, to and from netlink.
+//! Encodes and decodes rule expressions as netlink attributes.
 //!
-//! Reading is strict: an expression with an attribute or a value that we never write is foreign,
-//! so that no rule can pass for one of ours.
+//! Decoding is strict: an expression with an attribute or value that we never write is foreign, so
+//! a different rule is never mistaken for ours. Literal attribute numbers are those of `enum
+//! nft_<expression>_attributes` in linux/netfilter/nf_tables.h.
 
-use crate::field::Fields;
-use crate::numbers::family;
+use crate::attribute_reader::AttributeReader;
+use crate::constants::family;
 use crate::wire::{Body, attributes, find, text};
-use jaco_firewall_core::{Compare, CtKey, End, Expr, HeaderBase, MetaKey, Slot, Verdict};
+use jaco_firewall_core::{
+    AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict,
+};
 
 /// `NFTA_EXPR_NAME`, `NFTA_EXPR_DATA`, `NFTA_LIST_ELEM`.
 const NAME: u16 = 1;
@@ -33,27 +36,27 @@ const NETWORK: u32 = 1;
 const TRANSPORT: u32 = 2;
 
 /// `NFT_RT_TCPMSS`, `NFT_BYTEORDER_HTON`, `NFT_EXTHDR_OP_TCPOPT`, `NFT_OBJECT_COUNTER`.
-const ROUTE_SEGMENT: u32 = 3;
+const ROUTE_MSS: u32 = 3;
 const TO_NETWORK: u32 = 1;
 const TCP_OPTION: u32 = 1;
 const COUNTER: u32 = 1;
 
-/// The largest-segment option and where its value is: RFC 9293.
-const SEGMENT_OPTION: u8 = 2;
-const SEGMENT_AT: u32 = 2;
-const SEGMENT_LEN: u32 = 2;
+/// Kind of the TCP MSS option, and offset and length of its value (RFC 9293).
+const MSS_OPTION: u8 = 2;
+const MSS_OFFSET: u32 = 2;
+const MSS_LEN: u32 = 2;
 
 /// `NF_NAT_RANGE_PROTO_RANDOM_FULLY`.
 const RANDOM: u32 = 16;
 
-/// `NF_NAT_RANGE_MAP_IPS`, which newer kernels add to a translation by themselves.
+/// `NF_NAT_RANGE_MAP_IPS`, which newer kernels add to NAT expressions automatically.
 const MAP_ADDRESSES: u32 = 1;
 
 /// The attributes of [`Expr::StoreDscp`]: base, offset, length, `NFT_PAYLOAD_CSUM_INET`, and the
 /// offset of the checksum.
 const STORE_DSCP: [(u16, u32); 5] = [(2, NETWORK), (3, 0), (4, 2), (6, 1), (7, 10)];
 
-/// The register that ends a rule: `NFT_REG_VERDICT`.
+/// `NFT_REG_VERDICT`.
 const REGISTER_VERDICT: u32 = 0;
 
 /// Adds an expression to a list.
@@ -61,7 +64,7 @@ pub(crate) fn write(list: &mut Body, expr: &Expr) {
     list.nest(ITEM, |item| _ = item.text(NAME, name(expr)).nest(DATA, |data| fill(data, expr)));
 }
 
-/// What the kernel calls an expression.
+/// Returns the kernel's name of an expression.
 fn name(expr: &Expr) -> &str {
     match expr {
         Expr::Meta { .. } => "meta",
@@ -73,54 +76,60 @@ fn name(expr: &Expr) -> &str {
         Expr::Nat { .. } => "nat",
         Expr::Count(_) => "objref",
         Expr::Masquerade { .. } => "masq",
-        Expr::RouteSegment { .. } => "rt",
+        Expr::RouteMss { .. } => "rt",
         Expr::ToNetworkOrder { .. } => "byteorder",
-        Expr::ClampSegment { .. } => "exthdr",
+        Expr::ClampMss { .. } => "exthdr",
         Expr::Verdict(_) => "immediate",
-        // Never written; the kernel knows no expression of such a name and refuses it.
+        // Never written. The kernel would reject the unknown name.
         Expr::Foreign(what) => what,
     }
 }
 
 fn fill(data: &mut Body, expr: &Expr) {
     match expr {
-        Expr::Meta { key, to } => _ = data.number(1, register(*to)).number(2, meta_number(*key)),
+        Expr::Meta { key, to } => {
+            _ = data.number(1, encode_register(*to)).number(2, meta_number(*key))
+        }
         Expr::Payload { base, offset, len, to } => {
-            data.number(1, register(*to)).number(2, base_number(*base));
+            data.number(1, encode_register(*to)).number(2, base_number(*base));
             data.number(3, *offset).number(4, *len);
         }
-        Expr::Ct { key, to } => _ = data.number(1, register(*to)).number(2, ct_number(*key)),
+        Expr::Ct { key, to } => _ = data.number(1, encode_register(*to)).number(2, ct_number(*key)),
         Expr::Mask { at, mask } => write_bitwise(data, *at, mask, &vec![0; mask.len()]),
+        // The kernel computes `(x & mask) ^ xor`, so OR is `(x & !bits) ^ bits`.
         Expr::SetBits { at, bits } => write_bitwise(data, *at, &inverted(bits), bits),
         Expr::StoreDscp { at } => {
-            data.number(5, register(*at));
+            data.number(5, encode_register(*at));
             STORE_DSCP.into_iter().for_each(|(attribute, value)| _ = data.number(attribute, value));
         }
         Expr::Map { set, at, to } => {
-            _ = data.text(1, set).number(2, register(*at)).number(3, register(*to))
+            _ = data.text(1, set).number(2, encode_register(*at)).number(3, encode_register(*to))
         }
         Expr::Nat { end, at } => {
-            data.number(1, u32::from(*end == End::Destination)).number(2, family::IPV4.into());
-            data.number(3, register(*at)).number(4, register(*at));
+            data.number(1, u32::from(*end == AddressField::Destination))
+                .number(2, family::IPV4.into());
+            data.number(3, encode_register(*at)).number(4, encode_register(*at));
         }
         Expr::Cmp { at, with, value } => {
-            data.number(1, register(*at)).number(2, u32::from(*with == Compare::Differ));
+            data.number(1, encode_register(*at)).number(2, u32::from(*with == Compare::NotEqual));
             data.nest(3, |inner| _ = inner.bytes(VALUE, value));
         }
         Expr::Lookup { set, at, inverted } => {
-            data.text(1, set).number(2, register(*at)).number(5, u32::from(*inverted));
+            data.text(1, set).number(2, encode_register(*at)).number(5, u32::from(*inverted));
         }
         Expr::Count(name) => _ = data.number(1, COUNTER).text(2, name),
         Expr::Masquerade { random: true } => _ = data.number(1, RANDOM),
         Expr::Masquerade { random: false } | Expr::Foreign(_) => {}
-        Expr::RouteSegment { to } => _ = data.number(1, register(*to)).number(2, ROUTE_SEGMENT),
+        Expr::RouteMss { to } => _ = data.number(1, encode_register(*to)).number(2, ROUTE_MSS),
         Expr::ToNetworkOrder { at } => {
-            data.number(1, register(*at)).number(2, register(*at)).number(3, TO_NETWORK);
-            data.number(4, SEGMENT_LEN).number(5, SEGMENT_LEN);
+            data.number(1, encode_register(*at))
+                .number(2, encode_register(*at))
+                .number(3, TO_NETWORK);
+            data.number(4, MSS_LEN).number(5, MSS_LEN);
         }
-        Expr::ClampSegment { at } => {
-            data.bytes(2, &[SEGMENT_OPTION]).number(3, SEGMENT_AT).number(4, SEGMENT_LEN);
-            data.number(6, TCP_OPTION).number(7, register(*at));
+        Expr::ClampMss { at } => {
+            data.bytes(2, &[MSS_OPTION]).number(3, MSS_OFFSET).number(4, MSS_LEN);
+            data.number(6, TCP_OPTION).number(7, encode_register(*at));
         }
         Expr::Verdict(verdict) => {
             let code = u32::from(*verdict == Verdict::Accept);
@@ -134,9 +143,9 @@ fn inverted(bits: &[u8]) -> Vec<u8> {
     bits.iter().map(|byte| !byte).collect()
 }
 
-fn write_bitwise(data: &mut Body, at: Slot, mask: &[u8], xor: &[u8]) {
+fn write_bitwise(data: &mut Body, at: Register, mask: &[u8], xor: &[u8]) {
     let len = u32::try_from(mask.len()).unwrap_or(u32::MAX);
-    data.number(1, register(at)).number(2, register(at)).number(3, len);
+    data.number(1, encode_register(at)).number(2, encode_register(at)).number(3, len);
     data.nest(4, |inner| _ = inner.bytes(VALUE, mask));
     data.nest(5, |inner| _ = inner.bytes(VALUE, xor));
 }
@@ -149,36 +158,41 @@ pub(crate) fn read_all(list: &[u8]) -> Vec<Expr> {
 fn read(item: &[u8]) -> Expr {
     let name = find(item, NAME).map(text).unwrap_or_default();
     let data = find(item, DATA).unwrap_or_default();
-    known(&name, data).unwrap_or_else(|| {
+    decode(&name, data).unwrap_or_else(|| {
         let digits: String = data.iter().map(|byte| format!("{byte:02x}")).collect();
         Expr::Foreign(format!("{name} {digits}").trim_end().to_owned())
     })
 }
 
-/// The expression, if it is one that we write.
-fn known(name: &str, data: &[u8]) -> Option<Expr> {
-    let mut fields = Fields::new(data);
+/// Decodes an expression; `None` if it is not one that we write.
+fn decode(name: &str, data: &[u8]) -> Option<Expr> {
+    let mut fields = AttributeReader::new(data);
     let expr = match name {
-        "meta" => Expr::Meta { to: slot(fields.number(1)?)?, key: meta_key(fields.number(2)?)? },
+        "meta" => Expr::Meta {
+            to: decode_register(fields.number(1)?)?,
+            key: meta_key(fields.number(2)?)?,
+        },
         "payload" => read_payload(&mut fields)?,
         "nat" => read_nat(&mut fields)?,
-        "ct" => Expr::Ct { to: slot(fields.number(1)?)?, key: ct_key(fields.number(2)?)? },
+        "ct" => {
+            Expr::Ct { to: decode_register(fields.number(1)?)?, key: ct_key(fields.number(2)?)? }
+        }
         "bitwise" => read_bitwise(&mut fields)?,
         "cmp" => {
-            let at = slot(fields.number(1)?)?;
+            let at = decode_register(fields.number(1)?)?;
             let with = match fields.number(2)? {
                 0 => Compare::Equal,
-                1 => Compare::Differ,
+                1 => Compare::NotEqual,
                 _ => return None,
             };
             Expr::Cmp { at, with, value: find(fields.bytes(3)?, VALUE)?.to_vec() }
         }
         "lookup" => {
             let set = text(fields.bytes(1)?);
-            let at = slot(fields.number(2)?)?;
+            let at = decode_register(fields.number(2)?)?;
             let flags = fields.number(5).unwrap_or(0);
             match fields.number(3) {
-                Some(to) => Expr::Map { set, at, to: slot(to)? },
+                Some(to) => Expr::Map { set, at, to: decode_register(to)? },
                 None => Expr::Lookup { set, at, inverted: flag(flags, 1)? },
             }
         }
@@ -188,14 +202,14 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
         }
         "masq" => Expr::Masquerade { random: flag(fields.number(1).unwrap_or(0), RANDOM)? },
         "rt" => {
-            fields.expect(2, ROUTE_SEGMENT)?;
-            Expr::RouteSegment { to: slot(fields.number(1)?)? }
+            fields.expect(2, ROUTE_MSS)?;
+            Expr::RouteMss { to: decode_register(fields.number(1)?)? }
         }
         "byteorder" => read_byteorder(&mut fields)?,
         "exthdr" => read_exthdr(&mut fields)?,
         "immediate" => {
             fields.expect(1, REGISTER_VERDICT)?;
-            let mut verdict = Fields::new(find(fields.bytes(2)?, VERDICT)?);
+            let mut verdict = AttributeReader::new(find(fields.bytes(2)?, VERDICT)?);
             let code = verdict.number(CODE)?;
             verdict.end()?;
             Expr::Verdict(if flag(code, 1)? { Verdict::Accept } else { Verdict::Drop })
@@ -206,31 +220,33 @@ fn known(name: &str, data: &[u8]) -> Option<Expr> {
     Some(expr)
 }
 
-fn read_payload(fields: &mut Fields<'_>) -> Option<Expr> {
+fn read_payload(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    // A source register (attribute 5) distinguishes a store from a load.
     let Some(source) = fields.number(5) else {
-        let (to, base) = (slot(fields.number(1)?)?, base_key(fields.number(2)?)?);
+        let (to, base) = (decode_register(fields.number(1)?)?, base_key(fields.number(2)?)?);
         return Some(Expr::Payload { to, base, offset: fields.number(3)?, len: fields.number(4)? });
     };
     STORE_DSCP.into_iter().try_for_each(|(attribute, value)| fields.expect(attribute, value))?;
-    (fields.number(8).unwrap_or(0) == 0).then_some(Expr::StoreDscp { at: slot(source)? })
+    (fields.number(8).unwrap_or(0) == 0).then_some(Expr::StoreDscp { at: decode_register(source)? })
 }
 
-fn read_nat(fields: &mut Fields<'_>) -> Option<Expr> {
-    let end = if flag(fields.number(1)?, 1)? { End::Destination } else { End::Source };
+fn read_nat(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    let end =
+        if flag(fields.number(1)?, 1)? { AddressField::Destination } else { AddressField::Source };
     fields.expect(2, family::IPV4.into())?;
     let first = fields.number(3)?;
     fields.expect(4, first)?;
     flag(fields.number(7).unwrap_or(0), MAP_ADDRESSES)?;
-    Some(Expr::Nat { end, at: slot(first)? })
+    Some(Expr::Nat { end, at: decode_register(first)? })
 }
 
-fn read_bitwise(fields: &mut Fields<'_>) -> Option<Expr> {
-    let at = slot(fields.number(1)?)?;
+fn read_bitwise(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    let at = decode_register(fields.number(1)?)?;
     let mask = find(fields.bytes(4)?, VALUE)?.to_vec();
     let bits = find(fields.bytes(5)?, VALUE)?.to_vec();
     fields.expect(3, u32::try_from(mask.len()).ok()?)?;
-    // Older kernels have no operation but this one and do not name it.
-    if fields.number(6).unwrap_or(0) != 0 || slot(fields.number(2)?)? != at {
+    // Older kernels support only mask-and-xor and omit the operation attribute.
+    if fields.number(6).unwrap_or(0) != 0 || decode_register(fields.number(2)?)? != at {
         return None;
     }
     if bits.iter().all(|byte| *byte == 0) {
@@ -239,25 +255,25 @@ fn read_bitwise(fields: &mut Fields<'_>) -> Option<Expr> {
     (mask == inverted(&bits)).then_some(Expr::SetBits { at, bits })
 }
 
-fn read_byteorder(fields: &mut Fields<'_>) -> Option<Expr> {
-    let at = slot(fields.number(1)?)?;
-    for (attribute, value) in [(3, TO_NETWORK), (4, SEGMENT_LEN), (5, SEGMENT_LEN)] {
+fn read_byteorder(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    let at = decode_register(fields.number(1)?)?;
+    for (attribute, value) in [(3, TO_NETWORK), (4, MSS_LEN), (5, MSS_LEN)] {
         fields.expect(attribute, value)?;
     }
-    (slot(fields.number(2)?)? == at).then_some(Expr::ToNetworkOrder { at })
+    (decode_register(fields.number(2)?)? == at).then_some(Expr::ToNetworkOrder { at })
 }
 
-fn read_exthdr(fields: &mut Fields<'_>) -> Option<Expr> {
-    if fields.bytes(2)? != [SEGMENT_OPTION] || fields.number(5).unwrap_or(0) != 0 {
+fn read_exthdr(fields: &mut AttributeReader<'_>) -> Option<Expr> {
+    if fields.bytes(2)? != [MSS_OPTION] || fields.number(5).unwrap_or(0) != 0 {
         return None;
     }
-    for (attribute, value) in [(3, SEGMENT_AT), (4, SEGMENT_LEN), (6, TCP_OPTION)] {
+    for (attribute, value) in [(3, MSS_OFFSET), (4, MSS_LEN), (6, TCP_OPTION)] {
         fields.expect(attribute, value)?;
     }
-    Some(Expr::ClampSegment { at: slot(fields.number(7)?)? })
+    Some(Expr::ClampMss { at: decode_register(fields.number(7)?)? })
 }
 
-/// Whether a bit is set; `None` when any other is.
+/// Returns `Some(true)` if only `bit` is set, and `None` if any other bit is set.
 fn flag(value: u32, bit: u32) -> Option<bool> {
     match value {
         0 => Some(false),
@@ -266,19 +282,20 @@ fn flag(value: u32, bit: u32) -> Option<bool> {
     }
 }
 
-/// The kernel counts registers of 16 bytes from 1 and those of 4 from 8, over the same memory.
-fn register(slot: Slot) -> u32 {
-    let slot = u32::from(slot.0);
-    if slot % 4 == 0 { 1 + slot / 4 } else { 8 + slot }
+/// The kernel numbers 16-byte registers from 1 and 4-byte registers from 8. Both cover the same
+/// memory.
+fn encode_register(at: Register) -> u32 {
+    let index = u32::from(at.0);
+    if index % 4 == 0 { 1 + index / 4 } else { 8 + index }
 }
 
-fn slot(register: u32) -> Option<Slot> {
-    let slot = match register {
-        1..=4 => (register - 1) * 4,
-        8..=23 => register - 8,
+fn decode_register(number: u32) -> Option<Register> {
+    let index = match number {
+        1..=4 => (number - 1) * 4,
+        8..=23 => number - 8,
         _ => return None,
     };
-    u8::try_from(slot).ok().map(Slot)
+    u8::try_from(index).ok().map(Register)
 }
 
 fn meta_number(key: MetaKey) -> u32 {
@@ -363,10 +380,10 @@ mod tests {
             for cut in 0..bytes.len() {
                 assert_ne!(read_all(&bytes[..cut]), exprs);
             }
-            for place in 0..bytes.len() {
+            for position in 0..bytes.len() {
                 for bit in 0..8 {
                     let mut damaged = bytes.clone();
-                    damaged[place] ^= 1 << bit;
+                    damaged[position] ^= 1 << bit;
                     let _whatever = read_all(&damaged);
                 }
             }
@@ -382,7 +399,7 @@ mod tests {
         };
         assert!(foreign("limit", &|_| {}));
         assert!(foreign("meta", &|data| _ = data.number(1, 1).number(2, 3)));
-        // A lookup that takes a verdict out of a map, a comparison by order, a jump.
+        // A verdict map lookup, a greater-than comparison and a jump.
         assert!(foreign("lookup", &|data| _ = data.text(1, "s").number(2, 1).number(3, 0)));
         assert!(foreign("cmp", &|data| {
             data.number(1, 1).number(2, 4).nest(3, |inner| _ = inner.bytes(VALUE, &[1]));

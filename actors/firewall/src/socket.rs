@@ -1,7 +1,7 @@
-//! One netlink socket to netfilter: transactions, questions, and who we are.
+//! A netfilter netlink socket with transactions, dumps and single requests.
 
+use crate::constants::{ack, batch, control, family, flag, generation, operation, subsystem};
 use crate::error::Error;
-use crate::numbers::{ack, batch, control, family, flag, generation, operation, subsystem};
 use crate::wire::{Body, Frame, Message, find, frames, number, text};
 use netlink_sys::SocketAddr;
 use netlink_sys::protocols::NETLINK_NETFILTER;
@@ -10,19 +10,19 @@ use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Room for what one receive returns; the kernel puts at most 32 KiB into one.
+/// Size of the read buffer. The kernel returns at most 32 KiB per read.
 const RECEIVE_BYTES: usize = 128 << 10;
 
-/// Room in the kernel for answers to a transaction.
+/// Size of the socket's receive buffer, which must hold all responses to a transaction.
 const QUEUE_BYTES: usize = 8 << 20;
 
-/// From here on the kernel wants more room to be reserved for one send.
+/// Messages above this size need a larger send buffer.
 const LARGE_SEND: usize = 64 << 10;
 
-/// How long an answer may take that the kernel gives at once.
-const ANSWER: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
+/// Timeout for responses. The kernel normally responds immediately.
+const RESPONSE_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
-/// Linux's number for a transaction that was made for another generation.
+/// Returned for a transaction whose generation id is out of date.
 const ERESTART: i32 = 85;
 const ENOENT: i32 = 2;
 
@@ -41,7 +41,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Adds a part; `name` says in errors what it was about.
+    /// Adds a part. `name` identifies it in error messages.
     pub(crate) fn add(
         &mut self,
         operation: u16,
@@ -66,88 +66,90 @@ impl Socket {
             .map_err(failed("open a socket to netfilter"))?;
         let address = socket.bind_auto().map_err(failed("bind"))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(failed("connect"))?;
-        socket.set_non_blocking(true).map_err(failed("stop blocking"))?;
-        // Both only make errors better.
+        socket.set_non_blocking(true).map_err(failed("set non-blocking mode"))?;
+        // Both options only improve error messages, so failures are ignored.
         let _explained = socket.set_ext_ack(true);
         let _short = socket.set_cap_ack(true);
         sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES)
-            .map_err(|error| failed("reserve room for answers")(error.into()))?;
+            .map_err(|error| failed("enlarge the receive buffer")(error.into()))?;
         let port = address.port_number();
         Ok(Socket { socket, port, sequence: 0, buffer: vec![0; RECEIVE_BYTES] })
     }
 
-    /// Also receives what is told to a group.
+    /// Subscribes to a multicast group.
     pub(crate) fn join(&self, group: u32) -> Result<(), Error> {
         self.socket
             .add_membership(group)
             .map_err(|source| Error::Socket { what: "subscribe to changes", source })
     }
 
-    /// The number under which the kernel knows this socket.
+    /// Returns the netlink port id of this socket.
     pub(crate) fn port(&self) -> u32 {
         self.port
     }
 
-    /// Writes all parts or none. With a generation, only if the kernel is still at it.
+    /// Applies `batch` atomically. If `generation` is given, fails unless it is still current.
     pub(crate) fn transact(&mut self, generation: Option<u32>, batch: Batch) -> Result<(), Error> {
         let mut bytes = Vec::new();
         let first = self.reserve(batch.parts.len() + 2);
-        let mut begin = limit(control::BATCH_BEGIN);
+        let mut begin = batch_marker(control::BATCH_BEGIN);
         if let Some(generation) = generation {
             begin.body.number(batch::GENERATION, generation);
         }
         begin.write(first, &mut bytes);
         let (mut names, mut sequence) = (Vec::new(), first);
         let last = batch.parts.len();
-        for (place, (name, mut message)) in (1..).zip(batch.parts) {
+        for (position, (name, mut message)) in (1..).zip(batch.parts) {
             sequence = sequence.wrapping_add(1);
-            // One acknowledgement means that all was taken.
-            message.flags |= if place == last { flag::ACK } else { 0 };
+            // Errors are always reported, so only the last part needs an acknowledgement.
+            message.flags |= if position == last { flag::ACK } else { 0 };
             message.write(sequence, &mut bytes);
             names.push(name);
         }
-        limit(control::BATCH_END).write(sequence.wrapping_add(1), &mut bytes);
+        batch_marker(control::BATCH_END).write(sequence.wrapping_add(1), &mut bytes);
         self.send(&bytes)?;
-        self.outcome(first, sequence, &names)
+        self.transaction_result(first, sequence, &names)
     }
 
-    /// The kernel has dealt with a transaction before the send returns, so all answers are here.
-    fn outcome(&mut self, first: u32, last: u32, names: &[String]) -> Result<(), Error> {
-        let mut refused: Option<Error> = None;
-        let mut is_taken = false;
+    /// Collects the result of a transaction. The kernel processes it within the send call, so all
+    /// responses are already queued.
+    fn transaction_result(&mut self, first: u32, last: u32, names: &[String]) -> Result<(), Error> {
+        let mut rejected: Option<Error> = None;
+        let mut is_acked = false;
         while let Some(received) = self.receive()? {
             for frame in frames(&received) {
-                let place = frame.sequence.wrapping_sub(first);
-                if frame.kind != control::ERROR || place > last.wrapping_sub(first) {
+                let position = frame.sequence.wrapping_sub(first);
+                if frame.kind != control::ERROR || position > last.wrapping_sub(first) {
                     continue;
                 }
                 match error_code(&frame)? {
-                    0 => is_taken |= frame.sequence == last,
-                    ERESTART => return self.drained(Error::Overtaken),
+                    0 => is_acked |= frame.sequence == last,
+                    ERESTART => return self.drain_and_fail(Error::Conflict),
                     code => {
-                        let index = usize::try_from(place).unwrap_or(0).checked_sub(1);
+                        // Position 0 is the begin marker of the batch, which has no name.
+                        let index = usize::try_from(position).unwrap_or(0).checked_sub(1);
                         let part = index.and_then(|index| names.get(index)).cloned();
                         let part = part.unwrap_or_else(|| "transaction".to_owned());
                         let source = io::Error::from_raw_os_error(code);
-                        let detail = explanation(&frame);
-                        refused.get_or_insert(Error::Refused { part, detail, source });
+                        let detail = extended_ack(&frame);
+                        rejected.get_or_insert(Error::Rejected { part, detail, source });
                     }
                 }
             }
         }
-        match refused {
+        match rejected {
             Some(error) => Err(error),
-            None if is_taken => Ok(()),
+            None if is_acked => Ok(()),
             None => Err(Error::Malformed("a transaction was not acknowledged")),
         }
     }
 
-    fn drained(&mut self, error: Error) -> Result<(), Error> {
+    fn drain_and_fail(&mut self, error: Error) -> Result<(), Error> {
         while self.receive()?.is_some() {}
         Err(error)
     }
 
-    /// Asks for a list; the bodies of its items.
+    /// Sends a dump request and returns the body of each item.
     pub(crate) fn list(
         &mut self,
         subsystem: u16,
@@ -155,46 +157,46 @@ impl Socket {
         family: u8,
         fill: impl FnOnce(&mut Body),
     ) -> Result<Vec<Vec<u8>>, Error> {
-        self.ask(subsystem, operation, family, flag::DUMP, fill)
+        self.request(subsystem, operation, family, flag::DUMP, fill)
     }
 
-    /// Asks for one thing of nftables; `None` when it is not there.
-    pub(crate) fn one(
+    /// Gets one nftables object; `None` if it does not exist.
+    pub(crate) fn get(
         &mut self,
         operation: u16,
         fill: impl FnOnce(&mut Body),
     ) -> Result<Option<Vec<u8>>, Error> {
-        let answer = self.ask(subsystem::NFTABLES, operation, family::INET, 0, fill);
-        match answer {
+        let response = self.request(subsystem::NFTABLES, operation, family::INET, 0, fill);
+        match response {
             Ok(bodies) => Ok(bodies.into_iter().next()),
-            Err(error) if is_absent(&error) => Ok(None),
+            Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Does one thing that is not part of a transaction; false when there is nothing to do it to.
-    pub(crate) fn order(
+    /// Executes a request outside a transaction. Returns false if its target does not exist.
+    pub(crate) fn execute(
         &mut self,
         subsystem: u16,
         operation: u16,
         family: u8,
         fill: impl FnOnce(&mut Body),
     ) -> Result<bool, Error> {
-        match self.ask(subsystem, operation, family, flag::ACK, fill) {
+        match self.request(subsystem, operation, family, flag::ACK, fill) {
             Ok(_) => Ok(true),
-            Err(error) if is_absent(&error) => Ok(false),
+            Err(error) if is_not_found(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// The number that changes with every transaction in this namespace.
+    /// Returns the generation id, which changes with every transaction in this namespace.
     pub(crate) fn generation(&mut self) -> Result<u32, Error> {
-        let answer = self.one(operation::GET_GENERATION, |_| {})?;
-        let id = answer.as_deref().and_then(|body| find(body, generation::ID)).and_then(number);
+        let response = self.get(operation::GET_GENERATION, |_| {})?;
+        let id = response.as_deref().and_then(|body| find(body, generation::ID)).and_then(number);
         id.ok_or(Error::Malformed("no generation"))
     }
 
-    fn ask(
+    fn request(
         &mut self,
         subsystem: u16,
         operation: u16,
@@ -210,22 +212,23 @@ impl Socket {
         Message { kind, flags, family, resource: 0, body }.write(sequence, &mut bytes);
         self.send(&bytes)?;
         let mut bodies = Vec::new();
-        let mut is_torn = false;
+        let mut is_interrupted = false;
         loop {
-            let Some(received) = self.receive_soon()? else {
-                return Err(Error::Malformed("no answer"));
+            let Some(received) = self.receive_with_timeout()? else {
+                return Err(Error::Malformed("no response"));
             };
             for frame in frames(&received).filter(|frame| frame.sequence == sequence) {
-                is_torn |= frame.flags & flag::DUMP_INTERRUPTED != 0;
+                // An interrupted dump is still read to its end, so that the socket stays usable.
+                is_interrupted |= frame.flags & flag::DUMP_INTERRUPTED != 0;
                 let is_end = match frame.kind {
                     control::DONE => true,
                     control::ERROR => match error_code(&frame)? {
                         0 => true,
                         code => {
                             let source = io::Error::from_raw_os_error(code);
-                            let part = "question".to_owned();
-                            let detail = explanation(&frame);
-                            return Err(Error::Refused { part, detail, source });
+                            let part = "request".to_owned();
+                            let detail = extended_ack(&frame);
+                            return Err(Error::Rejected { part, detail, source });
                         }
                     },
                     _ => {
@@ -234,12 +237,13 @@ impl Socket {
                     }
                 };
                 if is_end {
-                    return if is_torn { Err(Error::Overtaken) } else { Ok(bodies) };
+                    return if is_interrupted { Err(Error::Conflict) } else { Ok(bodies) };
                 }
             }
         }
     }
 
+    /// Reserves `count` sequence numbers and returns the first.
     fn reserve(&mut self, count: usize) -> u32 {
         let first = self.sequence.wrapping_add(1);
         self.sequence = self.sequence.wrapping_add(u32::try_from(count).unwrap_or(u32::MAX));
@@ -256,11 +260,11 @@ impl Socket {
         let sent = rustix::io::retry_on_intr(|| send(&self.socket, bytes, SendFlags::empty()));
         match sent.map_err(failed)? {
             len if len == bytes.len() => Ok(()),
-            _ => Err(Error::Malformed("a message was sent in part")),
+            _ => Err(Error::Malformed("a message was only partly sent")),
         }
     }
 
-    /// What has arrived; `None` when there is nothing.
+    /// Receives one datagram without blocking; `None` if the queue is empty.
     pub(crate) fn receive(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let buffer = self.buffer.as_mut_slice();
         match recv(&self.socket, buffer, RecvFlags::DONTWAIT) {
@@ -271,12 +275,12 @@ impl Socket {
         }
     }
 
-    fn receive_soon(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    fn receive_with_timeout(&mut self) -> Result<Option<Vec<u8>>, Error> {
         if let Some(received) = self.receive()? {
             return Ok(Some(received));
         }
         let mut ready = [PollFd::new(&self.socket, PollFlags::IN)];
-        let polled = rustix::io::retry_on_intr(|| poll(&mut ready, Some(&ANSWER)));
+        let polled = rustix::io::retry_on_intr(|| poll(&mut ready, Some(&RESPONSE_TIMEOUT)));
         polled.map_err(|error| Error::Socket { what: "wait", source: error.into() })?;
         self.receive()
     }
@@ -288,26 +292,26 @@ impl AsFd for Socket {
     }
 }
 
-/// Whether the kernel has nothing of the kind that was asked for.
-pub(crate) fn is_absent(error: &Error) -> bool {
-    matches!(error, Error::Refused { source, .. } if source.raw_os_error() == Some(ENOENT))
+/// Returns true if the requested object does not exist (`ENOENT`).
+pub(crate) fn is_not_found(error: &Error) -> bool {
+    matches!(error, Error::Rejected { source, .. } if source.raw_os_error() == Some(ENOENT))
 }
 
-/// The begin or end of a batch.
-fn limit(kind: u16) -> Message {
+/// Builds the begin or end marker of a batch.
+fn batch_marker(kind: u16) -> Message {
     let body = Body::default();
     Message { kind, flags: flag::REQUEST, family: 0, resource: subsystem::NFTABLES, body }
 }
 
-/// The error of an acknowledgement; zero for none.
+/// Returns the errno of an acknowledgement, or zero for success.
 fn error_code(frame: &Frame<'_>) -> Result<i32, Error> {
     let code = frame.payload.get(..4).and_then(|bytes| bytes.try_into().ok());
     let code = code.map(i32::from_ne_bytes).ok_or(Error::Malformed("a short acknowledgement"))?;
     Ok(code.checked_neg().unwrap_or(i32::MAX))
 }
 
-/// What the kernel adds to an error.
-fn explanation(frame: &Frame<'_>) -> String {
+/// Formats the extended acknowledgement (`NETLINK_EXT_ACK`) of an error.
+fn extended_ack(frame: &Frame<'_>) -> String {
     // The error and the header of the message that caused it.
     const BEFORE: usize = 4 + 16;
     if frame.flags & flag::ACK_ATTRIBUTES == 0 {

@@ -1,9 +1,9 @@
-//! WireGuard of the kernel, by generic netlink.
+//! The kernel's WireGuard implementation, configured over generic netlink.
 //!
-//! `wireguard-control` asks and waits on the calling thread, so every call has one of its own.
+//! `wireguard-control` blocks, so every call runs on a blocking thread.
 
 use crate::keys::KeyPair;
-use crate::tunnel::{Figures, Tunnel};
+use crate::tunnel::{Tunnel, TunnelStatus};
 use crate::userspace::Userspace;
 use crate::{Config, Error, links};
 use ipnet::Ipv4Net;
@@ -17,48 +17,48 @@ use wireguard_control::{
     Backend, Device, DeviceUpdate, InterfaceName, Key, PeerConfigBuilder, PeerInfo,
 };
 
-/// ENOENT: the family of WireGuard's messages is not known.
+/// ENOENT: the WireGuard netlink family is not registered.
 const NO_FAMILY: i32 = 2;
 /// ENODEV: no such interface.
 const NO_INTERFACE: i32 = 19;
-/// EOPNOTSUPP: an interface of another kind, or a kind that the kernel cannot make.
+/// EOPNOTSUPP: the interface is not WireGuard, or the kernel cannot create that type.
 const OTHER_KIND: i32 = 95;
-/// Prefixes in one message. A message has 8 KiB, a prefix 28 bytes in it.
+/// Maximum prefixes per message. A message holds 8 KiB, and a prefix takes 28 bytes.
 const PREFIXES: usize = 200;
 
-/// A tunnel whose packets the kernel carries.
+/// A tunnel that uses the kernel's WireGuard.
 #[derive(Debug)]
 pub(crate) struct Kernel {
     interface: String,
     data_dir: PathBuf,
     key: PublicKey,
-    /// The helper that may have been here before: it holds the interface's name and the port.
-    before: Userspace,
+    /// Used to stop a helper from an earlier run, which would hold the interface name and the port.
+    old_helper: Userspace,
 }
 
 impl Kernel {
     pub(crate) fn new(config: &Config, key: PublicKey) -> Kernel {
-        let before = Userspace::new(config, key);
+        let old_helper = Userspace::new(config, key);
         let (interface, data_dir) = (config.interface.clone(), config.data_dir.clone());
-        Kernel { interface, data_dir, key, before }
+        Kernel { interface, data_dir, key, old_helper }
     }
 
-    /// Whether the kernel has WireGuard. Asking loads the module where there is one.
-    pub(crate) async fn answers() -> bool {
-        // The loopback interface is no tunnel: with the module that is the answer, without it the
-        // family is not found.
-        let asked = blocking("ask for WireGuard", || {
+    /// Returns true if the kernel supports WireGuard. The query loads the module if necessary.
+    pub(crate) async fn is_supported() -> bool {
+        // Querying the loopback interface fails with EOPNOTSUPP if the module is present, and with
+        // ENOENT if it is not.
+        let query = blocking("detect WireGuard support", || {
             let name: InterfaceName = "lo".parse()?;
             Device::get(&name, Backend::Kernel).map(|_| ())
         });
-        match asked.await {
+        match query.await {
             Ok(()) => true,
             Err(Error::Io { source, .. }) => source.raw_os_error() == Some(OTHER_KIND),
             Err(_) => false,
         }
     }
 
-    /// The interface's device; `None` when there is none of this kind.
+    /// Reads the device; `None` if there is no WireGuard interface of this name.
     async fn device(&self) -> Result<Option<Device>, Error> {
         let name = self.interface.clone();
         blocking("read the tunnel", move || {
@@ -83,19 +83,19 @@ impl Kernel {
 }
 
 impl Tunnel for Kernel {
-    async fn figures(&self) -> Result<Option<Figures>, Error> {
+    async fn status(&self) -> Result<Option<TunnelStatus>, Error> {
         let device = self.device().await?;
         let ours = device.filter(|device| device.public_key == Some(Key(self.key.0)));
-        Ok(ours.map(|device| Figures {
+        Ok(ours.map(|device| TunnelStatus {
             port: device.listen_port.unwrap_or(0),
-            peers: merged(device.peers.into_iter().map(peer)),
+            peers: merge_parts(device.peers.into_iter().map(peer)),
         }))
     }
 
     async fn ensure(&self, port: u16) -> Result<(), Error> {
-        self.before.dismiss().await?;
+        self.old_helper.stop_helper().await?;
         if self.device().await?.is_none() {
-            // An interface of this name that is no WireGuard is in the way.
+            // An interface of another type may occupy the name.
             links::delete(&self.interface).await?;
         }
         let data_dir = self.data_dir.clone();
@@ -104,7 +104,8 @@ impl Tunnel for Kernel {
             Ok(Key(pair.secret.to_bytes()))
         });
         let mut update = DeviceUpdate::new().set_private_key(secret.await?).set_listen_port(port);
-        if self.figures().await?.is_none() {
+        // A device with a different key is treated as new, so its peers are discarded.
+        if self.status().await?.is_none() {
             update = update.replace_peers();
         }
         match self.update(update).await {
@@ -118,7 +119,7 @@ impl Tunnel for Kernel {
     }
 
     async fn change(&self, changes: Vec<PeerChange>) -> Result<(), Error> {
-        // One update each: within one a peer must not appear twice.
+        // One update per change, because a peer must not appear twice in an update.
         for peer in changes.into_iter().flat_map(updates) {
             self.update(DeviceUpdate::new().add_peer(peer)).await?;
         }
@@ -130,7 +131,7 @@ impl Tunnel for Kernel {
     }
 }
 
-/// What one change is for the kernel: several updates where it has more prefixes than fit into one.
+/// Converts a change into kernel updates, several if its prefixes do not fit into one message.
 fn updates(change: PeerChange) -> Vec<PeerConfigBuilder> {
     let key = Key(change.key().0);
     let peer = PeerConfigBuilder::new(&key);
@@ -155,12 +156,12 @@ fn updates(change: PeerChange) -> Vec<PeerConfigBuilder> {
     }
 }
 
-/// The first update with as many prefixes as fit, and more updates that add the rest.
+/// Adds as many prefixes as fit to `first`, and creates further updates for the rest.
 fn with_nets(first: PeerConfigBuilder, allowed: &BTreeSet<Ipv4Net>) -> Vec<PeerConfigBuilder> {
     let key = Key(first.public_key().0);
     let nets: Vec<&Ipv4Net> = allowed.iter().collect();
     let mut first = Some(first);
-    // Without any prefix there is still what the first update says besides.
+    // `first` carries other settings, so it must be sent even without prefixes.
     let parts = if nets.is_empty() { vec![&nets[..]] } else { nets.chunks(PREFIXES).collect() };
     let update = |part: &[&Ipv4Net]| {
         let peer = first.take().unwrap_or_else(|| PeerConfigBuilder::new(&key));
@@ -171,8 +172,8 @@ fn with_nets(first: PeerConfigBuilder, allowed: &BTreeSet<Ipv4Net>) -> Vec<PeerC
     parts.into_iter().map(update).collect()
 }
 
-/// A peer with many prefixes is told in parts, of which only the first has more than prefixes.
-fn merged(
+/// Merges peers that the kernel split over several messages. Later parts contain only prefixes.
+fn merge_parts(
     parts: impl Iterator<Item = (PublicKey, InstalledPeer)>,
 ) -> BTreeMap<PublicKey, InstalledPeer> {
     let mut peers: BTreeMap<PublicKey, InstalledPeer> = BTreeMap::new();
@@ -196,7 +197,7 @@ fn peer(info: PeerInfo) -> (PublicKey, InstalledPeer) {
         endpoint: info.config.endpoint,
         allowed: allowed.collect(),
         keepalive_seconds: info.config.persistent_keepalive_interval.unwrap_or(0),
-        // The kernel says when, by its clock on the wall.
+        // The kernel reports a wall-clock time.
         handshake_age: info.stats.last_handshake_time.map(age),
         received: info.stats.rx_bytes,
         sent: info.stats.tx_bytes,
@@ -208,12 +209,12 @@ fn age(at: SystemTime) -> std::time::Duration {
     at.elapsed().unwrap_or_default()
 }
 
-/// Runs `ask` on a thread of its own.
+/// Runs `call` on a blocking thread.
 async fn blocking<T: Send + 'static>(
     what: &'static str,
-    ask: impl FnOnce() -> io::Result<T> + Send + 'static,
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
-    let joined = tokio::task::spawn_blocking(ask).await;
+    let joined = tokio::task::spawn_blocking(call).await;
     joined.map_err(|error| Error::io(what)(io::Error::other(error)))?.map_err(Error::io(what))
 }
 
@@ -238,7 +239,7 @@ mod tests {
         };
         let rest = InstalledPeer { allowed: nets(3..5), ..InstalledPeer::default() };
         let other = (PublicKey([2; 32]), InstalledPeer::default());
-        let peers = merged([(key, first.clone()), (key, rest), other].into_iter());
+        let peers = merge_parts([(key, first.clone()), (key, rest), other].into_iter());
         assert_eq!(peers.len(), 2);
         assert_eq!(peers[&key], InstalledPeer { allowed: nets(0..5), ..first });
     }
@@ -251,7 +252,7 @@ mod tests {
         assert_eq!([0, 1, 200, 201, 401].map(count), [1, 1, 1, 2, 3]);
         let add =
             PeerChange::Add { key, endpoint: None, allowed: nets(0..201), keepalive_seconds: 25 };
-        // What was there under this key goes first.
+        // The first update removes any existing peer with this key.
         assert_eq!(updates(add).len(), 3);
     }
 }

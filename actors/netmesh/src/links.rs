@@ -1,12 +1,12 @@
-//! Interfaces, addresses and routes, by rtnetlink.
+//! Interfaces, addresses and routes, managed over rtnetlink.
 //!
-//! Each call opens a socket of its own, in the network namespace of the calling thread, so none
-//! can be broken by what another one left.
+//! Each operation opens its own socket in the calling thread's network namespace, so leftovers of
+//! one cannot affect another.
 
 use crate::Error;
 use futures_util::{StreamExt, TryStreamExt};
 use ipnet::Ipv4Net;
-use jaco_netmesh_core::{InUse, LAST_METRIC, ROUTE_PROTOCOL, Route};
+use jaco_netmesh_core::{InUse, ROUTE_PROTOCOL, Route, UNREACHABLE_METRIC};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
 use rtnetlink::packet_route::route::{
@@ -16,12 +16,12 @@ use rtnetlink::{Handle, LinkUnspec, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// ENODEV, ESRCH, EADDRNOTAVAIL: what should go is gone.
-const GONE: [i32; 3] = [-19, -3, -99];
-/// EEXIST: what should be there is there.
+/// ENODEV, ESRCH, EADDRNOTAVAIL: the object does not exist.
+const NOT_FOUND: [i32; 3] = [-19, -3, -99];
+/// EEXIST: the object already exists.
 const EXISTS: i32 = -17;
 
-/// A socket to the kernel.
+/// Opens an rtnetlink socket.
 pub(crate) fn connect() -> Result<Handle, Error> {
     let (connection, handle, _) =
         rtnetlink::new_connection().map_err(Error::io("open a netlink socket"))?;
@@ -30,15 +30,15 @@ pub(crate) fn connect() -> Result<Handle, Error> {
     Ok(handle)
 }
 
-/// Fine when `done` says that there was nothing to do.
-fn settled(
+/// Treats the error codes in `ignored` as success.
+fn ignore_errors(
     what: &'static str,
     result: Result<(), rtnetlink::Error>,
-    done: &[i32],
+    ignored: &[i32],
 ) -> Result<(), Error> {
     match result {
         Err(rtnetlink::Error::NetlinkError(message))
-            if message.code.is_some_and(|code| done.contains(&code.get())) =>
+            if message.code.is_some_and(|code| ignored.contains(&code.get())) =>
         {
             Ok(())
         }
@@ -46,14 +46,12 @@ fn settled(
     }
 }
 
-/// An interface as the kernel shows it.
+/// A network interface.
 #[derive(Clone, Copy, Debug)]
 pub struct Link {
-    /// Its number.
     pub index: u32,
-    /// Largest packet, in bytes.
     pub mtu: u32,
-    /// Whether it is set up.
+    /// The administrative state (`IFF_UP`).
     pub is_up: bool,
 }
 
@@ -68,41 +66,38 @@ impl Link {
     }
 }
 
-/// The interface of a name; `None` when there is none.
+/// Looks up an interface by name.
 pub(crate) async fn find(handle: &Handle, interface: &str) -> Result<Option<Link>, Error> {
     let mut found = Box::pin(handle.link().get().match_name(interface).execute());
     match found.next().await {
         Some(Ok(message)) => Ok(Some(Link::of(&message))),
         None => Ok(None),
         Some(Err(error)) => {
-            settled("find the interface", Err(error), &GONE)?;
+            ignore_errors("find the interface", Err(error), &NOT_FOUND)?;
             Ok(None)
         }
     }
 }
 
-/// The interface of a name, in the network namespace of the calling thread; `None` when there is
-/// none.
+/// Looks up an interface by name in the network namespace of the calling thread.
 ///
 /// # Errors
-/// When the kernel does not answer.
+/// Fails if the netlink request fails.
 pub async fn link(interface: &str) -> Result<Option<Link>, Error> {
     find(&connect()?, interface).await
 }
 
-/// The index of an interface.
 pub(crate) async fn index(interface: &str) -> Result<Option<u32>, Error> {
     Ok(find(&connect()?, interface).await?.map(|link| link.index))
 }
 
-/// Deletes an interface; fine when it is gone.
+/// Deletes an interface if it exists.
 pub(crate) async fn delete(interface: &str) -> Result<(), Error> {
     let handle = connect()?;
     let Some(link) = find(&handle, interface).await? else { return Ok(()) };
-    settled("delete the interface", handle.link().del(link.index).execute().await, &GONE)
+    ignore_errors("delete the interface", handle.link().del(link.index).execute().await, &NOT_FOUND)
 }
 
-/// Sets the largest packet, in bytes.
 pub(crate) async fn set_mtu(handle: &Handle, index: u32, mtu: u16) -> Result<(), Error> {
     let message = LinkUnspec::new_with_index(index).mtu(u32::from(mtu)).build();
     handle.link().change(message).execute().await.map_err(Error::netlink("set the MTU"))
@@ -125,7 +120,7 @@ pub(crate) async fn addresses(handle: &Handle, index: u32) -> Result<BTreeSet<Ip
     Ok(here.filter_map(local_net).collect())
 }
 
-/// An IPv4 address of a host, with the length of its network.
+/// Returns the local IPv4 address with its prefix length.
 fn local_net(message: &AddressMessage) -> Option<Ipv4Net> {
     let local = message.attributes.iter().find_map(|attribute| match attribute {
         AddressAttribute::Local(IpAddr::V4(ip)) => Some(*ip),
@@ -137,16 +132,16 @@ fn local_net(message: &AddressMessage) -> Option<Ipv4Net> {
 /// Adds an address as /32.
 pub(crate) async fn add_address(handle: &Handle, index: u32, ip: Ipv4Addr) -> Result<(), Error> {
     let added = handle.address().add(index, IpAddr::V4(ip), 32).execute().await;
-    settled("add the address", added, &[EXISTS])
+    ignore_errors("add the address", added, &[EXISTS])
 }
 
-/// Removes an address; fine when it is gone.
+/// Removes an address if it exists.
 pub(crate) async fn remove_address(handle: &Handle, index: u32, net: Ipv4Net) -> Result<(), Error> {
     let message = rtnetlink::AddressMessageBuilder::<Ipv4Addr>::new()
         .index(index)
         .address(net.addr(), net.prefix_len())
         .build();
-    settled("remove an address", handle.address().del(message).execute().await, &GONE)
+    ignore_errors("remove an address", handle.address().del(message).execute().await, &NOT_FOUND)
 }
 
 /// All IPv4 routes.
@@ -155,40 +150,40 @@ pub(crate) async fn routes(handle: &Handle) -> Result<Vec<RouteMessage>, Error> 
     request.execute().try_collect().await.map_err(Error::netlink("list routes"))
 }
 
-/// Those of the routes that have our mark.
+/// Selects the routes that the mesh manages. `tunnel` is the index of the tunnel interface.
 pub(crate) fn our_routes(routes: &[RouteMessage], tunnel: Option<u32>) -> BTreeSet<Route> {
     routes.iter().filter_map(|message| route(message, tunnel)).collect()
 }
 
-/// Where a route leads and by what.
+/// Destination, preferred source and output interface of a route.
 #[derive(Default)]
-struct Ends {
+struct RouteFields {
     to: Option<Ipv4Addr>,
     source: Option<Ipv4Addr>,
     out: Option<u32>,
 }
 
-impl Ends {
-    fn of(message: &RouteMessage) -> Ends {
-        let mut ends = Ends::default();
+impl RouteFields {
+    fn of(message: &RouteMessage) -> RouteFields {
+        let mut fields = RouteFields::default();
         for attribute in &message.attributes {
             match attribute {
-                RouteAttribute::Destination(RouteAddress::Inet(ip)) => ends.to = Some(*ip),
-                RouteAttribute::PrefSource(RouteAddress::Inet(ip)) => ends.source = Some(*ip),
-                RouteAttribute::Oif(index) => ends.out = Some(*index),
+                RouteAttribute::Destination(RouteAddress::Inet(ip)) => fields.to = Some(*ip),
+                RouteAttribute::PrefSource(RouteAddress::Inet(ip)) => fields.source = Some(*ip),
+                RouteAttribute::Oif(index) => fields.out = Some(*index),
                 _ => {}
             }
         }
-        ends
+        fields
     }
 }
 
-/// A route with our mark, if it is one of the two kinds.
+/// Decodes one of our routes; `None` for any other route.
 fn route(message: &RouteMessage, tunnel: Option<u32>) -> Option<Route> {
     if message.header.protocol != RouteProtocol::Other(ROUTE_PROTOCOL) {
         return None;
     }
-    let Ends { to, source, out } = Ends::of(message);
+    let RouteFields { to, source, out } = RouteFields::of(message);
     let to = to.unwrap_or(Ipv4Addr::UNSPECIFIED);
     let to = Ipv4Net::new(to, message.header.destination_prefix_length).ok()?;
     match message.header.kind {
@@ -200,8 +195,8 @@ fn route(message: &RouteMessage, tunnel: Option<u32>) -> Option<Route> {
     }
 }
 
-/// The networks of addresses and the destinations of these routes, all of the host's, on interfaces
-/// that are not ours.
+/// Returns the addresses, subnets and route destinations of all interfaces that are not ours.
+/// `routes` must contain all routes of the host.
 pub(crate) async fn in_use(
     handle: &Handle,
     routes: &[RouteMessage],
@@ -232,10 +227,11 @@ pub(crate) async fn in_use(
         .map_err(Error::netlink("list addresses"))?;
     for message in &addresses {
         add(message.header.index, local_net(message));
+        // `connected_peers` needs the address itself as a /32.
         add(message.header.index, local_net(message).map(|net| net.addr().into()));
     }
     for message in routes.iter().filter(|message| message.header.kind == RouteType::Unicast) {
-        let Ends { to, out, .. } = Ends::of(message);
+        let RouteFields { to, out, .. } = RouteFields::of(message);
         let prefix = message.header.destination_prefix_length;
         add(out.unwrap_or(0), to.and_then(|ip| Ipv4Net::new(ip, prefix).ok()));
     }
@@ -255,35 +251,40 @@ fn message(route: Route, tunnel: u32) -> RouteMessage {
         Route::Unreachable { to } => marked
             .destination_prefix(to.network(), to.prefix_len())
             .kind(RouteType::Unreachable)
-            .priority(LAST_METRIC)
+            .priority(UNREACHABLE_METRIC)
             .build(),
     }
 }
 
-/// Adds a route, in place of one to the same destination with the same metric.
+/// Adds a route, replacing any with the same destination and metric.
 pub(crate) async fn add_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
     let added = handle.route().add(message(route, tunnel)).replace().execute().await;
-    settled("add a route", added, &[EXISTS])
+    ignore_errors("add a route", added, &[EXISTS])
 }
 
-/// Removes a route; fine when it is gone.
+/// Removes a route if it exists.
 pub(crate) async fn remove_route(handle: &Handle, route: Route, tunnel: u32) -> Result<(), Error> {
-    settled("remove a route", handle.route().del(message(route, tunnel)).execute().await, &GONE)
+    ignore_errors(
+        "remove a route",
+        handle.route().del(message(route, tunnel)).execute().await,
+        &NOT_FOUND,
+    )
 }
 
-/// The smallest MTU on the first hop to any of these, or by the default route without any; `None`
-/// when there is no way.
+/// Returns the smallest first-hop MTU to any address in `towards`, or that of the default route if
+/// the set is empty. `None` if there is no route.
 pub(crate) async fn underlay_mtu(
     handle: &Handle,
     towards: &BTreeSet<IpAddr>,
     tunnel: Option<u32>,
 ) -> Result<Option<u32>, Error> {
-    // Any address outside will do to find the default route; no packet is sent to it.
+    // Any external address selects the default route. No packet is sent.
     let anywhere = BTreeSet::from([IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1))]);
     let towards = if towards.is_empty() { &anywhere } else { towards };
     let mut smallest: Option<u32> = None;
     for ip in towards {
-        let Some((out, cached)) = way(handle, *ip).await else { continue };
+        let Some((out, cached)) = lookup_route(handle, *ip).await else { continue };
+        // The tunnel is not its own underlay.
         if Some(out) == tunnel {
             continue;
         }
@@ -295,8 +296,8 @@ pub(crate) async fn underlay_mtu(
     Ok(smallest)
 }
 
-/// The interface on the way to an address, and the MTU that the kernel has learned of it.
-async fn way(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)> {
+/// Returns the output interface for `ip` and the route's MTU, if the kernel has one.
+async fn lookup_route(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)> {
     let message = match ip {
         IpAddr::V4(ip) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(ip, 32).build(),
         IpAddr::V6(ip) => {

@@ -1,11 +1,11 @@
-//! Why a host has the certificate it has, or none.
+//! `jaco why cert`: explains the state of a host's certificate.
 //!
-//! dns → listener of each node → orders at all → certificate → last error → order → hold → loaded
-//! by each node.
+//! dns → listener of each node → ACME enabled → certificate → last error → order → rate limits →
+//! loaded by each node.
 
-use crate::chain::{Broken, Chain, Link};
-use crate::door::{dns_link, door_links};
-use crate::links::View;
+use crate::chain::{BrokenLink, Chain, Link};
+use crate::checks::Context;
+use crate::ingress::{dns_link, listener_links};
 use jaco_model::entity::ClockSuspicion;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::WhyView;
@@ -16,202 +16,211 @@ use jaco_state::{
 };
 use std::collections::BTreeSet;
 
-/// The chain.
-pub(crate) fn explain(view: View<'_>, host: &str) -> WhyView {
+pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {
     let mut chain = Chain::new("cert", host.to_owned());
-    let routes = routes_of_host(view.state, host);
+    let routes = routes_of_host(cx.state, host);
     let Some((owner, first)) = owner_of(&routes) else {
-        dns_link(view, &mut chain, host);
-        let detail = format!("no route has the domain {host}, so nobody wants a certificate");
-        let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all";
-        chain.add("route", "state", Err(Broken::new("no_route", detail, fix)));
+        dns_link(cx, &mut chain, host);
+        let detail = format!("no route has the domain {host}, so no certificate is requested");
+        let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all certificates";
+        chain.add("route", "state", Err(BrokenLink::new("no_route", detail, fix)));
         return chain.end("");
     };
-    dns_link(view, &mut chain, host);
-    door_links(view, &mut chain, Some(&first.tls));
-    let detail = format!("{} is of {}", first.domain, owner.name);
+    dns_link(cx, &mut chain, host);
+    listener_links(cx, &mut chain, Some(&first.tls));
+    let detail = format!("{} belongs to {}", first.domain, owner.name);
     chain.add("route", "state", Ok(detail));
-    links(view, &mut chain, host, &routes);
+    links(cx, &mut chain, host, &routes);
     chain.end(match first.tls {
-        TlsMode::Off => "none is wanted",
-        _ => "it is served and in date",
+        TlsMode::Off => "no certificate is needed",
+        _ => "the certificate is valid and in use",
     })
 }
 
 /// Adds the certificate's links.
-pub(crate) fn links(view: View<'_>, chain: &mut Chain, host: &str, routes: &[RouteOf<'_>]) {
+pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, host: &str, routes: &[RouteOf<'_>]) {
     let Some((owner, route)) = owner_of(routes) else { return };
     match &route.tls {
         TlsMode::Off => {
-            let detail = "none: `tls: off`, it is served in clear on the HTTP port";
+            let detail = "none: the route has `tls: off` and is served over plain HTTP";
             chain.add("certificate", "state", Ok(detail.to_owned()));
             return;
         }
-        TlsMode::Own(secret) => own(view, chain, secret),
-        TlsMode::Auto if wildcard(view, chain, &route.domain, &owner.name) => {}
-        TlsMode::Auto => auto(view, chain, &route.domain),
+        TlsMode::Own(secret) => own_certificate_link(cx, chain, secret),
+        TlsMode::Auto if wildcard_links(cx, chain, &route.domain, &owner.name) => {}
+        TlsMode::Auto => acme_links(cx, chain, &route.domain),
     }
-    if chain.holds() {
-        loaded(view, chain, host);
+    if chain.is_intact() {
+        loaded_links(cx, chain, host);
     }
 }
 
-/// Adds nodes that do not have the certificate although the state does.
-fn loaded(view: View<'_>, chain: &mut Chain, host: &str) {
-    for id in view.state.nodes.keys() {
-        let Some(door) = view.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
-        if door.https.is_empty() || door.has_certificate {
+/// Adds a broken link for each node that has not loaded the certificate from the state.
+fn loaded_links(cx: Context<'_>, chain: &mut Chain, host: &str) {
+    for id in cx.state.nodes.keys() {
+        let Some(ingress) = cx.facts(id).and_then(|facts| facts.door.as_ref()) else { continue };
+        if ingress.https.is_empty() || ingress.has_certificate {
             continue;
         }
-        let node = view.host(id);
-        let detail = format!("{node} does not have the certificate of {host} yet");
-        let fix = format!("it comes with the state; `jaco why node {node}` if it stays so");
-        chain.add("loaded", &node, Err(Broken::new("cert_not_loaded", detail, fix)));
+        let node = cx.host(id);
+        let detail = format!("{node} has not loaded the certificate of {host} yet");
+        let fix = format!("wait for replication; if this persists, run `jaco why node {node}`");
+        chain.add("loaded", &node, Err(BrokenLink::new("cert_not_loaded", detail, fix)));
     }
 }
 
-/// Adds the wildcard whose certificate serves the domain, or will; `false` when none does.
-fn wildcard(view: View<'_>, chain: &mut Chain, domain: &str, owner: &DeploymentName) -> bool {
-    let (state, now) = (view.state, view.known.now);
+/// Adds the wildcard certificate that covers or will cover `domain`. Returns false if there is
+/// none.
+fn wildcard_links(
+    cx: Context<'_>,
+    chain: &mut Chain,
+    domain: &str,
+    owner: &DeploymentName,
+) -> bool {
+    let (state, now) = (cx.state, cx.observed.now);
     let wildcards = Wildcards::of(state);
     let Some(found) = wildcards.instead(state, domain, owner, now) else { return false };
-    let above = found.domain;
+    let parent = found.domain;
     let detail = match found.validity {
-        Some(_) => format!("the certificate of {above} serves {domain} too"),
-        None => format!("{domain} waits for the certificate of {above}, which will serve it too"),
+        Some(_) => format!("the certificate of {parent} also covers {domain}"),
+        None => format!("{domain} is waiting for the certificate of {parent}, which will cover it"),
     };
     chain.add("wildcard", "state", Ok(detail));
     match (found.tls, found.validity) {
         (TlsMode::Own(secret), Some((_, end))) => {
             let detail = format!("from the secret {secret}, valid until {end}");
-            let fix = format!("give the secret {secret} a new chain and key, and apply");
+            let fix = replace_secret_fix(secret);
             let alarm = own_certificate_alarm(end, now);
-            chain.add("certificate", "state", dated(alarm, detail, fix));
+            chain.add("certificate", "state", expiry_link(alarm, detail, fix));
         }
-        _ => auto(view, chain, above),
+        _ => acme_links(cx, chain, parent),
     }
-    // Its renewal is late: the domain gets one of its own.
+    // The wildcard's renewal is overdue, so the domain orders its own certificate.
     if !found.suffices(now) {
-        trouble(chain, &certificate(state, domain), now);
+        last_error_link(chain, &certificate(state, domain), now);
     }
     true
 }
 
-fn own(view: View<'_>, chain: &mut Chain, secret: &str) {
-    let now = view.known.now;
-    let fix = format!("give the secret {secret} a new chain and key, and apply");
-    let link: Link = match &view.known.own_certificate {
+fn replace_secret_fix(secret: &str) -> String {
+    format!("put a new certificate chain and key into the secret {secret}, and apply")
+}
+
+fn own_certificate_link(cx: Context<'_>, chain: &mut Chain, secret: &str) {
+    let now = cx.observed.now;
+    let fix = replace_secret_fix(secret);
+    let link: Link = match &cx.observed.own_certificate {
         None => Ok(format!("from the secret {secret}")),
         Some(Err(why)) => {
             let detail = format!("the certificate in the secret {secret} cannot be read: {why}");
-            Err(Broken::new(ErrorCode::CertInvalid, detail, fix))
+            Err(BrokenLink::new(ErrorCode::CertInvalid, detail, fix))
         }
         Some(Ok(end)) => {
             let detail = format!("from the secret {secret}, valid until {end}");
-            dated(own_certificate_alarm(*end, now), detail, fix)
+            expiry_link(own_certificate_alarm(*end, now), detail, fix)
         }
     };
     chain.add("certificate", "state", link);
 }
 
-/// A certificate that is there, with what is to be said of its time.
-fn dated(alarm: Option<CertificateAlarm>, detail: String, fix: String) -> Link {
+/// Returns the link of an existing certificate, which is broken if it has an expiry alarm.
+fn expiry_link(alarm: Option<CertificateAlarm>, detail: String, fix: String) -> Link {
     let code = match alarm {
         None => return Ok(detail),
         Some(CertificateAlarm::Expired) => "expired",
         Some(CertificateAlarm::Ends { .. }) => "expires_soon",
         Some(CertificateAlarm::Overdue) => "renewal_overdue",
     };
-    let words = alarm.map(|alarm| format!("; {alarm}")).unwrap_or_default();
-    Err(Broken::new(code, format!("{detail}{words}"), fix))
+    let suffix = alarm.map(|alarm| format!("; {alarm}")).unwrap_or_default();
+    Err(BrokenLink::new(code, format!("{detail}{suffix}"), fix))
 }
 
-fn auto(view: View<'_>, chain: &mut Chain, domain: &str) {
-    let (state, now) = (view.state, view.known.now);
+fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
+    let (state, now) = (cx.state, cx.observed.now);
     if !acme_domains(state).contains_key(domain) {
         let detail = format!("{domain} cannot have an automatic certificate");
-        let fix = "a wildcard needs the challenge dns-01, or a certificate of your own";
-        chain.add("certificate", "state", Err(Broken::new("cert_unavailable", detail, fix)));
+        let fix = "a wildcard needs the dns-01 challenge or your own certificate";
+        chain.add("certificate", "state", Err(BrokenLink::new("cert_unavailable", detail, fix)));
         return;
     }
     let row = certificate(state, domain);
     let has_failed = row.last_error.is_some();
     if row.not_after.is_none() {
-        // What is behind it is told first: a certificate that is missing is only what one sees.
-        disabled(view, chain);
-        trouble(chain, &row, now);
-        order(chain, &row);
-        holds(view, chain, domain);
-        if row.order.is_none() && chain.holds() {
-            let detail = "no order was begun yet: the leader does within a minute";
-            let fix = "look again; plain HTTP is served meanwhile";
-            chain.add("order", "state", Err(Broken::new("pending", detail, fix)));
+        // The missing certificate is only a symptom, so the possible causes come first.
+        acme_disabled_link(cx, chain);
+        last_error_link(chain, &row, now);
+        order_link(chain, &row);
+        rate_limit_links(cx, chain, domain);
+        if row.order.is_none() && chain.is_intact() {
+            let detail = "no order has started yet; the leader starts one within a minute";
+            let fix = "try again shortly; plain HTTP is served in the meantime";
+            chain.add("order", "state", Err(BrokenLink::new("pending", detail, fix)));
         }
         return;
     }
     let end = row.not_after.map(|end| end.to_string()).unwrap_or_default();
     let by = row.environment.unwrap_or("unknown");
-    let detail = format!("of a {by} authority, valid until {end}");
+    let detail = format!("issued by the {by} CA, valid until {end}");
     let fix = match has_failed {
-        true => "see the links below; it is served on meanwhile".to_owned(),
-        false => {
-            "the leader renews it; `jaco audit --type certificate_failed` if it stays so".to_owned()
-        }
+        true => "see the failure below; the current certificate is still served".to_owned(),
+        false => "the leader renews it; if this persists, run \
+                  `jaco audit --type certificate_failed`"
+            .to_owned(),
     };
     let alarm = row.alarm(now);
     if alarm.is_some() {
-        disabled(view, chain);
+        acme_disabled_link(cx, chain);
     }
-    chain.add_since("certificate", "state", row.issued_at, dated(alarm, detail, fix));
-    trouble(chain, &row, now);
-    order(chain, &row);
-    // While nothing is due, it does not matter that an order would have to wait.
+    chain.add_since("certificate", "state", row.issued_at, expiry_link(alarm, detail, fix));
+    last_error_link(chain, &row, now);
+    order_link(chain, &row);
+    // Rate limits matter only if an order is due.
     if alarm.is_some() || has_failed {
-        holds(view, chain, domain);
+        rate_limit_links(cx, chain, domain);
     }
 }
 
-/// Adds nodes whose configuration says that no certificate is ordered: nothing is while one of them
-/// leads.
-fn disabled(view: View<'_>, chain: &mut Chain) {
-    let nodes = view.state.nodes.keys();
-    let told: Vec<_> =
-        nodes.filter_map(|id| Some((id, view.facts(id)?.door.as_ref()?.orders?))).collect();
-    let off = told.iter().filter(|(_, orders)| !orders);
-    let off: Vec<String> = off.map(|(id, _)| view.host(id)).collect();
+/// Adds a broken link if ACME is disabled on any node, because no certificate is ordered while such
+/// a node is the leader.
+fn acme_disabled_link(cx: Context<'_>, chain: &mut Chain) {
+    let nodes = cx.state.nodes.keys();
+    let settings: Vec<_> =
+        nodes.filter_map(|id| Some((id, cx.facts(id)?.door.as_ref()?.orders?))).collect();
+    let off = settings.iter().filter(|(_, orders)| !orders);
+    let off: Vec<String> = off.map(|(id, _)| cx.host(id)).collect();
     if off.is_empty() {
         return;
     }
-    let detail = match off.len() == told.len() {
+    let detail = match off.len() == settings.len() {
         true => "`acme_enabled` is false: no certificate is ordered or renewed".to_owned(),
         false => format!(
-            "`acme_enabled` is false on {}: no certificate is ordered while it leads",
+            "`acme_enabled` is false on {}: no certificate is ordered while it is the leader",
             off.join(", ")
         ),
     };
     let fix = "set `acme_enabled: true` in jacod.yaml of all nodes and restart them; or serve the \
                route with a certificate of your own, or with `tls: off`";
-    chain.add("orders", "state", Err(Broken::new("acme_disabled", detail, fix)));
+    chain.add("orders", "state", Err(BrokenLink::new("acme_disabled", detail, fix)));
 }
 
-/// Adds the order under way.
-fn order(chain: &mut Chain, row: &CertificateRow) {
+/// Adds the order in progress.
+fn order_link(chain: &mut Chain, row: &CertificateRow) {
     let Some(kind) = row.order else { return };
     let (kind, step) = (kind.as_str(), row.state);
     let attempt = row.attempts + 1;
-    let detail = format!("attempt {attempt} at the {kind} authority is {step}");
+    let detail = format!("attempt {attempt} at the {kind} CA is {step}");
     let link = match row.not_after {
         Some(_) => Ok(detail),
         None => {
-            let fix = "wait: it is told to the authority when every node can answer its check";
-            Err(Broken::new("pending", detail, fix))
+            let fix = "wait: validation starts once every node can answer the CA's challenge";
+            Err(BrokenLink::new("pending", detail, fix))
         }
     };
     chain.add("order", "state", link);
 }
 
-/// Adds why the last order failed.
-fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
+/// Adds the error of the last order.
+fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
     if let Some(error) = &row.last_error {
         let class = row.class.as_deref().unwrap_or("refused");
         let times = match row.attempts {
@@ -220,69 +229,68 @@ fn trouble(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
         };
         let next = row.next_attempt_at(now).filter(|at| *at > now);
         let next = next.map(|at| match class {
-            "preflight" => format!("; the name is looked at each minute, next at {at}"),
+            "preflight" => format!("; DNS is checked every minute, next at {at}"),
             "validation" => format!(
-                "; next attempt at {at}, or within a minute after the name has come to lead here"
+                "; next attempt at {at}, or within a minute after DNS points to the cluster"
             ),
             _ => format!("; next attempt at {at}"),
         });
         let next = next.unwrap_or_default();
         let detail = format!("failed {times} ({class}): {error}{next}");
-        let broken = Broken::new(code_of(class), detail, fix_of(class, &row.domain));
+        let broken = BrokenLink::new(code_of(class), detail, fix_for(class, &row.domain));
         chain.add("last_error", "state", Err(broken));
     }
 }
 
-/// Accounts that the domain's orders may go by, (directory, contact). Without a contact of its own
-/// the domain has that of the cluster, which is not in the state.
-fn accounts(view: View<'_>, domain: &str) -> BTreeSet<(String, String)> {
-    let Some(wish) = acme_domains(view.state).remove(domain) else { return BTreeSet::new() };
-    let state = view.state;
+/// Returns the (directory, contact) of the accounts that may order for `domain`. A domain without a
+/// contact uses the cluster's, which is not in the state, so every account is a candidate.
+fn accounts(cx: Context<'_>, domain: &str) -> BTreeSet<(String, String)> {
+    let Some(config) = acme_domains(cx.state).remove(domain) else { return BTreeSet::new() };
+    let state = cx.state;
     let all = state.acme_accounts.keys().chain(state.acme_standings.keys());
-    let ours = |key: &&(String, String)| wish.contact.is_empty() || key.1 == wish.contact;
+    let ours = |key: &&(String, String)| config.contact.is_empty() || key.1 == config.contact;
     all.filter(ours).cloned().collect()
 }
 
-/// Adds what keeps orders of a domain from being begun: the authority, the clocks, or limits that
-/// are kept so that the authority's own are not met.
-fn holds(view: View<'_>, chain: &mut Chain, domain: &str) {
-    let (state, now) = (view.state, view.known.now);
+/// Adds everything that delays new orders: rate limits of the CA, clock skew, and JACO's own
+/// budget, which stays below the CA's limits.
+fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
+    let (state, now) = (cx.state, cx.observed.now);
     if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
-        let detail = format!("its registered domain gets no new certificate before {until}");
-        let fix = fix_of("rate_limited", domain);
-        chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
+        let detail = format!("its registered domain is rate limited until {until}");
+        let fix = fix_for("rate_limited", domain);
+        chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
     }
-    for key in accounts(view, domain) {
-        let authority = &key.0;
+    for key in accounts(cx, domain) {
+        let ca = &key.0;
         let held = state.acme_accounts.get(&key).and_then(|account| account.held_until);
         if let Some(until) = held.filter(|until| *until > now) {
-            let detail = format!("{authority} wants no order of this account before {until}");
-            let fix = "wait: orders go on by themselves then; certificates that are there are \
-                       served";
-            chain.add("hold", "state", Err(Broken::new("rate_limited", detail, fix)));
+            let detail = format!("{ca} has rate limited this account until {until}");
+            let fix = "wait: orders resume automatically; existing certificates are still served";
+            chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
         }
         let clock = state.acme_standings.get(&key).and_then(|standing| standing.clock);
         if let Some(ClockSuspicion { authority: theirs, cluster }) = clock {
-            let detail = format!("{authority} had {theirs} when the cluster had {cluster}");
-            let fix = "set the clocks of the nodes right (`timedatectl`, chrony); nothing is \
-                       ordered until they are";
-            chain.add("clock", "state", Err(Broken::new(ErrorCode::ClockSkew, detail, fix)));
+            let detail = format!("the time at {ca} was {theirs} when cluster time was {cluster}");
+            let fix = "synchronise the nodes' clocks (`timedatectl`, chrony); orders are paused \
+                       until then";
+            chain.add("clock", "state", Err(BrokenLink::new(ErrorCode::ClockSkew, detail, fix)));
         }
-        chain.add("budget", "state", budget(&acme_budget(state, &key, domain, now), authority));
+        chain.add("budget", "state", budget(&acme_budget(state, &key, domain, now), ca));
     }
 }
 
-fn budget(left: &AcmeBudget, authority: &str) -> Link {
+fn budget(left: &AcmeBudget, ca: &str) -> Link {
     let AcmeBudget { orders, certificates, duplicates } = left;
     let detail = format!(
-        "left at {authority}: {orders} orders in 3 h, {certificates} certificates of the domain \
-         and {duplicates} of the name in a week"
+        "remaining at {ca}: {orders} orders per 3 h; per week, {certificates} certificates for the \
+         domain and {duplicates} for this name"
     );
     if *orders.min(certificates).min(duplicates) > 0 {
         return Ok(detail);
     }
-    let fix = "wait: it goes on by itself when the first of them is old enough";
-    Err(Broken::new("budget", detail, fix))
+    let fix = "wait: orders resume automatically when the oldest one leaves the time window";
+    Err(BrokenLink::new("budget", detail, fix))
 }
 
 fn code_of(class: &str) -> String {
@@ -293,37 +301,31 @@ fn code_of(class: &str) -> String {
     }
 }
 
-/// What to do about a class of failures.
-fn fix_of(class: &str, domain: &str) -> String {
+/// Returns the suggested fix for a class of order failures.
+fn fix_for(class: &str, domain: &str) -> String {
     match class {
         "validation" => format!(
-            "let the authority reach port 80 of every address that {domain} resolves to; try \
-             `curl -i http://{domain}/.well-known/acme-challenge/x` from outside: a 404 with \
-             `Server: jaco` is right"
+            "let the CA reach port 80 of every address that {domain} resolves to; run \
+             `curl -i http://{domain}/.well-known/acme-challenge/x` from outside and expect a 404 \
+             with `Server: jaco`"
         ),
         "preflight" => format!(
-            "give {domain} an A record that leads to the nodes, and let its CAA record, if it has \
-             one, name the authority"
+            "give {domain} an A record that points to the nodes; if it has a CAA record, that must \
+             allow the CA"
         ),
-        "dns" => "see whether the provider under `acme_dns` takes the record, and whether the \
-                  zone's own servers show it"
+        "dns" => "check that the provider in `acme_dns` accepts the record and that the zone's \
+                  name servers return it"
             .to_owned(),
-        "operator" => "this needs you: the authority refuses the name or the account for good; \
-                       change what it names, and apply again"
+        "operator" => "the CA permanently rejected the name or the account; correct the reported \
+                       problem and apply again"
             .to_owned(),
         "account" => {
-            "see what the authority says; `acme_email`, `acme_ca` and `acme_eab` are what \
-                      it judges"
-                .to_owned()
+            "read the CA's error and check `acme_email`, `acme_ca` and `acme_eab`".to_owned()
         }
-        "rate_limited" => {
-            "wait: the authority says how long; it is tried by itself then".to_owned()
-        }
-        "refused" => {
-            "see what the authority says; `acme_email` and `acme_ca` are what it judges".to_owned()
-        }
+        "rate_limited" => "wait: the order is retried when the CA's rate limit ends".to_owned(),
+        "refused" => "read the CA's error and check `acme_email` and `acme_ca`".to_owned(),
         _ => {
-            "it is tried again by itself; look whether the leader reaches the authority".to_owned()
+            "the order is retried automatically; check that the leader can reach the CA".to_owned()
         }
     }
 }

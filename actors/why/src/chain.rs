@@ -1,39 +1,43 @@
-//! A chain under construction: links are added in the order of cause and effect.
+//! Builds an explanation as a chain of links. Each link is one check, and causes precede effects.
 
 use jaco_model::view::{WhyStep, WhyView};
 use jaco_model::{Fault, WallMs};
 
-/// The links so far.
+/// An explanation under construction. Its first broken link becomes the summary.
 #[derive(Debug)]
 pub(crate) struct Chain {
     view: WhyView,
 }
 
-/// One link that is broken: what scripts branch on, what was found, and what to do.
-pub(crate) struct Broken {
+/// A failed check: a stable code for scripts, the finding, and a suggested fix.
+pub(crate) struct BrokenLink {
     pub(crate) code: String,
     pub(crate) detail: String,
     pub(crate) fix: String,
 }
 
-impl Broken {
+impl BrokenLink {
     pub(crate) fn new(
         code: impl ToString,
         detail: impl Into<String>,
         fix: impl Into<String>,
-    ) -> Broken {
-        Broken { code: code.to_string(), detail: detail.into(), fix: fix.into() }
+    ) -> BrokenLink {
+        BrokenLink { code: code.to_string(), detail: detail.into(), fix: fix.into() }
     }
 
-    /// A fault with the fix that its code stands for.
-    pub(crate) fn of(fault: &Fault, detail: impl Into<String>, fix: impl Into<String>) -> Broken {
+    /// Creates a broken link from an error. The error's own hint takes precedence over `fix`.
+    pub(crate) fn of(
+        fault: &Fault,
+        detail: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> BrokenLink {
         let fix = fault.detail("hint").map_or_else(|| fix.into(), str::to_owned);
-        Broken::new(fault.code, detail, fix)
+        BrokenLink::new(fault.code, detail, fix)
     }
 }
 
-/// What a link turned out to be.
-pub(crate) type Link = Result<String, Broken>;
+/// The result of one check, with its description.
+pub(crate) type Link = Result<String, BrokenLink>;
 
 impl Chain {
     pub(crate) fn new(kind: &str, subject: String) -> Chain {
@@ -41,12 +45,12 @@ impl Chain {
         Chain { view: WhyView { kind, subject, ok, ..WhyView::default() } }
     }
 
-    /// Adds a link; whether it holds.
+    /// Adds a link and returns true if it is intact. `source` names the origin of the data.
     pub(crate) fn add(&mut self, step: &str, source: &str, link: Link) -> bool {
         self.add_since(step, source, None, link)
     }
 
-    /// Adds a link with the moment since which it is so; whether it holds.
+    /// Like [`Chain::add`], with the time since which the finding has applied.
     pub(crate) fn add_since(
         &mut self,
         step: &str,
@@ -67,48 +71,48 @@ impl Chain {
                 (Some(broken.code), broken.detail)
             }
         };
-        // A moment of zero is one that nobody has noted.
+        // Zero means that the time was never recorded.
         let ts = since.filter(|at| at.0 > 0).map(|at| at.to_string());
         let (step, source) = (step.to_owned(), source.to_owned());
         self.view.chain.push(WhyStep { step, ok, ts, code, detail, source });
         ok
     }
 
-    /// Adds a link that, if it is broken, is worse than whatever came before: it is the answer.
-    pub(crate) fn add_above_all(&mut self, step: &str, source: &str, link: Link) {
+    /// Adds a link that, if broken, replaces any earlier broken link as the summary.
+    pub(crate) fn add_overriding(&mut self, step: &str, source: &str, link: Link) {
         if link.is_err() {
             self.view.ok = true;
         }
         self.add(step, source, link);
     }
 
-    /// Whether every link so far holds.
-    pub(crate) fn holds(&self) -> bool {
+    /// Returns true if no link is broken so far.
+    pub(crate) fn is_intact(&self) -> bool {
         self.view.ok
     }
 
-    /// The whole chain; `well` is said when every link holds.
-    pub(crate) fn end(mut self, well: impl Into<String>) -> WhyView {
+    /// Returns the explanation. `summary` is used only if no link is broken.
+    pub(crate) fn end(mut self, summary: impl Into<String>) -> WhyView {
         if self.view.ok {
-            self.view.summary = well.into();
+            self.view.summary = summary.into();
         }
         self.view
     }
 }
 
-/// What a broken link means: a rule that denies, a way that is not over, or a defect. Only the
-/// state knows rules; what a node misses although the state wants it is a defect.
+/// Classifies a broken link as a policy denial, work in progress, unknown, or a failure. Only the
+/// state defines policy; a node that drops traffic which the state allows has failed.
 fn verdict(code: &str, source: &str) -> &'static str {
     match code {
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
-        "pending" | "pulling" | "starting" | "updating" | "draining" => "not yet past",
-        // Its containers may run on, and packets may pass.
-        "node_unreachable" => "not known past",
+        "pending" | "pulling" | "starting" | "updating" | "draining" => "waiting at",
+        // The node's containers may still be running and reachable.
+        "node_unreachable" => "unknown beyond",
         _ => "broken at",
     }
 }
 
-/// A list for people: `a`, `a and b`, `a, b and c`.
+/// Formats a list as `a`, `a and b`, or `a, b and c`.
 pub(crate) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     match (items.pop(), items.is_empty()) {
@@ -126,8 +130,8 @@ mod tests {
     fn the_first_broken_link_is_the_answer() {
         let mut chain = Chain::new("path", "a to b".to_owned());
         assert!(chain.add("one", "state", Ok("fine".to_owned())));
-        assert!(!chain.add("two", "state", Err(Broken::new("x", "not so", "mend it"))));
-        assert!(!chain.add("three", "n1", Err(Broken::new("y", "nor this", "other"))));
+        assert!(!chain.add("two", "state", Err(BrokenLink::new("x", "not so", "mend it"))));
+        assert!(!chain.add("three", "n1", Err(BrokenLink::new("y", "nor this", "other"))));
         let view = chain.end("all is well");
         assert_eq!(view.summary, "broken at two: not so");
         assert_eq!(view.hint.as_deref(), Some("mend it"));

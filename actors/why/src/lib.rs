@@ -1,9 +1,11 @@
-//! Why a replica, a node, a name, a path, a route or a certificate is as it is.
+//! `jaco why`: explains the state of a replica, node, DNS name, network path, route or certificate.
 //!
-//! The answer is a chain of links in the order of cause and effect. The state says what should be,
-//! and the nodes that have to do with it say what they see at that moment: [`Case::looks`] tells
-//! whom to ask what, [`Case::explain`] makes the chain of the answers. A node that does not answer
-//! is a link itself. Who asks the nodes, and how a node looks, is the daemon's.
+//! An explanation is a chain of links, one per check, ordered from cause to effect. It compares the
+//! replicated state with live facts from the nodes involved. [`Diagnosis::requests`] lists the
+//! facts to collect, the daemon collects them, and [`Diagnosis::explain`] builds the chain. A node
+//! that does not respond becomes a broken link.
+//!
+//! Covered by the golden files in `tests/testdata`.
 
 #![forbid(unsafe_code)]
 
@@ -11,22 +13,22 @@ mod facts;
 mod subject;
 
 mod chain;
-mod links;
-mod seat;
+mod checks;
+mod endpoint;
 
 mod address;
 mod cert;
-mod door;
-mod meaning;
+mod ingress;
 mod name;
+mod name_target;
 mod node;
 mod path;
 mod replica;
 mod route;
 
 pub use facts::{
-    Ask, Bridge, Container, Door, Facts, Filter, Flow, Known, Look, Mesh, Names, Peer, Resolved,
-    Table, Told, Upstream,
+    Bridge, Container, DnsQuery, Door, Facts, Filter, Flow, Known, Look, Mesh, Names, Peer,
+    Resolved, Table, Told, Upstream,
 };
 
 use jaco_model::view::{WhyQuestion, WhyView};
@@ -34,66 +36,70 @@ use jaco_model::{Fault, NodeId};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use subject::{End, Subject};
+use subject::{Destination, Subject};
 
-/// A question about one state.
+/// A question resolved against one snapshot of the state.
 #[derive(Clone, Debug)]
+//~ Diagnosis
 pub struct Case {
     state: Arc<State>,
     subject: Subject,
 }
 
 impl Case {
-    /// Opens the case of a question.
+    /// Resolves the subject of `question`.
     ///
     /// # Errors
-    /// `not_found`, with a suggestion, for what is not in the state; `usage` for what is no
-    /// question.
+    /// Returns `not_found`, with a suggestion, if the subject does not exist, and `usage` if the
+    /// question is malformed.
+    //~ new
     pub fn open(state: Arc<State>, question: &WhyQuestion) -> Result<Case, Fault> {
         let subject = Subject::read(&state, question)?;
         Ok(Case { state, subject })
     }
 
-    /// What each node should look at; a node that is not in it has nothing to say.
+    /// Returns the facts to request from each node involved.
+    //~ requests
     pub fn looks(&self) -> BTreeMap<NodeId, Look> {
         let state = &self.state;
-        let mut looks = match &self.subject {
-            Subject::Replica(slot) => replica::looks(state, slot),
-            Subject::Node(node) => node::looks(node),
-            Subject::Name { name, from } => name::looks(state, name, from),
-            Subject::Path { from, to, .. } => path::looks(state, from, to),
-            Subject::Route { host, .. } | Subject::Cert { host } => door::looks(state, host),
+        let mut requests = match &self.subject {
+            Subject::Replica(slot) => replica::requests(state, slot),
+            Subject::Node(node) => node::requests(node),
+            Subject::Name { name, from } => name::requests(state, name, from),
+            Subject::Path { from, to, .. } => path::requests(state, from, to),
+            Subject::Route { host, .. } | Subject::Cert { host } => ingress::requests(state, host),
         };
-        // A node that the state gave up, or never had, is not waited for.
-        looks.retain(|node, _| state.nodes.get(node).is_some_and(|node| !seat::is_down(node)));
-        looks
+        // Do not wait for nodes that are down or unknown.
+        requests
+            .retain(|node, _| state.nodes.get(node).is_some_and(|node| !endpoint::is_down(node)));
+        requests
     }
 
-    /// The host that a question is about: whoever explains resolves it.
+    /// Returns the hostname that the caller must resolve for [`Observations::resolved`].
     pub fn host(&self) -> Option<&str> {
         match &self.subject {
             Subject::Route { host, .. }
             | Subject::Cert { host }
-            | Subject::Path { to: End::Domain(host), .. } => Some(host),
+            | Subject::Path { to: Destination::Domain(host), .. } => Some(host),
             _ => None,
         }
     }
 
-    /// The chain.
-    pub fn explain(&self, known: &Known) -> WhyView {
-        let view = links::View { state: &self.state, known };
+    /// Builds the explanation from the collected facts.
+    pub fn explain(&self, observed: &Known) -> WhyView {
+        let cx = checks::Context { state: &self.state, observed };
         match &self.subject {
             Subject::Replica(slot) => {
                 let replica = self.state.replicas.get(&slot.replica);
                 let failure =
                     replica.map(|it| jaco_state::last_failure(&self.state, &it.deployment));
-                WhyView { failure: failure.unwrap_or_default(), ..replica::explain(view, slot) }
+                WhyView { failure: failure.unwrap_or_default(), ..replica::explain(cx, slot) }
             }
-            Subject::Node(node) => node::explain(view, node),
-            Subject::Name { name, from } => name::explain(view, name, from),
-            Subject::Path { from, to, port } => path::explain(view, from, to, port.as_ref()),
-            Subject::Route { host, path } => route::explain(view, host, path),
-            Subject::Cert { host } => cert::explain(view, host),
+            Subject::Node(node) => node::explain(cx, node),
+            Subject::Name { name, from } => name::explain(cx, name, from),
+            Subject::Path { from, to, port } => path::explain(cx, from, to, port.as_ref()),
+            Subject::Route { host, path } => route::explain(cx, host, path),
+            Subject::Cert { host } => cert::explain(cx, host),
         }
     }
 }

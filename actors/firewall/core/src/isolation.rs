@@ -1,39 +1,38 @@
-//! Whether the filter is known to work.
+//! Isolation status: tells the daemon if the firewall is verified to work.
 
 use std::fmt;
 
-/// Whether containers may start on this node.
+/// Isolation status of this node. Containers may start only while it is available.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// The filter was read back and is what it should be.
+    /// The table was read back and is correct.
     Available,
-    /// It is not known to be. Running containers go on, no new ones start.
+    /// The table is not verified. Running containers continue, but no new ones start.
     Unavailable {
-        /// Why.
         reason: Reason,
-        /// There was no filter at all for ten seconds: the node leaves routing where others can
-        /// serve.
+        /// The table has been missing for `Settings::exposed_after`. The daemon logs this.
         exposed: bool,
     },
 }
 
-/// Why the filter is not known to work.
+/// The reason why isolation is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It was not written yet.
+    /// The table has not been written yet.
     Starting,
-    /// Somebody else changed it, and it is about to be repaired.
+    /// Another process changed the table, and the repair is pending.
     Changed,
-    /// The kernel refused it.
+    /// The kernel rejected a write.
+    //~ Rejected
     Refused(String),
-    /// The kernel took it and shows something else.
+    /// The kernel accepted the table, but the read-back differs.
     SelfTest(String),
-    /// The kernel does not show it.
+    /// The table cannot be read.
     Unreadable(String),
 }
 
 impl Isolation {
-    /// Whether containers may start.
+    /// Returns true if containers may start.
     pub fn is_available(&self) -> bool {
         *self == Isolation::Available
     }
@@ -42,13 +41,13 @@ impl Isolation {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::Starting => f.write_str("the packet filter is not installed yet"),
-            Reason::Changed => f.write_str("another program changed the packet filter"),
-            Reason::Refused(why) => write!(f, "the kernel refused the packet filter: {why}"),
+            Reason::Starting => f.write_str("the firewall is not installed yet"),
+            Reason::Changed => f.write_str("another program changed the firewall"),
+            Reason::Refused(why) => write!(f, "the kernel rejected the firewall rules: {why}"),
             Reason::SelfTest(what) => {
-                write!(f, "the packet filter differs from what was written: {what}")
+                write!(f, "the firewall differs from what was written: {what}")
             }
-            Reason::Unreadable(why) => write!(f, "the packet filter cannot be read: {why}"),
+            Reason::Unreadable(why) => write!(f, "the firewall cannot be read: {why}"),
         }
     }
 }

@@ -1,62 +1,61 @@
-//! The sets: everything about a policy that changes while the cluster works.
+//! The nftables sets and maps, which hold all parts of a policy that change at run time.
 
 use crate::policy::{Policy, ScopeBlocks};
-use crate::ruleset::{Element, Field, Set, at_interface, pair};
+use crate::types::{Element, Field, Set, at_interface, pair};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const FENCE: &str = "fence";
-pub(crate) const STRAYS: &str = "strays";
-pub(crate) const OPEN: &str = "open";
+pub(crate) const BLOCKED: &str = "fence";
+pub(crate) const CROSS_BRIDGE: &str = "strays";
+pub(crate) const EGRESS_EXCEPTIONS: &str = "open";
 pub(crate) const NODE_ADDR: &str = "node_addr";
 pub(crate) const CONTROL_PORTS: &str = "control_ports";
 pub(crate) const BRIDGE_GW: &str = "bridge_gw";
-/// The set of TCP ports that are open to everybody.
+/// Name of the set of published TCP ports.
 pub const PUBLISHED_TCP: &str = "published_tcp";
-/// The set of UDP ports that are open to everybody.
+/// Name of the set of published UDP ports.
 pub const PUBLISHED_UDP: &str = "published_udp";
 pub(crate) const HOST_PORTS: &str = "host_ports";
 
 pub(crate) const SLOT_TARGETS: &str = "slot_targets";
 pub(crate) const SLOT_SOURCES: &str = "slot_sources";
 
-/// Returns whether a set is a map: each element is a key followed by an IPv4 address.
+/// Returns true if `set` is a map, whose elements are a key followed by an IPv4 address.
 pub fn is_map(set: &str) -> bool {
     [SLOT_TARGETS, SLOT_SOURCES].contains(&set)
 }
 
-/// The set of (source block, destination block) that may talk, for blocks of one length.
+/// Returns the name of the set of allowed (source block, destination block) pairs.
 pub(crate) fn allow(len: u8) -> String {
     format!("allow_{len}")
 }
 
-/// The length of the blocks in such a set, by its name.
+/// Parses the prefix length from a name that [`allow`] returned.
 pub(crate) fn allow_len(name: &str) -> Option<u8> {
     name.strip_prefix("allow_")?.parse().ok()
 }
 
-/// The set of (address of a container in several networks, block of another of them), for blocks of
-/// one length.
-pub(crate) fn detours(len: u8) -> String {
+/// Returns the name of the set that holds [`Policy::cross_network`].
+pub(crate) fn cross_network(len: u8) -> String {
     format!("detours_{len}")
 }
 
-/// The length of the blocks in such a set, by its name.
-pub(crate) fn detours_len(name: &str) -> Option<u8> {
+/// Parses the prefix length from a name that [`cross_network`] returned.
+pub(crate) fn cross_network_len(name: &str) -> Option<u8> {
     name.strip_prefix("detours_")?.parse().ok()
 }
 
-/// The set of (bridge, its block), for blocks of one length.
+/// Returns the name of the set of (bridge, block) pairs.
 pub(crate) fn bridge_src(len: u8) -> String {
     format!("bridge_src_{len}")
 }
 
-/// The set of blocks without a way out of the pool, for blocks of one length.
+/// Returns the name of the set of internal blocks, which cannot reach beyond the pool.
 pub(crate) fn no_egress(len: u8) -> String {
     format!("no_egress_{len}")
 }
 
-/// All sets with their elements.
-pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
+/// Builds all sets. Sets that contain blocks exist once per prefix length.
+pub(crate) fn build(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let mut sets = BTreeMap::new();
     let mut add = |name: &str, fields: &[Field], elements: BTreeSet<Element>| {
         sets.insert(name.to_owned(), Set { fields: fields.to_vec(), elements });
@@ -70,16 +69,17 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
         let closed = of_length.filter(|(_, bridge)| bridge.internal);
         let closed = closed.map(|(_, bridge)| bridge.block.base().octets().to_vec());
         add(&allow(len), &pairs, allowed(&policy.scopes, len));
-        let detour = policy.detours.iter().filter(|(_, block)| block.len() == len);
-        let detour = detour.map(|(address, block)| pair(*address, block.base()));
-        add(&detours(len), &pairs, detour.collect());
+        let crossing = policy.cross_network.iter().filter(|(_, block)| block.len() == len);
+        let crossing = crossing.map(|(address, block)| pair(*address, block.base()));
+        add(&cross_network(len), &pairs, crossing.collect());
         add(&bridge_src(len), &at_bridge, sources.collect());
         add(&no_egress(len), &[Field::Address], closed.collect());
     }
     let gateways = policy.bridges.iter().map(|(name, bridge)| at_interface(name, bridge.gateway));
     add(BRIDGE_GW, &at_bridge, gateways.collect());
-    let strays = policy.strays.iter().map(|(bridge, address)| at_interface(bridge, *address));
-    add(STRAYS, &at_bridge, strays.collect());
+    let cross_bridge =
+        policy.cross_bridge.iter().map(|(bridge, address)| at_interface(bridge, *address));
+    add(CROSS_BRIDGE, &at_bridge, cross_bridge.collect());
     let targets = policy.slot_targets.iter().map(|(slot, target)| pair(*slot, *target));
     add(SLOT_TARGETS, &[Field::Address], targets.collect());
     let sources = policy
@@ -90,8 +90,8 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let addresses = |from: &BTreeSet<std::net::Ipv4Addr>| {
         from.iter().map(|address| address.octets().to_vec()).collect()
     };
-    add(FENCE, &[Field::Address], addresses(&policy.fence));
-    add(OPEN, &[Field::Address], addresses(&policy.open));
+    add(BLOCKED, &[Field::Address], addresses(&policy.blocked));
+    add(EGRESS_EXCEPTIONS, &[Field::Address], addresses(&policy.egress_exceptions));
     add(NODE_ADDR, &[Field::Address], addresses(&policy.node_addresses));
     let ports =
         |from: &BTreeSet<u16>| from.iter().map(|port| port.to_be_bytes().to_vec()).collect();
@@ -102,13 +102,13 @@ pub(crate) fn fill(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     sets
 }
 
-/// Each scope's local block with itself and, both ways, with the others.
+/// Pairs the local block of each scope with itself and, in both directions, with the remote blocks.
 fn allowed(scopes: &BTreeSet<ScopeBlocks>, len: u8) -> BTreeSet<Element> {
     let mut elements = BTreeSet::new();
     for scope in scopes.iter().filter(|scope| scope.local.len() == len) {
         let local = scope.local.base();
         elements.insert(pair(local, local));
-        // All blocks of a network have one length; another one could only be compared wrongly.
+        // All blocks of a scope have the same length. The mask would be wrong for any other.
         for remote in scope.remote.iter().filter(|block| block.len() == len) {
             elements.insert(pair(local, remote.base()));
             elements.insert(pair(remote.base(), local));

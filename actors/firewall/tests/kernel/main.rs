@@ -1,14 +1,14 @@
-//! The driver on the real kernel, in network namespaces of its own.
+//! Tests of the driver against the real kernel, in separate network namespaces.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod fixture;
-mod looped;
-mod many;
 mod namespace;
 mod packets;
 mod repair;
-mod rig;
+mod scale;
+mod shell;
 mod slots;
+mod sync_driver;
 mod table;
-mod wires;
+mod topology;

@@ -1,40 +1,42 @@
-//! The encrypted network between nodes, as one wanted value.
+//! Pure core of the mesh, the encrypted network between nodes.
 //!
-//! Says what this node's tunnel, address and routes should be, compares it with what is there and
-//! orders the difference; sends probes through the tunnel and repairs paths that carry nothing.
-//! It deliberately knows no netlink and no WireGuard: orders leave as [`Effect`]s and come back as
-//! [`Input`]s. The clamp of TCP segments belongs to the packet filter.
+//! Computes the desired tunnel, address and routes of this node, compares them with the installed
+//! ones, and emits the changes. It also probes the paths to all peers and repairs broken ones. It
+//! uses neither netlink nor WireGuard: it emits operations as [`Effect`]s and receives their
+//! results as [`Input`]s. TCP MSS clamping is done by the firewall.
 
 #![forbid(unsafe_code)]
 
 mod core;
 mod desired;
-mod installed;
-mod io;
+mod effect;
+mod input;
+mod kernel_model;
 mod key;
-mod mesh;
+mod mtu;
+mod path_monitor;
 mod plan;
-mod pool;
+mod pool_conflict;
 mod prefixes;
 mod probe;
 mod repair;
 mod settings;
-mod sizes;
-mod track;
-mod view;
+mod status;
+mod types;
 
 pub use crate::core::NetmeshCore;
 pub use desired::desired;
-pub use installed::Refused;
-pub use io::{Effect, Input, MeshFault, Notice};
-pub use key::{NotAKey, PublicKey};
-pub use mesh::{
-    Device, Installed, InstalledPeer, KEEPALIVE_SECONDS, LAST_METRIC, Mesh, Peer, ROUTE_PROTOCOL,
-    Route, Sysctl,
-};
+pub use effect::{Effect, Notice};
+pub use input::{Input, MeshFault};
+pub use kernel_model::Rejected;
+pub use key::{InvalidKey, PublicKey};
 pub use plan::{Change, PeerChange, plan};
-pub use pool::{InUse, conflict, connected_peers, free_pool, overlaps};
+pub use pool_conflict::{InUse, conflict, connected_peers, free_pool, overlaps};
 pub use prefixes::aggregated;
 pub use probe::{PROBE_PORT, Probe};
 pub use settings::Settings;
-pub use view::{MeshView, PathCondition, PathView};
+pub use status::{MeshView, PathCondition, PathView};
+pub use types::{
+    Device, Installed, InstalledPeer, KEEPALIVE_SECONDS, Mesh, Peer, ROUTE_PROTOCOL, Route, Sysctl,
+    UNREACHABLE_METRIC,
+};

@@ -1,6 +1,6 @@
-//! Blocks of scopes on their way from commands to prefixes of peers.
+//! Tests that allocated blocks become the allowed IPs of peers.
 
-use crate::model::{key, net};
+use crate::fixture::{key, net};
 use crate::state::node;
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, Step};
 use jaco_model::entity::{Documents, ImagePin, Ipam, Origin, Slot};
@@ -98,7 +98,7 @@ fn deploy(state: &mut State, deployment: &str) {
     let pin =
         ImagePin { reference: "web:1".to_owned(), digest: "sha256:1".to_owned(), local: false };
     let deployment = DeploymentName::from(deployment);
-    let wish = ApplyDeployment {
+    let apply = ApplyDeployment {
         spec: DeploymentSpec {
             name: deployment.clone(),
             services: [(web.clone(), service())].into(),
@@ -120,7 +120,7 @@ fn deploy(state: &mut State, deployment: &str) {
         },
         privileged: BTreeMap::new(),
     };
-    run(state, Command::Apply(Box::new(wish)));
+    run(state, Command::Apply(Box::new(apply)));
     let replica = name::replica_id(&deployment, &web, 0);
     let slot = Slot::Index(0);
     let add = Step::AddReplica { replica: replica.clone(), deployment, service: web, slot };
@@ -151,7 +151,7 @@ fn blocks_of_a_node_are_prefixes_of_its_peer() {
     assert_eq!(allowed(&state), BTreeSet::from([net("10.80.0.1/32"), net("10.80.32.0/26")]));
     deploy(&mut state, "b");
     assert_eq!(allowed(&state), BTreeSet::from([net("10.80.0.1/32"), net("10.80.32.0/25")]));
-    // On the node itself they are no peer's.
+    // A node's own blocks are not assigned to any of its peers.
     let own = Settings { me: NodeId::new("n1"), ..settings };
     let mesh = desired(&state, &own).unwrap();
     assert_eq!(mesh.peers[&key(2)].allowed, BTreeSet::from([net("10.80.0.2/32")]));

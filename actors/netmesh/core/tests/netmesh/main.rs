@@ -1,10 +1,10 @@
-//! The core of the mesh: plans, paths and the loop, by golden scripts and at random.
+//! Tests of the mesh core: planning, path monitoring and reconciliation.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod blocks;
+mod fixture;
 mod golden;
-mod model;
 mod paths;
 mod random;
 mod state;

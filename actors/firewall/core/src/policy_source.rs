@@ -1,0 +1,63 @@
+//! Holds the inputs of the policy: the replicated state or an override, and local data.
+
+use crate::policy::Policy;
+use crate::policy_from_state;
+use crate::settings::Options;
+use jaco_model::NodeId;
+use jaco_state::{Seats, State};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// The latest inputs from which the policy is computed.
+#[derive(Debug)]
+pub(crate) struct PolicySource {
+    me: NodeId,
+    options: Options,
+    latest: Option<Latest>,
+
+    pub(crate) local_addresses: Seats,
+    blocked: BTreeSet<Ipv4Addr>,
+}
+
+#[derive(Debug)]
+enum Latest {
+    State(Arc<State>),
+    Policy(Arc<Policy>),
+}
+
+impl PolicySource {
+    pub(crate) fn new(me: NodeId, options: Options) -> PolicySource {
+        PolicySource {
+            me,
+            options,
+            latest: None,
+            local_addresses: Seats::new(),
+            blocked: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn set_state(&mut self, state: Arc<State>) {
+        self.latest = Some(Latest::State(state));
+    }
+
+    pub(crate) fn set_policy(&mut self, policy: Arc<Policy>) {
+        self.latest = Some(Latest::Policy(policy));
+    }
+
+    pub(crate) fn set_blocked(&mut self, addresses: BTreeSet<Ipv4Addr>) {
+        self.blocked = addresses;
+    }
+
+    /// Computes the policy; `None` until the cluster has a pool.
+    pub(crate) fn current(&self) -> Option<Arc<Policy>> {
+        let mut policy = match self.latest.as_ref()? {
+            Latest::State(state) => {
+                policy_from_state::policy(state, &self.me, &self.local_addresses, &self.options)?
+            }
+            Latest::Policy(policy) => policy.as_ref().clone(),
+        };
+        policy.blocked.extend(self.blocked.iter().copied());
+        Some(Arc::new(policy))
+    }
+}

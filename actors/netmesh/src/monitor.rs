@@ -1,0 +1,93 @@
+//! Monitors rtnetlink for changes that may affect the mesh.
+//!
+//! Only events about the tunnel interface, addresses, and our own or static routes are reported,
+//! once per burst. The core then reads the configuration to find the change.
+
+use crate::links;
+use futures_util::StreamExt;
+use jaco_netmesh_core::ROUTE_PROTOCOL;
+use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
+use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
+use rtnetlink::packet_route::route::RouteProtocol;
+use rtnetlink::{MulticastGroup, new_multicast_connection};
+use std::time::Duration;
+
+/// A burst ends after this long without a message.
+const DEBOUNCE: Duration = Duration::from_millis(50);
+/// Delay before subscribing again after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Calls `changed` after each burst of changes. Never returns.
+pub(crate) async fn watch(interface: String, changed: impl Fn()) {
+    loop {
+        match follow(&interface, &changed).await {
+            Ok(()) => tracing::warn!(interface, "the netlink event stream ended"),
+            Err(error) => tracing::warn!(interface, %error, "cannot subscribe to netlink events"),
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+        // Events may have been missed in the meantime.
+        changed();
+    }
+}
+
+async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
+    let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
+    let (connection, _handle, mut messages) = new_multicast_connection(&groups)?;
+    let connection = tokio::spawn(connection);
+    let mut index = links::index(interface).await.ok().flatten();
+    let mut is_due = false;
+    loop {
+        let message = if is_due {
+            match tokio::time::timeout(DEBOUNCE, messages.next()).await {
+                Ok(message) => message,
+                Err(_) => {
+                    is_due = false;
+                    changed();
+                    continue;
+                }
+            }
+        } else {
+            messages.next().await
+        };
+        let Some((message, _)) = message else { break };
+        is_due |= is_relevant(&message, interface, &mut index);
+    }
+    connection.abort();
+    Ok(())
+}
+
+fn is_relevant(
+    message: &NetlinkMessage<RouteNetlinkMessage>,
+    interface: &str,
+    index: &mut Option<u32>,
+) -> bool {
+    let inner = match &message.payload {
+        NetlinkPayload::InnerMessage(inner) => inner,
+        // Events were lost, and any of them may have been relevant.
+        NetlinkPayload::Overrun(_) | NetlinkPayload::Error(_) => return true,
+        _ => return false,
+    };
+    match inner {
+        RouteNetlinkMessage::NewLink(link) if is_named(link, interface) => {
+            *index = Some(link.header.index);
+            true
+        }
+        RouteNetlinkMessage::DelLink(link) => is_named(link, interface),
+        RouteNetlinkMessage::NewAddress(_) | RouteNetlinkMessage::DelAddress(_) => true,
+        RouteNetlinkMessage::NewRoute(route) | RouteNetlinkMessage::DelRoute(route) => {
+            is_stable(route.header.protocol)
+        }
+        _ => false,
+    }
+}
+
+/// Returns true for our own, static and DHCP routes. Those of routing daemons change too often.
+fn is_stable(protocol: RouteProtocol) -> bool {
+    use RouteProtocol::{Boot, Dhcp, Other, Static};
+    matches!(protocol, Other(ROUTE_PROTOCOL) | Boot | Static | Dhcp)
+}
+
+fn is_named(link: &LinkMessage, interface: &str) -> bool {
+    link.attributes.iter().any(|a| matches!(a, LinkAttribute::IfName(name) if name == interface))
+}
