@@ -1,7 +1,8 @@
-//! The generic actix shell around a core, its supervisor, and the process's one clock.
+//! The generic actix shell around a core, its supervisor, and process-wide utilities: clock,
+//! randomness and the TLS certificate verifier.
 //!
 //! A [`Shell`] reads the clock, steps its core, performs the effects in order and arms one timer.
-//! It never decides anything: no retry, no time-out, no branch on domain data lives here.
+//! Retries, timeouts and all decisions on domain data belong in the core.
 
 #![forbid(unsafe_code)]
 
@@ -17,4 +18,4 @@ pub use recorder::Recorder;
 pub use seed::{Seeds, host_id};
 pub use shell::{Broken, Deliver, Perform, Shell};
 pub use supervisor::{Critical, Supervisor};
-pub use tls::unverified_tls;
+pub use tls::{ClientCertPolicy, PolicyVerifier, ServerCertPolicy, unverified_tls};

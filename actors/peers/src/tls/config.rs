@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jaco_kit::PolicyVerifier;
 use jaco_model::NodeId;
 use rustls::client::Resumption;
 use rustls::server::NoServerSessionStorage;
@@ -14,13 +15,14 @@ use crate::tls::member::Members;
 use crate::tls::pin::PinnedRoot;
 use crate::tls::roster::Roster;
 
-/// What members call their protocol in the handshake.
+/// ALPN identifier of the peer protocol.
 pub const PEER_ALPN: &[u8] = b"jaco-peer/1";
 
-/// Accepts members on the peer port: TLS 1.3, with a certificate that is in use by a member.
+/// Server configuration of the peer port: TLS 1.3, and the client must present a member's
+/// certificate.
 ///
 /// # Errors
-/// If `rustls` does not like it, which no input causes.
+/// If `rustls` rejects the protocol versions, which does not depend on the arguments.
 pub fn peer_server_config(
     identity: &Identity,
     roster: &Roster,
@@ -29,15 +31,16 @@ pub fn peer_server_config(
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?
-        .with_client_cert_verifier(Arc::new(members))
+        .with_client_cert_verifier(Arc::new(PolicyVerifier::new(members, &provider())))
         .with_cert_resolver(identity.alone());
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
+    // A resumed session presents no certificate, so it would skip the roster check.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }
 
-/// Dials one member, and accepts no other in its place.
+/// Client configuration of the peer port that accepts only the certificate of `node`.
 ///
 /// # Errors
 /// As [`peer_server_config`].
@@ -52,15 +55,15 @@ pub fn peer_client_config(
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(members))
+        .with_custom_certificate_verifier(Arc::new(PolicyVerifier::new(members, &provider())))
         .with_client_cert_resolver(identity.alone());
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 
-/// Serves the API port: no certificate of the client, and a chain that includes the root, so that
-/// clients who know only its digest can verify.
+/// Server configuration of the join API, without client authentication. The chain includes the root
+/// certificate, because joining nodes have only its digest.
 ///
 /// # Errors
 /// As [`peer_server_config`].
@@ -74,17 +77,18 @@ pub fn api_server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Error
     Ok(Arc::new(config))
 }
 
-/// Dials the API port of a cluster of which only the SHA-256 of the root's SubjectPublicKeyInfo is
-/// known.
+/// Client configuration of the join API. `digest` pins the cluster CA by the SHA-256 of its
+/// SubjectPublicKeyInfo.
 ///
 /// # Errors
 /// As [`peer_server_config`].
 pub fn pinned_client_config(digest: [u8; 32]) -> Result<Arc<ClientConfig>, Error> {
+    let verifier = PolicyVerifier::new(PinnedRoot { digest }, &provider());
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PinnedRoot::new(digest)))
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     config.resumption = Resumption::disabled();

@@ -14,17 +14,17 @@ use rustls::{CertificateError, RootCertStore, SignatureScheme};
 use crate::error::Error;
 use crate::pki::{PeerId, Validity, certificates_from_pem, key_from_pem, validity};
 
-/// Who this node is towards others. Copies share one value; new connections use the newest.
+/// The TLS identity of this node. Clones share it, and new connections use the latest certificate.
 #[derive(Clone)]
 pub struct Identity(Arc<RwLock<Arc<Loaded>>>);
 
-/// One certificate with all that follows from it.
+/// A parsed certificate with its key and the chain verifiers for its roots.
 pub(super) struct Loaded {
     id: PeerId,
     validity: Validity,
-    /// The certificate alone, for those who have the root.
+    /// Presented to peers, which have the root.
     leaf: Arc<CertifiedKey>,
-    /// The certificate and the root, for those who know only the root's digest.
+    /// Leaf and root, presented to joining nodes.
     chain: Arc<CertifiedKey>,
     pub(super) servers: Arc<WebPkiServerVerifier>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
@@ -34,15 +34,15 @@ impl Identity {
     /// Loads roots, certificate and private key, all in PEM.
     ///
     /// # Errors
-    /// If one is unreadable, the key is not the certificate's, or the certificate not a node's.
+    /// If one is malformed, the key does not match, or the certificate is not a node certificate.
     pub fn from_pem(roots: &str, certificate: &str, key: &str) -> Result<Identity, Error> {
         Ok(Identity(Arc::new(RwLock::new(Arc::new(Loaded::new(roots, certificate, key)?)))))
     }
 
-    /// Uses another certificate of the same node from now on; open connections stay.
+    /// Installs a renewed certificate. Open connections are not affected.
     ///
     /// # Errors
-    /// As [`Identity::from_pem`], or if it is a certificate of another node.
+    /// As [`Identity::from_pem`], or if the certificate belongs to another node.
     pub fn replace(&self, roots: &str, certificate: &str, key: &str) -> Result<(), Error> {
         let new = Loaded::new(roots, certificate, key)?;
         let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
@@ -55,12 +55,10 @@ impl Identity {
         Ok(())
     }
 
-    /// The names in the certificate.
     pub fn id(&self) -> PeerId {
         self.loaded().id.clone()
     }
 
-    /// How long the certificate holds.
     pub fn validity(&self) -> Validity {
         self.loaded().validity
     }
@@ -69,12 +67,14 @@ impl Identity {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Presents the certificate alone.
+    /// Returns a resolver that presents only the leaf.
+    //~ leaf_resolver
     pub(super) fn alone(&self) -> Arc<Present> {
         Arc::new(Present { identity: self.clone(), with_root: false })
     }
 
-    /// Presents the certificate and the root.
+    /// Returns a resolver that presents the leaf and the root.
+    //~ chain_resolver
     pub(super) fn with_root(&self) -> Arc<Present> {
         Arc::new(Present { identity: self.clone(), with_root: true })
     }
@@ -86,7 +86,7 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Hands the newest certificate to each new connection.
+/// Resolves the node's current certificate for each new connection.
 #[derive(Debug)]
 pub(super) struct Present {
     identity: Identity,
@@ -148,7 +148,7 @@ impl Loaded {
     }
 }
 
-/// Decides by these roots alone.
+/// Returns a chain verifier that trusts only `roots`.
 pub(super) fn server_verifier(
     roots: Arc<RootCertStore>,
 ) -> Result<Arc<WebPkiServerVerifier>, Error> {
@@ -159,7 +159,7 @@ fn no_root() -> Error {
     Error::Tls(CertificateError::UnknownIssuer.into())
 }
 
-/// The one cryptography of this crate.
+/// Returns the crypto provider for all TLS in this crate.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -1,31 +1,30 @@
-//! Checks that the other side of a connection is a member.
+//! Verifies that a certificate belongs to a current cluster member.
 
 use std::sync::Arc;
 
+use jaco_kit::{ClientCertPolicy, ServerCertPolicy};
 use jaco_model::NodeId;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
-};
+use rustls::server::danger::ClientCertVerified;
+use rustls::{CertificateError, Error, OtherError};
 
 use crate::pki::PeerId;
 use crate::tls::identity::Identity;
 use crate::tls::roster::{NotAdmitted, Roster};
 
-/// Verifies members on both sides of a connection.
+/// Certificate policy of the peer port, for both client and server.
 #[derive(Debug)]
 pub(super) struct Members {
     pub(super) identity: Identity,
     pub(super) roster: Roster,
-    /// The node that was dialled.
+    /// The expected node on outgoing connections; `None` on incoming ones.
     pub(super) dialled: Option<NodeId>,
 }
 
 impl Members {
-    /// The checks after the chain: the names, and that they are in the roster. An ended one counts
-    /// only while its serial number is known to be in use.
+    /// Checks the identity against the roster, after the chain was verified. An expired certificate
+    /// is accepted only if the roster lists its serial number.
     fn admit(&self, certificate: &CertificateDer<'_>, date: Date) -> Result<(), NotAdmitted> {
         let peer = PeerId::from_der(certificate)
             .map_err(|error| NotAdmitted::Profile { reason: error.to_string() })?;
@@ -58,17 +57,18 @@ impl Members {
     }
 }
 
-/// The dates of a certificate by the clock of this node.
+/// Validity of a certificate according to this node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Date {
     Holds,
-    /// Made by a clock that is ahead of this one.
+    /// Issued by a node whose clock is ahead.
     Early,
     Over,
 }
 
-/// Verifies all but the dates. A cluster that slept for longer than its certificates would otherwise
-/// never get a leader, and without one there are no new certificates.
+/// Verifies a chain, but reports a violation of the validity period instead of failing. Otherwise a
+/// cluster that was off until its certificates expired could never elect the leader that renews
+/// them.
 fn verify_undated<T>(
     now: UnixTime,
     verify: impl Fn(UnixTime) -> Result<T, Error>,
@@ -82,10 +82,11 @@ fn verify_undated<T>(
         })) => (not_before, Date::Early),
         other => return Ok((other?, Date::Holds)),
     };
+    // The time error may hide others, so verify again at a time inside the validity period.
     Ok((verify(moment)?, date))
 }
 
-impl ServerCertVerifier for Members {
+impl ServerCertPolicy for Members {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -101,40 +102,9 @@ impl ServerCertVerifier for Members {
         self.check(end_entity, date)?;
         Ok(verified)
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.identity.loaded().servers.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.identity.loaded().servers.verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.identity.loaded().servers.supported_verify_schemes()
-    }
 }
 
-impl ClientCertVerifier for Members {
-    fn client_auth_mandatory(&self) -> bool {
-        true
-    }
-
-    /// None: members have one certificate, and the roots may change while this lives.
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
+impl ClientCertPolicy for Members {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -146,27 +116,5 @@ impl ClientCertVerifier for Members {
             verify_undated(now, |at| clients.verify_client_cert(end_entity, intermediates, at))?;
         self.check(end_entity, date)?;
         Ok(verified)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.identity.loaded().clients.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.identity.loaded().clients.verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.identity.loaded().clients.supported_verify_schemes()
     }
 }

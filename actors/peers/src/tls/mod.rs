@@ -1,9 +1,9 @@
-//! Who may connect to whom.
+//! TLS configuration and certificate verification.
 //!
-//! Each verifier first lets the one of `rustls` decide whether the chain leads to the cluster's
-//! root and may be used so; only then it looks at the names. No path leaves the first step out.
-//! Between members dates come last, since the roster says which certificates count. And sessions are
-//! never resumed there, since a resumed one presents no certificate.
+//! Every verifier has `rustls` validate the chain and key usage against the cluster CA before it
+//! trusts the identity in a certificate. Between members the validity period is checked last,
+//! because the roster decides which certificates are in use. Peer sessions are never resumed,
+//! because a resumed session presents no certificate.
 
 mod config;
 mod identity;

@@ -1,40 +1,33 @@
-//! Trust in a cluster of which only the digest of the root's key is known.
+//! Verifies a server against a cluster CA that is pinned by the digest of its public key.
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use jaco_kit::ServerCertPolicy;
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, Error, OtherError, RootCertStore};
 
 use crate::pki::{PeerId, dns_name, hex, spki_digest_of_der};
-use crate::tls::identity::{provider, server_verifier};
+use crate::tls::identity::server_verifier;
 
-/// The server's chain does not contain the root that the token names.
+/// The server's chain does not contain the pinned CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server's root has the digest sha256:{got}, expected sha256:{expected}")]
 pub struct DigestMismatch {
-    /// What the token says, in hexadecimal.
+    /// Hex digest from the join token.
     pub expected: String,
-    /// What the last certificate of the chain has, in hexadecimal.
+    /// Hex digest of the last certificate in the chain.
     pub got: String,
 }
 
-/// Makes the presented certificate with a known digest the only root, and verifies by it.
+/// Finds the pinned CA in the presented chain and uses it as the only trust anchor.
 #[derive(Debug)]
 pub(super) struct PinnedRoot {
-    digest: [u8; 32],
-    algorithms: WebPkiSupportedAlgorithms,
+    pub(super) digest: [u8; 32],
 }
 
 impl PinnedRoot {
-    pub(super) fn new(digest: [u8; 32]) -> PinnedRoot {
-        PinnedRoot { digest, algorithms: provider().signature_verification_algorithms }
-    }
-
-    /// The presented certificate whose key has the digest.
+    /// Returns the presented certificate whose key has the pinned digest.
     fn find<'c>(
         &self,
         end_entity: &'c CertificateDer<'c>,
@@ -55,9 +48,9 @@ impl PinnedRoot {
     }
 }
 
-impl ServerCertVerifier for PinnedRoot {
-    /// The name that was dialled is not looked at: people dial members by all kinds of addresses.
-    /// What is verified is the name that every node of the root's cluster has.
+impl ServerCertPolicy for PinnedRoot {
+    /// Ignores the dialled name, because users reach members by arbitrary addresses. Verifies the
+    /// server name that all nodes of the cluster share instead.
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -76,27 +69,5 @@ impl ServerCertVerifier for PinnedRoot {
         let name = ServerName::try_from(dns_name(&peer.cluster_id))
             .map_err(|_| Error::from(CertificateError::NotValidForName))?;
         verifier.verify_server_cert(end_entity, intermediates, &name, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
     }
 }

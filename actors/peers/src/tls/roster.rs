@@ -1,4 +1,4 @@
-//! The members that this node knows, and which of their certificates count.
+//! The roster: cluster members and the serial numbers of their accepted certificates.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -10,103 +10,68 @@ use crate::pki::PeerId;
 /// One member as the replicated state describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RosterEntry {
-    /// The node.
     pub node: NodeId,
-    /// Its raft id.
     pub raft_id: u64,
-    /// Where its peer port is: `host:port`.
+    /// Peer port as `host:port`.
     pub address: String,
     /// Serial numbers, 32 lowercase hex digits each, of its certificates that are in use.
     pub serials: Vec<String>,
-    /// These are all. Not while this node's own view is old: the member may have a new one,
-    /// and any of the cluster counts that has not ended.
+    /// True if `serials` is complete. While this node's state is stale the member may have renewed
+    /// its certificate, so any unexpired certificate for it from the cluster CA is accepted.
     pub is_current: bool,
 }
 
-/// Why a certificate that leads to the cluster's root is refused all the same.
+/// Reason for rejecting a certificate that the cluster CA signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAdmitted {
-    /// Its names are not those of a node.
     #[error("the certificate is not one of a node: {reason}")]
-    Profile {
-        /// What is wrong.
-        reason: String,
-    },
-    /// It is of another cluster.
+    Profile { reason: String },
     #[error("the certificate is one of cluster {found}")]
-    Cluster {
-        /// The other cluster.
-        found: ClusterId,
-    },
-    /// Its node is not a member, or no longer.
+    Cluster { found: ClusterId },
     #[error("node {node} is not a member")]
-    Member {
-        /// The node.
-        node: NodeId,
-    },
-    /// Its node has other certificates now.
+    Member { node: NodeId },
+    /// The certificate has been replaced.
     #[error("the certificate {serial} of node {node} is not in use")]
-    Serial {
-        /// The node.
-        node: NodeId,
-        /// The serial number.
-        serial: String,
-    },
-    /// It has ended, and whether its node has a newer one is not known.
+    Serial { node: NodeId, serial: String },
+    /// The certificate has expired, and the stale roster does not list it.
     #[error("the certificate {serial} of node {node} has ended")]
-    Ended {
-        /// The node.
-        node: NodeId,
-        /// The serial number.
-        serial: String,
-    },
-    /// It is of another node than the one that was dialled.
+    Ended { node: NodeId, serial: String },
     #[error("dialled node {dialled}, found node {found}")]
-    OtherNode {
-        /// The node wanted.
-        dialled: NodeId,
-        /// The node that answered.
-        found: NodeId,
-    },
-    /// It is of this very node.
+    OtherNode { dialled: NodeId, found: NodeId },
     #[error("the certificate is this node's own")]
     Itself,
 }
 
-/// The current members, shared by all who check certificates; copies show the same members.
+/// The current members. Clones share the same list.
 #[derive(Clone, Debug, Default)]
 pub struct Roster(Arc<RwLock<Arc<BTreeMap<NodeId, RosterEntry>>>>);
 
 impl Roster {
-    /// A roster of these members.
     pub fn new(entries: Vec<RosterEntry>) -> Roster {
         let roster = Roster::default();
         roster.replace(entries);
         roster
     }
 
-    /// Makes these the members from now on.
     pub fn replace(&self, entries: Vec<RosterEntry>) {
         let entries = entries.into_iter().map(|entry| (entry.node.clone(), entry)).collect();
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(entries);
     }
 
-    /// The members now.
     pub fn members(&self) -> Arc<BTreeMap<NodeId, RosterEntry>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Finds this very certificate among those in use, whatever its dates say.
+    /// Returns true if the certificate's serial number is listed for its node.
     pub(super) fn lists(&self, peer: &PeerId) -> bool {
         let members = self.members();
         members.get(&peer.node_id).is_some_and(|entry| entry.serials.contains(&peer.serial))
     }
 
-    /// The raft id of the member with this certificate.
+    /// Returns the raft id of the member with this certificate. The caller checks the cluster id.
     ///
     /// # Errors
-    /// If its node is no member, or the certificate not in use. The cluster is checked by the
-    /// caller.
+    /// If the node is not a member or the certificate is not in use.
     pub fn admit(&self, peer: &PeerId) -> Result<u64, NotAdmitted> {
         let members = self.members();
         let node = || peer.node_id.clone();

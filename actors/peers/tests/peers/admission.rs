@@ -1,4 +1,4 @@
-//! Who is refused at the handshake, and who loses a connection that is already open.
+//! Tests of certificate checks in the handshake, and of closing connections on roster changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::support::{
 
 const DAY: u64 = 86_400_000;
 
-/// Nothing that a member says: ends a connection that got through the handshake.
+/// A malformed frame, which makes the server close a connection that passed the handshake.
 const NO_FRAME: &[u8] = &[0, 0, 0, 1, 0];
 
 fn now() -> u64 {
@@ -44,21 +44,21 @@ fn server(ca: &Ca, serials: &[&str]) -> Node {
     node
 }
 
-/// How a client with these files sees the server.
+/// Returns the configuration of a client that presents `files`.
 fn client(files: &Files, server: &Node) -> ClientConfig {
     let roster = Roster::new(vec![server.entry()]);
     let config = peer_client_config(&files.identity(), &roster, &node_id(1)).unwrap();
     Arc::unwrap_or_clone(config)
 }
 
-/// Connects, says something and listens; the alert, or what came back before the end.
+/// Connects, writes and reads to the end. Returns the bytes received or the TLS alert.
 async fn knock(config: ClientConfig, server: &Node, say: &[u8]) -> Result<Vec<u8>, String> {
     let socket = TcpStream::connect(server.peers.local_addr()).await.unwrap();
     let name = ServerName::try_from(dns_name(&cluster_id())).unwrap();
     let connected = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
     let mut stream = connected.map_err(|error| error.to_string())?;
     let _ = stream.write_all(say).await;
-    // In TLS 1.3 a client learns only now what the server thinks of its certificate.
+    // In TLS 1.3 a client sees the rejection of its certificate only when it reads.
     let mut answer = Vec::new();
     match stream.read_to_end(&mut answer).await {
         Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => Err(error.to_string()),
@@ -66,10 +66,9 @@ async fn knock(config: ClientConfig, server: &Node, say: &[u8]) -> Result<Vec<u8
     }
 }
 
-/// Expects a refusal within the handshake, with this in the alert.
+/// Expects the handshake to fail with `alert`.
 async fn expect_refusal(config: ClientConfig, server: &Node, alert: &str) {
-    let refused = knock(config, server, &[]).await;
-    assert!(refused.as_ref().is_err_and(|text| text.contains(alert)), "{refused:?}, not {alert}");
+    expect_refusal_after(config, server, alert).await;
     let peers = &server.peers;
     eventually("the count", || (peers.counters().refused_handshakes == 1).then_some(())).await;
     assert_eq!((peers.counters().accepted, peers.counters().refused_hellos), (0, 0));
@@ -93,7 +92,7 @@ async fn a_certificate_of_another_root_is_refused() {
     let (ca, other) = (Ca::new(), Ca::new());
     let foreign = Files { root: ca.0.cert_pem.clone(), ..other.issue(2) };
     let node = server(&ca, &[&foreign.serial]);
-    // Both roots have the same name; that the signature is not by ours is what gives it away.
+    // Both roots have the same subject, so it is the signature check that fails.
     expect_refusal(client(&foreign, &node), &node, "DecryptError").await;
 }
 
@@ -109,7 +108,7 @@ async fn a_certificate_that_is_in_use_counts_whatever_its_dates_say() {
         let node = server(&ca, &[]);
         node.peers.set_roster(vec![node.entry()]);
         expect_refusal(client(&odd, &node), &node, "CertificateUnknown").await;
-        // Dates excuse nothing else.
+        // Tolerating the validity period must not skip the other checks.
         let other = Ca::new().issue_at(2, WallMs(made));
         let foreign = Files { root: ca.0.cert_pem.clone(), ..other };
         let node = server(&ca, &[&foreign.serial]);
@@ -190,7 +189,7 @@ async fn while_the_view_is_old_any_certificate_of_a_member_counts_and_no_other()
     expect_refusal(client(&ca.issue(3), &node), &node, "CertificateUnknown").await;
 }
 
-/// The same for a server that has let somebody in before.
+/// Expects the handshake to fail with `alert`, without checking the server's counters.
 async fn expect_refusal_after(config: ClientConfig, server: &Node, alert: &str) {
     let refused = knock(config, server, &[]).await;
     assert!(refused.as_ref().is_err_and(|text| text.contains(alert)), "{refused:?}, not {alert}");
@@ -217,7 +216,7 @@ async fn a_certificate_of_this_very_node_is_refused() {
     expect_refusal(config, &node, "CertificateUnknown").await;
 }
 
-/// Signed by the root, with the names of a node, but for something else.
+/// Issues a certificate with a node's names but the given OU and extended key usage.
 fn odd_certificate(ca: &Ca, unit: &str, usage: rcgen::ExtendedKeyUsagePurpose) -> Files {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let signer = rcgen::KeyPair::from_pem(&ca.0.key_pem).unwrap();
@@ -250,7 +249,7 @@ async fn certificates_for_other_uses_are_refused() {
     ] {
         let odd = odd_certificate(&ca, unit, usage);
         let node = server(&ca, &[&odd.serial]);
-        // The identity of a node cannot even be loaded from some of these.
+        // `Identity` rejects some of these certificates, so replace only the resolver.
         let good = ca.issue(2);
         let mut config = client(&good, &node);
         config.client_auth_cert_resolver = resolver(&odd);
@@ -258,7 +257,7 @@ async fn certificates_for_other_uses_are_refused() {
     }
 }
 
-/// Presents a certificate without looking at it.
+/// Presents a certificate without validating it.
 fn resolver(files: &Files) -> Arc<dyn rustls::client::ResolvesClientCert> {
     use rustls::pki_types::pem::PemObject;
     let key = rustls::pki_types::PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
@@ -267,6 +266,16 @@ fn resolver(files: &Files) -> Arc<dyn rustls::client::ResolvesClientCert> {
     let signing = provider.key_provider.load_private_key(key).unwrap();
     let certified = rustls::sign::CertifiedKey::new(chain, signing);
     Arc::new(rustls::sign::SingleCertAndKey::from(certified))
+}
+
+#[tokio::test]
+async fn a_listed_certificate_without_its_key_is_refused() {
+    let ca = Ca::new();
+    let files = ca.issue(2);
+    let node = server(&ca, &[&files.serial]);
+    let mut config = client(&files, &node);
+    config.client_auth_cert_resolver = resolver(&Files { key: ca.issue(2).key, ..files });
+    expect_refusal(config, &node, "DecryptError").await;
 }
 
 #[tokio::test]
@@ -414,7 +423,7 @@ async fn a_renewed_certificate_is_used_without_a_restart() {
     nodes[0].identity.replace(&renewed.root, &renewed.certificate, &renewed.key).unwrap();
     assert_eq!(nodes[0].identity.id().serial, renewed.serial);
     nodes[0].ping(2).await.unwrap();
-    // The old certificate goes out of use, and what was opened with it ends.
+    // Removing the old serial number closes the connections that used it.
     both.serials = vec![renewed.serial.clone()];
     nodes[1].peers.set_roster(vec![both, nodes[1].entry()]);
     assert_eq!(kept.next().await, Some(Err(CallError::Closed)));
@@ -455,7 +464,7 @@ async fn strangers_do_not_get_more_than_a_few_bytes_read() {
     let ca = Ca::new();
     let node = Node::start_with(1, ca.issue(1), |config| config.limits.handshake_bytes = 1_000);
     let mut socket = TcpStream::connect(node.peers.local_addr()).await.unwrap();
-    // The header of a handshake message that goes on for long.
+    // The header of a very long handshake message.
     let mut record = vec![22, 3, 1, 0x3f, 0xff, 1, 0, 0xff, 0xff];
     record.resize(2_000, 0);
     socket.write_all(&record).await.unwrap();
