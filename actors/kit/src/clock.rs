@@ -3,21 +3,21 @@
 use jaco_kit_core::{Mono, Now, Wall};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Reads both clocks; copies share one start, so their monotonic times compare.
+/// Source of monotonic and wall-clock time. Copies share the same origin, so their monotonic times
+/// are comparable.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
 }
 
 impl Clock {
-    /// A clock whose monotonic time starts at zero now.
+    /// Creates a clock whose monotonic time starts at zero.
     #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     #[expect(clippy::new_without_default, reason = "a default that reads a clock would surprise")]
     pub fn new() -> Clock {
         Clock { start: Instant::now() }
     }
 
-    /// Both clocks, now.
     pub fn now(&self) -> Now {
         Now { mono: self.mono(), wall: self.wall() }
     }

@@ -1,11 +1,11 @@
-//! The last things that happened, for the panic message.
+//! Flight recorder: keeps the most recent inputs for the panic message.
 
 use jaco_kit_core::Mono;
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A ring of the newest steps of all shells; cheap to copy and share.
+/// Ring buffer of the latest inputs of all shells. Clones share the buffer.
 #[derive(Clone, Debug, Default)]
 pub struct Recorder {
     steps: Arc<Mutex<VecDeque<Step>>>,
@@ -19,13 +19,13 @@ struct Step {
 }
 
 impl Recorder {
-    /// Steps kept.
     const KEPT: usize = 64;
 
-    /// Notes that an actor got an input; keeps only the name of the input's kind.
+    /// Records an input. Only the variant name is kept, because the fields may hold secrets.
+    //~ record
     pub fn note(&self, at: Mono, actor: &'static str, input: &dyn fmt::Debug) {
         let mut kind = FirstWord(String::new());
-        // The writer refuses everything after the first word, which ends the formatting early.
+        // The writer fails after the first word, which stops the formatting early.
         let _ = write!(kind, "{input:?}");
         let mut steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
         if steps.len() == Recorder::KEPT {
@@ -34,7 +34,7 @@ impl Recorder {
         steps.push_back(Step { at, actor, kind: kind.0 });
     }
 
-    /// The steps kept, oldest first, one line each.
+    /// Formats the recorded inputs, oldest first, one per line.
     pub fn tail(&self) -> String {
         let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
         steps.iter().fold(String::new(), |mut text, Step { at, actor, kind }| {

@@ -1,9 +1,9 @@
-//! The only place where the daemon draws randomness: seeds, ids and secrets.
+//! The daemon's only source of randomness, for seeds, ids and secrets.
 
 use std::io;
 
-/// The ids of this boot and this PID namespace. Two processes with the same ones run on one host, and
-/// neither is in a container of its own.
+/// Returns the boot id and the PID namespace id. Two processes with the same value run on the same
+/// host and are not separated by a container.
 pub fn host_id() -> String {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     format!(
@@ -13,34 +13,27 @@ pub fn host_id() -> String {
     )
 }
 
-/// Draws from the kernel.
+/// Random bytes from the kernel (`getrandom`). Each method fails if the system call does.
 #[derive(Clone, Copy, Debug, Default)]
+//~ Entropy
 pub struct Seeds;
 
 impl Seeds {
-    /// A 64-bit seed for a core's own generator.
-    ///
-    /// # Errors
-    /// When the kernel gives no randomness.
+    /// Returns a seed for the pseudo-random generator of a core.
     pub fn seed(self) -> io::Result<u64> {
         Ok(u64::from_le_bytes(self.bytes()?))
     }
 
-    /// 128 random bits, for ids.
-    ///
-    /// # Errors
-    /// When the kernel gives no randomness.
+    /// Returns 128 random bits for an id.
     pub fn id(self) -> io::Result<u128> {
         Ok(u128::from_le_bytes(self.bytes()?))
     }
 
-    /// `N` random bytes, for keys.
-    ///
-    /// # Errors
-    /// When the kernel gives no randomness.
+    /// Returns `N` random bytes, suitable for keys.
     pub fn bytes<const N: usize>(self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
         let mut filled = 0;
+        // `getrandom` may return fewer bytes than requested.
         while filled < N {
             let flags = rustix::rand::GetRandomFlags::empty();
             filled += rustix::rand::getrandom(&mut bytes[filled..], flags)?;

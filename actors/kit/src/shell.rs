@@ -1,7 +1,6 @@
-//! One actor type for every core.
+//! The actor that runs a core.
 //!
-//! Inputs that are in the mailbox together are handed over together: under load that is what makes
-//! few large batches out of many small ones.
+//! All inputs in the mailbox are passed to the core in one call, so batches grow under load.
 
 use crate::{Clock, Recorder, Supervisor};
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, SpawnHandle};
@@ -9,32 +8,34 @@ use jaco_kit_core::{Core, Mono, Now};
 use std::fmt;
 use std::time::Duration;
 
-/// An input on its way to a core.
+/// Actor message that carries an input to a core.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Deliver<I>(pub I);
 
-/// The driver behind a shell: carries out one effect, now or in the background.
+/// Performs the effects of a core, immediately or in the background.
+//~ EffectDriver
 pub trait Perform<E>: 'static {
-    /// Carries out an effect. A slow one is only begun here; its outcome comes back as an input.
+    /// Performs an effect. A slow effect is only started here; its result arrives as an input.
     ///
     /// # Errors
-    /// [`Broken`] when the driver cannot go on at all; the shell then stops and the supervisor
-    /// builds a new one from durable state.
+    /// [`DriverFailed`] if the driver cannot continue. The shell then stops and the supervisor
+    /// applies its stop policy.
     fn perform(&mut self, effect: E) -> Result<(), Broken>;
 
-    /// The clocks as the core sees them.
+    /// Returns the time to pass to the core.
     fn now(&self, clock: Clock) -> Now {
         clock.now()
     }
 }
 
-/// A driver that cannot go on.
+/// Fatal error of a driver.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
+//~ DriverFailed
 pub struct Broken(pub String);
 
-/// Steps a core with the inputs of its mailbox and performs what it returns.
+/// Feeds a core the inputs from its mailbox and performs the resulting effects.
 #[derive(Debug)]
 pub struct Shell<C: Core, P> {
     name: &'static str,
@@ -44,16 +45,16 @@ pub struct Shell<C: Core, P> {
     recorder: Recorder,
     supervisor: Supervisor,
     timer: Option<(Mono, SpawnHandle)>,
-    /// What the mailbox held when it was last looked at.
+    /// Inputs taken from the mailbox but not yet passed to the core.
     inbox: Vec<C::Input>,
 }
 
-/// The whole mailbox has been read into the inbox.
+/// Message from the shell to itself: the mailbox has been drained into the inbox.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct Emptied;
 
-/// Inputs that may wait in the mailbox of one shell.
+/// Maximum number of queued inputs per shell.
 const MAILBOX: usize = 4_096;
 
 impl<C, P> Shell<C, P>
@@ -62,7 +63,7 @@ where
     C::Input: fmt::Debug + Send + Unpin,
     P: Perform<C::Effect> + Unpin,
 {
-    /// A shell that reports its end to `supervisor` under `name`.
+    /// Creates a shell that notifies `supervisor`, under `name`, when it stops.
     pub fn new(name: &'static str, core: C, driver: P, supervisor: &Supervisor) -> Self {
         let clock = supervisor.clock();
         let recorder = supervisor.recorder().clone();
@@ -84,7 +85,7 @@ where
         self.arm(ctx);
     }
 
-    /// Keeps exactly one timer, for the core's deadline.
+    /// Moves the shell's single timer to the core's deadline.
     fn arm(&mut self, ctx: &mut Context<Self>) {
         let deadline = self.core.deadline();
         if self.timer.as_ref().map(|(at, _)| *at) == deadline {
@@ -94,6 +95,7 @@ where
             ctx.cancel_future(handle);
         }
         if let Some(at) = deadline {
+            // Wait at least 1 ms, so that an overdue deadline cannot cause a busy loop.
             let wait = at.since(self.clock.mono()).max(Duration::from_millis(1));
             let handle = ctx.run_later(wait, |shell, ctx| {
                 shell.timer = None;
@@ -115,7 +117,7 @@ where
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(MAILBOX);
-        // A core may want something from the start, such as to campaign or to observe.
+        // A core may have initial work, such as starting an election.
         let effects = self.core.wake(self.driver.now(self.clock));
         self.perform(effects, ctx);
     }
@@ -137,7 +139,7 @@ where
         self.recorder.note(self.clock.mono(), self.name, &input);
         self.inbox.push(input);
         if self.inbox.len() == 1 {
-            // actix comes to it once the mailbox is empty.
+            // actix handles this notification only after it has drained the mailbox.
             ctx.notify(Emptied);
         }
     }

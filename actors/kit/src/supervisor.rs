@@ -1,9 +1,8 @@
-//! Rebuilds actors that stopped, from durable state, through a factory.
+//! Supervision of actors: rebuilds a stopped actor from durable state, or exits the process.
 //!
-//! actix restarts an actor with the same struct and survives panics of others silently; neither
-//! is wanted here. An error makes a shell stop, and this supervisor then builds a new core. A
-//! panic ends the process (the panic hook prints what happened before), and the service manager
-//! starts it again.
+//! actix's own supervisor is not used, because it restarts an actor with its old struct and ignores
+//! panics. Here an error stops the shell and a factory builds a new core. A panic ends the process
+//! (the panic hook prints the recorder), and the service manager restarts it.
 
 use crate::{Clock, Recorder};
 use std::cell::RefCell;
@@ -13,11 +12,12 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What the end of an actor means.
+/// Action to take when an actor stops.
+//~ StopPolicy
 pub enum Critical {
-    /// The process ends with this exit code: the actor's durable state is in doubt.
+    /// Exit with this code, because the actor's durable state may be inconsistent.
     Exit(u8),
-    /// The factory builds and links a new one.
+    /// Call this factory to build and connect a new actor.
     Rebuild(Box<dyn FnMut()>),
 }
 
@@ -30,7 +30,7 @@ impl fmt::Debug for Critical {
     }
 }
 
-/// Knows every supervised actor; copies share the list. Lives on the daemon's main thread.
+/// Registry of supervised actors, shared by clones. Used only on the daemon's main thread.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
     shared: Rc<RefCell<Shared>>,
@@ -49,7 +49,6 @@ struct Shared {
 const REBUILD_DELAY: Duration = Duration::from_secs(1);
 
 impl Supervisor {
-    /// A supervisor without actors.
     pub fn new(clock: Clock) -> Supervisor {
         Supervisor { shared: Rc::default(), clock, recorder: Recorder::default() }
     }
@@ -64,24 +63,24 @@ impl Supervisor {
         &self.recorder
     }
 
-    /// Says what the end of the actor `name` means.
+    /// Sets the stop policy of the actor `name`.
     pub fn supervise(&self, name: &'static str, critical: Critical) {
         self.shared.borrow_mut().actors.insert(name, critical);
     }
 
-    /// From now on actors stop because the daemon does.
+    /// Marks the daemon as shutting down; actors that stop afterwards are ignored.
     pub fn shutting_down(&self) {
         self.shared.borrow_mut().stopping = true;
     }
 
-    /// Resolves with the exit code once an actor stops whose durable state is in doubt.
+    /// Resolves with the exit code once an actor with the `Exit` policy stops.
     pub fn ended(&self) -> impl Future<Output = u8> + Unpin + use<> {
         let mut exit = self.shared.borrow().exit.subscribe();
         Box::pin(async move {
             let code = exit.wait_for(Option::is_some).await.ok().and_then(|code| *code);
             match code {
                 Some(code) => code,
-                // The supervisor is gone, and with it everyone who could end the process.
+                // The supervisor was dropped, so no exit can be requested.
                 None => std::future::pending().await,
             }
         })
@@ -112,7 +111,7 @@ impl Supervisor {
     }
 
     fn rebuild(&self, name: &'static str) {
-        // Taken out while it runs: the factory itself may register actors.
+        // Release the borrow before calling the factory, which may register actors.
         let taken = self.shared.borrow_mut().actors.remove(name);
         let Some(Critical::Rebuild(mut factory)) = taken else { return };
         factory();

@@ -1,4 +1,4 @@
-//! The shell around a small core: order of effects, the one timer, and rebuilding.
+//! Tests of the shell: effect order, batching, the timer and rebuilding.
 
 use actix::{Actor, Addr};
 use jaco_kit::{Broken, Clock, Critical, Deliver, Perform, Shell, Supervisor};
@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Echoes each number twice, and once more after a while; says how many came together.
+/// Emits two effects per input and a third after a delay. Also emits the size of a batch.
 #[derive(Debug, Default)]
 struct Echo {
     later: Option<(Mono, u32)>,
@@ -38,7 +38,7 @@ impl Core for Echo {
     }
 }
 
-/// Collects numbers; breaks on 13.
+/// Collects effects and fails on 13.
 struct Collect(Rc<RefCell<Vec<u32>>>);
 
 impl Perform<u32> for Collect {

@@ -1,83 +1,56 @@
-//! What can go wrong with certificates, TLS and the start of the transport.
+//! Errors of certificate handling, TLS setup and transport startup.
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// A failure of this crate, except those of single calls and of joining.
+/// Error of this crate. Peer calls and the join client have their own error types.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The kernel gave no randomness.
     #[error("cannot draw randomness")]
     Random(#[source] io::Error),
-    /// A certificate or a key could not be made.
     #[error("cannot make a {what}")]
     Make {
-        /// What was to be made.
         what: &'static str,
-        /// Why not.
         #[source]
         source: rcgen::Error,
     },
-    /// A certificate is not one of ours, or not readable.
+    /// The certificate is malformed or does not have the expected profile.
     #[error("unusable certificate: {reason}")]
-    Certificate {
-        /// What is wrong.
-        reason: &'static str,
-    },
-    /// A private key is not readable, or not that of its certificate.
+    Certificate { reason: &'static str },
+    /// The key is malformed or does not match its certificate.
     #[error("unusable private key: {reason}")]
-    Key {
-        /// What is wrong.
-        reason: &'static str,
-    },
-    /// A certificate signing request is refused.
+    Key { reason: &'static str },
     #[error("certificate request refused: {reason}")]
-    Request {
-        /// What is wrong.
-        reason: &'static str,
-    },
-    /// A name does not fit into a certificate.
+    Request { reason: &'static str },
+    /// A cluster id or node id cannot be encoded in a certificate.
     #[error("the {what} {name:?} does not fit into a certificate")]
-    Name {
-        /// Which name.
-        what: &'static str,
-        /// The name.
-        name: String,
-    },
-    /// A moment is outside what certificates can express.
+    Name { what: &'static str, name: String },
+    /// A time is outside the range that certificates can encode.
     #[error("the time {0} ms does not fit into a certificate")]
     Time(u64),
-    /// TLS refuses the configuration.
     #[error("cannot set up TLS")]
     Tls(#[source] rustls::Error),
-    /// The peer port cannot be opened.
     #[error("cannot listen on {address}")]
     Listen {
-        /// Where.
         address: SocketAddr,
-        /// What the system said.
         #[source]
         source: io::Error,
     },
-    /// The thread of the transport cannot be started.
     #[error("cannot start the thread of the peer transport")]
     Thread(#[source] io::Error),
-    /// A file of the identity cannot be read or written.
+    /// An identity file cannot be read or written.
     #[error("cannot {action} {}", path.display())]
     File {
-        /// What was tried.
         action: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// What the system said.
         #[source]
         source: io::Error,
     },
 }
 
 impl Error {
-    /// For `map_err` on calls of `rcgen`.
+    /// Returns a `map_err` adapter for `rcgen` errors.
     pub(crate) fn make(what: &'static str) -> impl FnOnce(rcgen::Error) -> Error {
         move |source| Error::Make { what, source }
     }

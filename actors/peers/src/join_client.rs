@@ -1,4 +1,4 @@
-//! The call by which a new node joins: HTTP over TLS, trusting only what its token names.
+//! Client of the join API: HTTPS that trusts only the cluster CA pinned by the join token.
 
 use std::io;
 use std::time::Duration;
@@ -19,69 +19,54 @@ use tokio_rustls::client::TlsStream;
 use crate::pki::JoinToken;
 use crate::tls::{DigestMismatch, pinned_client_config};
 
-/// Time for the connection, and then for the answer.
+/// Applies separately to connecting and to receiving the response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Bytes of the largest answer.
+/// Maximum size of a response body in bytes.
 const ANSWER_MAX: usize = 4 << 20;
 
-/// Why there is no answer.
+/// Failure of a request to the join API.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The member cannot be reached. Nothing was sent.
     #[error("cannot connect to {address}")]
     Connect {
-        /// The address.
         address: String,
-        /// What the system said.
         #[source]
         source: io::Error,
     },
-    /// The server's root is not the one of the token. The secret was not sent.
+    /// The server's CA does not match the token. The secret was not sent.
     #[error("{0}")]
     CaDigestMismatch(DigestMismatch),
-    /// The server's certificate is not valid by the root of the token. The secret was not sent.
+    /// The server's certificate does not verify against the pinned CA. The secret was not sent.
     #[error("the server at {address} cannot prove that it is a member")]
     Handshake {
-        /// The address.
         address: String,
-        /// What TLS said.
         #[source]
         source: io::Error,
     },
-    /// No answer in time. If the request was sent, whether it took effect is not known.
+    /// If the request was already sent, it may have taken effect.
     #[error("{address} did not answer in time")]
-    Timeout {
-        /// The address.
-        address: String,
-    },
-    /// The request cannot be made.
+    Timeout { address: String },
     #[error("cannot make a request from the path {path:?}")]
-    Path {
-        /// The path.
-        path: String,
-    },
-    /// TLS cannot be set up.
+    Path { path: String },
     #[error("cannot set up TLS")]
     Setup(#[source] crate::Error),
-    /// The answer is not HTTP, too large, or ended early. Whether the request took effect is not
-    /// known.
+    /// The response is malformed, too large or truncated. The request may have taken effect.
     #[error("{address} did not answer as a member does")]
+    //~ Response
     Answer {
-        /// The address.
         address: String,
-        /// What is wrong.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 
-/// Sends a POST with a JSON body to the API port at `address` (`host:port`), once the server has
-/// proved to be a member of the token's cluster. Returns the status and the body.
+/// Posts a JSON body to the join API at `address` (`host:port`), after verifying that the server is
+/// a member of the token's cluster. Returns the status and body of the response.
 ///
 /// # Errors
-/// [`JoinError::CaDigestMismatch`] and [`JoinError::Handshake`] before any byte of the body was
-/// sent; otherwise as each variant says.
+/// See [`JoinError`]. Verification errors occur before any byte of the body is sent.
 pub async fn join_call(
     address: &str,
     token: &JoinToken,
@@ -100,7 +85,7 @@ pub async fn join_call(
     answer.map_err(|source| JoinError::Answer { address: address.into(), source })
 }
 
-/// A connection whose other side is verified.
+/// Connects and verifies the server.
 async fn connect(address: &str, token: &JoinToken) -> Result<TlsStream<TcpStream>, JoinError> {
     let config = pinned_client_config(token.digest).map_err(JoinError::Setup)?;
     let connected = TcpStream::connect(address).await;
@@ -114,7 +99,7 @@ async fn connect(address: &str, token: &JoinToken) -> Result<TlsStream<TcpStream
     })
 }
 
-/// What to call the server in the handshake; it is verified by another name (see `tls::pin`).
+/// Returns the name for SNI. Verification uses a different name (see `tls::pinned_ca`).
 fn server_name(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -122,7 +107,7 @@ fn server_name(address: &str) -> ServerName<'static> {
         .unwrap_or(ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into()))
 }
 
-/// The reason of the verifier inside the error of the connection.
+/// Extracts the verifier's [`DigestMismatch`] from a handshake error.
 fn mismatch(error: &io::Error) -> Option<DigestMismatch> {
     let tls = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(reason))) = tls else {
@@ -145,7 +130,7 @@ async fn exchange(
     let mut answer = std::pin::pin!(answer);
     tokio::select! {
         done = &mut answer => done,
-        // The connection may end with the last byte, which is not yet read.
+        // The connection may close before the buffered response has been consumed.
         ended = connection => match ended {
             Ok(()) => answer.await,
             Err(error) => Err(error.into()),

@@ -1,16 +1,15 @@
 //! Certificates of members, and the mutually authenticated transport between them.
 //!
 //! ```text
-//! pki          the root, certificates of nodes, join tokens, names in certificates
-//! tls          who is accepted: members on the peer port, anybody on the API port, and the API
-//!              port as seen by a node that knows only the digest of the root
+//! pki          cluster CA, node certificates, join tokens
+//! tls          certificate verification for the peer port, the join API and joining nodes
 //! transport    raft messages, snapshots, calls and streams between members
-//! join_client  the one request of a node that is not a member yet
-//! store        the identity of this node on disk
+//! join_client  client of the join API
+//! node_files   this node's certificate and key on disk
 //! ```
 //!
-//! What a message means is decided elsewhere: by the raft core, and by the handlers of calls. Here
-//! it is only certain who sent it. Frames are those of [`jaco_wire::peer`].
+//! This crate authenticates the sender of a message; the raft core and the call handlers interpret
+//! it. The frame format is defined in [`jaco_wire::peer`].
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,8 @@
 //! The identity of this node on disk: `node/{ca.crt,node.crt,node.key}` in the data directory.
 //!
-//! Each file appears whole or not at all. Certificate and key change together although they are two
-//! files: the new key waits beside the old one until the new certificate is in place, and whoever
-//! reads takes the key that fits.
+//! Each file is replaced atomically. To replace certificate and key together, the new key is first
+//! written to `node.key.next` and renamed after the new certificate is in place. A reader uses the
+//! key that matches the certificate.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -16,17 +16,15 @@ const DIRECTORY: &str = "node";
 const ROOTS: &str = "ca.crt";
 const CERTIFICATE: &str = "node.crt";
 const KEY: &str = "node.key";
-/// The key of a certificate that is about to be put in place.
+/// Holds the new key until its certificate is in place.
 const NEXT_KEY: &str = "node.key.next";
 
 /// The three files of a node's identity, in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NodeFiles {
-    /// The cluster's roots.
+    /// Root certificates of the cluster CA.
     pub roots: String,
-    /// The node's certificate.
     pub certificate: String,
-    /// The node's private key.
     pub key: String,
 }
 
@@ -37,7 +35,7 @@ impl std::fmt::Debug for NodeFiles {
 }
 
 impl NodeFiles {
-    /// Loads what the files say.
+    /// Parses the files.
     ///
     /// # Errors
     /// As [`Identity::from_pem`].
@@ -45,11 +43,11 @@ impl NodeFiles {
         Identity::from_pem(&self.roots, &self.certificate, &self.key)
     }
 
-    /// Writes all three durably, in place of those of another certificate if there are any. A crash
-    /// at any moment leaves either the old identity or the new one.
+    /// Writes the three files durably, replacing any existing ones. A crash leaves either the old
+    /// or the new identity.
     ///
     /// # Errors
-    /// If they do not belong together, or the disk refuses.
+    /// If key and certificate do not match, or on an I/O error.
     pub fn write(&self, data_dir: &Path) -> Result<(), Error> {
         self.identity()?;
         let directory = data_dir.join(DIRECTORY);
@@ -62,7 +60,7 @@ impl NodeFiles {
         Ok(())
     }
 
-    /// What [`NodeFiles::write`] does, as steps between which a crash may happen.
+    /// The steps of [`NodeFiles::write`], separate so that tests can simulate a crash between them.
     fn steps() -> [Step; 4] {
         [
             |files, directory| put(directory, ROOTS, &files.roots),
@@ -75,12 +73,13 @@ impl NodeFiles {
     /// Reads the three files, or `None` if this node has no certificate.
     ///
     /// # Errors
-    /// If one of them is missing although the certificate is there, or cannot be read.
+    /// If a file is unreadable, or the certificate exists but another file is missing.
     pub fn read(data_dir: &Path) -> Result<Option<NodeFiles>, Error> {
         let directory = data_dir.join(DIRECTORY);
         let Some(certificate) = get(&directory, CERTIFICATE)? else { return Ok(None) };
         let roots = get(&directory, ROOTS)?.ok_or_else(|| missing(&directory, ROOTS))?;
         let mut files = NodeFiles { roots, certificate, key: String::new() };
+        // A write was interrupted. Complete it if the new certificate is already in place.
         if let Some(next) = get(&directory, NEXT_KEY)? {
             files.key = next;
             if files.identity().is_ok() {
@@ -93,10 +92,10 @@ impl NodeFiles {
     }
 }
 
-/// A part of a change that is whole in itself.
+/// One atomic step of a write.
 type Step = fn(&NodeFiles, &Path) -> Result<(), Error>;
 
-/// Makes a text the durable content of a file that only its owner may read.
+/// Writes a file atomically and durably, with mode 0600.
 fn put(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
     let aside = directory.join(format!("{name}.tmp"));
     remove(&aside)?;
@@ -108,7 +107,7 @@ fn put(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
     sync_directory(directory)
 }
 
-/// The certificate of the waiting key is in place.
+/// Replaces the key by the next key, whose certificate must be in place.
 fn promote_key(directory: &Path) -> Result<(), Error> {
     rename(&directory.join(NEXT_KEY), &directory.join(KEY))?;
     sync_directory(directory)

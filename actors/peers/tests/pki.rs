@@ -1,4 +1,4 @@
-//! The profile of certificates, hostile requests for them, and join tokens.
+//! Tests of the certificate profile, CSR validation and join tokens.
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
@@ -32,7 +32,7 @@ fn sign(authority: &Authority, csr: &[u8]) -> Result<String, jaco_peers::Error> 
     Ok(signed.cert_pem)
 }
 
-/// Everything that must be the same in each certificate of a node, whatever was asked for.
+/// Checks the fields that every node certificate must have, regardless of the CSR.
 fn check_profile(pem: &str, authority: &Authority) {
     let der = certificates_from_pem(pem).unwrap().swap_remove(0);
     let (_, leaf) = X509Certificate::from_der(&der).unwrap();
@@ -198,7 +198,7 @@ proptest! {
         }
     }
 
-    /// A request that was changed anywhere is refused or yields the one profile.
+    /// A mutated CSR is either rejected or yields the node profile.
     #[test]
     fn fuzzed_requests_yield_the_profile_or_nothing(
         changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..4),

@@ -1,7 +1,7 @@
-//! The birth of a member: all of it or nothing, wherever the power fails.
+//! Creates a member's files atomically, even across a power failure.
 //!
-//! The raft files are made complete and durable in `raft.new`. Writing the marker is the one act
-//! that decides; after it the directory only gets its name, here or at the next start.
+//! The raft files are first written and synced in `raft.new`. Writing the marker is the commit
+//! point. The directory is renamed afterwards, or at the next start.
 
 use std::path::{Path, PathBuf};
 
@@ -20,13 +20,13 @@ pub(crate) fn raft_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft")
 }
 
-/// The raft directory before it is in use.
+/// The staging directory of a bootstrap.
 fn new_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft.new")
 }
 
-/// Creates the marker and the first durable batch: a snapshot whose member list is `file`'s, or an
-/// empty log for a member that gets everything from its peers.
+/// Creates the marker and the initial log. The log starts with the snapshot `file`, or is empty for
+/// a joining member.
 pub(crate) fn create(
     disk: &dyn Disk,
     data_dir: &Path,
@@ -43,10 +43,10 @@ pub(crate) fn create(
     adopt(disk, data_dir)
 }
 
-/// Puts an empty log under a new raft id in the place of what is there, which is kept beside it.
+/// Replaces the log by an empty one under a new raft id, and keeps the old directory as a backup.
 ///
-/// Writing the marker decides again: before it the old log stands, after it the new one. A crash in
-/// between leaves a marker without its log, which asks for the same once more.
+/// The marker is again the commit point. A crash before the renames leaves a marker that does not
+/// match the log, which triggers another replacement.
 pub(crate) fn replace(disk: &dyn Disk, data_dir: &Path, marker: &Marker) -> Result<(), Error> {
     prepare(disk, data_dir, marker, None)?;
     marker.store(disk, data_dir)?;
@@ -59,10 +59,11 @@ pub(crate) fn replace(disk: &dyn Disk, data_dir: &Path, marker: &Marker) -> Resu
     adopt(disk, data_dir)
 }
 
-/// Puts a log that begins with the snapshot `file` in the place of one that cannot be read, which
-/// is kept beside it. The marker stays: nobody else ever heard this member vote.
+/// Replaces an unreadable log by one that starts with the snapshot `file`, and keeps the old
+/// directory as a backup. The raft id can stay, because no other member has seen its votes.
 ///
-/// A crash leaves the old files, or the new ones under one of their two names.
+/// A crash leaves either the old files or the new ones, in `raft.new` or `raft`.
+//~ recover_from_snapshot
 pub(crate) fn revive(
     disk: &dyn Disk,
     data_dir: &Path,
@@ -83,7 +84,7 @@ pub(crate) fn revive(
     adopt(disk, data_dir)
 }
 
-/// Makes the raft files of a new member complete and durable, under their preliminary name.
+/// Writes and syncs the raft files in the staging directory.
 fn prepare(
     disk: &dyn Disk,
     data_dir: &Path,
@@ -119,7 +120,7 @@ fn prepare(
     sync_parent(disk, &Tables::path(&dir))
 }
 
-/// Gives a decided bootstrap its name, if that has not happened yet.
+/// Renames the staging directory of a committed bootstrap, unless that is already done.
 pub(crate) fn adopt(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
     let (from, to) = (new_dir(data_dir), raft_dir(data_dir));
     if is_there(disk, &to)? || !is_there(disk, &from)? {
@@ -129,14 +130,14 @@ pub(crate) fn adopt(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
     sync_parent(disk, &to)
 }
 
-/// Whether there is a file, or a directory with something in it.
+/// Returns true if a file or directory exists at `path`.
 pub(crate) fn is_there(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else { return Ok(false) };
     let names = disk.list(dir).map_err(Error::io("list", dir))?;
     Ok(names.iter().any(|found| name == found.as_str()))
 }
 
-/// Removes what an undecided bootstrap left.
+/// Removes the leftovers of an uncommitted bootstrap.
 fn discard(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     for name in disk.list(dir).map_err(Error::io("list", dir))? {
         let path = dir.join(name);

@@ -1,6 +1,6 @@
-//! The bytes of one stored value: CRC32C over key and body, then the body.
+//! Encoding of stored values: a CRC32C of key and body, followed by the body.
 //!
-//! The key is part of the checksum, so a value that a disk put in another's place is noticed.
+//! Including the key in the checksum detects misdirected writes.
 
 use jaco_raft_core::eraftpb::{ConfState, HardState};
 use jaco_raft_core::{Members, Position, SnapshotMeta};

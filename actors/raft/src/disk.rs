@@ -1,7 +1,7 @@
-//! The port to the disk: few operations, each a point where power can fail.
+//! File system abstraction of the raft store. Each operation is a possible crash point.
 //!
-//! Tests and the simulator put a disk in its place that loses or tears unsynced data. redb reaches
-//! the disk through its own port, [`StorageBackend`].
+//! Tests substitute a disk that loses or tears unsynced data. redb uses its own abstraction,
+//! [`StorageBackend`].
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -15,90 +15,60 @@ use rustix::fs::{FlockOperation, flock, statvfs};
 
 /// Files and directories below `data_dir`. Nothing is durable before the matching sync.
 pub trait Disk: fmt::Debug + Send + Sync {
-    /// Holds `dir` for this process until the lock is dropped.
+    /// Locks `dir` exclusively until the returned guard is dropped.
     ///
     /// # Errors
     /// `WouldBlock` if another process holds it.
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Lock>>;
     /// Creates a directory and its parents; an existing one is fine.
-    ///
-    /// # Errors
-    /// Of the file system.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// The names in a directory in order, or none if it does not exist.
-    ///
-    /// # Errors
-    /// Of the file system.
+    /// Returns the sorted names in a directory; empty if it does not exist.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
     /// The content of a file, or `None` if it does not exist.
-    ///
-    /// # Errors
-    /// Of the file system.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>>;
-    /// Writes a file from the start, in place of an old one.
-    ///
-    /// # Errors
-    /// Of the file system, a full disk among them.
+    /// Creates or overwrites a file.
     fn write(&self, path: &Path, data: &[u8]) -> io::Result<()>;
-    /// Makes the content of a file durable.
-    ///
-    /// # Errors
-    /// Of the file system; the content is unknown afterwards.
+    /// Makes the content of a file durable. After an error the content is unknown.
     fn sync_file(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in a directory durable.
-    ///
-    /// # Errors
-    /// Of the file system; the names are unknown afterwards.
+    /// Makes the entries of a directory durable. After an error they are unknown.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Renames a file or directory within its directory, over an old file.
-    ///
-    /// # Errors
-    /// Of the file system.
+    /// Renames a file or directory within its parent, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
-    ///
-    /// # Errors
-    /// Of the file system.
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Opens or creates the file of a database.
-    ///
-    /// # Errors
-    /// Of the file system.
     fn database(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
-    /// How much room the file system of `path` has.
-    ///
-    /// # Errors
-    /// Of the file system.
+    /// Returns the size and free space of the file system of `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
 }
 
-/// Held as long as it lives.
+/// Guard that releases a directory lock when dropped.
 pub trait Lock: fmt::Debug + Send + Sync {}
 
 impl Lock for File {}
 
-/// Room on a file system in bytes.
+/// Size and free space of a file system in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// What an unprivileged process may still use.
+    /// Space available to unprivileged processes.
     pub available: u64,
-    /// The size of the file system.
     pub total: u64,
 }
 
 impl Space {
-    /// Below 16 MiB: a log that could not grow will not grow now.
+    /// Returns true below 16 MiB, where a failed log write would fail again.
     pub fn is_full(self) -> bool {
         self.available < 16 << 20
     }
 
-    /// Below 256 MiB or 2 %: the node should hand off leadership and refuse new work.
+    /// Returns true below 256 MiB or 2 %. The node should then transfer leadership and reject new
+    /// work.
     pub fn is_low(self) -> bool {
         self.available < 256 << 20 || self.available < self.total / 50
     }
 }
 
-/// The disk of this host. Files and directories are closed to others.
+/// The real file system. Files and directories are accessible only to their owner.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HostDisk;
 

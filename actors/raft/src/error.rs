@@ -1,46 +1,41 @@
-//! Why durable state cannot be read or written.
+//! Errors of the raft store.
 
 use std::io;
 use std::path::PathBuf;
 
-/// A failure of the durable side. All of them mean that this node must not take part.
+/// A storage error. After any of them this node must not take part in consensus.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A stored value is not what was written, or contradicts another.
+    /// A stored value is damaged or inconsistent with another.
     #[error(
         "{} is corrupt: {what}, expected {expected}",
         path.display()
     )]
     StorageCorrupt {
-        /// The file.
         path: PathBuf,
-        /// Which value, and what is there.
+        /// Description of the value found.
         what: String,
-        /// What should be there.
         expected: String,
     },
-    /// A file was written by a newer version. It is sound, and nothing may be done to it here.
+    /// A newer version wrote the file. It is intact and must not be modified.
     #[error(
         "{} was written by a newer version: it has format {found}, this one reads up to {supported}",
         path.display()
     )]
     NeedsNewer {
-        /// The file.
         path: PathBuf,
-        /// Its format.
         found: u64,
-        /// The newest format that this version reads.
+        /// The newest format that this build reads.
         supported: u64,
     },
-    /// Files that belong together are not all there.
+    /// A required file is missing.
     #[error(
         "{} is missing although {present} exists",
         missing.display()
     )]
     StorageIncomplete {
-        /// What is missing.
         missing: PathBuf,
-        /// What shows that it should be there.
+        /// Description of the existing data that requires the file.
         present: &'static str,
     },
     /// A cluster was initialised or joined here before.
@@ -49,47 +44,38 @@ pub enum Error {
         /// The marker or raft directory found.
         path: PathBuf,
     },
-    /// Another process works on the same directory.
     #[error("{} is in use by another process", path.display())]
     Locked {
-        /// The directory.
         path: PathBuf,
     },
-    /// The disk refused an operation. What it holds is known only after the next start.
+    /// A file operation failed. The disk's content is unknown until the next start.
     #[error("cannot {action} {}", path.display())]
     Io {
-        /// What was tried.
         action: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// What the system said.
         #[source]
         source: io::Error,
     },
-    /// The database refused an operation. As with `Io`, only a restart tells what it holds.
+    /// A database operation failed. Its content is unknown until the next start.
     #[error("cannot {action} {}", path.display())]
     Database {
-        /// What was tried.
         action: &'static str,
-        /// The database.
         path: PathBuf,
-        /// What it said.
         #[source]
         source: Box<redb::Error>,
     },
-    /// A snapshot to be stored is not what its position says.
+    /// A snapshot's header does not match its metadata or the marker.
     #[error("refused to store a snapshot that does not match its position: {reason}")]
     SnapshotMismatch {
-        /// What differs.
         reason: String,
     },
-    /// An earlier write failed: nothing is written any more.
+    /// All writes are rejected after one has failed.
     #[error("the store has stopped after an earlier failure")]
     Stopped,
 }
 
 impl Error {
-    /// For `map_err` on an operation of the disk.
+    /// Returns a `map_err` adapter for I/O errors.
     pub(crate) fn io(
         action: &'static str,
         path: &std::path::Path,
@@ -98,7 +84,7 @@ impl Error {
         move |source| Error::Io { action, path, source }
     }
 
-    /// Whether the disk was full, which heals by itself once there is room and a restart.
+    /// Returns true if the disk was full. Freeing space and restarting is enough to recover.
     pub fn is_disk_full(&self) -> bool {
         let full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
         match self {

@@ -1,16 +1,15 @@
-//! The durable side of consensus: identity marker, log store and snapshot files of one node.
+//! Durable raft storage of one node: identity marker, log database and snapshot files.
 //!
 //! ```text
 //! data_dir/
-//!   node/id                        who this node is; written last, so it commits the bootstrap
+//!   node/id                        identity marker; written last, so it commits the bootstrap
 //!   raft/log.redb                  entries, hard state, members, snapshot pointer
 //!   raft/snap-<index>-<term>.snap  the newest two
-//!   raft.new/                      a bootstrap that has not reached its marker, or not its name
+//!   raft.new/                      staging directory of an unfinished bootstrap
 //! ```
 //!
-//! A batch is durable as a whole or not at all, every value carries a checksum, and whatever does
-//! not fit is an error that names it: nothing is guessed and nothing repaired by dropping entries.
-//! What to write is decided by `jaco-raft-core`.
+//! Batches are atomic and every value has a checksum. Damage is reported as an error and never
+//! repaired by dropping entries. `jaco-raft-core` decides what to write.
 
 #![forbid(unsafe_code)]
 

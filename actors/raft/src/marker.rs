@@ -1,7 +1,7 @@
-//! The identity marker: which member of which cluster this data directory is.
+//! The identity marker (`node/id`), which binds a data directory to a cluster and a raft id.
 //!
-//! A raft id belongs to one data directory for its whole life. Without the marker nobody may vote
-//! here, since a vote already given would be forgotten.
+//! A raft id is never used with another data directory. A node without its marker must not vote,
+//! because it may have lost the record of an earlier vote.
 
 use std::path::{Path, PathBuf};
 
@@ -14,18 +14,17 @@ use crate::files::write_atomic;
 
 const FORMAT: u32 = 1;
 
-/// Who this node is. Written once; a rejoin writes a new one.
+/// The identity of this node. Only a rejoin rewrites it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The cluster.
     pub cluster_id: [u8; 16],
     /// The epoch of the cluster at the time of writing.
     pub epoch: u64,
-    /// The node, in the form the state uses.
+    /// The node id as in the replicated state.
     pub node_id: String,
-    /// The raft id, never zero and never used again.
+    /// Never zero and never reused.
     pub raft_id: u64,
-    /// Wall clock in milliseconds since the Unix epoch, for people.
+    /// Unix time in milliseconds; informational.
     pub created_at_ms: u64,
 }
 
@@ -41,14 +40,13 @@ struct Stored {
     sha256: String,
 }
 
-/// The part that markers of all formats have.
+/// The field that all marker formats share.
 #[derive(Deserialize)]
 struct Versioned {
     format: u32,
 }
 
 impl Marker {
-    /// Where the marker is in `data_dir`.
     pub(crate) fn path(data_dir: &Path) -> PathBuf {
         data_dir.join("node").join("id")
     }
@@ -56,7 +54,7 @@ impl Marker {
     /// Reads the marker, or `None` if there is none.
     ///
     /// # Errors
-    /// When it cannot be read, or is not intact.
+    /// If the file is unreadable, corrupt or of a newer format.
     pub fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Marker>, Error> {
         let path = Marker::path(data_dir);
         let Some(bytes) = disk.read(&path).map_err(Error::io("read", &path))? else {
@@ -67,7 +65,7 @@ impl Marker {
             what: what.into(),
             expected: expected.into(),
         };
-        // The format first: a newer one has other fields.
+        // Check the version first, so that a newer format is not reported as corrupt.
         if let Ok(Versioned { format }) = serde_json::from_slice(&bytes)
             && format > FORMAT
         {
@@ -97,7 +95,7 @@ impl Marker {
         Ok(Some(marker))
     }
 
-    /// Writes the marker as a whole.
+    /// Writes the marker atomically.
     pub(crate) fn store(&self, disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
         let stored = Stored {
             format: FORMAT,
@@ -113,7 +111,7 @@ impl Marker {
         write_atomic(disk, &path, &text)
     }
 
-    /// Over every field with its length, so that none can lend bytes to its neighbour.
+    /// Returns the checksum. Each field is length-prefixed to make the boundaries unambiguous.
     fn digest(&self) -> String {
         let mut hasher = Sha256::new();
         for field in [

@@ -1,4 +1,4 @@
-//! The thread that waits for the disk, so that nobody else has to.
+//! The thread that performs blocking disk I/O for the raft core.
 
 use std::error::Error as StdError;
 use std::io;
@@ -10,7 +10,7 @@ use jaco_raft_core::{Batch, Input, Position};
 
 use crate::store::Store;
 
-/// A handle to the thread that owns the [`Store`]; dropping it ends the thread after its work.
+/// Handle of the thread that owns the [`Store`]. Dropping it waits for the queued jobs.
 ///
 /// The queue has no bound of its own: the core has at most one batch and one load outstanding.
 #[derive(Debug)]
@@ -26,10 +26,7 @@ enum Job {
 }
 
 impl Persister {
-    /// Starts the thread. `done` is called on it with the inputs that answer the effects.
-    ///
-    /// # Errors
-    /// If the system gives no thread.
+    /// Starts the thread, which calls `done` with the result of each job.
     pub fn spawn(store: Store, done: impl FnMut(Input) + Send + 'static) -> io::Result<Persister> {
         let (jobs, receiver) = channel();
         let thread = thread::Builder::new()
@@ -49,7 +46,7 @@ impl Persister {
     }
 
     fn send(&self, job: Job) {
-        // The thread ends only after this handle, or by a panic, which ends the process.
+        // The thread outlives this handle unless it panics, which ends the process.
         if self.jobs.as_ref().is_none_or(|jobs| jobs.send(job).is_err()) {
             tracing::error!("the raft disk thread is gone");
         }
@@ -58,6 +55,7 @@ impl Persister {
 
 impl Drop for Persister {
     fn drop(&mut self) {
+        // Closing the channel ends the thread's loop.
         self.jobs = None;
         if let Some(Err(_)) = self.thread.take().map(JoinHandle::join) {
             tracing::error!("the raft disk thread panicked");
@@ -86,7 +84,7 @@ fn run(mut store: Store, jobs: &Receiver<Job>, mut done: impl FnMut(Input)) {
     }
 }
 
-/// The error and its causes, for the core carries text only.
+/// Formats an error with its sources, because the core's input carries only text.
 fn chain(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

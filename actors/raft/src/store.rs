@@ -1,4 +1,4 @@
-//! The durable state of one member: opened once, written by batches, stopped by the first failure.
+//! The raft store: opens and validates a data directory, and writes batches until one fails.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,36 +28,34 @@ pub struct Store {
     _lock: Box<dyn Lock>,
 }
 
-/// What a start finds.
+/// The state loaded at startup.
 #[derive(Debug)]
 pub struct Loaded {
-    /// Who this node is.
     pub marker: Marker,
-    /// What the core goes on from; already validated.
+    /// Already validated.
     pub durable: DurableLog,
-    /// The file of the newest snapshot: the state before the first entry to be applied. Empty while
-    /// there is none, for a member that still waits for its first.
+    /// Content of the latest snapshot file; empty if a joining member has not received one yet.
     pub snapshot: Arc<Vec<u8>>,
 }
 
 impl Store {
-    /// Opens what `data_dir` holds, or returns `None` if no cluster was ever begun there.
+    /// Opens the store, or returns `None` if `data_dir` was never initialised.
     ///
     /// # Errors
-    /// [`Error::StorageCorrupt`] and [`Error::StorageIncomplete`] name what does not fit;
-    /// [`Error::Locked`] if another process is at work; otherwise what the disk refused.
+    /// [`Error::StorageCorrupt`] or [`Error::StorageIncomplete`] for damaged data,
+    /// [`Error::Locked`] if another process uses the directory, or an I/O error.
     pub fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<Option<(Store, Loaded)>, Error> {
         let lock = hold(&*disk, data_dir)?;
         Store::open_locked(disk, data_dir, lock)
     }
 
-    /// Makes a new member: marker, and as first durable batch the snapshot `file`.
+    /// Initialises the first member of a cluster from the snapshot `file`.
     ///
-    /// A crash leaves either nothing, so that it may be repeated, or a complete member.
+    /// After a crash the store is either complete or uninitialised.
     ///
     /// # Errors
-    /// [`Error::AlreadyInitialized`] if there is one, [`Error::SnapshotMismatch`] if `file` is not
-    /// of this cluster; otherwise as [`Store::open`].
+    /// [`Error::AlreadyInitialized`], or [`Error::SnapshotMismatch`] if `file` belongs to another
+    /// cluster; otherwise as [`Store::open`].
     pub fn bootstrap(
         disk: Arc<dyn Disk>,
         data_dir: &Path,
@@ -70,7 +68,7 @@ impl Store {
         Store::reopen(disk, data_dir, lock)
     }
 
-    /// Makes a member of a cluster that exists: marker and an empty log. Its peers send the rest.
+    /// Initialises a joining member with an empty log, which the leader then fills.
     ///
     /// # Errors
     /// As [`Store::bootstrap`].
@@ -85,8 +83,8 @@ impl Store {
         Store::reopen(disk, data_dir, lock)
     }
 
-    /// Begins again under the raft id of `marker` with an empty log. What was there is kept beside
-    /// it, as `raft.before-<new raft id>`, and never read again.
+    /// Starts over with an empty log under the raft id of `marker`. The old files are kept as
+    /// `raft.before-<new raft id>` and never read again.
     ///
     /// # Errors
     /// As [`Store::open`].
@@ -100,12 +98,12 @@ impl Store {
         Store::reopen(disk, data_dir, lock)
     }
 
-    /// Begins again from the newest intact snapshot of a member that has no others, for when its
-    /// log cannot be read. What came after that snapshot is lost; the files are kept beside the new
-    /// ones, as `raft.before-<raft id>-<number>`.
+    /// Recovers a single-node cluster with an unreadable log from its latest intact snapshot. Later
+    /// entries are lost. The old files are kept as `raft.before-<raft id>-<number>`.
     ///
     /// # Errors
     /// [`Error::StorageIncomplete`] if there is no such snapshot; otherwise as [`Store::open`].
+    //~ recover_from_snapshot
     pub fn revive(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Store, Loaded), Error> {
         let lock = hold(&*disk, data_dir)?;
         let (marker, file) = last_own_snapshot(&*disk, data_dir)?.ok_or_else(|| {
@@ -126,22 +124,22 @@ impl Store {
             .ok_or(Error::StorageIncomplete { missing, present: "a raft directory" })
     }
 
-    /// Makes `batch` durable. Only after `Ok` may anything that depends on it leave the node.
+    /// Makes `batch` durable. Messages that depend on it may be sent only after `Ok`.
     ///
     /// # Errors
-    /// After any error the store is stopped: what the disk holds is known only after a restart.
+    /// Any error stops the store, because the disk's content is unknown until a restart.
     pub fn persist(&mut self, batch: &Batch) -> Result<(), Error> {
         if self.has_failed {
             return Err(Error::Stopped);
         }
-        // Set before, so that a panic in between counts as a failure too.
+        // Set the flag first, so that a panic also stops the store.
         self.has_failed = true;
         self.write(batch)?;
         self.has_failed = false;
         Ok(())
     }
 
-    /// The file of the snapshot at `at`, checked.
+    /// Reads and verifies the snapshot file at `at`.
     ///
     /// # Errors
     /// [`Error::StorageCorrupt`] or [`Error::StorageIncomplete`] if it is not intact.
@@ -159,10 +157,7 @@ impl Store {
         }
     }
 
-    /// Room on the file system of the data directory.
-    ///
-    /// # Errors
-    /// What the disk refused.
+    /// Returns the size and free space of the data directory's file system.
     pub fn space(&self) -> Result<Space, Error> {
         self.disk.space(&self.data_dir).map_err(Error::io("measure", &self.data_dir))
     }
@@ -182,7 +177,7 @@ impl Store {
         };
         bootstrap::adopt(&*disk, data_dir)?;
         if !is_there(&*disk, &Tables::path(&raft_dir))? {
-            // Opening would create an empty one, and the member would forget its votes.
+            // Opening would create an empty database, and the member could vote twice in a term.
             let missing = Tables::path(&raft_dir);
             return Err(Error::StorageIncomplete { missing, present: "the node marker" });
         }
@@ -219,7 +214,7 @@ impl Store {
     fn write(&self, batch: &Batch) -> Result<(), Error> {
         if let Some(file) = &batch.snapshot {
             check_snapshot(&self.marker, &file.meta, &file.data)?;
-            // The file first: the pointer in the batch must never name what may be lost.
+            // Write the file first, so that the database never points to a missing snapshot.
             write_atomic(&*self.disk, &snapshot_path(&self.raft_dir, file.meta.at), &file.data)?;
         }
         self.tables.persist(batch)?;
@@ -239,15 +234,13 @@ impl Store {
         }
     }
 
-    /// Removes what no start will ever read: old snapshots, and files that never got their name.
-    ///
-    /// A failure leaves a file too many, which the next sweep takes.
+    /// Removes obsolete snapshots and temporary files. Failures are retried on the next call.
     fn sweep(&self, newest: Position) {
         let names = self.disk.list(&self.raft_dir).unwrap_or_default();
         let mut snapshots: Vec<Position> =
             names.iter().filter_map(|name| snapshot_position(name)).collect();
         snapshots.sort_unstable();
-        // Newer than the pointer: written, but its batch never became durable.
+        // A file newer than the database's pointer belongs to a batch that was never committed.
         let is_future = |at: &Position| *at > newest;
         let known: Vec<Position> = snapshots.iter().copied().filter(|at| !is_future(at)).collect();
         let n_old = known.len().saturating_sub(SNAPSHOTS_KEPT);
@@ -263,12 +256,11 @@ impl Store {
     }
 }
 
-/// Checks that this program reads the formats of what a member has stored, and touches nothing:
-/// before it takes the place of a daemon that runs on it. That one holds the log, so the marker and
-/// the snapshots speak for it.
+/// Checks, read-only, that this binary supports the stored formats, before it replaces a running
+/// daemon. That daemon has the log locked, so only the marker and snapshots are checked.
 ///
 /// # Errors
-/// [`Error::NeedsNewer`], or an operation that the disk refused. Damage is the daemon's matter.
+/// [`Error::NeedsNewer`] or an I/O error. Corruption is left for the daemon to report.
 pub fn check_formats(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
     match Marker::load(disk, data_dir) {
         Ok(Some(_)) | Err(Error::StorageCorrupt { .. }) => {}
@@ -295,10 +287,11 @@ fn snapshot_error(path: PathBuf, error: &jaco_wire::Error) -> Error {
     Error::StorageCorrupt { path, what: error.to_string(), expected: "an intact snapshot".into() }
 }
 
-/// The newest intact snapshot, if its member was alone then: others would know more than it.
+/// Returns the latest intact snapshot, if this node was the only member in it. Otherwise peers may
+/// have newer state.
 ///
 /// # Errors
-/// An operation that the disk refused, or a marker that is not intact.
+/// On an I/O error or a corrupt marker.
 pub fn last_own_snapshot(
     disk: &dyn Disk,
     data_dir: &Path,
@@ -331,7 +324,7 @@ fn hold(disk: &dyn Disk, data_dir: &Path) -> Result<Box<dyn Lock>, Error> {
     })
 }
 
-/// Whether the bytes are the snapshot that `meta` and `marker` speak of.
+/// Checks that `bytes` is an intact snapshot that matches `meta` and `marker`.
 pub(crate) fn check_snapshot(
     marker: &Marker,
     meta: &SnapshotMeta,

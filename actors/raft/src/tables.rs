@@ -1,4 +1,4 @@
-//! The log database: what is in it, how a batch changes it, how it is read back.
+//! The redb database of the raft log: schema, batch writes and loading.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -35,13 +35,13 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Opens the database in the raft directory `dir`, or makes an empty one.
+    /// Opens or creates the database in the raft directory `dir`.
     pub(crate) fn open(disk: &dyn Disk, dir: &Path) -> Result<Tables, Error> {
         let path = Tables::path(dir);
         let backend = disk.database(&path).map_err(Error::io("open", &path))?;
         let database = Database::builder()
             .set_cache_size(CACHE_BYTES)
-            // A page that changed since it was written is an error here, not a surprise later.
+            // Detect corrupt pages at startup instead of on a later access.
             .set_check_integrity_on_open(true)
             .create_with_backend(backend::Boxed(backend))
             .map_err(|error| database_error("open", &path, error))?;
@@ -58,7 +58,7 @@ impl Tables {
             |values, _| {
                 put(values, KEY_FORMAT, &FORMAT)?;
                 put(values, KEY_RAFT_ID, &marker.raft_id)?;
-                // What an empty log has; a batch with a snapshot says better.
+                // Defaults for an empty log; a batch with a snapshot overwrites them.
                 put(values, KEY_MEMBERS, &(0, Members::default()))?;
                 put(values, KEY_SNAPSHOT, &SnapshotMeta::default())?;
                 put(values, KEY_TRUNCATED, &Position::default())
@@ -67,7 +67,7 @@ impl Tables {
         )
     }
 
-    /// Writes a batch: durable as a whole when this returns, or not at all.
+    /// Writes a batch in one durable transaction.
     pub(crate) fn persist(&self, batch: &Batch) -> Result<(), Error> {
         self.write(|_, _| Ok(()), batch)
     }
@@ -179,7 +179,7 @@ fn write_entries(entries: &mut EntryTable<'_>, batch: &Batch) -> Result<(), redb
         Trim::Whole(_) => entries.retain_in::<u64, _>(.., |_, _| false)?,
     }
     if let Some(first) = batch.entries.first() {
-        // New entries replace the whole suffix, also where it was longer.
+        // New entries replace the whole suffix, even if it was longer.
         entries.retain_in(first.index.., |_, _| false)?;
     }
     for entry in &batch.entries {
@@ -195,14 +195,14 @@ fn put(values: &mut ValueTable<'_>, key: &str, value: &impl Value) -> Result<(),
     Ok(())
 }
 
-/// Tells corruption from a disk that refuses.
+/// Classifies a redb error as corruption or as a failed operation.
 fn database_error(action: &'static str, path: &Path, error: impl Into<redb::Error>) -> Error {
     let path = path.to_owned();
     match error.into() {
         redb::Error::Corrupted(what) => {
             Error::StorageCorrupt { path, what, expected: "an intact database".into() }
         }
-        // A file that is too short is one, too.
+        // redb reports a truncated or invalid file as an I/O error.
         redb::Error::Io(source)
             if matches!(source.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
         {
@@ -219,7 +219,7 @@ fn database_error(action: &'static str, path: &Path, error: impl Into<redb::Erro
 }
 
 mod backend {
-    //! redb wants its port by value; the disk hands it out behind a pointer.
+    //! Adapter: redb takes its backend by value, but `Disk` returns a trait object.
 
     use std::io;
 

@@ -1,4 +1,4 @@
-//! Power fails after every single disk operation of a member's life, and disks misbehave.
+//! Crash tests of the store: a power failure after every disk operation, I/O errors and bit flips.
 
 #[path = "crash/revive.rs"]
 mod revive;
@@ -11,7 +11,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use support::scenario::{Scenario, data_dir, database_path};
 use support::sim_disk::{Fault, Op, Replay, SimDisk, Survival};
 
-/// Checks every crash point of a recorded run; returns how many disks were looked at.
+/// Checks every crash point of a recorded run. Returns the number of disk images checked.
 fn check_crashes(scenario: &Scenario, ops: &[Op], start: Replay, n_seeds: u64) -> usize {
     let mut replay = start;
     let mut n_disks = 0;
@@ -77,7 +77,7 @@ fn every_crash_point_of_a_recovery_is_one_of_the_member() {
     assert!(n_points > 100);
 }
 
-/// The control: on a disk that forgets what it was told to sync, the check must find the loss.
+/// Control: the check must detect the data loss on a disk that ignores a sync.
 #[test]
 fn the_check_finds_a_disk_that_lies() {
     let scenario = Scenario::new(1);
@@ -101,7 +101,7 @@ fn the_check_finds_a_disk_that_lies() {
         n_found += usize::from(is_found);
     }
     println!("{n_found} of {syncs} forgotten syncs found");
-    // One sync stands behind each batch; the ones that a later sync makes good are not missed.
+    // Each batch has one essential sync. Other syncs may be covered by a later one.
     assert!(n_found > scenario.batches.len(), "{n_found} of {syncs}");
 }
 
@@ -115,7 +115,7 @@ fn a_failed_sync_stops_the_store_and_loses_nothing_acknowledged() {
         let disk = SimDisk::default();
         disk.set_fault(Fault::Sync(at));
         let (acknowledged, result) = scenario.run(&disk);
-        // The one after the last batch comes when the database closes.
+        // The final sync happens on close, where its failure is not reported.
         if result.is_ok() {
             assert_eq!(acknowledged, Some(scenario.batches.len()), "sync {at}");
         }
@@ -190,7 +190,7 @@ fn a_flipped_bit_in_any_file_is_named_or_harmless() {
             bad.file_mut(&path)[at] ^= 1 << (at % 8);
             let disk = SimDisk::from_image(bad);
             match Store::open(Arc::new(disk.clone()), &data_dir()).map(drop) {
-                // A flipped bit can make a format number one of the future.
+                // A flipped bit can turn the format number into a newer one.
                 Err(
                     Error::StorageCorrupt { path: named, .. }
                     | Error::NeedsNewer { path: named, .. },
@@ -249,7 +249,7 @@ fn a_wrong_bit_in_any_stored_value_is_named() {
     }
 }
 
-/// Flips one bit of a value, in a way that the database itself takes for a legal write.
+/// Flips one bit of a value in a regular transaction, so that redb's own checksums still match.
 fn change<K: redb::Key + 'static>(
     database: &Database,
     definition: TableDefinition<'_, K, &'static [u8]>,
@@ -291,8 +291,8 @@ fn a_marker_and_a_log_belong_together() {
     assert!(open(&[]).unwrap());
 }
 
-/// A joiner's first files and a rejoin, cut at every disk operation: either the member before or the
-/// new one, or a marker without its log, which asks for the rejoin again.
+/// A crash during a join or rejoin leaves the old member, the new member, or a mismatch that
+/// another rejoin repairs.
 #[test]
 fn a_joiner_and_a_rejoin_are_one_member_or_the_other_at_every_crash_point() {
     let disk = SimDisk::default();

@@ -82,7 +82,7 @@ fn commands_survive_a_restart() {
     let (store, loaded) = Store::open(disk, &data_dir).unwrap().unwrap();
     assert!(store.space().unwrap().total > 0);
     let core = RaftCore::new(Config::new(5, 2), loaded.durable).unwrap();
-    // The old commands come again from the log, before anything new.
+    // The old commands are replayed before the new one.
     assert_eq!(run(store, core, &[b"four"], 4), [&b"one"[..], b"two", b"three", b"four"]);
 }
 

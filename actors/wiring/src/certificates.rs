@@ -1,4 +1,4 @@
-//! Automatic certificates: who tells their core what.
+//! Routes inputs and effects of the ACME core.
 
 use crate::member::{Member, deliver};
 use crate::propose::Origin;
@@ -12,19 +12,19 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What this member knows for the core of certificates.
+/// Routing state for the ACME core.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
-    /// The state that the core saw last.
+    /// The state last sent to the core.
     shown: Option<Arc<State>>,
     /// The raft term in which this member leads.
     term: Option<u64>,
-    /// The index that each other member said it has applied.
+    /// The applied index from each peer's last heartbeat.
     applied: BTreeMap<NodeId, u64>,
 }
 
 impl Member {
-    /// An effect of the core of certificates.
+    /// Routes an effect of the ACME core.
     pub fn from_acme(&mut self, now: Now, effect: Effect) -> Vec<Step> {
         match effect {
             Effect::Propose { op, step } => {
@@ -34,12 +34,12 @@ impl Member {
         }
     }
 
-    /// What a core of certificates that was just built must know.
+    /// Sends the current leadership term to the ACME core.
     pub(crate) fn show_term(&self) -> Step {
         deliver(Delivery::Acme(Input::Leadership(self.certificates.term)))
     }
 
-    /// This member leads in a term, or does not.
+    /// Records the term in which this member leads, and notifies the core of a change.
     pub(crate) fn led_in(&mut self, term: Option<u64>) -> Option<Step> {
         if self.certificates.term == term {
             return None;
@@ -48,7 +48,7 @@ impl Member {
         Some(self.show_term())
     }
 
-    /// Shows the state if what it says of certificates may have changed.
+    /// Sends the state to the core if certificate data may have changed, or if `anew` is set.
     pub(crate) fn show_certificates(&mut self, state: &Arc<State>, anew: bool) -> Option<Step> {
         let shown = self.certificates.shown.as_ref();
         if !anew && shown.is_some_and(|shown| shown.has_same_certificates(state)) {
@@ -58,8 +58,8 @@ impl Member {
         Some(deliver(Delivery::Acme(Input::StateChanged(state.clone()))))
     }
 
-    /// Another member said how far it is: an authority may look for a token only when every node
-    /// has it. Of no interest while no order runs.
+    /// Records a peer's applied index. The core needs it during an order, because the CA may
+    /// validate a challenge only after every node has the token.
     pub(crate) fn heard_progress(&mut self, from: &NodeId, word: &Word) -> Option<Step> {
         self.certificates.applied.insert(from.clone(), word.applied_index);
         self.certificates.applied.retain(|node, _| self.state.nodes.contains_key(node));

@@ -1,18 +1,18 @@
-//! Cluster time as one member knows it: the stamp of commands while it leads.
+//! Cluster time, with which the leader stamps commands.
 //!
-//! It runs on from the last stamp in the log by the monotonic clock and is corrected by the wall
-//! clocks of the voters, which come with the words of liveness. All members correct theirs, so that
-//! a new leader goes on where the last one was.
+//! It advances from the last timestamp in the log by the monotonic clock, and is corrected by the
+//! voters' wall clocks, which arrive in heartbeats. Every member tracks it, so that it is
+//! continuous across leader changes.
 //!
-//! | what more than half of the voters' clocks say | what follows |
+//! | offset of a majority of the voters' clocks | correction |
 //! |---|---|
-//! | at most ten minutes off | a tenth faster or slower until it is made up for |
-//! | further ahead | a step forward |
-//! | further behind | a step back by `SetClockBack`; a tenth slower while old members do not know it |
+//! | at most ten minutes | slew by 10 % until the offset is gone |
+//! | further ahead | step forward |
+//! | further behind | step back with `SetClockBack`; slew if the feature level lacks that command |
 //!
-//! A clock has no vote before it has run on steadily for a while, see [`ClockSettings`]. For as long
-//! after the start of a member any clocks may take its time forward: how long the cluster was away
-//! nobody else can tell.
+//! A clock votes only after it has been stable for a while (see [`ClockSettings`]). Shortly after
+//! startup, clocks without a vote may also move time forward, because nothing else shows how long
+//! the cluster was off.
 
 use crate::member::Member;
 use crate::propose::Origin;
@@ -24,24 +24,24 @@ use jaco_model::{NodeId, WallMs, level};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The largest difference that is made up for little by little, in milliseconds.
+/// Larger offsets are stepped and smaller ones slewed; in milliseconds.
 const JUMP: i64 = 600_000;
 
-/// A part of the time: how much faster or slower cluster time may run.
+/// Slewing changes the rate of cluster time by at most one part in this many.
 const SLEW: i64 = 10;
 
-/// Between two corrections that are no steps.
+/// Minimum interval between slew adjustments.
 const CORRECT_EVERY: Duration = Duration::from_secs(1);
 
-/// A reading that is older says nothing any more.
+/// Older readings of a peer's clock are ignored.
 const HEARD_FOR: Duration = Duration::from_secs(5);
 
 /// The time for which a wall clock must run without a jump before it has a vote.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockSettings {
-    /// A clock that is synchronised.
+    /// Applies if the kernel reports the clock as synchronised.
     pub synchronised: Duration,
-    /// Any other: by then nothing is going to synchronise it.
+    /// Applies otherwise. After this long the clock is unlikely to be synchronised later.
     pub other: Duration,
 }
 
@@ -59,22 +59,22 @@ impl Default for ClockSettings {
 pub(crate) struct ClusterClock {
     settings: ClockSettings,
     started: Mono,
-    /// The moment at which `time` was the time.
+    /// The monotonic time at which cluster time was `time`.
     at: Mono,
     time: i64,
-    /// The difference to make up for since then; negative when time is ahead.
+    /// Offset to slew away since `at`; negative if cluster time is ahead.
     lacks: i64,
-    /// The stamp of the state.
+    /// Cluster time in the replicated state.
     stamp: i64,
     /// More than half of the voters' clocks agree with this one.
     is_agreed: bool,
-    /// By how much this host's wall clock is ahead of its monotonic one.
+    /// This host's wall clock minus its monotonic clock; a change reveals a jump.
     lead: i64,
     is_synchronised: bool,
     votes_from: Mono,
-    /// The next correction of cluster time if nothing happens until then: the clock gets its vote.
+    /// Forces a correction at the time when the local clock starts to vote.
     wake_at: Option<Mono>,
-    /// The clocks of others, and when they were read.
+    /// The peers' clock readings and their arrival times.
     others: BTreeMap<NodeId, (Mono, ClockReading)>,
 }
 
@@ -108,7 +108,7 @@ impl ClusterClock {
         self.time.saturating_add(elapsed).saturating_add(self.lacks.clamp(-most, most))
     }
 
-    /// Takes note of this host's clocks.
+    /// Restarts the local clock's probation if it jumped or its synchronisation status changed.
     fn look(&mut self, now: Now, is_synchronised: bool) {
         let lead = lead(now);
         if is_synchronised == self.is_synchronised && (lead - self.lead).abs() <= JUMP {
@@ -123,7 +123,7 @@ impl ClusterClock {
         self.wake_at = Some(self.votes_from);
     }
 
-    /// This host's wall clock, for others.
+    /// Returns this host's clock reading for a heartbeat.
     pub(crate) fn reading(&self, now: Now) -> ClockReading {
         ClockReading { wall_ms: now.wall.0, votes: self.votes_from <= now.mono }
     }
@@ -135,19 +135,19 @@ impl ClusterClock {
         };
     }
 
-    /// The state has a stamp that may be another leader's.
+    /// Follows the timestamp in the state, which another leader may have written.
     pub(crate) fn follow(&mut self, now: Now, stamp: WallMs, may_go_back: bool) {
         let stamp = signed(stamp.0);
         let went_back = stamp < std::mem::replace(&mut self.stamp, stamp);
         let ahead = stamp - self.time_at(now.mono);
-        // The clocks know better, and the state will be set back.
+        // Ignore a timestamp far ahead of the agreed time; the leader will set it back.
         let is_wrong = may_go_back && self.is_agreed && ahead > JUMP;
         if (ahead > 0 && !is_wrong) || (went_back && ahead < -JUMP) {
             self.time += ahead;
         }
     }
 
-    /// Compares cluster time with the clocks of the voters.
+    /// Steps or slews cluster time towards the voters' clocks.
     fn correct(&mut self, now: Now, me: &NodeId, voters: &[&NodeId], may_go_back: bool) {
         let time = self.time_at(now.mono);
         let difference = |node: &&NodeId| {
@@ -166,6 +166,7 @@ impl ClusterClock {
 
         let is_new = now.mono.since(self.started) < self.settings.synchronised;
         let step = match off {
+            // Just after startup, skip the downtime without waiting for clocks to gain a vote.
             _ if is_new && any > 0 => any,
             off if off > JUMP || (off < -JUMP && may_go_back) => off,
             _ => 0,
@@ -179,8 +180,8 @@ impl ClusterClock {
     }
 }
 
-/// By how much more than half of the clocks are off at least; 0 when they do not agree on a direction.
-/// A clock that is not known speaks for no correction.
+/// Returns the largest offset that a majority of clocks reaches, or 0 if no majority agrees on a
+/// direction. An unknown clock counts as offset 0.
 fn agreed(clocks: &[Option<(bool, i64)>]) -> i64 {
     let mut off: Vec<i64> = clocks.iter().map(|clock| clock.map_or(0, |(_, off)| off)).collect();
     off.sort_unstable();
@@ -191,7 +192,7 @@ fn agreed(clocks: &[Option<(bool, i64)>]) -> i64 {
 }
 
 fn signed(ms: u64) -> i64 {
-    // Far enough from the ends for sums of a few.
+    // Leave headroom, so that sums of a few values cannot overflow.
     i64::try_from(ms).unwrap_or(i64::MAX).min(i64::MAX / 8)
 }
 
@@ -200,25 +201,26 @@ fn lead(now: Now) -> i64 {
 }
 
 impl Member {
-    /// The clocks of this host, and whether its wall clock is synchronised, as far as the kernel
-    /// knows. Told before anything that depends on the time.
+    /// Records the host's clocks and the kernel's synchronisation status. Call it before any method
+    /// that depends on the time.
+    //~ observe_local_clock
     pub fn tell_clock(&mut self, now: Now, is_synchronised: bool) {
         self.clock.look(now, is_synchronised);
     }
 
-    /// The clocks for the cores that decide for the cluster: the wall clock is cluster time.
+    /// Returns `now` with cluster time as the wall clock, for cores that make cluster-wide
+    /// decisions.
     pub fn cluster_now(&self, now: Now) -> Now {
         let time = self.clock.read(now.mono).max(self.state.cluster_time());
         Now { mono: now.mono, wall: Wall(time.0) }
     }
 
-    /// The clock of another member.
     pub(crate) fn hear_clock(&mut self, now: Now, from: &NodeId, reading: Option<ClockReading>) {
         self.clock.hear(now, from, reading);
         self.clock.others.retain(|node, _| self.state.nodes.contains_key(node));
     }
 
-    /// The state may have a new stamp.
+    /// Follows the state's timestamp after the state has changed.
     pub(crate) fn follow_clock(&mut self, now: Now) {
         self.clock.follow(now, self.state.cluster_time(), self.may_set_back());
     }
@@ -227,7 +229,7 @@ impl Member {
         self.state.feature_level() >= level::CLOCK_STEPS_BACK
     }
 
-    /// Corrects cluster time. The leader sets that of the state back if it ran ahead.
+    /// Corrects cluster time. The leader proposes `SetClockBack` if the state's time is far ahead.
     pub(crate) fn keep_time(&mut self, now: Now) -> Vec<Step> {
         let voters = self.state.nodes.values().filter(|node| node.voter).map(|node| &node.id);
         let voters: Vec<&NodeId> = voters.collect();
@@ -243,7 +245,7 @@ impl Member {
         self.propose_own(now, Origin::Clock, Command::SetClockBack { to })
     }
 
-    /// The moment to look at the clocks, whatever happens until then.
+    /// Returns the time of the next forced correction.
     pub(crate) fn clock_deadline(&self) -> Option<Mono> {
         self.clock.wake_at
     }

@@ -1,31 +1,29 @@
-//! Members compare the hashes of their states, so that a state that went its own way is found and
-//! stops serving before it spreads.
+//! Detects state divergence by comparing state hashes, so that a diverged node can be fenced.
 
-use crate::load::tell_load;
 use crate::member::Member;
 use crate::step::{Io, Step};
-use jaco_kit_core::Now;
 use jaco_liveness_core::{Checkpoint, Word};
 use jaco_model::NodeId;
 use std::collections::BTreeMap;
 
-/// A state is hashed each time the log has grown by so many entries.
+/// The state is hashed at every multiple of this log index.
 const EVERY: u64 = 1_024;
 
-/// What is known of the states of all members at the last common index.
+/// The latest state hash of each member.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
-    mine: Option<Checkpoint>,
-    /// What each other member said last.
+    pub(crate) mine: Option<Checkpoint>,
+    /// From each peer's last heartbeat.
     others: BTreeMap<NodeId, Checkpoint>,
     /// The index for which a difference was reported.
     reported: u64,
 }
 
 impl Member {
-    /// Called before the entry at `index` is applied: everything before it is.
+    /// Call before applying the entry at `index`.
     pub(crate) fn checkpoint_before(&mut self, index: u64) {
         let boundary = index / EVERY * EVERY;
+        // The entry at the boundary may have been empty, in which case it was never applied.
         if index != boundary && self.state.applied_index < boundary {
             self.note_checkpoint(boundary);
         }
@@ -43,28 +41,8 @@ impl Member {
         self.checkpoints.mine = Some(Checkpoint { index, hash });
     }
 
-    /// Adds what this member tells others of its state, clock and load to a word of liveness.
-    pub fn complete(&self, now: Now, word: Word) -> Word {
-        let checkpoint = self.checkpoints.mine.clone();
-        Word {
-            checkpoint,
-            clock: Some(self.clock.reading(now)),
-            load: self.fresh_load(now),
-            ..word
-        }
-    }
-
-    /// What another member said with a word of liveness.
-    pub fn heard(&mut self, now: Now, from: &NodeId, word: &Word) -> Vec<Step> {
-        self.hear_clock(now, from, word.clock);
-        let mut steps = self.keep_time(now);
-        steps.extend(self.heard_progress(from, word));
-        steps.extend(self.compare(from, word));
-        steps.extend(word.load.as_deref().map(|load| tell_load(from, load)));
-        steps
-    }
-
-    fn compare(&mut self, from: &NodeId, word: &Word) -> Vec<Step> {
+    /// Compares a peer's state hash with ours and reports a mismatch.
+    pub(crate) fn compare(&mut self, from: &NodeId, word: &Word) -> Vec<Step> {
         let Some(theirs) = &word.checkpoint else { return Vec::new() };
         self.checkpoints.others.insert(from.clone(), theirs.clone());
         self.checkpoints.others.retain(|node, _| self.state.nodes.contains_key(node));
@@ -80,7 +58,7 @@ impl Member {
         }
         let against = counts.values().copied().max().unwrap_or(0);
         let needed = self.state.nodes.len() / 2 + 1;
-        // One word: more than half of all members agree, and not with this one.
+        // Fence this node only if a majority of all members agrees on a different hash.
         let is_minority = against >= needed;
         if against == 0 || (self.checkpoints.reported >= mine.index && !is_minority) {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Commands as the bytes of log entries.
+//! Encodes commands as log entries and decodes them.
 
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{Identity, RequestId, WallMs};
@@ -14,21 +14,21 @@ struct Body<'a> {
     command: Cow<'a, Command>,
 }
 
-/// The bytes of an envelope in a cluster of this feature level.
+/// Encodes an envelope in the format of the feature level `level`.
 ///
 /// # Errors
-/// When the command does not serialise, which no command of ours does.
+/// If the command cannot be serialised, which would be a bug.
 pub fn encode(envelope: &Envelope, level: u32) -> Result<Vec<u8>, jaco_wire::Error> {
     encode_at(envelope, envelope.at, level)
 }
 
-/// The bytes of an envelope with another stamp.
+/// Like [`encode`], with the timestamp `at`.
 pub(crate) fn encode_at(
     envelope: &Envelope,
     at: WallMs,
     level: u32,
 ) -> Result<Vec<u8>, jaco_wire::Error> {
-    // A program that does not know the next level stops here.
+    // Write a level raise in the new format, so that older binaries stop at this entry.
     let level = match envelope.command {
         Command::RaiseFeatureLevel { level: next } => next.max(level),
         _ => level,
@@ -45,10 +45,10 @@ pub(crate) fn encode_at(
     encode_entry(&header, &body, level)
 }
 
-/// The envelope in the bytes of an entry.
+/// Decodes a log entry.
 ///
 /// # Errors
-/// For bytes of another format or version.
+/// If the entry is malformed or has an unknown format.
 pub fn decode(bytes: &[u8]) -> Result<Envelope, jaco_wire::Error> {
     let (header, body): (EntryHeader, Body<'_>) = decode_entry(bytes)?;
     Ok(Envelope {

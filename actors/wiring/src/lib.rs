@@ -1,9 +1,10 @@
-//! Which effect of which core becomes which input of which other.
+//! Routes the effects of each core to other cores and to drivers.
 //!
-//! [`Member`] is the pure middle of one daemon: it owns the state machine and the proposals in
-//! flight, and turns every effect of a core into [`Step`]s: messages to other cores, or I/O that
-//! only a driver can do. The daemon and the simulator run the same table; neither has a second
-//! copy of who talks to whom.
+//! [`EffectRouter`] is pure. It owns the state machine and the pending proposals and reads, and
+//! turns each effect into [`Step`]s: inputs for other cores, or I/O for a driver. The daemon and
+//! the simulator both use it, so routing is defined only here.
+//!
+//! Tested by `tests/member.rs` and by the simulator.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! One daemon's state machine, its proposals in flight, and the table of who talks to whom.
+//! [`EffectRouter`]: applies committed entries, publishes the state, and routes the effects of the
+//! raft, scheduler, runtime and liveness cores.
 
 use crate::certificates::Certificates;
 use crate::clock::{ClockSettings, ClusterClock};
@@ -20,8 +21,9 @@ use jaco_state::{Applied, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Who this member is.
+/// The ids of this node.
 #[derive(Clone, Debug)]
+//~ LocalMember
 pub struct Me {
     /// Identity in the replicated state.
     pub node: NodeId,
@@ -29,25 +31,29 @@ pub struct Me {
     pub raft_id: u64,
 }
 
-/// What a member knows at its start.
+/// Initial state of an [`EffectRouter`], loaded from disk.
 #[derive(Debug)]
+//~ RouterInit
 pub struct Start {
-    /// The state of its newest snapshot; the default for a newcomer.
+    /// State from the latest snapshot; the default for a joining node.
     pub state: State,
     /// The member list of that snapshot.
     pub members: Members,
-    /// The last entry of its log that says something.
+    /// Index of the last non-empty log entry.
     pub last_index: u64,
-    /// Whether nobody else votes, by its whole log and not by the snapshot alone.
+    /// True if this is the only voter according to the whole log, not just the snapshot.
     pub is_only_voter: bool,
     /// Random per start.
     pub session: u64,
-    /// The conditions under which clocks of voters count.
     pub clock: ClockSettings,
 }
 
-/// The pure middle of one daemon.
+/// Owns a daemon's state machine and routes effects between its cores.
+///
+/// The host passes each effect to the matching `from_*` method and runs the returned steps in
+/// order. It calls `wake` when `deadline` has passed.
 #[derive(Debug)]
+//~ EffectRouter
 pub struct Member {
     pub(crate) me: Me,
     pub(crate) state: State,
@@ -55,10 +61,10 @@ pub struct Member {
     pub(crate) members: Members,
     pub(crate) ops: OpIds,
     pub(crate) pending: BTreeMap<OpId, Origin>,
-    /// Answers of the leader that wait until their entry is applied here, by its index.
+    /// Replies from the leader, by log index, held until that index is applied locally.
     pub(crate) behind: BTreeMap<u64, Vec<(Origin, Answer)>>,
     pub(crate) reads: BTreeMap<OpId, Reader>,
-    /// Reads that wait until as much is applied here, by index.
+    /// Reads, by read index, held until that index is applied locally.
     pub(crate) late_reads: BTreeMap<u64, Vec<Reader>>,
     /// Upper half of the request ids of this process's own commands.
     pub(crate) session: u64,
@@ -66,29 +72,30 @@ pub struct Member {
     /// The leader's raft id.
     pub(crate) leader: Option<u64>,
     pub(crate) leaderless_since: Option<Mono>,
-    /// An older state must not be shown to anybody: a reader would miss what was acknowledged, the
-    /// runtime would take newer containers for orphans.
+    /// Stale state is not published: readers would miss acknowledged writes, and the runtime would
+    /// treat newer containers as orphans.
     pub(crate) catch_up: CatchUp,
-    /// The state is shown although it may be older than what was acknowledged.
+    /// The state is published although it may lack acknowledged writes.
     pub(crate) is_doubted: bool,
     pub(crate) started: Mono,
     pub(crate) suspects: BTreeSet<NodeId>,
-    /// Removals whose end is being written.
+    /// Nodes with a removal step in flight.
     pub(crate) forgetting: BTreeSet<NodeId>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) certificates: Certificates,
     pub(crate) overlay: Overlay,
     pub(crate) clock: ClusterClock,
-    /// The command that sets cluster time back is under way.
+    /// A `SetClockBack` proposal is in flight.
     pub(crate) is_setting_back: bool,
     /// This node's last load sample, and its time.
     pub(crate) load: Option<(NodeLoad, Mono)>,
 }
 
 impl Member {
-    /// A member that goes on from what its disk holds.
+    /// Creates the router from durable state.
     ///
-    /// A sole voter knows by itself what was acknowledged: its whole log. Others ask the leader.
+    /// A sole voter is caught up once it has replayed its log. Other members need the leader's read
+    /// index.
     pub fn new(now: Now, me: Me, start: Start) -> Member {
         let Start { state, members, last_index, is_only_voter, session, clock } = start;
         let clock = ClusterClock::new(now, clock, state.cluster_time());
@@ -124,8 +131,8 @@ impl Member {
         }
     }
 
-    /// Whether the state is shown: it holds everything that was acknowledged before the start, or
-    /// nobody could say for long what that is.
+    /// Returns true if the state may be published: it has all writes acknowledged before startup,
+    /// or the wait for a leader timed out.
     pub fn has_caught_up(&self) -> bool {
         if self.is_doubted {
             return true;
@@ -147,9 +154,9 @@ impl Member {
         &self.members
     }
 
-    /// Shows the state as it is; the transport and raft also learn the members of a state that is
-    /// too old for everyone else, since they are the way to a newer one. Says who leads, too, for a
-    /// core that was just built.
+    /// Sends the current state and leadership to all cores, at startup or after a core was rebuilt.
+    /// The member list is sent even if the state is stale, because catching up needs the peers.
+    //~ publish_all
     pub fn show(&mut self) -> Vec<Step> {
         let mut steps = vec![
             deliver(Delivery::Scheduler(jaco_scheduler::Input::Leadership(self.leads))),
@@ -174,13 +181,13 @@ impl Member {
         debug_assert!(self.state.check().is_ok(), "{:?}", self.state.check());
     }
 
-    /// An effect of the scheduler.
+    /// Routes an effect of the scheduler.
     pub fn from_scheduler(&mut self, now: Now, effect: jaco_scheduler::Effect) -> Vec<Step> {
         let jaco_scheduler::Effect::Propose { op, command } = effect;
         self.propose_own(now, Origin::Scheduler(op), command)
     }
 
-    /// An effect of the runtime core.
+    /// Routes an effect of the runtime core.
     pub fn from_runtime(&mut self, now: Now, effect: jaco_runtime_core::Effect) -> Vec<Step> {
         match effect {
             jaco_runtime_core::Effect::Propose { op, command } => {
@@ -193,7 +200,7 @@ impl Member {
         }
     }
 
-    /// An effect of the liveness core.
+    /// Routes an effect of the liveness core.
     pub fn from_liveness(&mut self, now: Now, effect: jaco_liveness_core::Effect) -> Vec<Step> {
         match effect {
             jaco_liveness_core::Effect::Probe { op, peer, word } => {
@@ -221,7 +228,7 @@ impl Member {
         }
     }
 
-    /// An effect of the raft core.
+    /// Routes an effect of the raft core.
     pub fn from_raft(&mut self, now: Now, effect: jaco_raft_core::Effect) -> Vec<Step> {
         use jaco_raft_core::Effect;
         match effect {
@@ -237,7 +244,7 @@ impl Member {
             Effect::Failed { op, why } => self.failed(now, op, why),
             Effect::ReadReady { op, .. } => {
                 let mut steps = self.read_led(op);
-                // It may have been the question of a leader that was just started.
+                // This read may have completed the leader's catch-up, which removals wait for.
                 steps.extend(self.forget_removed(now));
                 steps
             }
@@ -289,10 +296,11 @@ impl Member {
                 self.members = members;
                 self.follow_clock(now);
                 let mut steps = self.settle_catch_up();
+                // Completing the catch-up already publishes everything.
                 if steps.is_empty() {
                     steps = self.show();
                 }
-                // The leader may have been a number without a name until now.
+                // The previous state may not have had a node for the leader's raft id.
                 steps.push(self.publish_leader());
                 steps.extend(self.settle_waiting());
                 steps
@@ -301,7 +309,7 @@ impl Member {
         }
     }
 
-    /// Applies committed entries in order, answers those that wait, and shows the new state.
+    /// Applies committed entries, publishes the new state and replies to waiting callers.
     fn apply(&mut self, now: Now, entries: Vec<Committed>) -> Vec<Step> {
         let mut answers = Vec::new();
         let mut events = Vec::new();
@@ -323,6 +331,7 @@ impl Member {
             };
             let envelope = match decode(&data) {
                 Ok(envelope) => envelope,
+                // Skipping an entry would make this member diverge.
                 Err(source) => {
                     return vec![Step::Io(Io::Fatal(Error::Decode { index, source }))];
                 }
@@ -337,7 +346,8 @@ impl Member {
         }
         self.follow_clock(now);
         let mut steps = self.show_members_after(&events);
-        // What is replayed was news in an earlier life; it is shown once, as a whole.
+        // Events of replayed entries are not published again; the state is published once after the
+        // catch-up.
         if was_shown {
             steps.extend(self.publish(events));
         }
@@ -346,14 +356,14 @@ impl Member {
             let index = self.state.applied_index;
             steps.push(deliver(Delivery::Liveness(jaco_liveness_core::Input::Applied(index))));
         }
-        // Whoever asked sees the new state before the answer.
+        // Reply after publishing, so that callers can read their own writes.
         steps.append(&mut answers);
         steps.extend(self.settle_waiting());
         steps.extend(self.forget_removed(now));
         steps
     }
 
-    /// Answers those who waited for what is applied now.
+    /// Releases the replies and reads whose index has been applied.
     fn settle_waiting(&mut self) -> Vec<Step> {
         let later = self.behind.split_off(&self.state.applied_index.saturating_add(1));
         let due = std::mem::replace(&mut self.behind, later);
@@ -367,13 +377,13 @@ impl Member {
         steps
     }
 
-    /// Tells of the members when `events` concern them, also while the state is too old to be shown
-    /// to anybody else: without its peers it would stay so.
+    /// Publishes the member list if `events` may affect it. This also happens while the state is
+    /// stale, because catching up needs the peers.
     fn show_members_after(&self, events: &[Event]) -> Vec<Step> {
         let concerned = events
             .iter()
             .any(|event| matches!(event, Event::ClusterChanged | Event::NodeChanged(_)));
-        // A node on its way out leaves once its last instance has.
+        // A draining node's status also depends on its remaining instances.
         let drains = self.state.nodes.values().any(|node| node.leaving.is_some());
         if concerned || drains { self.show_members() } else { Vec::new() }
     }
@@ -402,12 +412,12 @@ pub(crate) fn deliver(delivery: Delivery) -> Step {
     Step::Deliver(Box::new(delivery))
 }
 
-/// Has the runtime report a condition of this node, or its end.
+/// Sets or clears a condition of this node through the runtime core.
 pub(crate) fn set_condition(condition: Condition, holds: bool) -> Step {
     deliver(Delivery::Runtime(jaco_runtime_core::Input::Condition(condition, holds)))
 }
 
-/// Which deployments the scheduler must look at again.
+/// Returns the deployments that the scheduler must reconcile.
 fn dirty(events: &[Event]) -> Dirty {
     let mut deployments = BTreeSet::new();
     for event in events {
@@ -416,7 +426,7 @@ fn dirty(events: &[Event]) -> Dirty {
             Event::DeploymentChanged(name) => {
                 deployments.insert(name.clone());
             }
-            // The scheduler finds changed instances by itself, as the difference of two states.
+            // The scheduler finds changed instances by diffing states.
             Event::InstanceChanged { .. }
             | Event::CertificateChanged { .. }
             | Event::Audited(_)

@@ -1,4 +1,4 @@
-//! What the parts that deal with other members are told of the member list.
+//! Publishes the member list and drives the removal of nodes.
 
 use crate::member::{Member, deliver};
 use crate::propose::Origin;
@@ -13,15 +13,15 @@ use std::time::Duration;
 /// Label of a node's zone; voters are spread over zones.
 const ZONE: &str = "jaco.io/zone";
 
-/// How long a voter is down before another member gets its vote.
+/// A voter that is down for this long is replaced.
 const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
 
-/// How long a node that joined may be silent before it counts as one that never came, in cluster
-/// time. A joiner may ask again for as long.
+/// A node that has not reported this long after its join, in cluster time, is removed. A join can
+/// be retried for the same period.
 const GHOST_AFTER_MS: u64 = 15 * 60 * 1_000;
 
 impl Member {
-    /// Tells raft, liveness and transport who the members are.
+    /// Sends the member list to the transport, raft and liveness.
     pub(crate) fn show_members(&self) -> Vec<Step> {
         let roster = Roster {
             members: self.state.nodes.values().map(|node| self.roster_member(node)).collect(),
@@ -62,21 +62,21 @@ impl Member {
         RosterMember { raft_id: node.raft_id, name, zone, standing }
     }
 
-    /// Whether nothing holds a leaving node in the cluster any more.
+    /// Returns true if a leaving node has no instances to wait for.
     fn has_moved_out(&self, node: &Node) -> bool {
         match node.leaving {
             None => false,
             Some(Leaving::Force) => true,
             Some(Leaving::Drain) if node.status == NodeStatus::Down => true,
-            // A replica that belongs to this very node ends with it.
+            // Per-node replicas do not move; they end with their node.
             Some(Leaving::Drain) => {
                 self.state.instances_on(&node.id).all(|i| matches!(i.slot, Slot::Node(_)))
             }
         }
     }
 
-    /// Ends removals: the leader forgets members that the raft group is without, and begins the
-    /// removal of those that never came.
+    /// On the leader, starts removing abandoned joins and finishes removing nodes that have left
+    /// the raft group.
     pub(crate) fn forget_removed(&mut self, now: Now) -> Vec<Step> {
         if !self.leads || !self.has_caught_up() {
             return Vec::new();
@@ -86,8 +86,8 @@ impl Member {
         steps
     }
 
-    /// A node whose join was written but that was never heard of since: its answer was lost, or it
-    /// broke before it began. Its name would be taken for ever.
+    /// Removes nodes that joined but never reported, because the response was lost or the node
+    /// failed to start. Their names would otherwise stay taken.
     fn remove_ghosts(&mut self, now: Now) -> Vec<Step> {
         let clock = self.state.cluster.as_ref().map_or(0, |cluster| cluster.cluster_time.0);
         let is_ghost = |node: &Node| {
@@ -112,12 +112,13 @@ impl Member {
         steps
     }
 
-    /// Whether nothing is left to do for a leaving node but to forget it.
+    /// Returns true if a leaving node is drained and has left the raft group.
     fn is_out(&self, node: &Node) -> bool {
         self.has_moved_out(node) && !self.members.contains(node.raft_id) && !node.voter
     }
 
-    /// Tells those that are out; each is forgotten once it knows, since nobody speaks to it then.
+    /// Notifies removed nodes. This must precede `ForgetNode`, after which they cannot be
+    /// contacted.
     fn finish_removals(&mut self) -> Vec<Step> {
         let over: Vec<NodeId> = self
             .state
@@ -130,7 +131,8 @@ impl Member {
         over.into_iter().map(|node| Step::Io(Io::TellRemoved(node))).collect()
     }
 
-    /// A member knows now that it was removed, or cannot be told.
+    /// Proposes `ForgetNode` once a removed node was notified or found unreachable.
+    //~ removal_notified
     pub fn told_removed(&mut self, now: Now, node: NodeId) -> Vec<Step> {
         let is_out = self.state.nodes.get(&node).is_some_and(|node| self.is_out(node));
         if !self.leads || !is_out {

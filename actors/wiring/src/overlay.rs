@@ -1,4 +1,5 @@
-//! The network of containers: who tells the mesh, the packet filter and the names what.
+//! Routes inputs and effects of the mesh, firewall, DNS and ingress cores, and decides whether the
+//! cluster network is ready for containers.
 
 use crate::member::{Member, deliver, set_condition};
 use crate::propose::Origin;
@@ -14,25 +15,26 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What this member knows of its own network.
+/// Routing state for the network cores.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
-    /// The state that the cores of the network saw last.
+    /// The state last sent to the network cores.
     shown: Option<Arc<State>>,
-    /// Whether the packet filter is known to work, once its core has said so.
+    /// Firewall status; `None` until the first report.
+    //~ firewall
     filter: Option<Result<(), Fault>>,
-    /// Whether this node has a mesh of its own, be it alone.
+    /// True if this node runs a mesh, even without peers.
     expects_mesh: bool,
-    /// How the mesh is, once it was looked at.
+    /// Mesh status; `None` until the first report.
     mesh: Option<Arc<MeshView>>,
-    /// What the runtime was told last.
+    /// The isolation status last sent to the runtime.
     told: Option<Result<(), Fault>>,
     /// The addresses of this node's containers by network key.
     seats: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
 impl Member {
-    /// An effect of the packet filter's core.
+    /// Routes an effect of the firewall core.
     pub fn from_firewall(&mut self, now: Now, effect: jaco_firewall_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_firewall_core::Effect::Report(report) = &effect {
@@ -51,10 +53,10 @@ impl Member {
         steps
     }
 
-    /// Puts what the filter's core found into the audit log.
+    /// Proposes an audit log entry for a firewall report.
     fn witness(&mut self, now: Now, report: &Report) -> Vec<Step> {
         let (sight, facts) = match report {
-            // A start and a repair that is under way are no failures.
+            // Startup and a repair in progress are not failures.
             Report::Isolation(
                 Isolation::Available
                 | Isolation::Unavailable { reason: Reason::Starting | Reason::Changed, .. },
@@ -79,20 +81,22 @@ impl Member {
         };
         let facts = facts.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let command = Command::Witness { node: self.me.node.clone(), sight, facts };
-        self.propose_own(now, Origin::Witness, command)
+        self.propose_own(now, Origin::Audit, command)
     }
 
-    /// Why the packet filter is not known to work; `Ok` once its self-test has passed, `None`
-    /// before its core has said anything.
+    /// Returns the firewall status: `Ok` once its self-test has passed, `None` before the first
+    /// report.
+    //~ firewall_status
     pub fn filter(&self) -> Option<&Result<(), Fault>> {
         self.overlay.filter.as_ref()
     }
 
-    /// An effect of the mesh's core.
+    /// Routes an effect of the mesh core.
     pub fn from_netmesh(&mut self, effect: jaco_netmesh_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_netmesh_core::Effect::Show(view) = &effect {
             self.overlay.mesh = Some(view.clone());
+            // The runtime needs the MTU before it is allowed to start containers.
             steps.extend(self.show_mesh());
             steps.extend(self.tell_isolation());
         }
@@ -100,23 +104,23 @@ impl Member {
         steps
     }
 
-    /// From now on containers wait for the mesh: it says how large packets of their networks may be.
+    /// Makes containers wait for the mesh, which determines the MTU of their networks.
     pub fn expect_mesh(&mut self) {
         self.overlay.expects_mesh = true;
     }
 
-    /// There is nothing that could carry a mesh, and why.
+    /// Records that no mesh can be set up on this host.
     pub fn mesh_failed(&mut self, why: String) -> Vec<Step> {
         self.overlay.mesh = Some(Arc::new(MeshView { fault: Some(why), ..MeshView::default() }));
         self.tell_isolation().into_iter().collect()
     }
 
-    /// An effect of the names' core.
+    /// Routes an effect of the DNS core.
     pub fn from_dns(&mut self, effect: jaco_dns_core::Effect) -> Vec<Step> {
         vec![Step::Io(Io::Dns(effect))]
     }
 
-    /// An effect of the front door's core.
+    /// Routes an effect of the ingress core.
     pub fn from_ingress(&mut self, effect: jaco_ingress_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_ingress_core::Effect::ShowClosed(closed) = &effect {
@@ -127,7 +131,7 @@ impl Member {
         steps
     }
 
-    /// The runtime core gave addresses out or took them back.
+    /// Handles a change of the container addresses that the runtime core has assigned.
     pub(crate) fn seated(
         &mut self,
         seats: BTreeMap<InstanceId, BTreeMap<String, String>>,
@@ -136,7 +140,7 @@ impl Member {
         self.show_seats().into()
     }
 
-    /// Tells the firewall, dns and the ingress the addresses of this node's containers.
+    /// Sends the addresses of this node's containers to the firewall, DNS and ingress cores.
     pub(crate) fn show_seats(&self) -> [Step; 3] {
         let seats = &self.overlay.seats;
         [
@@ -147,8 +151,8 @@ impl Member {
         .map(deliver)
     }
 
-    /// Shows the state to the cores of the network if anything in it concerns them. They compute their whole
-    /// wish from it, so they are left alone otherwise.
+    /// Sends the state to the network cores that it affects. The others are skipped, because each
+    /// recomputes its whole desired configuration.
     pub(crate) fn show_network(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
         let is_new = |event: &Event| matches!(event, Event::ClusterChanged);
         let shown = self.overlay.shown.as_ref();
@@ -176,19 +180,20 @@ impl Member {
             ))));
             steps.push(deliver(Delivery::Dns(jaco_dns_core::Input::StateChanged(state.clone()))));
         }
-        // Whether a mesh is needed may have changed.
+        // The number of nodes may have changed, and with it the need for a mesh.
         steps.extend(self.tell_isolation());
         steps
     }
 
-    /// Tells the runtime whether containers may start, when that has changed. Before the filter and
-    /// the mesh were looked at for the first time it has nothing to tell.
+    /// Notifies the runtime when the permission to start containers changes. Sends nothing until
+    /// both firewall and mesh have reported.
     fn tell_isolation(&mut self) -> Option<Step> {
         let filter = self.overlay.filter.clone()?;
         let is_known = |view: &Arc<MeshView>| view.fault.is_some() || view.mtu.is_some();
         if self.awaits_mesh() && !self.overlay.mesh.as_ref().is_some_and(is_known) {
             return None;
         }
+        // A single node can run containers without a working mesh.
         let alone = self.state.nodes.len() < 2;
         let broken = self.overlay.mesh.as_ref().and_then(|view| view.fault.clone());
         let mesh = broken.filter(|_| !alone).map(|why| unavailable("mesh", why));
@@ -200,13 +205,13 @@ impl Member {
         Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(told))))
     }
 
-    /// Whether there will be a mesh: a member without an address in it gets none.
+    /// Returns true if a mesh is expected. A node without a mesh address gets none.
     fn awaits_mesh(&self) -> bool {
         let me = self.state.nodes.get(&self.me.node);
         self.overlay.expects_mesh && me.is_some_and(|me| me.mesh_address.is_some())
     }
 
-    /// What the runtime must know of the mesh, also one that was just built.
+    /// Sends the mesh's MTU and pool conflict condition to the runtime.
     pub(crate) fn show_mesh(&self) -> Vec<Step> {
         let Some(view) = &self.overlay.mesh else { return Vec::new() };
         let mtu =
@@ -215,7 +220,7 @@ impl Member {
         mtu.into_iter().chain([conflict]).collect()
     }
 
-    /// What a runtime core that was just built must know.
+    /// Resends the last isolation status, for a rebuilt runtime core.
     pub(crate) fn show_isolation(&self) -> Option<Step> {
         let told = self.overlay.told.clone()?;
         Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(told))))

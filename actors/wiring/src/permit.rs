@@ -1,7 +1,7 @@
-//! What a member may ask the leader to write.
+//! Authorises commands that peers forward to the leader.
 //!
-//! The transport has bound the sender to its certificate. A member speaks for its users and for
-//! itself, never for another node: what only a leader decides is never taken from a peer.
+//! The transport has authenticated the sender. A peer may forward its users' commands and reports
+//! about itself. Reports about other nodes and leader-only commands are rejected.
 
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -9,10 +9,10 @@ use jaco_model::{ErrorCode, Fault, NodeId};
 /// The identity of a daemon's own commands.
 pub(crate) const SYSTEM: &str = "system";
 
-/// The identity of users behind a node's unix socket; there are no others yet.
+/// The identity of users on a node's unix socket, the only kind of user.
 const LOCAL: &str = "local";
 
-/// Checks a command that `from` hands over.
+/// Checks that `from` may forward this command.
 pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
     let is_system = envelope.identity.as_str() == SYSTEM;
     let allowed = match &envelope.command {
@@ -32,6 +32,7 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
         | Command::ChangeSettings { .. }
         | Command::ChangeResource { .. }
         | Command::RaiseFeatureLevel { .. } => envelope.identity.as_str() == LOCAL,
+        // Only the leader itself proposes these.
         Command::InitCluster(_)
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }

@@ -1,4 +1,4 @@
-//! Commands on their way into the log: here, or through the leader.
+//! Proposes commands, locally or by forwarding to the leader, and delivers their results.
 
 use crate::entry::{decode, encode_at};
 use crate::member::{Member, deliver};
@@ -9,30 +9,30 @@ use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs, level};
 use jaco_raft_core::Refusal;
 
-/// Who waits for a proposal.
+/// The recipient of a proposal's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Scheduler(OpId),
     Runtime(OpId),
     Liveness(OpId),
     Acme(OpId),
-    /// The end of a removal, which is looked at again with every change.
+    /// A node removal step; after a failure it is retried on the next state change.
     Forget(NodeId),
-    /// Cluster time that is set back.
+    /// A `SetClockBack` command.
     Clock,
-    /// A line of the audit log: nobody waits, and one that is lost stands in the log of the host.
-    Witness,
-    /// A call, of the API or of a peer.
+    /// An audit log entry. The result is ignored, because the event is also in the daemon's log.
+    Audit,
+    /// An API request or a peer's call.
     Call(Ticket),
 }
 
 impl Member {
-    /// A command of the API.
+    /// Proposes a command from the API.
     pub fn submit(&mut self, now: Now, ticket: Ticket, envelope: &Envelope) -> Vec<Step> {
         self.propose(now, Origin::Call(ticket), envelope)
     }
 
-    /// A command that another member hands over because it does not lead.
+    /// Proposes a command that a follower forwarded.
     pub fn forwarded(&mut self, now: Now, from: &NodeId, ticket: Ticket, data: &[u8]) -> Vec<Step> {
         match self.check_forwarded(from, data) {
             Ok(envelope) => self.propose(now, Origin::Call(ticket), &envelope),
@@ -46,10 +46,12 @@ impl Member {
             Fault::new(ErrorCode::VersionSkew, message)
         })?;
         permit::check(from, &envelope)?;
+        // Never forward twice, so that a command cannot loop between members.
         if self.leads { Ok(envelope) } else { Err(self.no_leader()) }
     }
 
-    /// How a command ended that was handed to the leader.
+    /// Handles the leader's reply to a forwarded command.
+    //~ forward_completed
     pub fn forward_answered(
         &mut self,
         op: OpId,
@@ -57,7 +59,8 @@ impl Member {
     ) -> Vec<Step> {
         let Some(origin) = self.pending.remove(&op) else { return Vec::new() };
         match outcome {
-            // Whoever asked here must be able to read here what was written there.
+            // Hold the reply until the entry is applied here, so that the caller can read its
+            // write.
             Ok((index, result)) if index > self.state.applied_index => {
                 self.behind.entry(index).or_default().push((origin, result));
                 Vec::new()
@@ -67,11 +70,12 @@ impl Member {
         }
     }
 
-    /// A command of this process: named here.
+    /// Proposes a command of the daemon itself, with a new request id.
     pub(crate) fn propose_own(&mut self, now: Now, origin: Origin, command: Command) -> Vec<Step> {
         let serial = self.ops.next_id().0;
         let envelope = Envelope {
             request_id: RequestId(u128::from(self.session) << 64 | u128::from(serial)),
+            // `send_proposal` sets the timestamp.
             at: WallMs(0),
             identity: Identity::from(permit::SYSTEM),
             os_user: None,
@@ -80,8 +84,8 @@ impl Member {
         self.propose(now, origin, &envelope)
     }
 
-    /// Every command is stamped with cluster time, by the leader in the end: no clock of a single
-    /// node may move that of the cluster, and what expires with it.
+    /// Stamps a command with cluster time and proposes it. The leader restamps forwarded commands,
+    /// so that one node's wrong clock cannot advance cluster time and expire things early.
     fn propose(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
         let mut steps = self.keep_time(now);
         steps.extend(self.send_proposal(now, origin, envelope));
@@ -129,7 +133,7 @@ impl Member {
         vec![deliver(Delivery::Raft(jaco_raft_core::Input::Propose { op, data }))]
     }
 
-    /// A proposal that was not committed, or of which nobody knows.
+    /// Handles a proposal or read that failed or has an unknown outcome.
     pub(crate) fn failed(&mut self, now: Now, op: OpId, why: Refusal) -> Vec<Step> {
         if self.reads.contains_key(&op) {
             let fault = self.refusal(why);
@@ -162,7 +166,7 @@ impl Member {
         }
     }
 
-    /// This member does not lead; it says who does, if it knows.
+    /// Builds the `NoLeader` error, with the leader's id if it is known.
     pub(crate) fn no_leader(&self) -> Fault {
         let fault =
             Fault::new(ErrorCode::NoLeader, "an election is under way").with("retry_after", 1);
@@ -172,7 +176,7 @@ impl Member {
         }
     }
 
-    /// Nobody leads: an election, or after a while a majority that cannot be reached.
+    /// Builds the error for a cluster without a leader: `NoLeader` at first, later `QuorumLost`.
     pub(crate) fn leaderless(&self, now: Now) -> Fault {
         let since = self.leaderless_since.unwrap_or(now.mono);
         if now.mono.since(since) < QUORUM_LOST_AFTER {
@@ -194,7 +198,7 @@ impl Member {
             .with("hint", "bring the missing nodes back; if hosts have new addresses, enter these under their hostnames in DNS or /etc/hosts. Running containers are not affected")
     }
 
-    /// Hands the outcome of a command to whoever waits for it.
+    /// Delivers the result of a command to its origin.
     pub(crate) fn answer(&mut self, origin: Origin, index: u64, answer: Answer) -> Vec<Step> {
         let result = |answer: Answer| answer.map(|_| ());
         vec![match origin {
@@ -222,11 +226,11 @@ impl Member {
                 self.is_setting_back = false;
                 return Vec::new();
             }
-            Origin::Witness => return Vec::new(),
+            Origin::Audit => return Vec::new(),
             Origin::Call(ticket) => Step::Io(Io::Answer { ticket, index, answer }),
         }]
     }
 }
 
-/// How long nobody leads until it is no election any more.
+/// After this long without a leader, the error is a lost quorum instead of an election.
 const QUORUM_LOST_AFTER: std::time::Duration = std::time::Duration::from_secs(10);

@@ -1,6 +1,6 @@
-//! Reads that see everything acknowledged before them, and the catching up after a start.
+//! Linearizable reads, and catching up after startup.
 //!
-//! Both ask the leader how far the log is and wait until as much is applied here.
+//! Both get a read index from the leader and wait until it is applied locally.
 
 use crate::member::{Member, deliver};
 use crate::step::{Delivery, Io, Step, Ticket};
@@ -8,12 +8,12 @@ use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::{Fault, NodeId};
 use std::time::Duration;
 
-/// Who asks how far the log is.
+/// The requester of a read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reader {
-    /// A call, of the API or of a peer.
+    /// An API request or a peer's call.
     Call(Ticket),
-    /// This member, which shows nothing old after a start.
+    /// The catch-up after startup.
     CatchUp,
     /// The runtime, which renews the node's lease.
     Lease(OpId),
@@ -33,31 +33,30 @@ impl Reader {
     }
 }
 
-/// How much a member knows again of what it knew before it was restarted.
+/// Progress of the catch-up after startup, during which the state is not published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchUp {
-    /// Nothing is shown before that index is applied.
+    /// Waiting until this index is applied.
     Until(u64),
-    /// Nothing is shown before a leader has said how far the log is.
+    /// Waiting for a read index from the leader.
     Asking {
-        /// Whether the question is under way.
         asked: bool,
-        /// When to ask again, or to give up waiting for a leader.
+        /// Time of the next retry, or of giving up on a leader.
         at: Mono,
     },
-    /// The state holds what was acknowledged.
+    /// The state has all writes that were acknowledged before startup.
     Done,
 }
 
-/// Pause after a question that failed.
+/// Delay before a failed catch-up request is retried.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// How long a start waits for a leader. Then the state of this node's own log is shown, as one that
-/// may be old: what it wants is started, what it does not know is left alone.
+/// Time to wait for a leader at startup. Afterwards the local state is published as possibly stale:
+/// its containers are started, but unknown ones are not removed.
 pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(30);
 
-/// Tells those who remove what a state does not know whether what they are shown may be older than
-/// what was acknowledged.
+/// Notifies the cores that remove unknown resources that the state is, or is no longer, possibly
+/// stale.
 fn doubted(is_doubted: bool) -> [Step; 2] {
     [
         deliver(Delivery::Runtime(jaco_runtime_core::Input::Doubted(is_doubted))),
@@ -66,12 +65,12 @@ fn doubted(is_doubted: bool) -> [Step; 2] {
 }
 
 impl Member {
-    /// A read of the API that must see everything acknowledged before it. Answered by `AnswerRead`.
+    /// Starts a linearizable read for the API. It completes with `Io::ReplyToRead`.
     pub fn read(&mut self, now: Now, ticket: Ticket) -> Vec<Step> {
         self.ask(now, Reader::Call(ticket))
     }
 
-    /// The same question of another member, which takes this one for the leader.
+    /// Handles a follower's request for a read index.
     pub fn read_forwarded(&mut self, ticket: Ticket) -> Vec<Step> {
         if self.leads {
             return self.ask_raft(Reader::Call(ticket));
@@ -80,7 +79,8 @@ impl Member {
         vec![Step::Io(Io::AnswerRead { ticket, result })]
     }
 
-    /// What the leader said.
+    /// Handles the leader's reply to a read index request.
+    //~ read_index_received
     pub fn read_answered(&mut self, now: Now, op: OpId, result: Result<u64, Fault>) -> Vec<Step> {
         match result {
             Ok(index) => self.read_ready(op, index),
@@ -107,13 +107,13 @@ impl Member {
         vec![deliver(Delivery::Raft(jaco_raft_core::Input::ReadIndex { op }))]
     }
 
-    /// The raft core of the leader answered: everything acknowledged before is applied here. The
-    /// index is that of the last entry that says anything, since others never show elsewhere.
+    /// Completes a read that the local raft core confirmed. Uses the state's applied index instead
+    /// of raft's, because raft's may be that of an empty entry, which no follower's state reaches.
     pub(crate) fn read_led(&mut self, op: OpId) -> Vec<Step> {
         self.read_ready(op, self.state.applied_index)
     }
 
-    /// The log was at `index` after the question.
+    /// Holds a read until `index` is applied.
     fn read_ready(&mut self, op: OpId, index: u64) -> Vec<Step> {
         match self.reads.remove(&op) {
             Some(Reader::CatchUp) => self.catch_up_until(index),
@@ -139,7 +139,7 @@ impl Member {
         reader.answer(Err(fault)).into_iter().collect()
     }
 
-    /// Asks on behalf of the start, when there is somebody to ask.
+    /// Requests the read index for the catch-up, if it is needed and a leader is known.
     pub(crate) fn ask_to_catch_up(&mut self, now: Now) -> Vec<Step> {
         let CatchUp::Asking { asked: false, .. } = self.catch_up else { return Vec::new() };
         if self.leader.is_none() {
@@ -149,7 +149,7 @@ impl Member {
         self.ask(now, Reader::CatchUp)
     }
 
-    /// When to call [`Member::wake`].
+    /// Returns the time of the next [`Self::wake`].
     pub fn deadline(&self) -> Option<Mono> {
         let ask_at = match self.catch_up {
             CatchUp::Asking { at, .. } => Some(at),
@@ -158,7 +158,7 @@ impl Member {
         ask_at.into_iter().chain(self.clock_deadline()).min()
     }
 
-    /// Called once [`Member::deadline`] has passed.
+    /// Call once [`Self::deadline`] has passed.
     pub fn wake(&mut self, now: Now) -> Vec<Step> {
         let mut steps = self.keep_time(now);
         steps.extend(self.go_on_asking(now));
@@ -172,7 +172,7 @@ impl Member {
         }
         self.catch_up = CatchUp::Asking { asked: false, at: now.mono.plus(ASK_AGAIN) };
         let waited = self.leader.is_none() && now.mono.since(self.started) >= LEADER_WAIT;
-        // A newcomer has nothing of its own to show.
+        // A joining node has no local state to fall back on.
         if waited && self.state.cluster.is_some() && !self.is_doubted {
             self.is_doubted = true;
             let mut steps = Vec::from(doubted(true));
@@ -187,7 +187,7 @@ impl Member {
         self.settle_catch_up()
     }
 
-    /// Shows the state for the first time once it is recent enough.
+    /// Completes the catch-up and publishes the state, if the target index is applied.
     pub(crate) fn settle_catch_up(&mut self) -> Vec<Step> {
         match self.catch_up {
             CatchUp::Until(index) if self.state.applied_index >= index => {
@@ -202,7 +202,7 @@ impl Member {
         }
     }
 
-    /// Answers the reads that waited for what is applied now.
+    /// Replies to the reads whose index has been applied.
     pub(crate) fn settle_reads(&mut self) -> Vec<Step> {
         let later = self.late_reads.split_off(&self.state.applied_index.saturating_add(1));
         let due = std::mem::replace(&mut self.late_reads, later);
@@ -212,7 +212,7 @@ impl Member {
             .collect()
     }
 
-    /// The leader, when it is another member.
+    /// Returns the leader, unless it is this node or unknown.
     pub(crate) fn leader_elsewhere(&self) -> Option<NodeId> {
         let id = self.leader.filter(|id| *id != self.me.raft_id)?;
         self.node_of(id).cloned()

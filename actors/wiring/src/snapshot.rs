@@ -1,14 +1,14 @@
-//! The state as the bytes of a snapshot file.
+//! Encodes the state as a snapshot file and decodes it.
 
 use crate::step::Error;
 use jaco_raft_core::{Members, Position};
 use jaco_state::State;
 use jaco_wire::{Section, SnapshotHeader, decode_snapshot, encode_snapshot};
 
-/// The bytes of a snapshot file.
+/// Encodes the state as a snapshot file.
 ///
 /// # Errors
-/// When a section is larger than the format can hold.
+/// If a section is too large for the format.
 pub fn encode_state(
     state: &State,
     at: Position,
@@ -28,16 +28,16 @@ pub fn encode_state(
     encode_snapshot(&header, &sections(state))
 }
 
-/// The sections of a state as the snapshot format carries them.
+/// Converts the state to snapshot sections.
 fn sections(state: &State) -> Vec<Section> {
     let sections = state.to_sections().into_iter();
     sections.map(|s| Section { name: s.name, count: s.count, body: s.bytes }).collect()
 }
 
-/// The state in the bytes of a snapshot file.
+/// Decodes the state from a snapshot file.
 ///
 /// # Errors
-/// For bytes of another format or version, or that were changed.
+/// If the file is corrupt or has an unknown format.
 pub fn decode_state(index: u64, bytes: &[u8]) -> Result<State, Error> {
     let snapshot = decode_snapshot(bytes).map_err(|source| Error::Decode { index, source })?;
     let sections = snapshot.sections.into_iter().map(|section| jaco_state::Section {
@@ -49,7 +49,7 @@ pub fn decode_state(index: u64, bytes: &[u8]) -> Result<State, Error> {
         .map_err(|source| Error::Snapshot { index, source })
 }
 
-/// The 16 bytes of a UUID; other texts give the bytes of their hex digits, zeros after.
+/// Parses the hex digits of a UUID. Skips other characters and pads with zeros.
 fn uuid_bytes(text: &str) -> [u8; 16] {
     let mut digits = text.chars().filter_map(|c| c.to_digit(16));
     let mut byte = || {

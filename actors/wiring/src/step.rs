@@ -1,4 +1,4 @@
-//! What the wiring asks of its host.
+//! The steps that the router returns for the daemon or simulator to run.
 
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Reply;
@@ -9,210 +9,179 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// One thing to do, in order.
+/// An action for the host. Steps must run in order.
 #[derive(Debug)]
 pub enum Step {
     /// Put an input into a core's mailbox.
     Deliver(Box<Delivery>),
-    /// Something only a driver can do.
     Io(Io),
 }
 
 /// An input and the core it is for.
 #[derive(Debug)]
 pub enum Delivery {
-    /// For the raft core.
     Raft(jaco_raft_core::Input),
-    /// For the scheduler.
     Scheduler(jaco_scheduler::Input),
-    /// For the runtime core.
     Runtime(jaco_runtime_core::Input),
-    /// For the liveness core.
     Liveness(jaco_liveness_core::Input),
-    /// For the mesh's core.
     Netmesh(jaco_netmesh_core::Input),
-    /// For the packet filter's core.
     Firewall(jaco_firewall_core::Input),
-    /// For the names' core.
     Dns(jaco_dns_core::Input),
-    /// For the front door's core.
     Ingress(jaco_ingress_core::Input),
-    /// For the core of certificates.
     Acme(jaco_ingress_core::acme::Input),
 }
 
-/// Names one call, of the API or of a peer, until it is answered.
+/// Identifies a pending API request or peer call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+//~ CallId
 pub struct Ticket(pub u64);
 
-/// How a command ended.
+/// The result of a command.
+//~ CommandResult
 pub type Answer = Result<Reply, Fault>;
 
-/// A member as the transport between members knows it.
+/// A member's entry in the transport's roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Identity, as in its certificate.
     pub node: NodeId,
     /// Id in the raft group.
     pub raft_id: u64,
-    /// Host and port of its peer port; empty while it has not said.
+    /// Peer port as `host:port`; empty until the node has reported it.
     pub address: String,
-    /// Serials of the certificates it may show.
+    /// Serial numbers of its accepted certificates.
     pub serials: Vec<String>,
-    /// These are all. Not while this member is not up to date: a peer may have got a new
-    /// certificate meanwhile, and must not be shut out for it.
+    /// True if `serials` is complete. False while this node is catching up, so that a peer with a
+    /// renewed certificate is not locked out.
     pub is_current: bool,
 }
 
-/// What only a driver can do.
+/// I/O for a driver to perform.
 #[derive(Debug)]
 pub enum Io {
-    /// Make the batch durable, then tell the raft core.
+    /// Make the batch durable, then reply to the raft core.
     Persist(Arc<Batch>),
     /// Send to peers.
     Send(Vec<eraftpb::Message>),
-    /// Encode the state as a snapshot file, then tell the raft core. May take long: the state is
-    /// a copy of its own.
+    /// Encode the state as a snapshot file, then reply to the raft core. The state is a copy, so
+    /// this can run in the background.
     EncodeSnapshot {
         /// The last entry the state contains.
         at: Position,
         /// The member list at that entry.
         members: Members,
-        /// The state.
         state: Arc<State>,
     },
-    /// Read the newest snapshot file, then tell the raft core.
+    /// Read the latest snapshot file, then reply to the raft core.
     LoadSnapshot(Position),
-    /// Carry out an order of the runtime core.
     Runtime(jaco_runtime_core::Effect),
-    /// Have the watchdog kill these containers at these times; in force before the next step.
+    /// Set the watchdog's kill deadline per container. Must take effect before the next step.
     SetKillList(BTreeMap<String, Mono>),
-    /// Carry out an order of the mesh's core.
     Netmesh(jaco_netmesh_core::Effect),
-    /// Carry out an order of the packet filter's core.
     Firewall(jaco_firewall_core::Effect),
-    /// Carry out an order of the names' core.
     Dns(jaco_dns_core::Effect),
-    /// Carry out an order of the front door's core.
     Ingress(jaco_ingress_core::Effect),
-    /// Ask a certificate authority or about a name, then tell the core of certificates.
+    /// Call an ACME CA, name server or DNS provider, then reply to the ACME core.
     Acme {
-        /// Names it in the answer.
         op: OpId,
         /// Cluster time.
         at: WallMs,
-        /// What to ask.
         call: jaco_ingress_core::acme::Call,
     },
-    /// Answer a call that brought a command.
+    /// Reply to the call that submitted a command.
+    //~ Reply
     Answer {
-        /// Which call.
+        //~ call_id
         ticket: Ticket,
-        /// Where the answer stands in the log; 0 when nothing was written.
+        /// Log index of the command; 0 if nothing was written.
         index: u64,
-        /// Its answer.
+        //~ result
         answer: Answer,
     },
-    /// Answer a call that asked how far the log is: the state shown here holds everything that was
-    /// acknowledged anywhere before the question.
+    /// Reply to a linearizable read. On success the published state has every write that was
+    /// acknowledged before the request.
+    //~ ReplyToRead
     AnswerRead {
-        /// Which call.
+        //~ call_id
         ticket: Ticket,
         /// The index that is applied.
         result: Result<u64, Fault>,
     },
-    /// Hand a command to the leader, then tell `Member::forward_answered`.
+    /// Forward a command to the leader, then call `EffectRouter::forward_completed`.
     Forward {
-        /// Names it in the answer.
         op: OpId,
         /// The leader.
         to: NodeId,
         /// The bytes of the log entry.
         data: Vec<u8>,
     },
-    /// Ask the leader how far the log is, then tell `Member::read_answered`.
+    /// Request a read index from the leader, then call `EffectRouter::read_index_received`.
+    //~ RequestReadIndex
     AskRead {
-        /// Names it in the answer.
         op: OpId,
         /// The leader.
         to: NodeId,
     },
-    /// Probe a peer, then tell the liveness core.
+    /// Probe a peer, then reply to the liveness core.
     Probe {
-        /// Names it in the answer.
         op: OpId,
-        /// Whom.
         to: NodeId,
-        /// What to say.
+        //~ heartbeat
         word: jaco_liveness_core::Word,
     },
-    /// Probe the witness of a cluster of two, then tell the liveness core.
+    /// Probe the witness of a two-node cluster, then reply to the liveness core.
     ProbeWitness,
-    /// Tell a member that it was removed, as far as it can be reached. Ended by `told_removed`.
+    /// Try to notify a node of its removal, then call `EffectRouter::removal_notified`.
+    //~ NotifyRemoved
     TellRemoved(NodeId),
-    /// Show whom routing should avoid.
+    /// Publish the suspected nodes, which routing should avoid.
     PublishSuspects(BTreeSet<NodeId>),
-    /// Speak to these members and to nobody else.
+    /// Replace the transport's roster.
     Peers(Vec<Peer>),
-    /// Show the new state to everyone who watches.
+    /// Publish the new state to readers and watchers.
     Publish {
-        /// The state.
         state: Arc<State>,
-        /// What changed.
         events: Vec<Event>,
     },
-    /// Show who leads.
+    /// Publish the current leader.
     PublishLeader(Option<NodeId>),
-    /// Note that a peer sent what no correct member sends.
+    /// Log a protocol violation by a peer.
     Violation {
         /// Its raft id.
         from: u64,
-        /// What is wrong.
         what: &'static str,
     },
-    /// The states of members differ at one index of the log, which nothing but a bug can cause. A
-    /// member in the minority must stop serving, and begin again from the others.
+    /// State hashes differ at the same log index, which indicates a bug. A member in the minority
+    /// must stop serving and resynchronise from its peers.
     Diverged {
-        /// Where.
         index: u64,
-        /// Members that have the state of this one, itself among them.
+        /// Number of members with this member's hash, including itself.
         same: usize,
-        /// Members that agree on another.
+        /// Size of the largest group with a different hash.
         against: usize,
-        /// Whether those are more than half of all.
+        /// True if that group is a majority of all members.
         is_minority: bool,
     },
     /// Stop: the durable state can no longer be trusted or understood.
     Fatal(Error),
 }
 
-/// Why a member must stop.
+/// A fatal error of this member.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The raft core gave up.
     #[error("raft stopped")]
     Raft(#[source] jaco_raft_core::Error),
-    /// A committed entry or a snapshot does not decode.
     #[error("cannot decode what the log holds at index {index}")]
     Decode {
-        /// Which entry.
         index: u64,
-        /// What the decoder said.
         #[source]
         source: jaco_wire::Error,
     },
-    /// Most members have another state.
     #[error("most members have another state at index {index}")]
-    Diverged {
-        /// Where it was found.
-        index: u64,
-    },
-    /// A snapshot does not hold a state.
+    Diverged { index: u64 },
     #[error("cannot read the state in the snapshot at index {index}")]
     Snapshot {
-        /// The last entry it contains.
         index: u64,
-        /// What the reader said.
         #[source]
         source: jaco_state::SnapshotError,
     },

@@ -1,4 +1,4 @@
-//! One member in memory: the real cores and the real wiring, a disk and an engine of our own.
+//! Tests of the router on one node, with real cores and a fake disk and engine.
 
 #[path = "member/clocks.rs"]
 mod clocks;
@@ -29,10 +29,10 @@ const RAFT_ID: u64 = 7;
 const MINUTE: u64 = 60_000;
 const YEAR: u64 = 365 * 24 * 60 * MINUTE;
 
-/// A daemon without a process.
+/// An in-memory daemon.
 struct World {
     now: u64,
-    /// By how much the wall clock is ahead.
+    /// Offset of the wall clock in milliseconds.
     off: u64,
     member: Member,
     raft: RaftCore,
@@ -44,9 +44,9 @@ struct World {
     unwritten: Vec<u64>,
     published: Arc<State>,
     answers: Vec<(Ticket, Answer, u64)>,
-    /// Nodes that were told of their removal.
+    /// Nodes that were notified of their removal.
     told: Vec<NodeId>,
-    /// Off where a thousand checks of a growing state would take minutes.
+    /// Check invariants after each step. Long tests turn this off for speed.
     checks: bool,
 }
 
@@ -99,7 +99,7 @@ impl World {
         Now { mono: Mono(self.now), wall: Wall(1_000_000 + self.now + self.off) }
     }
 
-    /// Wakes every core whose deadline is near and runs until nothing is left to do.
+    /// Advances time by `ms`, waking each core at its deadline.
     fn run(&mut self, ms: u64) {
         let end = self.now + ms;
         loop {
@@ -128,7 +128,7 @@ impl World {
         self.now = end;
     }
 
-    /// Everybody who was told that he was removed knows it.
+    /// Completes all pending removal notifications.
     fn all_know(&mut self) {
         for node in std::mem::take(&mut self.told) {
             let steps = self.member.told_removed(self.now(), node);
@@ -164,7 +164,7 @@ impl World {
                 let effects = self.runtime.step(now, input);
                 self.runtime_effects(effects);
             }
-            // There is nobody to watch, and no network to make.
+            // These cores are not part of the test.
             Delivery::Liveness(_)
             | Delivery::Netmesh(_)
             | Delivery::Firewall(_)
@@ -203,9 +203,9 @@ impl World {
             Io::Answer { ticket, answer, .. } => {
                 self.answers.push((ticket, answer, self.published.applied_index));
             }
-            // The engine never answers, and nobody asks who leads.
+            // The fake engine never replies, and no test reads the leader or roster.
             Io::Runtime(_) | Io::PublishLeader(_) | Io::Peers(_) => {}
-            // Nobody is there to hear it.
+            // There are no peers.
             Io::Send(_) | Io::EncodeSnapshot { .. } => {}
             Io::TellRemoved(node) => self.told.push(node),
             Io::SetKillList(list) if list.is_empty() => {}
@@ -233,7 +233,7 @@ impl World {
     }
 }
 
-/// What a sole voter knows at its start.
+/// Returns the initial state of a sole voter.
 fn start(state: State, last_index: u64) -> Start {
     let members = Members { voters: vec![RAFT_ID], learners: Vec::new() };
     let clock = ClockSettings::default();
@@ -279,7 +279,7 @@ fn init() -> Envelope {
     }
 }
 
-/// A command that is always refused, and durable all the same.
+/// A command that is written to the log but rejected by the state machine.
 fn unknown_delete() -> Command {
     Command::Delete { deployment: "nobody".into(), volumes: false }
 }
@@ -341,7 +341,7 @@ fn a_member_with_nothing_to_do_writes_nothing() {
     assert_eq!(world.member.state().applied_index, before);
 }
 
-/// Steps that show the state to somebody.
+/// Counts the steps that publish the state.
 fn shown(steps: &[Step]) -> usize {
     let shows = |step: &&Step| {
         matches!(step, Step::Io(Io::Publish { .. }))
@@ -406,7 +406,7 @@ fn a_voter_among_others_shows_nothing_by_its_own_log_alone() {
     let mut state = State::default();
     jaco_state::apply(&mut state, FIRST.index, &init()).result.unwrap();
     let me = Me { node: node_id(), raft_id: RAFT_ID };
-    // Its snapshot is from when it was alone.
+    // The snapshot predates the other voters.
     let among_others = Start { is_only_voter: false, ..start(state, 3) };
     let mut member = Member::new(Now::default(), me, among_others);
     let committed = Committed {

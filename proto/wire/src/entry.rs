@@ -8,25 +8,25 @@ use serde::de::DeserializeOwned;
 use crate::Error;
 use crate::pb::log::LogEntry;
 
-/// The newest envelope version that is read. The feature level of a cluster is the one that its
-/// members write: an older program stops at the first entry that it may not understand.
+/// The newest supported entry format. Members write the format of the cluster's feature level, so
+/// an older binary stops at the first entry that it might misread.
 pub const ENTRY_FORMAT: u32 = level::NEWEST;
 
-/// What every entry says about itself, whatever command it carries.
+/// Metadata of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryHeader {
     /// Chosen by the client: a command with the same id takes effect once.
     pub request_id: [u8; 16],
     /// Cluster time of the proposal, milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// Who asked: a token name, `local(<uid>)`, `bootstrap` or `system`.
+    /// The requester: a token name, `local(<uid>)`, `bootstrap` or `system`.
     pub identity: String,
 }
 
-/// Turns a command into the bytes that raft replicates, in the format of a feature level.
+/// Encodes a command as a log entry in the format of a feature level.
 ///
 /// # Errors
-/// [`Error::Body`] if the command does not serialise, for example a map with keys that JSON lacks.
+/// [`Error::Body`] if the command cannot be serialised as JSON.
 pub fn encode_entry<T: Serialize>(
     header: &EntryHeader,
     command: &T,
@@ -43,11 +43,11 @@ pub fn encode_entry<T: Serialize>(
     Ok(entry.encode_to_vec())
 }
 
-/// Reads back what [`encode_entry`] wrote.
+/// Decodes a log entry.
 ///
 /// # Errors
-/// [`Error::UnknownFormat`] for an envelope of a newer version: the caller must stop applying, for
-/// a skipped entry would make members differ. Any other error means damaged bytes.
+/// [`Error::UnknownFormat`] for a newer format. The caller must then stop applying, because
+/// skipping an entry would make members diverge. Any other error means corruption.
 pub fn decode_entry<T: DeserializeOwned>(bytes: &[u8]) -> Result<(EntryHeader, T), Error> {
     let entry =
         LogEntry::decode(bytes).map_err(|source| Error::Envelope { what: "log entry", source })?;
@@ -68,12 +68,12 @@ pub fn decode_entry<T: DeserializeOwned>(bytes: &[u8]) -> Result<(EntryHeader, T
     Ok((header, command))
 }
 
-/// The version that reads a format; the first release wrote none.
+/// Returns the first jaco version that reads `format`. Format 1 does not have this field.
 pub(crate) fn needs(format: u32) -> String {
     if format > 1 { level::first_version(format) } else { String::new() }
 }
 
-/// A field of exactly `N` bytes.
+/// Converts a field that must have exactly `N` bytes.
 pub(crate) fn fixed<const N: usize>(field: &'static str, bytes: &[u8]) -> Result<[u8; N], Error> {
     bytes.try_into().map_err(|_| Error::FieldSize { field, found: bytes.len(), expected: N })
 }

@@ -1,8 +1,7 @@
 //! Versioned byte formats of log entries, snapshots and peer messages.
 //!
-//! Everything that outlives a process or crosses to another node passes through here, as pure
-//! functions over bytes. The crate knows neither the commands it carries nor the files and sockets
-//! the bytes come from. Formats it does not know are refused with a typed error, never skipped.
+//! These are pure functions over bytes, independent of command types, files and sockets. An unknown
+//! format is always a typed error and never skipped.
 
 #![forbid(unsafe_code)]
 

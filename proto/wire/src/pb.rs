@@ -1,6 +1,6 @@
 //! The generated protobuf types, private to this crate.
 //!
-//! Callers see plain structs, so a change of the code generator stays inside these walls.
+//! Callers use plain structs, so they do not depend on the code generator.
 
 #![expect(unreachable_pub, reason = "the generator knows only one visibility")]
 

@@ -1,32 +1,30 @@
-//! Frames of the peer port: what two members say once both certificates are verified.
+//! Frames of the peer protocol, exchanged over mutual TLS.
 //!
-//! A frame is a length of four bytes, big-endian, and that many bytes of one protobuf message. The
-//! first frame in each direction is a [`Hello`]; its protocol number stands for all that follows.
-//! Sockets, limits and who may say what are the transport's; payloads of calls and raft messages
-//! are bytes here.
+//! A frame is a four-byte big-endian length followed by one protobuf message. The first frame in
+//! each direction is a [`Hello`], whose protocol version applies to the whole connection. Call
+//! payloads and raft messages are opaque here; sockets and access checks are in `jaco-peers`.
 
 use prost::Message;
 
 use crate::Error;
 use crate::pb::peer as pb;
 
-/// The version that [`Hello::protocol`] names.
+/// The version sent in [`Hello::protocol`].
 pub const PEER_PROTOCOL: u32 = 1;
 
-/// Bytes of the length before each frame.
+/// Size of the length prefix in bytes.
 pub const FRAME_HEADER: usize = 4;
 
-/// No frame is larger, without its length.
+/// Maximum frame size in bytes, without the length prefix.
 pub const FRAME_MAX: usize = 8 * 1024 * 1024;
 
-/// Items of a stream that its sender may send before the reader grants more with
-/// [`Frame::Credit`].
+/// Flow-control window: the number of stream items that may be sent without a [`Frame::Credit`].
 pub const STREAM_WINDOW: u32 = 32;
 
-/// Bytes of the largest item of a stream.
+/// Maximum size of a stream item in bytes.
 pub const STREAM_ITEM_MAX: usize = 1024 * 1024;
 
-/// A number on the wire and the word for it here.
+/// Defines an enum with conversions to and from its wire numbers.
 macro_rules! numbers {
     ($(#[$doc:meta])* $name:ident { $($(#[$word_doc:meta])* $word:ident = $number:literal),+ $(,)? }) => {
         $(#[$doc])*
@@ -41,7 +39,7 @@ macro_rules! numbers {
                 self as u32
             }
 
-            /// The word for a number, if this version knows one.
+            /// Returns `None` for an unknown number.
             pub const fn from_number(number: u32) -> Option<$name> {
                 match number { $($number => Some($name::$word),)+ _ => None }
             }
@@ -50,29 +48,29 @@ macro_rules! numbers {
 }
 
 numbers! {
-    /// What a connection is for.
+    /// The kind of traffic on a connection.
     Purpose {
-        /// Raft messages from the one who dialled.
+        /// Raft messages from the client.
         Raft = 1,
-        /// Calls and streams of the one who dialled.
+        /// Calls and streams that the client opens.
         Calls = 2,
-        /// One snapshot, and the answer whether it was installed.
+        /// One snapshot and its acknowledgement.
         Snapshot = 3,
     }
 }
 
 numbers! {
-    /// Why a member does not want a connection.
+    /// Reason for rejecting a hello.
     Refusal {
         /// Another version of the peer protocol.
         Protocol = 1,
         /// Another cluster.
         Cluster = 2,
-        /// Another epoch: one side slept through a recovery.
+        /// Another epoch: one side missed a cluster recovery.
         Epoch = 3,
-        /// The raft id is not the one of the certificate's node.
+        /// The raft id does not belong to the certificate's node.
         RaftId = 4,
-        /// An unknown purpose, or a first frame that is no hello.
+        /// The purpose is unknown, or the first frame is not a hello.
         Malformed = 5,
         /// Too many connections of this kind.
         TooMany = 6,
@@ -80,62 +78,62 @@ numbers! {
 }
 
 numbers! {
-    /// What one member may ask of another. Numbers are never used again.
+    /// RPC methods between members. Never reuse a number.
     Method {
-        /// Propose a command, at the leader.
+        /// Propose a command on the leader.
         Forward = 1,
-        /// Ask the leader for an index that a linearizable read has to wait for.
+        /// Get the leader's read index for a linearizable read.
         ReadIndex = 2,
-        /// Ask for a sign of life.
+        /// Liveness probe.
         Ping = 3,
-        /// Ask for a new certificate.
+        /// Request a new node certificate.
         RenewCertificate = 4,
-        /// Ask for a new raft id for a node that lost its log.
+        /// Request a new raft id for a node that lost its log.
         Rejoin = 5,
         /// Follow logs (a stream).
         Logs = 6,
-        /// Ask what digest a tag has.
+        /// Resolve an image tag to a digest.
         ResolveImage = 7,
-        /// Pass on the request of a node that wants to join, to the leader.
+        /// Forward a join request to the leader.
         Join = 8,
-        /// Have an image pulled.
+        /// Pull an image.
         Pull = 9,
-        /// Ask how the member sees itself.
+        /// Get the peer's own status.
         Status = 10,
-        /// Tell a member that it is none any more.
+        /// Notify a node that it was removed from the cluster.
         Removed = 11,
-        /// Ask what the member sees of its own network and of a container.
+        /// Get the peer's view of its network and of a container.
         Look = 12,
-        /// Ask for content, or have the member keep a copy.
+        /// Fetch from the peer's content store, or have it store a copy.
         Content = 13,
-        /// Ask which of some volumes and paths the member's host has.
+        /// Check which of the given volumes and paths exist on the peer.
         Inventory = 14,
-        /// Ask about the images in the member's engine.
+        /// Query the images in the peer's engine.
         Images = 15,
     }
 }
 
-/// The first frame of a side.
+/// The first frame in each direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// [`PEER_PROTOCOL`] of the sender.
     pub protocol: u32,
     /// The cluster of the sender.
     pub cluster_id: String,
-    /// How often the cluster was recovered.
+    /// Incremented by each cluster recovery.
     pub epoch: u64,
     /// The raft id of the sender.
     pub raft_id: u64,
-    /// The [`Purpose`] as a number, since one of a later version is refused and not a broken frame.
+    /// A raw [`Purpose`], so that an unknown value is rejected instead of failing to decode.
     pub purpose: u32,
 }
 
-/// How a call or a stream ended.
+/// The result of a call or stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The answer; for a stream its regular end.
+    /// The response payload, or the normal end of a stream.
     Done(Vec<u8>),
-    /// The member will not, and says why.
+    /// Rejected for the given reason.
     Refused(String),
     /// The member has too many calls in progress.
     TooMany,
@@ -146,28 +144,28 @@ pub enum Outcome {
 /// A request of a call or a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Chosen by the caller, different for all that are open on the connection.
+    /// Chosen by the caller; unique among the open requests of a connection.
     pub id: u64,
-    /// The [`Method`] as a number, since an unknown one is answered and not a broken frame.
+    /// A raw [`Method`], so that an unknown value gets a response instead of failing to decode.
     pub method: u32,
-    /// What only the method understands.
+    /// Method-specific encoding.
     pub payload: Vec<u8>,
-    /// How long the caller waits in milliseconds; 0 for a stream.
+    /// The caller's timeout; 0 for a stream.
     pub timeout_ms: u64,
 }
 
-/// One frame.
+/// A frame of the peer protocol. Each `id` refers to a [`Request::id`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
     /// First, in both directions.
     Hello(Hello),
-    /// In place of the second hello.
+    /// Sent instead of the server's hello.
     Refused {
         /// The [`Refusal`] as a number.
         reason: u32,
-        /// The epoch of the member that refuses.
+        /// The server's epoch.
         epoch: u64,
-        /// The protocol of the member that refuses.
+        /// The server's protocol version.
         protocol: u32,
     },
     /// Encoded raft messages.
@@ -176,54 +174,43 @@ pub enum Frame {
     SnapshotBegin {
         /// The message, without the data.
         message: Vec<u8>,
-        /// Bytes of data to come.
+        /// Total size of the chunks that follow.
         size: u64,
     },
     /// A part of a snapshot.
     SnapshotChunk {
-        /// Bytes before it.
         offset: u64,
-        /// The part.
         data: Vec<u8>,
     },
-    /// The answer to a snapshot.
+    /// The reply to a snapshot.
     SnapshotEnd {
-        /// Whether it was installed.
         installed: bool,
     },
-    /// A call.
     Call(Request),
     /// A request for a stream.
     OpenStream(Request),
-    /// The answer to a call, or the end of a stream.
+    /// The response to a call, or the end of a stream.
     Answer {
-        /// The request.
         id: u64,
-        /// How it ended.
         outcome: Outcome,
     },
     /// One item of a stream.
     Item {
-        /// The request.
         id: u64,
-        /// The item.
         payload: Vec<u8>,
     },
-    /// The reader of a stream has room again.
+    /// Allows the sender of a stream to send more items.
     Credit {
-        /// The request.
         id: u64,
-        /// For so many more items.
         items: u32,
     },
-    /// The caller has gone.
+    /// Cancels a call or stream.
     Cancel {
-        /// The request.
         id: u64,
     },
 }
 
-/// The bytes of a frame, behind their length.
+/// Encodes a frame with its length prefix.
 ///
 /// # Errors
 /// [`Error::FrameSize`] if it is larger than [`FRAME_MAX`].
@@ -238,7 +225,7 @@ pub fn encode_frame(frame: Frame) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Bytes that follow a length.
+/// Parses a length prefix.
 ///
 /// # Errors
 /// [`Error::FrameSize`] for a length of zero or above [`FRAME_MAX`].
@@ -247,10 +234,10 @@ pub fn frame_length(header: [u8; FRAME_HEADER]) -> Result<usize, Error> {
     if len == 0 || len > FRAME_MAX { Err(Error::FrameSize { found: len }) } else { Ok(len) }
 }
 
-/// Reads the bytes that follow a length.
+/// Decodes a frame without its length prefix.
 ///
 /// # Errors
-/// If they are not one known frame.
+/// If the frame is malformed or of an unknown type.
 pub fn decode_frame(bytes: &[u8]) -> Result<Frame, Error> {
     let message = pb::PeerFrame::decode(bytes)
         .map_err(|source| Error::Envelope { what: "peer frame", source })?;

@@ -13,7 +13,7 @@ impl<'a> Reader<'a> {
         Reader { bytes, offset: 0 }
     }
 
-    /// Bytes from the start to the next field.
+    /// Returns the offset of the next field.
     pub(crate) fn offset(&self) -> usize {
         self.offset
     }
@@ -22,7 +22,7 @@ impl<'a> Reader<'a> {
         self.offset == self.bytes.len()
     }
 
-    /// The next `count` bytes, borrowed, so a hostile length allocates nothing.
+    /// Borrows the next `count` bytes, so an untrusted length causes no allocation.
     pub(crate) fn take(&mut self, what: &'static str, count: u64) -> Result<&'a [u8], Error> {
         let truncated = Error::Truncated { what, offset: self.offset, len: self.bytes.len() };
         let Some(end) = usize::try_from(count).ok().and_then(|n| self.offset.checked_add(n)) else {

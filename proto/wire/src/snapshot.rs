@@ -14,9 +14,9 @@
 //! SHA-256 of everything before                 32 bytes
 //! ```
 //!
-//! Sections are compressed with LZ4 by `lz4_flex`: maintained, pure safe Rust, no dependencies in
-//! block mode, and fast enough that taking a snapshot disturbs nothing. zstd packs tighter but its
-//! encoder is C; DEFLATE in Rust (`miniz_oxide`) costs about ten times the processor time.
+//! Sections are compressed with LZ4 (`lz4_flex`), which is fast, safe Rust and has no dependencies
+//! in block mode. zstd compresses better but needs C, and DEFLATE (`miniz_oxide`) takes about ten
+//! times the CPU time.
 
 use jaco_model::level;
 use prost::Message;
@@ -27,18 +27,19 @@ use crate::entry::{fixed, needs};
 use crate::pb::snapshot as pb;
 use crate::reader::Reader;
 
-/// The newest file version that is read. Written is that of the state's feature level.
+/// The newest supported snapshot format. Files are written in the format of the state's feature
+/// level.
 pub const SNAPSHOT_FORMAT: u32 = level::NEWEST;
 
 const MAGIC: &[u8; 8] = b"JACOSNP1";
 const DIGEST_LEN: usize = 32;
 
-/// No LZ4 block expands further than this, so a longer claim is a lie and allocates nothing.
+/// Maximum LZ4 expansion ratio. A larger declared size is rejected before allocating.
 const LZ4_RATIO_MAX: u64 = 255;
-/// What an LZ4 block may add to that ratio for a very short input.
+/// Extra bytes allowed on top of that ratio, for very short input.
 const LZ4_SLACK: u64 = 64;
 
-/// What a snapshot says about itself.
+/// Metadata of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotHeader {
     /// The lowest feature level a reader of the sections needs.
@@ -51,9 +52,9 @@ pub struct SnapshotHeader {
     pub index: u64,
     /// The term of that entry.
     pub term: u64,
-    /// Raft ids that vote at `index`.
+    /// Raft ids of the voters at `index`.
     pub voters: Vec<u64>,
-    /// Raft ids that only follow at `index`.
+    /// Raft ids of the learners at `index`.
     pub learners: Vec<u64>,
     /// BLAKE3 of the state at `index`.
     pub state_hash: [u8; 32],
@@ -64,22 +65,21 @@ pub struct SnapshotHeader {
 pub struct Section {
     /// The entity type; at most 65,535 bytes.
     pub name: String,
-    /// How many entities `body` holds.
+    /// Number of entities in `body`.
     pub count: u64,
-    /// Their encoding, plain.
+    /// The encoded entities, uncompressed.
     pub body: Vec<u8>,
 }
 
 /// A snapshot in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What it says about itself.
     pub header: SnapshotHeader,
     /// The state, in the order written.
     pub sections: Vec<Section>,
 }
 
-/// Writes a snapshot. Equal arguments give equal bytes.
+/// Encodes a snapshot deterministically.
 ///
 /// # Errors
 /// [`Error::TooLarge`] for a name over 65,535 bytes.
@@ -102,12 +102,9 @@ pub fn encode_snapshot(header: &SnapshotHeader, sections: &[Section]) -> Result<
     Ok(out)
 }
 
-/// Reads a snapshot, checking every checksum and length on the way.
+/// Decodes a snapshot and verifies all checksums and lengths.
 ///
-/// Never panics, and allocates no more than 255 times the bytes given, whatever they are.
-///
-/// # Errors
-/// Any [`Error`] that names what is wrong and where.
+/// Safe for untrusted input: it never panics and allocates at most 255 times the input size.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, Error> {
     let (header, section_count, mut reader) = open(bytes)?;
     let mut sections = Vec::new();
@@ -124,7 +121,7 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, Error> {
 /// Checks the digest over the whole file and reads the header, without unpacking the sections.
 ///
 /// # Errors
-/// As [`decode_snapshot`], except for contradictions inside sections.
+/// As [`decode_snapshot`], except that the structure of sections is not checked.
 pub fn verify_snapshot(bytes: &[u8]) -> Result<SnapshotHeader, Error> {
     open(bytes).map(|(header, _, _)| header)
 }
@@ -135,7 +132,7 @@ fn open(bytes: &[u8]) -> Result<(SnapshotHeader, u32, Reader<'_>), Error> {
     }
     let mut front = Reader::new(bytes);
     front.take("magic number", MAGIC.len() as u64)?;
-    // The version comes before the digest, so that a newer file is named as such.
+    // Check the format before the digest, so that a newer file is not reported as corrupt.
     let format = front.u32("format")?;
     if !(1..=SNAPSHOT_FORMAT).contains(&format) {
         let supported = SNAPSHOT_FORMAT;
@@ -154,7 +151,7 @@ fn open(bytes: &[u8]) -> Result<(SnapshotHeader, u32, Reader<'_>), Error> {
     Ok((header, section_count, reader))
 }
 
-/// The version that an unknown format asks for, as far as its header can be read.
+/// Tries to read the required jaco version from the header of an unknown format.
 fn needs_of(reader: &mut Reader<'_>) -> Option<String> {
     let length = reader.u32("header length").ok()?;
     let encoded = reader.take("header", length.into()).ok()?;

@@ -1,4 +1,4 @@
-//! Golden bytes per version, and hostile bytes against the readers.
+//! Golden files of each entry and snapshot format, and decoding of corrupt input.
 
 use jaco_wire::{
     EntryHeader, Error, Section, Snapshot, SnapshotHeader, decode_entry, decode_snapshot,
@@ -46,7 +46,7 @@ fn check_golden(name: &str, bytes: &[u8]) {
     assert_eq!(stored, bytes, "{name} changed: that needs a new version");
 }
 
-/// Puts a right digest behind changed bytes, to reach the checks beneath it.
+/// Recomputes the file digest, so that corruption reaches the inner checks.
 fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.truncate(bytes.len().saturating_sub(32));
     let digest = Sha256::digest(&bytes);
@@ -74,7 +74,7 @@ fn snapshot_format_1_is_what_it_was() {
     assert_eq!(decode_snapshot(&stored.unwrap()).unwrap(), expected);
 }
 
-/// Format 2 adds only who can read it.
+/// Formats from 2 on add only the `needs` field.
 #[test]
 fn formats_2_to_4_are_what_they_were() {
     for level in [2, 3, 4] {
@@ -164,7 +164,7 @@ proptest! {
         prop_assert_eq!(decode_snapshot(&bytes).unwrap(), Snapshot { header, sections });
     }
 
-    /// With the digest repaired, the inner checks stand alone against the damage.
+    /// The digest is repaired, so only the inner checks see the corruption.
     #[test]
     fn hostile_snapshots_never_panic(at: usize, bytes: [u8; 8], cut: usize) {
         let s = snapshot();

@@ -1,4 +1,4 @@
-//! Golden bytes of the peer protocol, and hostile bytes against its reader.
+//! Golden file of the peer protocol, and decoding of corrupt frames.
 
 use jaco_wire::Error;
 use jaco_wire::peer::{
@@ -7,7 +7,7 @@ use jaco_wire::peer::{
 };
 use proptest::prelude::*;
 
-/// One frame of each kind, and of each kind of answer.
+/// One frame of each type and outcome.
 fn frames() -> Vec<Frame> {
     let request = |id, method: Method, timeout_ms| Request {
         id,
@@ -77,9 +77,9 @@ fn sizes_are_bounded_on_both_sides() {
 #[test]
 fn unknown_bodies_and_outcomes_are_errors() {
     assert!(matches!(decode_frame(&[]), Err(Error::Frame { .. })));
-    // Field 60, a message: nothing of this version.
+    // An unknown message in field 60.
     assert!(matches!(decode_frame(&[0xe2, 0x03, 0]), Err(Error::Frame { .. })));
-    // An answer with outcome 9.
+    // A response with outcome 9.
     assert!(matches!(decode_frame(&[0x4a, 2, 0x10, 9]), Err(Error::Frame { .. })));
 }
 

@@ -3,10 +3,10 @@
 use crate::mix::draw;
 use std::time::Duration;
 
-/// Delays that double from `first` to `limit`, spread by ± 20 %.
+/// Delays that double from `first` to `limit`, with ± 20 % jitter.
 ///
-/// The spread comes from a seed given at construction, so two replicas do not retry in step and a
-/// replay waits exactly as long as the run it repeats.
+/// The jitter is derived from a seed, so two replicas do not retry in lockstep and a replay gets
+/// the same delays as the original run.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -16,7 +16,6 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// A back-off that has seen no failure yet.
     pub fn new(first: Duration, limit: Duration, seed: u64) -> Backoff {
         Backoff { first, limit, failures: 0, seed }
     }
@@ -30,12 +29,12 @@ impl Backoff {
         Duration::from_millis(base.saturating_mul(percent) / 100)
     }
 
-    /// How many failures in a row were counted.
+    /// Returns the number of consecutive failures.
     pub fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// Forgets the failures after a success that lasted.
+    /// Resets the delay to `first`. Call it after a lasting success.
     pub fn reset(&mut self) {
         self.failures = 0;
     }

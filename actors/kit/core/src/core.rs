@@ -1,4 +1,4 @@
-//! The [`Core`] trait: everything that can happen goes in, everything wanted comes out.
+//! The [`Core`] trait: a sans-I/O state machine that turns inputs into effects.
 
 use crate::{Mono, Now};
 
@@ -8,16 +8,16 @@ use crate::{Mono, Now};
 /// socket, an environment variable or a global random source. Equal calls on equal cores return
 /// equal effects, so the simulator can replay a run from its seed.
 pub trait Core {
-    /// Facts and requests from outside, as one closed enum.
+    /// Events and requests that the core handles, as one closed enum.
     type Input;
-    /// Orders to the outside, as one closed enum. Effects run in the order returned.
+    /// Actions for the driver, as one closed enum. Effects run in the order returned.
     type Effect;
 
-    /// Takes one input and returns what must be done about it.
+    /// Handles one input and returns the resulting effects.
     fn step(&mut self, now: Now, input: Self::Input) -> Vec<Self::Effect>;
 
-    /// Takes inputs that have come in together, in order. A core for which it is cheaper to look at
-    /// all of them before it acts does so; whoever steps it one by one gets the same promises.
+    /// Handles a batch of inputs in order. A core overrides this if batching is cheaper; the
+    /// guarantees must be the same as for separate calls of `step`.
     fn step_all(&mut self, now: Now, inputs: Vec<Self::Input>) -> Vec<Self::Effect> {
         inputs.into_iter().flat_map(|input| self.step(now, input)).collect()
     }
@@ -25,10 +25,10 @@ pub trait Core {
     /// Called once [`Core::deadline`] has passed.
     fn wake(&mut self, now: Now) -> Vec<Self::Effect>;
 
-    /// The one timer of this core; the shell re-reads it after every call.
+    /// Returns the time of the next `wake`. The shell reads it after every call.
     fn deadline(&self) -> Option<Mono>;
 
-    /// Asserts the invariants of `docs/invariants.md` that this core can see by itself.
+    /// Asserts the invariants of `docs/invariants.md` that this core can check locally.
     ///
     /// Shells call it after every step in debug builds, the simulator always.
     fn check_invariants(&self) {}

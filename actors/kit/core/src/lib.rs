@@ -1,9 +1,8 @@
 //! The contract between a pure core and its shell.
 //!
-//! A core decides and a shell does. This crate owns the trait that separates them, the two clocks
-//! a core may see, the ids that tie a slow effect to its outcome, the back-off that cores use
-//! between attempts, and what several of them read or mix. It deliberately knows no runtime, no I/O
-//! and no domain type.
+//! A core makes decisions and a shell performs I/O. This crate has the trait that separates them,
+//! the time types, operation ids, and helpers that several cores share: back-off, stable hashes and
+//! a `resolv.conf` parser. It depends on no runtime, I/O or domain type.
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,8 @@
-//! Numbers that look random and are the same on every node and in every version. They spread
-//! things; they keep nothing secret.
+//! Non-cryptographic hashing (FNV-1a) and pseudo-random numbers (SplitMix64). The results are the
+//! same on every node and in every version.
 
-/// The next number of a generator, whose state moves on (SplitMix64: Steele, Lea, Flood 2014).
+/// Advances a SplitMix64 generator (Steele, Lea, Flood 2014) and returns its next number.
+//~ splitmix64
 pub fn draw(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
@@ -10,40 +11,36 @@ pub fn draw(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Spreads nearby numbers: the first one drawn from a state.
+/// Hashes an integer with one round of SplitMix64, so that close inputs give unrelated outputs.
 pub fn mix(mut number: u64) -> u64 {
     draw(&mut number)
 }
 
-/// A hash of bytes (FNV-1a, 64 bits), begun with a seed.
+/// Returns the seeded 64-bit FNV-1a hash of `bytes`.
 pub fn fnv(bytes: impl IntoIterator<Item = u8>, seed: u64) -> u64 {
     let mut hash = Fnv(Fnv::default().0 ^ seed);
     bytes.into_iter().for_each(|byte| hash.add(byte));
     hash.value()
 }
 
-/// The same hash byte by byte, for whoever needs it of each beginning as well.
+/// Incremental FNV-1a, for callers that also need the hash of each prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fnv(u64);
 
 impl Fnv {
-    /// Of these bytes.
     pub fn of(bytes: impl IntoIterator<Item = u8>) -> Fnv {
         Fnv(fnv(bytes, 0))
     }
 
-    /// Takes one more byte.
     pub fn add(&mut self, byte: u8) {
         self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     }
 
-    /// The hash of the bytes so far.
     pub fn value(self) -> u64 {
         self.0
     }
 }
 
-/// Of no bytes.
 impl Default for Fnv {
     fn default() -> Fnv {
         Fnv(0xcbf2_9ce4_8422_2325)
@@ -56,7 +53,7 @@ mod tests {
 
     #[test]
     fn the_known_vectors_hold() {
-        // Of the reference implementations.
+        // Vectors from the reference implementations.
         assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf);
         assert_eq!(fnv(*b"", 0), 0xcbf2_9ce4_8422_2325);
         assert_eq!(fnv(*b"a", 0), 0xaf63_dc4c_8601_ec8c);

@@ -1,4 +1,4 @@
-//! The two clocks of a core, as plain integers.
+//! Monotonic and wall-clock time as plain integers.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use std::time::Duration;
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// The time `after` from here; saturates at the end of time.
+    /// Adds a duration, saturating on overflow.
     pub fn plus(self, after: Duration) -> Mono {
         Mono(self.0.saturating_add(u64::try_from(after.as_millis()).unwrap_or(u64::MAX)))
     }
 
-    /// How long ago `earlier` was; zero when it lies in the future.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     pub fn since(self, earlier: Mono) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
@@ -29,6 +29,6 @@ pub struct Wall(pub u64);
 pub struct Now {
     /// For every delay, deadline and back-off.
     pub mono: Mono,
-    /// For stamps that people or certificates read.
+    /// For timestamps in output and certificates.
     pub wall: Wall,
 }

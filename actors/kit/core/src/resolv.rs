@@ -1,12 +1,12 @@
-//! The name servers of `/etc/resolv.conf` (resolv.conf(5)).
+//! Parser for the `nameserver` lines of `/etc/resolv.conf` (resolv.conf(5)).
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Name servers that are used at most; the resolver of glibc takes as many.
+/// Same limit as glibc's `MAXNS`.
 const SERVERS_MAX: usize = 3;
 
-/// The servers of a file, in its order. Lines that cannot be read are passed over, and so are
-/// addresses that are only good on one link.
+/// Returns the name servers in file order. Skips malformed lines and link-local addresses with a
+/// zone (`fe80::1%eth0`).
 pub fn name_servers(text: &str) -> Vec<SocketAddr> {
     let mut servers = Vec::new();
     for line in text.lines() {

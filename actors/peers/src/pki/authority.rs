@@ -1,4 +1,4 @@
-//! The cluster's root and what it signs.
+//! The cluster CA: creates the root certificate and signs node certificates.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,20 +16,21 @@ use crate::pki::encoding::{certificates_from_pem, parse};
 use crate::pki::identity::{NODE_UNIT, PeerId, dns_name, is_plain, serial_text};
 use crate::pki::request::public_key_info;
 
-/// How long the certificate of a node holds.
+/// Validity period of a node certificate.
 pub const NODE_LIFETIME: Duration = Duration::from_secs(90 * DAY);
 
 const DAY: u64 = 86_400;
 const ROOT_LIFETIME: Duration = Duration::from_secs(3_652 * DAY);
 
-/// Certificates hold from this long ago on, for nodes whose clock is late.
+/// Certificates are backdated by this much, to tolerate nodes with slow clocks.
 const BACK_DATED: Duration = Duration::from_secs(3_600);
 
-/// The first second of the year 9000: later ones might not fit into a certificate.
+/// Start of the year 9000 in Unix seconds. X.509 times have four-digit years.
 const SECONDS_MAX: u64 = 221_845_392_000;
 
-/// The root of a cluster: its certificate and its key.
+/// Root certificate and private key of a cluster.
 #[derive(Clone)]
+//~ ClusterCa
 pub struct Authority {
     /// The self-signed certificate.
     pub cert_pem: String,
@@ -37,14 +38,13 @@ pub struct Authority {
     pub key_pem: String,
 }
 
-/// What a node gets for its request.
+/// A certificate issued to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeCertificate {
     /// The certificate, without the root.
     pub cert_pem: String,
     /// The serial number as 32 lowercase hex digits.
     pub serial: String,
-    /// The last moment at which it holds.
     pub not_after: WallMs,
 }
 
@@ -55,23 +55,24 @@ impl fmt::Debug for Authority {
 }
 
 impl Authority {
-    /// A new root for a new cluster: Ed25519, ten years from an hour before `now`.
+    /// Creates an Ed25519 CA that is valid from one hour before `now` for ten years.
     ///
     /// # Errors
-    /// If the cluster's id does not fit, or the kernel gives no randomness.
+    /// If the cluster id is invalid or key generation fails.
     pub fn create(cluster: &ClusterId, now: WallMs) -> Result<Authority, Error> {
         check_name("cluster id", cluster.as_str())?;
         let key = KeyPair::generate_for(&PKCS_ED25519).map_err(Error::make("root key"))?;
         let (mut params, _) = params(now, ROOT_LIFETIME)?;
         params.distinguished_name.push(DnType::OrganizationName, cluster.as_str());
         params.distinguished_name.push(DnType::CommonName, "JACO cluster root");
+        // Path length 0 forbids intermediate CAs.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(Error::make("root certificate"))?;
         Ok(Authority { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
     }
 
-    /// A root that was stored.
+    /// Loads a stored CA.
     ///
     /// # Errors
     /// If certificate or key are unreadable or do not belong together.
@@ -89,13 +90,14 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Signs the public key of a request for one node; nothing else of the request is used.
+    /// Issues a node certificate for the public key in a CSR. All other fields of the CSR are
+    /// ignored.
     ///
-    /// The certificate holds from an hour before `now` until `ttl` after it.
+    /// The certificate is valid from one hour before `now` until `ttl` after it.
     ///
     /// # Errors
-    /// [`Error::Request`] for a request that is not well formed, not signed with its own key, or
-    /// with a key that is not a sound Ed25519 one; otherwise if names or times do not fit.
+    /// [`Error::Request`] if the CSR is malformed, has a bad signature, or its key is weak or not
+    /// Ed25519. Other errors if a name or time cannot be encoded.
     pub fn sign_node(
         &self,
         csr_der: &[u8],
@@ -119,6 +121,7 @@ impl Authority {
         ];
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // A node uses the same certificate on both sides of mutual TLS.
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
@@ -135,7 +138,7 @@ impl Authority {
     }
 }
 
-/// Parameters without any name, and when they end.
+/// Returns certificate parameters with an empty subject, and the expiry time.
 fn params(now: WallMs, lifetime: Duration) -> Result<(CertificateParams, WallMs), Error> {
     let start = (now.0 / 1_000).saturating_sub(BACK_DATED.as_secs());
     let end = (now.0 / 1_000)

@@ -1,8 +1,8 @@
-//! RFC 4648 base32 in lower case without padding, for texts that people read out.
+//! Lowercase RFC 4648 base32 without padding, used in join tokens.
 
 const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
-/// Characters that `bytes` bytes take.
+/// Returns the encoded length of `bytes` bytes.
 pub(super) const fn len(bytes: usize) -> usize {
     (bytes * 8).div_ceil(5)
 }
@@ -28,7 +28,7 @@ fn digit(five_bits: u32) -> char {
     char::from(DIGITS[(five_bits & 31) as usize])
 }
 
-/// Exactly `N` bytes. Each value has one text: bits that are left over must be zero.
+/// Decodes exactly `N` bytes. Trailing bits must be zero, so each value has only one encoding.
 pub(super) fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
     if text.len() != len(N) {
         return None;

@@ -7,13 +7,13 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::error::Error;
 
-/// No certificate of ours has more bytes by far; a hostile one is not even parsed.
+/// Far above the size of our certificates. Larger input is rejected before parsing.
 const CERTIFICATE_MAX: usize = 16 * 1024;
 
-/// All certificates of a PEM text, in its order.
+/// Parses all certificates in a PEM text, in order.
 ///
 /// # Errors
-/// If there is none, or one is damaged.
+/// If there is no certificate or one is malformed.
 pub fn certificates_from_pem(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let found = found.map_err(|_| Error::Certificate { reason: "it is not PEM" })?;
@@ -28,7 +28,7 @@ pub(crate) fn key_from_pem(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
         .map_err(|_| Error::Key { reason: "it is not PEM" })
 }
 
-/// A certificate of at most [`CERTIFICATE_MAX`] bytes with nothing behind it.
+/// Parses a certificate of at most [`CERTIFICATE_MAX`] bytes. Rejects trailing bytes.
 pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     if der.len() > CERTIFICATE_MAX {
         return Err(Error::Certificate { reason: "it is too large" });

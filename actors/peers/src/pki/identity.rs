@@ -1,4 +1,4 @@
-//! Who a certificate speaks for.
+//! Reads the node identity and the validity period from a certificate.
 
 use jaco_model::{ClusterId, NodeId, WallMs};
 use x509_parser::extensions::GeneralName;
@@ -8,26 +8,23 @@ use x509_parser::x509::AttributeTypeAndValue;
 use crate::error::Error;
 use crate::pki::encoding::{certificates_from_pem, hex, parse};
 
-/// Organisational unit of the certificates of nodes.
+/// Organisational unit (OU) of node certificates.
 pub(super) const NODE_UNIT: &str = "node";
 
-/// The names in the certificate of a node. That they are true is known only after the chain was
-/// verified.
+/// The identity in a node certificate. Trust it only after the chain has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerId {
-    /// The cluster.
     pub cluster_id: ClusterId,
-    /// The node.
     pub node_id: NodeId,
     /// The serial number as 32 lowercase hex digits.
     pub serial: String,
 }
 
 impl PeerId {
-    /// Reads the names from a certificate in DER.
+    /// Reads the identity from a DER certificate.
     ///
     /// # Errors
-    /// If it is not of the one profile that nodes have.
+    /// If the certificate does not have the node profile.
     pub fn from_der(der: &[u8]) -> Result<PeerId, Error> {
         let certificate = parse(der)?;
         let subject = certificate.subject();
@@ -51,27 +48,25 @@ impl PeerId {
         })
     }
 
-    /// The URI that stands for a node.
+    /// Returns the URI subject alternative name of a node.
     pub(super) fn uri(cluster: &ClusterId, node: &NodeId) -> String {
         format!("jaco://{cluster}/node/{node}")
     }
 }
 
-/// The name by which every node of a cluster is verified as a server.
+/// Returns the server name that all node certificates of a cluster share.
 pub fn dns_name(cluster: &ClusterId) -> String {
     format!("node.{cluster}.jaco.internal")
 }
 
-/// From when and until when a certificate holds, to the second.
+/// Validity period of a certificate, inclusive, with a resolution of one second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The first moment.
     pub not_before: WallMs,
-    /// The last moment.
     pub not_after: WallMs,
 }
 
-/// Reads how long the first certificate of a PEM text holds.
+/// Returns the validity period of the first certificate in a PEM text.
 ///
 /// # Errors
 /// If there is no certificate.
@@ -86,8 +81,9 @@ pub fn validity(pem: &str) -> Result<Validity, Error> {
     })
 }
 
-/// A serial number of up to 128 bits as 32 hex digits.
+/// Formats a serial number of up to 128 bits as 32 hex digits.
 pub(super) fn serial_text(bytes: &[u8]) -> Option<String> {
+    // DER strips leading zeros and may add one for the sign, so the length varies.
     let significant = bytes.iter().position(|byte| *byte != 0).map_or(&[][..], |at| &bytes[at..]);
     let missing = 16_usize.checked_sub(significant.len())?;
     Some("00".repeat(missing) + &hex(significant))
@@ -113,7 +109,7 @@ fn split_uri(uri: &str) -> Option<(&str, &str)> {
     (is_plain(cluster) && is_plain(node)).then_some((cluster, node))
 }
 
-/// Lowercase letters, digits and dashes, 1 to 63: what fits into every place of a certificate.
+/// Returns true if `name` is a lowercase DNS label, which is valid in every certificate field.
 pub(super) fn is_plain(name: &str) -> bool {
     let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=63).contains(&name.len())

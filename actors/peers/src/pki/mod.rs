@@ -1,8 +1,7 @@
-//! The cluster's root, certificates of nodes, and the token that a node joins with.
+//! The cluster CA, node certificates and join tokens.
 //!
-//! Plain functions: time comes in, randomness from the kernel. Whether a presented certificate is
-//! valid is decided by `rustls` (see [`crate::tls`]); this module only makes certificates and reads
-//! the names in them.
+//! This module issues and parses certificates; [`crate::tls`] verifies them. Callers pass the time,
+//! and randomness comes from the kernel.
 
 mod authority;
 mod base32;

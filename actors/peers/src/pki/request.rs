@@ -1,4 +1,4 @@
-//! Keys of nodes and the requests they make for a certificate.
+//! Node keys and certificate signing requests (CSRs).
 
 use std::fmt;
 
@@ -10,22 +10,19 @@ use x509_parser::prelude::FromDer;
 use crate::error::Error;
 use crate::pki::encoding::{hex, sha256};
 
-/// A request with an Ed25519 key has some 150 bytes; this leaves room for what is ignored.
+/// An Ed25519 CSR has about 150 bytes; the rest allows for ignored fields.
 const REQUEST_MAX: usize = 8 * 1024;
 
-/// A new Ed25519 key and the request that asks for its certificate.
+/// A new Ed25519 key and its CSR.
 pub struct NodeKey {
     /// The private key, PKCS #8.
     pub key_pem: String,
-    /// The signed request, PKCS #10, without any name.
+    /// The signed PKCS #10 request, with an empty subject.
     pub csr_der: Vec<u8>,
 }
 
 impl NodeKey {
-    /// Draws a key.
-    ///
-    /// # Errors
-    /// When the kernel gives no randomness.
+    /// Generates a key and a CSR.
     pub fn create() -> Result<NodeKey, Error> {
         let key = KeyPair::generate_for(&PKCS_ED25519).map_err(Error::make("node key"))?;
         let mut params = CertificateParams::default();
@@ -41,17 +38,16 @@ impl fmt::Debug for NodeKey {
     }
 }
 
-/// SHA-256, in hexadecimal, of the public key of a request: tells retries of one node from others.
+/// Returns the hex SHA-256 of a CSR's public key, which identifies retries by the same node.
 ///
 /// # Errors
-/// If the request is one that would not be signed.
+/// If the CSR is invalid.
 pub fn csr_key_digest(csr_der: &[u8]) -> Result<String, Error> {
     Ok(hex(&sha256(&public_key_info(csr_der)?)))
 }
 
-/// The SubjectPublicKeyInfo of a request whose signature proves that the sender has the key.
-///
-/// Whatever else the request says is not looked at.
+/// Verifies a CSR's proof of possession and returns its SubjectPublicKeyInfo. All other fields are
+/// ignored.
 pub(super) fn public_key_info(csr_der: &[u8]) -> Result<Vec<u8>, Error> {
     if csr_der.len() > REQUEST_MAX {
         return Err(Error::Request { reason: "it is too large" });
@@ -83,7 +79,8 @@ pub(super) fn public_key_info(csr_der: &[u8]) -> Result<Vec<u8>, Error> {
     Ok(key.raw.to_vec())
 }
 
-/// Whether the point is one of the eight under which anybody can make signatures, in any encoding.
+/// Returns true for any encoding of the eight small-order points. Signatures under such a key can
+/// be forged.
 fn has_small_order(point: &[u8; 32]) -> bool {
     // The y coordinates, least significant byte first: 0, 1, -1, the two of order 8, and 0 and 1
     // with the prime added.
@@ -100,6 +97,7 @@ fn has_small_order(point: &[u8; 32]) -> bool {
         ],
     ];
     let mut y = *point;
+    // The top bit is the sign of x.
     y[31] &= 0x7f;
     let small = y[0] <= 1 && y[1..].iter().all(|byte| *byte == 0);
     let near_prime =
@@ -122,7 +120,7 @@ mod tests {
         for weak in [[0; 32], one, minus_one, with_sign] {
             assert!(has_small_order(&weak), "{weak:?}");
         }
-        // The base point: four fifths.
+        // The base point has y = 4/5.
         let mut base = [0x66; 32];
         base[0] = 0x58;
         assert!(!has_small_order(&base));

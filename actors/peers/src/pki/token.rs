@@ -1,4 +1,4 @@
-//! What an operator carries to a new node: whom to trust, and the right to join once.
+//! Join tokens: a pin of the cluster CA and a single-use secret.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,8 +13,7 @@ const PREFIX: &str = "JACO1";
 
 /// `JACO1-<digest>-<secret>`, both in lowercase base32 of 52 and 26 characters.
 ///
-/// Displaying it gives the whole token, which is shown once and never logged; debugging it does not
-/// show the secret.
+/// `Display` prints the whole token and must never be logged. `Debug` omits the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     /// SHA-256 of the SubjectPublicKeyInfo of the cluster's root.
@@ -24,29 +23,26 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
-    /// A token with a fresh secret for the cluster whose root has this `digest`.
-    ///
-    /// # Errors
-    /// When the kernel gives no randomness.
+    /// Creates a token with a random secret for the cluster CA with this `digest`.
     pub fn create(digest: [u8; 32]) -> Result<JoinToken, Error> {
         Ok(JoinToken { digest, secret: Seeds.bytes().map_err(Error::Random)? })
     }
 
-    /// SHA-256 of the secret in hexadecimal: what the cluster stores.
+    /// Returns the hex SHA-256 of the secret, which is the form that the cluster stores.
     pub fn secret_hash(&self) -> String {
         hex(&sha256(&self.secret))
     }
 
-    /// SHA-256, in hexadecimal, of a secret in the text form of a token.
+    /// Like [`JoinToken::secret_hash`], for a secret in base32.
     ///
     /// # Errors
-    /// [`BadToken::Secret`] if the text is no secret.
+    /// [`BadToken::Secret`] if the text is malformed.
     pub fn hash_of_secret(text: &str) -> Result<String, BadToken> {
         let secret: [u8; 16] = base32::decode(text).ok_or(BadToken::Secret)?;
         Ok(hex(&sha256(&secret)))
     }
 
-    /// The secret in the text form of a token, to be sent to a verified member.
+    /// Returns the secret in base32. Send it only to a verified member.
     pub fn secret_text(&self) -> String {
         base32::encode(&self.secret)
     }
@@ -65,19 +61,15 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// Why a text is not a join token. Never repeats the text.
+/// Error from parsing a join token. It never includes the input, which may hold a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
-    /// It does not have the three parts.
     #[error("a join token looks like JACO1-<52 characters>-<26 characters>")]
     Shape,
-    /// It is of another version.
     #[error("a join token starts with JACO1; this one is of another version")]
     Version,
-    /// The middle part is not a digest.
     #[error("the digest of a join token has 52 characters of a-z and 2-7; this one is damaged")]
     Digest,
-    /// The last part is not a secret.
     #[error("the secret of a join token has 26 characters of a-z and 2-7; this one is damaged")]
     Secret,
 }

@@ -1,4 +1,4 @@
-//! Takes connections of other members.
+//! Accepts and authenticates connections from peers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,14 +21,13 @@ use crate::transport::shared::{Shared, lock};
 use crate::transport::socket::{Bounded, PROMPT, tune};
 use crate::transport::{hello, raft_in, serve_calls, snapshot_in};
 
-/// After a failure to accept, usually for lack of file descriptors.
+/// Delay after `accept` fails, usually for lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections of one member for one purpose. It needs one; the others are those that broke
-/// without a word.
+/// Limit per peer and purpose. A peer needs one connection; the rest allows for half-open ones.
 const OPEN: usize = 16;
 
-/// The place of one connection among those of its member.
+/// Counts one connection against its peer's limit until dropped.
 struct Place<'s> {
     shared: &'s Shared,
     whose: (NodeId, Purpose),
@@ -58,7 +57,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Accepts until the runtime ends.
+/// Accept loop; runs until the runtime shuts down.
 pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<ServerConfig>) {
     let limits = &shared.config.limits;
     let gate = Gate::new(limits.handshakes_per_address, limits.handshakes);
@@ -116,7 +115,7 @@ async fn welcome(
     }
 }
 
-/// The TLS handshake, in which everybody but members is refused.
+/// Performs the TLS handshake, which rejects non-members.
 async fn authenticate(
     shared: &Shared,
     acceptor: &TlsAcceptor,
@@ -139,7 +138,7 @@ async fn authenticate(
     Ok(Connection::new(TlsStream::Server(stream), id))
 }
 
-/// The hellos and what they agree on.
+/// Exchanges hello frames, then serves the connection according to its purpose.
 async fn converse(
     shared: &Arc<Shared>,
     connection: &mut Connection,
@@ -161,7 +160,7 @@ async fn converse(
         Err(why) => {
             count(&shared.tally.refused_hellos);
             connection.writer.write(hello::refusal(&shared.config, why)).await?;
-            // The other side closes once it knows why.
+            // Let the peer close first, so that it receives the reason.
             let _ = timeout(patience, connection.reader.next()).await;
             return Ok(());
         }
@@ -170,10 +169,12 @@ async fn converse(
     drop(ticket);
     count(&shared.tally.accepted);
     shared.heard(&connection.id.node_id);
+    // The peer is up, so our own connections to it can skip their back-off.
     if let Some(peer) = shared.peer(&connection.id.node_id) {
         peer.alive.notify_waiters();
     }
-    // A member that joins again gets another raft id, by a call that must still be answered.
+    // Call connections survive a change of raft id: a rejoining member gets its new id through a
+    // call, and must still receive the response.
     let id = connection.id.clone();
     let outdated = shared.dismissed(&id, Some(raft_id));
     match purpose {

@@ -1,4 +1,4 @@
-//! Calls and streams that this member has open towards one peer.
+//! Client side of RPC: tracks the open calls and streams to one peer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,33 +13,32 @@ use crate::transport::outbox::{Outbox, Outgoing};
 use crate::transport::peer::Peer;
 use crate::transport::shared::lock;
 
-/// The envelope of a payload never has more bytes.
+/// Upper bound of the bytes that a frame adds to its payload.
 const ENVELOPE: usize = 64;
 
-/// Why a call or a stream has no answer.
+/// Failure of a call or stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The node is not a member or cannot be reached. The call was not sent.
     #[error("the node cannot be reached")]
     Unreachable,
-    /// No answer in time. Whether the call took effect is not known.
+    /// The call may have taken effect.
     #[error("the node did not answer in time")]
     Timeout,
-    /// The node refused, and said why.
+    /// The call was rejected for the given reason.
     #[error("the node refused: {0}")]
     Refused(String),
-    /// Too many calls are open, here or there.
+    /// The limit of open calls is reached on either side.
     #[error("too many calls are open")]
     TooMany,
-    /// The connection ended before the answer. Whether the call took effect is not known.
+    /// The call may have taken effect.
     #[error("the connection ended before the answer")]
     Closed,
 }
 
-/// What a caller gets.
 pub(super) type Answer = Result<Vec<u8>, CallError>;
 
-/// Who waits for what a peer answers.
+/// Channel to the caller that waits for a response.
 #[derive(Debug)]
 enum Waiter {
     Call(oneshot::Sender<Answer>),
@@ -54,12 +53,12 @@ struct Open {
     _slot: OwnedSemaphorePermit,
 }
 
-/// Whether a request has a chance.
+/// State of the RPC connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Link {
     /// Connected, connecting, or ready to connect.
     Usable,
-    /// The last attempt failed and the next has to wait.
+    /// The last attempt failed; calls fail immediately until the back-off ends.
     Resting,
     /// The peer is no longer a member.
     Gone,
@@ -72,7 +71,7 @@ struct State {
     open: BTreeMap<u64, Open>,
 }
 
-/// The open calls and the way to the task that sends them.
+/// Open calls to one peer, and the queue to the task that sends them.
 #[derive(Debug)]
 pub(super) struct Calls {
     state: Mutex<State>,
@@ -117,16 +116,18 @@ impl Calls {
         Ok(id)
     }
 
-    /// Whether a request is still wanted; if so, it counts as sent.
+    /// Marks a request as sent. Returns false if it was cancelled in the meantime.
     pub(super) fn mark_sent(&self, id: u64) -> bool {
         lock(&self.state).open.get_mut(&id).map(|open| open.sent = true).is_some()
     }
 
-    /// Hands an answer, or the end of a stream, to whoever waits.
+    /// Completes a call or ends a stream.
+    //~ complete
     pub(super) fn answered(&self, id: u64, outcome: Outcome) {
         let Some(open) = lock(&self.state).open.remove(&id) else { return };
         let is_stream = matches!(open.waiter, Waiter::Stream(_));
         open.waiter.end(match outcome {
+            // Dropping the sender ends the stream without an error.
             Outcome::Done(_) if is_stream => return,
             Outcome::Done(payload) => Ok(payload),
             Outcome::Refused(reason) => Err(CallError::Refused(reason)),
@@ -135,13 +136,14 @@ impl Calls {
         });
     }
 
-    /// Hands an item to the reader of a stream. `false` if it was sent without credit.
+    /// Passes an item to the reader of a stream. Returns false if the peer had no credit for it.
     pub(super) fn item(&self, id: u64, payload: Vec<u8>) -> bool {
         let state = lock(&self.state);
         match state.open.get(&id).map(|open| &open.waiter) {
             Some(Waiter::Stream(items)) => {
+                // The last position in the channel is reserved for a final error.
                 let window_left = items.capacity() > 1;
-                // A reader that has gone says so itself, by a cancellation.
+                // A closed channel is not a violation: the dropped reader sends a cancellation.
                 window_left
                     && !matches!(
                         items.try_send(Ok(payload)),
@@ -149,11 +151,12 @@ impl Calls {
                     )
             }
             Some(Waiter::Call(_)) => false,
+            // Items may still be in flight after a cancellation.
             None => true,
         }
     }
 
-    /// Ends everything that is open, since the connection failed, and sets what follows.
+    /// Fails all open requests and sets the state of the connection.
     pub(super) fn fail_all(&self, link: Link) {
         let mut state = lock(&self.state);
         if state.link != Link::Gone {
@@ -162,12 +165,13 @@ impl Calls {
         let open = std::mem::take(&mut state.open);
         drop(state);
         for open in open.into_values() {
+            // Callers rely on `Unreachable` meaning that the request had no effect.
             let why = if open.sent { CallError::Closed } else { CallError::Unreachable };
             open.waiter.end(Err(why));
         }
     }
 
-    /// Requests have a chance again.
+    /// Accepts requests again after a back-off.
     pub(super) fn set_usable(&self) {
         let mut state = lock(&self.state);
         if state.link == Link::Resting {
@@ -175,12 +179,12 @@ impl Calls {
         }
     }
 
-    /// Ends everything for good.
+    /// Fails all open and future requests.
     pub(super) fn close(&self) {
         self.fail_all(Link::Gone);
     }
 
-    /// Forgets a request that nobody waits for any more, and tells the peer.
+    /// Cancels a request whose caller is gone, and notifies the peer if it was sent.
     fn abandon(&self, id: u64) {
         let open = lock(&self.state).open.remove(&id);
         if open.is_some_and(|open| open.sent) {
@@ -196,7 +200,7 @@ impl Calls {
 }
 
 impl Waiter {
-    /// Says the last word. A waiter that has gone does not hear it.
+    /// Delivers the final result, unless the caller is gone.
     fn end(self, answer: Answer) {
         match self {
             Waiter::Call(answered) => drop(answered.send(answer)),
@@ -205,7 +209,7 @@ impl Waiter {
     }
 }
 
-/// A request in progress; ends with it.
+/// Cancels its request when dropped.
 #[derive(Debug)]
 pub(super) struct InProgress {
     peer: Arc<Peer>,
@@ -224,7 +228,7 @@ impl Drop for InProgress {
     }
 }
 
-/// Calls and waits for the answer.
+/// Sends a request and waits for the response.
 pub(super) async fn call(
     peer: Arc<Peer>,
     method: Method,
@@ -241,21 +245,20 @@ pub(super) async fn call(
     }
 }
 
-/// A stream that was asked for.
+/// The receiving state of an open stream.
 #[derive(Debug)]
 pub(super) struct Opened {
-    /// Its items; an error is the last.
+    /// No item follows an error.
     pub(super) items: mpsc::Receiver<Answer>,
     pub(super) in_progress: InProgress,
 }
 
-/// Asks for a stream.
 pub(super) fn open_stream(
     peer: Arc<Peer>,
     method: Method,
     payload: Vec<u8>,
 ) -> Result<Opened, CallError> {
-    // One place more than the window, for the last word.
+    // One more than the window, so that a final error always fits.
     let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
     let (sender, items) = mpsc::channel(window + 1);
     let id = peer.calls.begin(Waiter::Stream(sender), method, payload, 0)?;

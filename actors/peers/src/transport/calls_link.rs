@@ -1,4 +1,4 @@
-//! Carries calls and streams to one peer, for as long as it is a member.
+//! Task that maintains the outgoing RPC connection to one peer.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::transport::outbox::Outgoing;
 use crate::transport::peer::Peer;
 use crate::transport::shared::Shared;
 
-/// Connects whenever there is a request; those that are open when it fails end with it.
+/// Connects on demand. A connection failure fails all open requests.
 pub(super) async fn run(
     shared: Arc<Shared>,
     peer: Arc<Peer>,
@@ -24,7 +24,7 @@ pub(super) async fn run(
     let mut backoff = shared.backoff();
     while let Some(first) = requests.recv().await {
         if !is_request(&first.frame) {
-            // What is left of a connection that ended.
+            // Drop leftover frames of a closed connection.
             continue;
         }
         let started = Instant::now();
@@ -34,11 +34,13 @@ pub(super) async fn run(
                 shared.violation(peer.raft_id, "a broken answer to calls");
             }
             tracing::debug!(node = %peer.node, error = %broken, "connection for calls ended");
+            // Only a connection that lasted resets the back-off, in case the peer is flapping.
             if started.elapsed() > shared.config.limits.backoff_max {
                 backoff.reset();
             }
         }
         peer.calls.fail_all(Link::Resting);
+        // The queued frames belong to the requests that just failed.
         while requests.try_recv().is_ok() {}
         let pause = shared.pause(&mut backoff, started.elapsed());
         tokio::select! {
@@ -53,7 +55,7 @@ fn is_request(frame: &Frame) -> bool {
     matches!(frame, Frame::Call(_) | Frame::OpenStream(_))
 }
 
-/// Sends requests and takes answers until the connection ends.
+/// Sends requests and receives responses until the connection ends.
 async fn pump(
     shared: &Shared,
     peer: &Peer,

@@ -1,4 +1,4 @@
-//! What the transport is told at start, and whom it tells what arrives.
+//! Configuration and limits of the transport, and the [`Handler`] for incoming traffic.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,55 +9,51 @@ use jaco_model::{ClusterId, NodeId};
 use jaco_raft_core::eraftpb::Message;
 use jaco_wire::peer::{Method, Refusal};
 
-/// Who this member is and where it listens.
+/// Identity and listen address of this member.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The address of the peer port; port 0 takes any free one.
     pub listen: SocketAddr,
-    /// The cluster.
     pub cluster_id: ClusterId,
-    /// How often the cluster was recovered; members of other epochs are refused.
+    /// Incremented by each cluster recovery. Members of other epochs are rejected.
     pub epoch: u64,
-    /// This node.
     pub me: NodeId,
-    /// The raft id of this node.
     pub raft_id: u64,
-    /// Bounds of queues, times and sizes.
     pub limits: Limits,
 }
 
-/// Bounds of the transport; the default is what members use.
+/// Size limits and timeouts of the transport. The daemon uses the defaults.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Raft messages that wait for one peer.
+    /// Queued raft messages per peer.
     pub queue_messages: usize,
-    /// Bytes of raft messages that wait for one peer.
+    /// Bytes of queued raft messages per peer.
     pub queue_bytes: usize,
-    /// Calls and streams that are open towards one peer, or from one.
+    /// Open calls and streams per peer and direction.
     pub calls: usize,
-    /// Payload bytes that wait to be sent on one connection for calls, or are being worked on.
+    /// Payload bytes per RPC connection; applies separately to queued and to in-progress payloads.
     pub call_bytes: u32,
-    /// Connections that are not authenticated yet, from one address.
+    /// Unauthenticated connections per IP address.
     pub handshakes_per_address: usize,
-    /// Connections that are not authenticated yet.
+    /// Unauthenticated connections in total.
     pub handshakes: usize,
     /// Bytes read from a connection before it is authenticated.
     pub handshake_bytes: usize,
-    /// Time for TLS, and then for the exchange of hellos.
+    /// Applies separately to the TLS handshake and the hello exchange.
     pub handshake_timeout: Duration,
-    /// Time for a TCP connection.
+    /// Timeout of the TCP connect.
     pub connect_timeout: Duration,
-    /// The first wait after a failure to connect; it doubles with each.
+    /// Initial reconnect delay; doubles with each failure.
     pub backoff_first: Duration,
-    /// The longest wait after a failure to connect.
+    /// Maximum reconnect delay.
     pub backoff_max: Duration,
-    /// Bytes of the largest snapshot that is accepted.
+    /// Maximum size of an incoming snapshot.
     pub snapshot_bytes: u64,
-    /// Snapshots that are received at a time.
+    /// Concurrent incoming snapshots.
     pub snapshots: usize,
-    /// How long a snapshot may make no progress.
+    /// A snapshot transfer is aborted after this long without progress.
     pub snapshot_patience: Duration,
-    /// Unreachable peers are reported at most once in this time.
+    /// Minimum interval between reports that a peer is unreachable.
     pub report_interval: Duration,
 }
 
@@ -83,26 +79,26 @@ impl Default for Limits {
     }
 }
 
-/// Takes what peers send. Called on the thread of the transport, so it must not wait.
+/// Callbacks for incoming traffic. They run on the transport's thread and must not block.
 ///
-/// Everything comes from a verified member; what it says is checked no further than its sender.
+/// The sender is always an authenticated member, but the content is not validated.
 pub trait Handler: Send + Sync + 'static {
-    /// A raft message of a kind that peers send, `from` its true sender.
+    /// Handles a raft message whose type and `from` field have been checked.
     fn raft_message(&self, message: Message);
 
-    /// A raft message with a whole snapshot; resolves to whether it was installed.
+    /// Handles a complete snapshot. Resolves to true if it was installed.
     fn snapshot(&self, message: Message) -> BoxFuture<'static, bool>;
 
     /// Messages to a member were lost.
     fn unreachable(&self, raft_id: u64);
 
-    /// A snapshot to a member was installed there, or not. Once for each that was sent.
+    /// Reports the result of an outgoing snapshot, exactly once per snapshot.
     fn snapshot_reported(&self, raft_id: u64, installed: bool);
 
-    /// A member sent what no correct member sends. It was dropped.
+    /// Reports a protocol violation by a peer. The offending message was dropped.
     fn violation(&self, raft_id: u64, what: &'static str);
 
-    /// A call of a member. An error is a refusal with its reason.
+    /// Handles a call. An error is sent to the caller as the reason for rejection.
     fn call(
         &self,
         from: NodeId,
@@ -110,7 +106,7 @@ pub trait Handler: Send + Sync + 'static {
         payload: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>, String>>;
 
-    /// A stream that a member wants to read. An error ends it.
+    /// Opens a stream for a peer. An error item ends the stream.
     fn stream(
         &self,
         from: NodeId,
@@ -118,7 +114,7 @@ pub trait Handler: Send + Sync + 'static {
         payload: Vec<u8>,
     ) -> BoxStream<'static, Result<Vec<u8>, String>>;
 
-    /// A member refused a connection of this one, and said its own epoch.
+    /// Reports that a peer rejected our hello. `epoch` is the peer's epoch.
     fn refused(&self, node: &NodeId, why: Refusal, epoch: u64) {
         let _ = (node, why, epoch);
     }

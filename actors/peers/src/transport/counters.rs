@@ -1,4 +1,4 @@
-//! How often what happened.
+//! Event counters of the peer transport.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +10,7 @@ macro_rules! counters {
             $($(#[$doc])* pub $name: u64),+
         }
 
-        /// The running counters.
+        /// The live, atomic form of [`Counters`].
         #[derive(Debug, Default)]
         pub(super) struct Tally {
             $(pub(super) $name: AtomicU64),+
@@ -25,21 +25,21 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Connections of members that were accepted.
+    /// Incoming connections accepted.
     accepted,
-    /// Connections that were closed unheard, since too many were not authenticated yet.
+    /// Connections closed immediately because of the handshake limit.
     turned_away,
     /// Incoming connections that failed before they were authenticated.
     refused_handshakes,
-    /// Authenticated connections that were refused for what their hello said.
+    /// Authenticated connections whose hello was rejected.
     refused_hellos,
     /// Connections that this member opened.
     dialled,
     /// Connections that this member could not open.
     failed_dials,
-    /// Connections closed for frames that are malformed, too large or out of place.
+    /// Connections closed for a malformed, oversized or unexpected frame.
     broken_frames,
-    /// Messages dropped for a false sender, a wrong addressee or a forbidden kind.
+    /// Protocol violations, such as a wrong sender, recipient or message type.
     violations,
     /// Raft messages dropped, since the queue was full, the connection broke or the member is
     /// unknown.
@@ -52,11 +52,10 @@ counters! {
     snapshots_failed,
     /// Snapshots received and installed.
     snapshots_received,
-    /// Calls and streams of others that were started.
+    /// Incoming calls and streams started.
     calls_served,
 }
 
-/// Counts one.
 pub(super) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }

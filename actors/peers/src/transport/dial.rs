@@ -23,7 +23,7 @@ use crate::transport::socket::{Bounded, PATIENT, PROMPT, tune};
 pub(super) struct Connection {
     pub(super) reader: FrameReader<ReadHalf<TlsStream<Bounded>>>,
     pub(super) writer: FrameWriter<WriteHalf<TlsStream<Bounded>>>,
-    /// The names in the certificate of the other side.
+    /// Identity from the peer's certificate.
     pub(super) id: PeerId,
 }
 
@@ -34,7 +34,7 @@ impl Connection {
     }
 }
 
-/// Why there is no connection.
+/// Failure to connect to a peer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DialError {
     #[error("cannot connect")]
@@ -53,7 +53,7 @@ pub(super) enum DialError {
     Hello(#[source] Broken),
 }
 
-/// Connects to a peer, checks that it is the one, and agrees on the purpose.
+/// Connects to a peer, verifies its identity and exchanges hello frames.
 pub(super) async fn dial(
     shared: &Shared,
     peer: &Peer,
@@ -69,6 +69,7 @@ pub(super) async fn dial(
             count(&shared.tally.failed_dials);
             let cause = std::error::Error::source(error).map(ToString::to_string);
             tracing::debug!(node = %peer.node, address = %peer.address, %error, cause, "cannot dial");
+            // A rejection still proves that the peer is up.
             if let DialError::Refused { .. } = error {
                 peer.heard(shared.clock.mono());
             }

@@ -1,21 +1,18 @@
-//! Which raft messages of a peer reach the raft core.
+//! Checks sender, recipient and type of incoming raft messages.
 
 use jaco_raft_core::decode_message;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 
-/// Where a message came in.
+/// The kind of connection on which a message arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    /// With others, on the connection for messages.
     Messages,
-    /// Alone, with its data behind it.
     Snapshot,
 }
 
-/// A message of the member `from` for the member `to`.
+/// Decodes a message and checks that it is from `from` and addressed to `to`.
 ///
-/// The sender is bound to its certificate here; what a message says about terms and indexes is
-/// checked by the raft core.
+/// This binds the sender to its certificate. The raft core validates terms and indexes.
 pub(super) fn accept(bytes: &[u8], from: u64, to: u64, way: Way) -> Result<Message, &'static str> {
     let message = decode_message(bytes).map_err(|_| "a raft message that does not parse")?;
     if message.from != from {
@@ -43,6 +40,7 @@ fn is_for(kind: MessageType, way: Way) -> bool {
         | MessageType::MsgHeartbeatResponse
         | MessageType::MsgTimeoutNow => way == Way::Messages,
         MessageType::MsgSnapshot => way == Way::Snapshot,
+        // These are local to raft-rs, or would bypass the checks on forwarded calls.
         MessageType::MsgHup
         | MessageType::MsgBeat
         | MessageType::MsgPropose

@@ -1,4 +1,4 @@
-//! Frames on a byte stream.
+//! Reads and writes length-prefixed frames on a byte stream.
 
 use std::io;
 
@@ -6,37 +6,33 @@ use bytes::{Buf, BytesMut};
 use jaco_wire::peer::{FRAME_HEADER, Frame, decode_frame, encode_frame, frame_length};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Room that is made for reading at a time, so that a claimed length allocates nothing.
+/// The read buffer grows by this much at a time, never by the untrusted frame length.
 const READ: usize = 64 << 10;
 
-/// Small frames share a write until they are this long together: a record of TLS.
+/// Small frames are combined into one write up to the size of a TLS record.
 const GATHERED: usize = 16 << 10;
 
-/// Why no more frames can be exchanged.
+/// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Broken {
-    /// The connection ended.
     #[error("the connection was closed")]
     Closed,
-    /// The connection failed.
     #[error("the connection failed")]
     Io(#[source] io::Error),
-    /// The bytes are not frames.
     #[error("a malformed frame")]
     Malformed(#[source] jaco_wire::Error),
-    /// A frame that has no place here.
+    /// A well-formed frame that the protocol does not allow at this point.
     #[error("a frame out of place: {0}")]
     OutOfPlace(&'static str),
 }
 
 impl Broken {
-    /// Whether the other side is to blame, and not the network.
+    /// Returns true for a protocol violation by the peer, as opposed to a network failure.
     pub(super) fn is_violation(&self) -> bool {
         matches!(self, Broken::Malformed(_) | Broken::OutOfPlace(_))
     }
 }
 
-/// Reads frames.
 #[derive(Debug)]
 pub(super) struct FrameReader<R> {
     stream: R,
@@ -48,7 +44,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         FrameReader { stream, buffer: BytesMut::new() }
     }
 
-    /// The next frame. A call that is dropped loses nothing.
+    /// Reads the next frame. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Frame, Broken> {
         loop {
             if let Some(frame) = self.buffered()? {
@@ -72,6 +68,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         };
         let frame = decode_frame(body).map_err(Broken::Malformed)?;
         self.buffer.advance(FRAME_HEADER + length);
+        // Release the memory of a large frame.
         if self.buffer.is_empty() && self.buffer.capacity() > 4 * READ {
             self.buffer = BytesMut::new();
         }
@@ -79,7 +76,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Writes frames.
 #[derive(Debug)]
 pub(super) struct FrameWriter<W> {
     stream: W,
@@ -90,13 +86,12 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         FrameWriter { stream }
     }
 
-    /// Hands a frame to the kernel.
+    /// Writes and flushes a frame.
     pub(super) async fn write(&mut self, frame: Frame) -> Result<(), Broken> {
         self.write_with(frame, || None).await
     }
 
-    /// Hands a frame to the kernel, together with those that are waiting already: `next` gives them
-    /// one by one. It is asked until so much is gathered that a write of its own costs nothing.
+    /// Writes a frame together with queued ones, which `next` yields until the batch is full.
     pub(super) async fn write_with(
         &mut self,
         frame: Frame,
@@ -112,9 +107,9 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         self.stream.flush().await.map_err(Broken::Io)
     }
 
-    /// Says that nothing more comes.
+    /// Shuts down the write half.
     pub(super) async fn finish(&mut self) {
-        // The other side may have gone already; there is nothing left to lose.
+        // The peer may already have closed the connection.
         let _ = self.stream.shutdown().await;
     }
 }
@@ -123,7 +118,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 mod tests {
     use super::*;
 
-    /// Reads everything from bytes that are already there.
+    /// Reads frames until the first error.
     async fn read_all(bytes: &[u8]) -> (Vec<Frame>, Broken) {
         let mut reader = FrameReader::new(bytes);
         let mut frames = Vec::new();

@@ -1,10 +1,10 @@
-//! How many connections may be open that have not shown who they are.
+//! Limits the number of unauthenticated connections.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Counts connections before their authentication, in total and for each address.
+/// Counts unauthenticated connections, in total and per IP address.
 #[derive(Debug)]
 pub struct Gate {
     per_address: usize,
@@ -18,7 +18,7 @@ struct Waiting {
     by_address: BTreeMap<IpAddr, usize>,
 }
 
-/// The right of one connection to authenticate itself; ends when dropped.
+/// Counts one unauthenticated connection until dropped.
 #[derive(Debug)]
 pub struct Ticket {
     gate: Arc<Gate>,
@@ -26,13 +26,13 @@ pub struct Ticket {
 }
 
 impl Gate {
-    /// A gate for so many connections of one address, and in total.
     pub fn new(per_address: usize, total: usize) -> Arc<Gate> {
         Arc::new(Gate { per_address, total, waiting: Mutex::default() })
     }
 
-    /// Lets a connection in, or not if too many wait already.
+    /// Returns a permit, or `None` if either limit is reached.
     pub fn enter(self: &Arc<Gate>, address: IpAddr) -> Option<Ticket> {
+        // An IPv4-mapped IPv6 address shares the limit of its IPv4 address.
         let address = address.to_canonical();
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let of_address = waiting.by_address.get(&address).copied().unwrap_or(0);

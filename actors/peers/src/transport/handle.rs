@@ -1,4 +1,4 @@
-//! The handle by which the daemon uses the transport.
+//! [`Peers`], the public handle of the transport.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -24,10 +24,10 @@ use crate::transport::replies::Replies;
 use crate::transport::shared::{Shared, lock};
 use crate::transport::snapshot_out;
 
-/// What fits into a frame beside its envelope; the raft core makes messages far smaller than this.
+/// Largest message that fits into a frame. The raft core's messages are far smaller.
 const MESSAGE_MAX: usize = FRAME_MAX - 64;
 
-/// The transport of this member. Copies are cheap; the last one that is dropped ends it.
+/// Handle of the peer transport. Cheap to clone; dropping the last clone stops the transport.
 #[derive(Clone, Debug)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -35,7 +35,7 @@ pub struct Peers {
     address: SocketAddr,
 }
 
-/// The thread on which everything runs.
+/// The thread that runs all tasks of the transport.
 #[derive(Debug)]
 struct Thread {
     stop: Mutex<Option<oneshot::Sender<()>>>,
@@ -48,7 +48,7 @@ impl Drop for Thread {
     }
 }
 
-/// Ends the task of a call with the future that waits for it.
+/// Aborts the task of a call when the caller's future is dropped.
 struct EndTask(AbortHandle);
 
 impl Drop for EndTask {
@@ -76,6 +76,7 @@ impl Peers {
             runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Thread)?;
         let handle = runtime.handle().clone();
         let (listener, address) = {
+            // `from_std` registers the socket with the current runtime.
             let _inside = handle.enter();
             tokio::net::TcpListener::from_std(listener)
                 .and_then(|listener| listener.local_addr().map(|address| (listener, address)))
@@ -95,19 +96,19 @@ impl Peers {
         Ok(Peers { shared, thread: Arc::new(thread), address })
     }
 
-    /// Where the peer port is.
+    /// Returns the bound address of the peer port.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// Makes these the members. Connections with all others end at once, changed addresses are
-    /// used from now on. This node's own entry is ignored.
+    /// Replaces the roster. Closes connections to removed members and reconnects to changed
+    /// addresses. This node's own entry is ignored.
     pub fn set_roster(&self, roster: Vec<RosterEntry>) {
         self.shared.set_roster(roster);
     }
 
-    /// Sends raft messages to the members in their `to`. Never waits; what cannot be sent is
-    /// reported to the handler. Each snapshot is reported exactly once.
+    /// Queues raft messages without blocking. Losses are reported to the handler, and the result of
+    /// each snapshot is reported exactly once.
     pub fn send(&self, messages: Vec<Message>) {
         for message in messages {
             if message.msg_type == MessageType::MsgSnapshot as i32 {
@@ -131,8 +132,8 @@ impl Peers {
         }
     }
 
-    /// Calls a member. The call begins at once and ends when the future is dropped, which may be
-    /// polled anywhere.
+    /// Calls a peer. The call starts immediately, and dropping the future cancels it. The future
+    /// may be polled on any runtime.
     pub fn call(
         &self,
         node: &NodeId,
@@ -147,7 +148,7 @@ impl Peers {
                 Some(peer) => calls::call(peer, method, payload, timeout).await,
                 None => Err(CallError::Unreachable),
             };
-            // A caller that has gone does not need it.
+            // The caller may be gone.
             let _ = answered.send(result);
         });
         let end = EndTask(task.abort_handle());
@@ -157,8 +158,8 @@ impl Peers {
         }
     }
 
-    /// Reads a stream of a member. An item that is an error is the last; dropping the stream ends
-    /// it there.
+    /// Opens a stream from a peer. No item follows an error. Dropping the stream cancels it on the
+    /// peer.
     pub fn stream(
         &self,
         node: &NodeId,
@@ -169,34 +170,34 @@ impl Peers {
         Replies::new(peer.and_then(|peer| calls::open_stream(peer, method, payload)))
     }
 
-    /// How long ago a member was last heard; `None` if never since the start.
+    /// Returns the time since the last contact with a peer, or `None` if there was none.
+    //~ since_last_contact
     pub fn silence(&self, node: &NodeId) -> Option<Duration> {
         self.shared.peer(node)?.silence(self.shared.clock.mono())
     }
 
-    /// What happened since the start.
     pub fn counters(&self) -> Counters {
         self.shared.tally.snapshot()
     }
 
-    /// Ends all connections and calls, and the thread. Waits for it, except on the thread itself.
+    /// Closes all connections and stops the thread. Joins the thread unless called from it.
     pub fn shutdown(&self) {
         drop(lock(&self.thread.stop).take());
         let running = lock(&self.thread.running).take();
         if let Some(running) = running
             && running.thread().id() != thread::current().id()
         {
-            // A panic there has already ended the process, or is a test's to report.
+            // In the daemon a panic on that thread has already ended the process.
             let _ = running.join();
         }
     }
 }
 
-/// The life of the thread.
+/// Main function of the transport's thread.
 fn run(runtime: Runtime, shared: &Shared, stopped: oneshot::Receiver<()>) {
-    // Nothing is ever sent: the sender is dropped.
+    // Dropping the sender is the stop signal.
     let _ = runtime.block_on(stopped);
     shared.retire_all();
-    // Does not wait for a name that is being looked up.
+    // Do not wait for blocking DNS lookups.
     runtime.shutdown_background();
 }

@@ -1,10 +1,10 @@
-//! The first frame of each side: same cluster, same epoch, and the raft id of the certificate.
+//! The hello exchange, which checks protocol version, cluster, epoch and raft id.
 
 use jaco_wire::peer::{Frame, Hello, PEER_PROTOCOL, Purpose, Refusal};
 
 use crate::transport::config::Config;
 
-/// The hello of this member.
+/// Builds this member's hello.
 pub(super) fn mine(config: &Config, purpose: Purpose) -> Hello {
     Hello {
         protocol: PEER_PROTOCOL,
@@ -27,14 +27,14 @@ pub(super) fn check(config: &Config, hello: &Hello, raft_id: u64) -> Result<Purp
         return Err(Refusal::Epoch);
     }
     let purpose = Purpose::from_number(hello.purpose).ok_or(Refusal::Malformed)?;
-    // A call is the node's, whatever its log was; so a member that lost its log can say so.
+    // Calls do not depend on the raft id, so that a member that lost its log can request a new id.
     if hello.raft_id != raft_id && purpose != Purpose::Calls {
         return Err(Refusal::RaftId);
     }
     Ok(purpose)
 }
 
-/// The frame that tells why a connection is not wanted.
+/// Builds the frame that rejects a connection.
 pub(super) fn refusal(config: &Config, why: Refusal) -> Frame {
     Frame::Refused { reason: why.number(), epoch: config.epoch, protocol: PEER_PROTOCOL }
 }

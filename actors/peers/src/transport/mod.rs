@@ -1,9 +1,8 @@
 //! The transport between members: raft messages, snapshots, calls and streams.
 //!
-//! It runs on one thread of its own, so that a busy member can neither starve it nor be starved.
-//! Towards each peer there are up to three connections, opened when there is something to say: one
-//! for raft messages, one for calls and streams, and one for each snapshot. Queues are bounded;
-//! what does not fit is lost, as on a network, and said so.
+//! It runs on a dedicated thread, so that it and the rest of the daemon cannot starve each other.
+//! Up to three connections per peer are opened on demand: one for raft messages, one for RPC (calls
+//! and streams), and one for a snapshot. Queues are bounded; overflow is dropped and reported.
 
 mod accept;
 mod calls;

@@ -1,21 +1,21 @@
-//! Frames that wait to be written on a connection for calls, bounded by bytes.
+//! Send queue of an RPC connection, bounded by bytes.
 
 use std::sync::Arc;
 
 use jaco_wire::peer::{Frame, Outcome};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// What a frame takes beside its payload, so that many small ones are bounded too.
+/// Bytes charged per frame on top of its payload, which also bounds the number of small frames.
 const FRAME_WEIGHT: usize = 1_024;
 
-/// A frame, and the room it takes until it is written.
+/// A queued frame. It holds its share of the capacity until dropped.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) frame: Frame,
     _room: Option<OwnedSemaphorePermit>,
 }
 
-/// The sending side; copies share the room.
+/// The sending half of the queue. Clones share the capacity.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
     room: Arc<Semaphore>,
@@ -24,20 +24,20 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// An outbox with room for `capacity` bytes, and the frames that come out of it.
+    /// Creates a queue of `capacity` bytes and returns both halves.
     pub(super) fn new(capacity: u32) -> (Outbox, mpsc::UnboundedReceiver<Outgoing>) {
         let (frames, outgoing) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(capacity.try_into().unwrap_or(usize::MAX)));
         (Outbox { room, capacity, frames }, outgoing)
     }
 
-    /// Adds a frame if there is room.
+    /// Queues a frame. Returns false if the queue is full or closed.
     pub(super) fn try_push(&self, frame: Frame) -> bool {
         let room = self.room.clone().try_acquire_many_owned(self.weight(&frame));
         room.is_ok_and(|room| self.put(frame, Some(room)))
     }
 
-    /// Adds a frame as soon as there is room. `false` if nobody writes any more.
+    /// Waits for capacity and queues a frame. Returns false if the writer task has ended.
     pub(super) async fn push(&self, frame: Frame) -> bool {
         match self.room.clone().acquire_many_owned(self.weight(&frame)).await {
             Ok(room) => self.put(frame, Some(room)),
@@ -45,7 +45,7 @@ impl Outbox {
         }
     }
 
-    /// Adds a frame without payload of which there are few: a cancellation, a credit.
+    /// Queues a cancellation or credit regardless of capacity; such frames are few and small.
     pub(super) fn push_small(&self, frame: Frame) {
         self.put(frame, None);
     }
@@ -63,6 +63,7 @@ impl Outbox {
             Frame::Answer { outcome: Outcome::Refused(reason), .. } => reason.len(),
             _ => 0,
         };
+        // Cap the weight, so that any frame fits into an empty queue.
         u32::try_from(payload + FRAME_WEIGHT).unwrap_or(u32::MAX).min(self.capacity)
     }
 }

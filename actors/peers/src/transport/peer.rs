@@ -1,4 +1,4 @@
-//! One other member: what waits for it, and when it was last heard.
+//! Per-peer state: outgoing queues, tasks and the time of the last contact.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,8 +16,7 @@ use crate::transport::outbox::Outgoing;
 use crate::transport::queue::Queue;
 use crate::transport::shared::lock;
 
-/// A member and the outgoing half of what is said with it. Another address or raft id makes
-/// another `Peer`.
+/// The outgoing side of the traffic with one peer. Replaced if its address or raft id changes.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
@@ -25,12 +24,12 @@ pub(super) struct Peer {
     pub(super) address: String,
     pub(super) queue: Queue,
     pub(super) calls: Calls,
-    /// A snapshot is on its way.
+    /// True while a snapshot is being sent.
     pub(super) sends_snapshot: AtomicBool,
-    /// It was just heard from: no reason to wait before the next attempt to connect.
+    /// Notified when the peer connects to us, which cuts the reconnect back-off short.
     pub(super) alive: Notify,
-    /// When it was last heard, in milliseconds plus one; 0 for never.
-    heard: AtomicU64,
+    /// Monotonic milliseconds plus one; 0 means never.
+    last_contact: AtomicU64,
     reported: Mutex<Option<Mono>>,
     tasks: Mutex<Tasks>,
 }
@@ -42,7 +41,7 @@ struct Tasks {
 }
 
 impl Peer {
-    /// A peer, and the requests that its task for calls has to send.
+    /// Returns the peer and the request queue for its RPC task.
     pub(super) fn new(
         entry: &RosterEntry,
         limits: &Limits,
@@ -56,7 +55,7 @@ impl Peer {
             calls,
             sends_snapshot: AtomicBool::new(false),
             alive: Notify::new(),
-            heard: AtomicU64::new(0),
+            last_contact: AtomicU64::new(0),
             reported: Mutex::default(),
             tasks: Mutex::default(),
         };
@@ -67,7 +66,7 @@ impl Peer {
         self.raft_id == entry.raft_id && self.address == entry.address
     }
 
-    /// Makes a task end when the peer does.
+    /// Registers a task to be aborted when the peer is retired.
     pub(super) fn own(&self, task: AbortHandle) {
         let mut tasks = lock(&self.tasks);
         if tasks.retired {
@@ -78,7 +77,7 @@ impl Peer {
         tasks.running.push(task);
     }
 
-    /// Ends all tasks and connections, and all calls.
+    /// Aborts all tasks, which closes their connections, and fails all calls.
     pub(super) fn retire(&self) {
         let mut tasks = lock(&self.tasks);
         tasks.retired = true;
@@ -89,18 +88,17 @@ impl Peer {
         self.calls.close();
     }
 
-    /// Notes a sign of life.
     pub(super) fn heard(&self, now: Mono) {
-        self.heard.store(now.0.saturating_add(1), Ordering::Relaxed);
+        self.last_contact.store(now.0.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// How long ago the last sign of life was.
+    //~ since_last_contact
     pub(super) fn silence(&self, now: Mono) -> Option<Duration> {
-        let heard = self.heard.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(Duration::from_millis(now.0.saturating_sub(heard)))
+        let last = self.last_contact.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(Duration::from_millis(now.0.saturating_sub(last)))
     }
 
-    /// Whether the last report that it cannot be reached is `interval` ago; counts as a report.
+    /// Rate-limits unreachability reports: returns true at most once per `interval`.
     pub(super) fn may_report(&self, now: Mono, interval: Duration) -> bool {
         let mut reported = lock(&self.reported);
         let interval = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);

@@ -1,11 +1,11 @@
-//! Raft messages that wait for the connection to one peer.
+//! Send queue of raft messages for one peer.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
 use tokio::sync::Notify;
 
-/// A bounded queue of encoded messages. What does not fit is lost, as on a network.
+/// A bounded queue of encoded messages. Overflow is dropped, because raft tolerates loss.
 #[derive(Debug)]
 pub(super) struct Queue {
     max_messages: usize,
@@ -25,7 +25,7 @@ impl Queue {
         Queue { max_messages, max_bytes, waiting: Mutex::default(), filled: Notify::new() }
     }
 
-    /// Adds a message, unless the queue is full.
+    /// Queues a message. Returns false if the queue is full.
     pub(super) fn push(&self, message: Vec<u8>) -> bool {
         let mut waiting = self.lock();
         let fits = waiting.messages.len() < self.max_messages
@@ -38,8 +38,8 @@ impl Queue {
         fits
     }
 
-    /// Waits for a message and takes as many as have up to `max` bytes, at least one. A call that
-    /// is dropped takes nothing. One reader at a time.
+    /// Waits for messages and takes up to `max` bytes of them, but at least one message. Cancel
+    /// safe. Supports only one consumer.
     pub(super) async fn take(&self, max: usize) -> Vec<Vec<u8>> {
         loop {
             let batch = self.pop(max);
@@ -57,7 +57,7 @@ impl Queue {
         }
     }
 
-    /// Drops all messages and tells how many.
+    /// Drops all messages and returns their number.
     pub(super) fn clear(&self) -> usize {
         let waiting = std::mem::take(&mut *self.lock());
         waiting.messages.len()

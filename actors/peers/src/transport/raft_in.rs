@@ -1,4 +1,4 @@
-//! Receives raft messages of one member.
+//! Receives raft messages from one peer.
 
 use std::sync::atomic::Ordering;
 

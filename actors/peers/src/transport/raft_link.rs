@@ -11,10 +11,10 @@ use crate::transport::frames::Broken;
 use crate::transport::peer::Peer;
 use crate::transport::shared::Shared;
 
-/// Messages that share a frame have at most so many bytes together.
+/// Maximum bytes of messages per frame.
 const BATCH: usize = 1 << 20;
 
-/// Connects whenever there is something to send; what cannot be sent is dropped and reported.
+/// Connects on demand. After a failure the queued messages are dropped and the loss is reported.
 pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
     let mut backoff = shared.backoff();
     loop {
@@ -41,7 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
     }
 }
 
-/// Sends until the connection ends. The other side says nothing on it.
+/// Sends messages until the connection ends.
 async fn pump(
     shared: &Shared,
     peer: &Peer,
@@ -58,6 +58,7 @@ async fn pump(
             }
         }
     };
+    // The peer never sends on this connection; reading detects that it was closed.
     let read = async {
         match reader.next().await {
             Ok(_) => Broken::OutOfPlace("an answer to raft messages"),

@@ -1,4 +1,4 @@
-//! The reading end of a stream from another member.
+//! The receiving end of an RPC stream, with credit-based flow control.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,10 +8,10 @@ use jaco_wire::peer::STREAM_WINDOW;
 
 use crate::transport::calls::{Answer, CallError, Opened};
 
-/// Items that are read before the sender is told that there is room again.
+/// Credit is returned to the sender after this many consumed items.
 const GRANT: u32 = STREAM_WINDOW / 2;
 
-/// Items of a stream, in order; an error is the last. Dropping it ends the stream at its sender.
+/// The items of a stream, in order. No item follows an error. Dropping it cancels the stream.
 #[derive(Debug)]
 pub(super) struct Replies {
     opened: Option<Opened>,

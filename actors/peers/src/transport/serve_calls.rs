@@ -1,4 +1,4 @@
-//! Serves the calls and streams of one member on one connection.
+//! Server side of RPC: runs the calls and streams of one connection.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,24 +18,24 @@ use crate::transport::frames::{Broken, FrameReader, FrameWriter};
 use crate::transport::outbox::{Outbox, Outgoing};
 use crate::transport::shared::{Shared, lock};
 
-/// No call takes longer, whatever the caller says.
+/// Upper bound on the timeout that a caller requests.
 const LONGEST: Duration = Duration::from_secs(3_600);
 
-/// A caller that gives up says so; only if that does not arrive, the call ends by itself.
+/// Added to the caller's timeout. The server's timeout only matters if the cancellation is lost.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Bytes of the longest reason; the rest is cut off.
+/// Rejection reasons are truncated to this many bytes.
 const REASON_MAX: usize = 64 << 10;
 
-/// Room that an answer needs beside its payload.
+/// Upper bound of the bytes that a frame adds to its payload.
 const ENVELOPE: usize = 64;
 
-/// What runs for one connection.
+/// State shared by the tasks of one connection.
 struct Serving {
     shared: Arc<Shared>,
     from: NodeId,
     outbox: Outbox,
-    /// Payload bytes that may be worked on at a time.
+    /// Limits the payload bytes of requests in progress.
     work: Arc<Semaphore>,
     open: Mutex<BTreeMap<u64, Open>>,
 }
@@ -43,7 +43,7 @@ struct Serving {
 /// One request in progress; dropping it ends its task.
 struct Open {
     task: AbortHandle,
-    /// Items that the reader of a stream has room for.
+    /// Remaining flow-control credit in items; `None` for a call.
     credit: Option<Arc<Semaphore>>,
 }
 
@@ -53,7 +53,7 @@ impl Drop for Open {
     }
 }
 
-/// Ends all tasks with the connection.
+/// Aborts all request tasks when the connection ends.
 struct EndAll<'s>(&'s Serving);
 
 impl Drop for EndAll<'_> {
@@ -63,7 +63,7 @@ impl Drop for EndAll<'_> {
     }
 }
 
-/// Serves a connection for calls until it ends.
+/// Serves an RPC connection until it ends.
 pub(super) async fn serve(shared: &Arc<Shared>, connection: &mut Connection) -> Result<(), Broken> {
     let limits = &shared.config.limits;
     let (outbox, mut answers) = Outbox::new(limits.call_bytes);
@@ -86,7 +86,7 @@ async fn send<W: AsyncWrite + Unpin>(
     writer: &mut FrameWriter<W>,
 ) -> Result<(), Broken> {
     while let Some(outgoing) = answers.recv().await {
-        // The room of those that share the write is given back a moment early.
+        // The frames batched into this write release their capacity before it completes.
         writer.write_with(outgoing.frame, || Some(answers.try_recv().ok()?.frame)).await?;
     }
     Ok(())
@@ -112,7 +112,7 @@ async fn take<R: AsyncRead + Unpin>(
     }
 }
 
-/// Starts a task for a request, or answers why not.
+/// Starts a task for a request, or rejects the request.
 async fn begin(serving: &Arc<Serving>, request: Request, is_stream: bool) -> Result<(), Broken> {
     let id = request.id;
     let running = lock(&serving.open).len();
@@ -132,7 +132,7 @@ async fn begin(serving: &Arc<Serving>, request: Request, is_stream: bool) -> Res
     Ok(())
 }
 
-/// Waits for room, which slows the sender down, and starts the task.
+/// Waits for capacity, which applies backpressure to the peer, and spawns the task.
 async fn start(serving: &Arc<Serving>, method: Method, request: Request, is_stream: bool) {
     let Request { id, payload, timeout_ms, .. } = request;
     let weight = u32::try_from(payload.len()).unwrap_or(u32::MAX);
@@ -142,12 +142,13 @@ async fn start(serving: &Arc<Serving>, method: Method, request: Request, is_stre
     let credit = is_stream.then(|| Arc::new(Semaphore::new(window)));
     let task_serving = serving.clone();
     let task_credit = credit.clone();
-    // Held while the task is started, so that it finds itself in the list when it ends.
+    // Hold the lock across the spawn, so that the task cannot remove its entry before it exists.
     let mut open = lock(&serving.open);
     let task = serving.shared.runtime.spawn(async move {
         let serving = task_serving;
         let outcome = match task_credit {
             Some(credit) => {
+                // A stream may run indefinitely, so it must not hold capacity.
                 drop(room);
                 serving.run_stream(id, method, payload, &credit).await
             }
@@ -164,7 +165,7 @@ async fn start(serving: &Arc<Serving>, method: Method, request: Request, is_stre
     open.insert(id, Open { task: task.abort_handle(), credit });
 }
 
-/// A refusal whose reason fits into a frame.
+/// Builds a rejection, truncating the reason to fit into a frame.
 fn refused(mut reason: String) -> Outcome {
     let end = (0..=REASON_MAX.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at));
     reason.truncate(end.unwrap_or(0));
@@ -176,6 +177,7 @@ impl Serving {
         let open = lock(&self.open);
         if let Some(credit) = open.get(&id).and_then(|open| open.credit.as_ref()) {
             let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
+            // Never exceed the window, however much credit the peer grants.
             let room = window.saturating_sub(credit.available_permits());
             credit.add_permits(usize::try_from(items).unwrap_or(window).min(room));
         }
@@ -190,7 +192,7 @@ impl Serving {
             }
             Ok(Ok(answer)) => Outcome::Done(answer),
             Ok(Err(reason)) => refused(reason),
-            // The caller has given up long ago.
+            // The caller has already timed out.
             Err(_) => Outcome::Refused("it took too long".into()),
         }
     }

@@ -1,4 +1,4 @@
-//! What all connections of this member share.
+//! State shared by all connections of the transport.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,13 +27,13 @@ pub(super) struct Shared {
     pub(super) tally: Tally,
     pub(super) clock: Clock,
     pub(super) runtime: Handle,
-    /// Everybody but this node.
+    /// All members except this node.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
-    /// Changes whenever the roster does.
+    /// Notified on every roster change.
     changes: watch::Sender<()>,
-    /// How many connections each member has open for each purpose.
+    /// Number of incoming connections per peer and purpose.
     pub(super) incoming: Mutex<BTreeMap<(NodeId, Purpose), usize>>,
-    /// Who sends a snapshot at the moment.
+    /// Peers from which a snapshot is being received.
     pub(super) receiving: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -43,7 +43,7 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// The value behind a lock. A panic elsewhere ends the process, so there is nothing to suspect.
+/// Locks a mutex and ignores poisoning, because a panic ends the process anyway.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -70,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Makes these the members: connections to all others end, and new ones can begin.
+    /// Replaces the roster, retires removed or changed peers, and starts tasks for new ones.
     pub(super) fn set_roster(self: &Arc<Shared>, entries: Vec<RosterEntry>) {
         self.roster.replace(entries);
         let members = self.roster.members();
@@ -103,7 +103,7 @@ impl Shared {
         peer
     }
 
-    /// Ends everything that goes out.
+    /// Stops all outgoing traffic.
     pub(super) fn retire_all(&self) {
         let peers = std::mem::take(&mut *lock(&self.peers));
         for peer in peers.values() {
@@ -119,32 +119,31 @@ impl Shared {
         lock(&self.peers).values().find(|peer| peer.raft_id == raft_id).cloned()
     }
 
-    /// Notes a sign of life of a member.
     pub(super) fn heard(&self, node: &NodeId) {
         if let Some(peer) = self.peer(node) {
             peer.heard(self.clock.mono());
         }
     }
 
-    /// Tells the handler that messages to a peer were lost, but not too often.
+    /// Reports lost messages to the handler, rate-limited per peer.
     pub(super) fn report_unreachable(self: &Arc<Shared>, peer: &Peer) {
         let interval = self.config.limits.report_interval;
         if peer.may_report(self.clock.mono(), interval) {
             let (handler, raft_id) = (self.handler.clone(), peer.raft_id);
-            // Not on the caller's thread: it may be the one that the handler talks to.
+            // Run on the transport's thread, because the handler may send to the caller's thread.
             self.runtime.spawn(async move { handler.unreachable(raft_id) });
         }
     }
 
-    /// Counts and reports what no correct member sends.
+    /// Counts and reports a protocol violation.
     pub(super) fn violation(&self, raft_id: u64, what: &'static str) {
         count(&self.tally.violations);
         tracing::debug!(raft_id, reason = what, "peer broke the rules");
         self.handler.violation(raft_id, what);
     }
 
-    /// Resolves when the certificate of a connection no longer counts: its node was removed, or has
-    /// other certificates, or another raft id than `raft_id`.
+    /// Resolves when the roster no longer admits a connection: its node was removed, its
+    /// certificate was replaced, or its raft id differs from `raft_id`.
     pub(super) async fn dismissed(&self, id: &PeerId, raft_id: Option<u64>) {
         let mut changes = self.changes.subscribe();
         let counts = || match (self.roster.admit(id), raft_id) {
@@ -159,15 +158,15 @@ impl Shared {
         }
     }
 
-    /// Waits between attempts to connect.
+    /// Creates a reconnect back-off.
     pub(super) fn backoff(&self) -> Backoff {
         let limits = &self.config.limits;
-        // Without randomness all peers wait equally long, which is no reason to stop.
+        // A fixed seed only makes the jitter equal for all peers, which is harmless.
         let seed = Seeds.seed().unwrap_or(self.config.raft_id);
         Backoff::new(limits.backoff_first, limits.backoff_max, seed)
     }
 
-    /// How long to wait after an attempt that took `spent`.
+    /// Returns the delay before reconnecting, given that the last attempt took `spent`.
     pub(super) fn pause(&self, backoff: &mut Backoff, spent: Duration) -> Duration {
         backoff.next_delay().saturating_sub(spent).max(self.config.limits.backoff_first)
     }

@@ -1,4 +1,4 @@
-//! Receives one snapshot and answers once it is installed.
+//! Receives a snapshot and replies once it is installed.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use crate::transport::filter::{self, Way};
 use crate::transport::frames::{Broken, FrameReader};
 use crate::transport::shared::{Shared, lock};
 
-/// The place of one sender among those who may send at the same time.
+/// Counts one transfer against the limit of concurrent snapshots until dropped.
 struct Place<'s> {
     shared: &'s Shared,
     node: NodeId,
 }
 
 impl<'s> Place<'s> {
-    /// `None` if this member sends one already, or too many others do.
+    /// Returns `None` if the limit is reached or this peer is already sending a snapshot.
     fn take(shared: &'s Shared, node: &NodeId) -> Option<Place<'s>> {
         let mut receiving = lock(&shared.receiving);
         let free = receiving.len() < shared.config.limits.snapshots;
@@ -54,14 +54,14 @@ pub(super) async fn serve(
     }
     drop(place);
     connection.writer.write(Frame::SnapshotEnd { installed }).await?;
-    // The sender closes once it has the answer; closing first could take it away again.
+    // Let the sender close first; closing here could reset the connection and discard the reply.
     let patience = shared.config.limits.handshake_timeout;
     let _ = timeout(patience, connection.reader.next()).await;
     connection.writer.finish().await;
     Ok(())
 }
 
-/// The whole message, or `None` if it is not wanted.
+/// Receives the message and its data. Returns `None` if the snapshot is rejected.
 async fn receive<R: AsyncRead + Unpin>(
     shared: &Shared,
     reader: &mut FrameReader<R>,
@@ -89,7 +89,7 @@ async fn receive<R: AsyncRead + Unpin>(
     Ok(Some(message))
 }
 
-/// Room is made as data arrives, not for the size that is claimed.
+/// Reads the chunks. The buffer grows as data arrives, because `size` is untrusted.
 async fn collect<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
     size: u64,

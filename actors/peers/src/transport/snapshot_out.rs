@@ -1,4 +1,4 @@
-//! Sends one snapshot on a connection of its own and reports how it went.
+//! Sends a snapshot on a dedicated connection and reports the result.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ use crate::transport::shared::Shared;
 
 const CHUNK: usize = 1 << 20;
 
-/// Reports exactly once, at the latest when dropped.
+/// Reports the result when dropped, so that an aborted task also reports exactly once.
 struct Report {
     handler: Arc<dyn Handler>,
     raft_id: u64,
@@ -31,7 +31,7 @@ impl Drop for Report {
     }
 }
 
-/// The one snapshot that may be on its way to a peer.
+/// Ensures that only one snapshot at a time is sent to a peer.
 struct Only(Arc<Peer>);
 
 impl Only {
@@ -47,7 +47,7 @@ impl Drop for Only {
     }
 }
 
-/// Begins to send; the handler hears how it went, whatever happens.
+/// Starts the transfer in the background. The handler always receives the result.
 pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     let raft_id = message.to;
     let report = Report { handler: shared.handler.clone(), raft_id, installed: false };
@@ -55,13 +55,14 @@ pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     let only = peer.as_ref().and_then(Only::claim);
     let task_shared = shared.clone();
     let task = shared.runtime.spawn(async move {
+        // Move the whole guard into the task, not just the field that is assigned below.
         let mut report = report;
         let shared = task_shared;
         if let Some(only) = only {
             let sent = transfer(&shared, &only.0, message).await;
             tracing::info!(node = %only.0.node, installed = ?sent, "snapshot sent");
             report.installed = matches!(sent, Some(true));
-            // Before the report: what it leads to may be the next snapshot.
+            // Release the permit first, because the report may trigger the next snapshot.
             drop(only);
         }
         let tally = &shared.tally;
@@ -72,7 +73,7 @@ pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     }
 }
 
-/// Whether the peer installed it; `None` if the connection failed or it took too long.
+/// Returns true if the peer installed the snapshot, or `None` on a connection error or timeout.
 async fn transfer(shared: &Shared, peer: &Peer, mut message: Message) -> Option<bool> {
     let data = message.snapshot.as_mut().map(|s| std::mem::take(&mut s.data)).unwrap_or_default();
     let head = encode_message(&message);
@@ -81,7 +82,7 @@ async fn transfer(shared: &Shared, peer: &Peer, mut message: Message) -> Option<
     let patience = shared.config.limits.snapshot_patience;
     let exchange = async {
         tokio::select! {
-            // An answer before the end is a refusal.
+            // An early reply is a rejection.
             early = reader.next() => return early,
             sent = write_all(&mut writer, head, &data, patience) => sent?,
         }

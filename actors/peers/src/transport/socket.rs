@@ -1,4 +1,4 @@
-//! Options of the sockets, and a bound on what is read from strangers.
+//! TCP socket options, and a read limit for unauthenticated connections.
 
 use std::io;
 use std::pin::Pin;
@@ -9,19 +9,18 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// How long sent bytes may stay unacknowledged before a connection counts as broken. After a
-/// partition the kernel would otherwise wait for many times as long before it tries again.
+/// `TCP_USER_TIMEOUT`. Without it, the kernel's retransmission back-off would delay recovery long
+/// after a partition has healed.
 pub(super) const PROMPT: Duration = Duration::from_secs(3);
 
-/// The same for snapshots, where a reader that stands still for a while costs less than to begin
-/// again.
+/// Longer for snapshots, because waiting for a stalled receiver is cheaper than starting over.
 pub(super) const PATIENT: Duration = Duration::from_secs(30);
 
-/// An idle connection is tested after this time, and again after each further second.
+/// Keepalive probes start after this idle time and repeat every second.
 const IDLE: Duration = Duration::from_secs(5);
 const TESTS: u32 = 3;
 
-/// Sends at once, and notices when the other side is gone.
+/// Sets `TCP_NODELAY`, keepalive and `TCP_USER_TIMEOUT`.
 pub(super) fn tune(socket: &TcpStream, unacknowledged: Duration) -> io::Result<()> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(socket, true)?;
@@ -32,7 +31,7 @@ pub(super) fn tune(socket: &TcpStream, unacknowledged: Duration) -> io::Result<(
     Ok(sockopt::set_tcp_user_timeout(socket, ms)?)
 }
 
-/// A socket from which only so many bytes can be read until [`Bounded::lift`].
+/// A socket that limits the bytes read until [`Bounded::lift`] is called.
 #[derive(Debug)]
 pub(super) struct Bounded {
     socket: TcpStream,
@@ -44,7 +43,7 @@ impl Bounded {
         Bounded { socket, left: Some(bytes) }
     }
 
-    /// Ends the bound: the other side has shown who it is.
+    /// Removes the limit once the peer is authenticated.
     pub(super) fn lift(&mut self) {
         self.left = None;
     }
@@ -82,7 +81,8 @@ impl AsyncWrite for Bounded {
         Pin::new(&mut self.get_mut().socket).poll_write(context, bytes)
     }
 
-    /// Also what TLS says last, all at once: it tries only once to tell why it refuses.
+    /// rustls tries only one write after a failed handshake; it must be vectored to include the
+    /// alert.
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! Members that say what no member says: nothing panics, all is counted, and others are served.
+//! Tests of protocol violations by members: each is counted, none panics or affects other peers.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::support::{Node, cluster, cluster_id, eventually, message, node_id, snapshot};
 
-/// A connection of node 2 to node 1, past the handshake, on which anything may be said.
+/// An authenticated connection from node 2 to node 1 that can send arbitrary bytes.
 struct Raw(TlsStream<TcpStream>);
 
 impl Raw {
@@ -32,7 +32,7 @@ impl Raw {
         Raw(TlsConnector::from(config).connect(name, socket).await.unwrap())
     }
 
-    /// The same after both hellos.
+    /// Connects and exchanges hello frames.
     async fn greet(server: &Node, identity: &Identity, purpose: Purpose) -> Raw {
         let mut raw = Raw::connect(server, identity).await;
         raw.say(Frame::Hello(hello(purpose.number()))).await;
@@ -44,7 +44,7 @@ impl Raw {
         self.bytes(&encode_frame(frame).unwrap()).await;
     }
 
-    /// The other side may have gone in the middle of it.
+    /// Ignores errors, because the server may close the connection during the write.
     async fn bytes(&mut self, bytes: &[u8]) {
         let _ = self.0.write_all(bytes).await;
         let _ = self.0.flush().await;
@@ -104,7 +104,7 @@ async fn hellos_that_lie_are_refused_with_the_reason() {
     assert!(nodes[0].notes.calls.lock().unwrap().is_empty());
 }
 
-/// A member that lost its log has no raft id that others know, and asks for one by a call.
+/// A member that lost its log has no valid raft id and requests one through a call.
 #[tokio::test]
 async fn calls_are_the_nodes_whatever_its_raft_id() {
     let (_ca, nodes) = cluster(2);
@@ -209,7 +209,7 @@ async fn unknown_methods_are_answered_and_numbers_not_shared() {
         let answer = Frame::Answer { id, outcome: Outcome::UnknownMethod };
         assert_eq!(raw.hear().await, Some(answer));
     }
-    // Nothing that is open has these numbers.
+    // No open request has these ids.
     raw.say(Frame::Cancel { id: 77 }).await;
     raw.say(Frame::Credit { id: 78, items: u32::MAX }).await;
     raw.say(call(4, Method::Ping.number())).await;
@@ -241,7 +241,7 @@ async fn a_reader_that_lies_about_its_room_gets_no_more() {
             other => panic!("{other:?}"),
         }
     }
-    // Each credit fills the window up and no further.
+    // Each credit refills at most one window.
     assert!(items <= 32 * 21, "{items}");
 }
 

@@ -1,4 +1,4 @@
-//! A node that joins: the secret is sent to a member of the token's cluster, or not at all.
+//! Tests that the join client sends its secret only to a member of the token's cluster.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ fn token(ca: &Ca) -> JoinToken {
     JoinToken::create(spki_digest(&ca.0.cert_pem).unwrap()).unwrap()
 }
 
-/// A member's API port that answers with method, path and body.
+/// Starts a mock join API that echoes method, path and body.
 async fn member(files: &Files) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -48,7 +48,7 @@ async fn member(files: &Files) -> String {
     address
 }
 
-/// A man in the middle: ends TLS and notes every byte that a client trusts it with.
+/// Starts a man in the middle that terminates TLS and records the plaintext.
 async fn recorder(config: Arc<ServerConfig>) -> (String, Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -59,7 +59,7 @@ async fn recorder(config: Arc<ServerConfig>) -> (String, Arc<Mutex<Vec<u8>>>) {
         while let Ok((socket, _)) = listener.accept().await {
             let Ok(mut stream) = acceptor.accept(socket).await else { continue };
             let mut buffer = [0; 4_096];
-            // Whoever says anything is cut off: one byte is enough.
+            // One read is enough to detect a leak.
             if let Ok(count @ 1..) = stream.read(&mut buffer).await {
                 tape.lock().unwrap().extend_from_slice(&buffer[..count]);
             }
@@ -111,7 +111,7 @@ async fn a_man_in_the_middle_with_another_root_gets_no_byte() {
     let got = jaco_peers::pki::hex(&spki_digest(&other.0.cert_pem).unwrap());
     assert_eq!(mismatch.got, got);
     assert_eq!(recorded.lock().unwrap().len(), 0);
-    // The tape does record those who trust it.
+    // Control: a client that trusts this CA is recorded.
     let trusting = join(&address, &self::token(&other)).await;
     assert!(trusting.is_err());
     assert!(!recorded.lock().unwrap().is_empty());
@@ -150,7 +150,7 @@ async fn only_certificates_of_nodes_that_hold_now_are_trusted() {
     }
 }
 
-/// Certificate and key in one text.
+/// Returns a non-node certificate and its key in one PEM text.
 fn client_only(ca: &Ca) -> String {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let signer = rcgen::KeyPair::from_pem(&ca.0.key_pem).unwrap();

@@ -1,4 +1,4 @@
-//! Whole transports and join clients on loopback.
+//! Tests of the transport and the join client on loopback.
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 

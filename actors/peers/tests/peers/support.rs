@@ -27,7 +27,7 @@ pub(crate) fn node_id(number: u64) -> NodeId {
     NodeId::new(format!("{number:032x}"))
 }
 
-/// Waits until `check` gives something.
+/// Polls `check` until it returns a value.
 pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let clock = Clock::new();
     while clock.mono().0 < u64::try_from(PATIENCE.as_millis()).unwrap() {
@@ -39,7 +39,7 @@ pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<
     panic!("{what} did not happen");
 }
 
-/// What a node has in its files.
+/// The identity files of a node.
 #[derive(Clone)]
 pub(crate) struct Files {
     pub(crate) root: String,
@@ -54,7 +54,7 @@ impl Files {
     }
 }
 
-/// A root and what it signs.
+/// A cluster CA that issues test certificates.
 pub(crate) struct Ca(pub(crate) Authority);
 
 impl Ca {
@@ -94,7 +94,7 @@ impl IntoMs for jaco_kit_core::Wall {
     }
 }
 
-/// Notes everything and answers calls.
+/// A handler that records every callback.
 #[derive(Default)]
 pub(crate) struct Notes {
     pub(crate) messages: Mutex<Vec<Message>>,
@@ -104,7 +104,7 @@ pub(crate) struct Notes {
     pub(crate) violations: Mutex<Vec<(u64, &'static str)>>,
     pub(crate) refusals: Mutex<Vec<(Refusal, u64)>>,
     pub(crate) calls: Mutex<Vec<(NodeId, Method)>>,
-    /// Items of streams that were asked for.
+    /// Number of stream items produced.
     pub(crate) produced: Arc<Mutex<u64>>,
     /// Streams and calls that were dropped before their end.
     pub(crate) dropped: Arc<Mutex<u64>>,
@@ -146,7 +146,7 @@ impl Handler for Notes {
         self.refusals.lock().unwrap().push((why, epoch));
     }
 
-    /// `Ping` echoes, `Status` never answers, everything else is refused.
+    /// `Ping` echoes, `Status` never responds, and other methods are rejected.
     fn call(
         &self,
         from: NodeId,
@@ -168,7 +168,7 @@ impl Handler for Notes {
         }
     }
 
-    /// As many items as the payload says in text, endless for `Status`, then an error for `Pull`.
+    /// Yields the number of items given in the payload. Then `Status` hangs and `Pull` fails.
     fn stream(
         &self,
         _: NodeId,
@@ -238,7 +238,7 @@ impl Node {
         self.peers.call(&node_id(other), Method::Ping, b"hello".to_vec(), PATIENCE).await
     }
 
-    /// Pings until it works, for whoever was started after the first attempt.
+    /// Retries until a ping succeeds, since the connection may be in back-off.
     pub(crate) async fn ping_until_answered(&self, other: u64) {
         let clock = Clock::new();
         while clock.mono().0 < u64::try_from(PATIENCE.as_millis()).unwrap() {
@@ -251,7 +251,7 @@ impl Node {
     }
 }
 
-/// `count` nodes that know each other, numbered from 1.
+/// Starts `count` nodes, numbered from 1, with a common roster.
 pub(crate) fn cluster(count: u64) -> (Ca, Vec<Node>) {
     let ca = Ca::new();
     let nodes: Vec<Node> =

@@ -1,23 +1,23 @@
-//! Fewer messages that say the same.
+//! Merges outgoing raft messages.
 //!
-//! The library makes one message per peer for each proposal, and one acknowledgement for each
-//! message. Proposals that shared a batch go out together, so their entries can share a message;
-//! an acknowledgement covers every earlier one (Raft §5.3: entries up to its index match).
+//! raft-rs emits one append per peer and proposal, and one acknowledgement per append. Appends of
+//! one batch are sent together, so they can be merged. An acknowledgement implies all earlier ones
+//! (Raft §5.3, log matching).
 
 use raft::eraftpb::{Message, MessageType};
 use std::collections::BTreeMap;
 
 use crate::log::size_of_entry;
 
-/// Joins messages to the same peer that continue one another; the order of the rest stays.
+/// Merges consecutive messages to the same peer, preserving order.
 ///
-/// A message of entries grows to at most `max` bytes of them, unless it was larger already.
+/// Merging stops at `max` bytes of entries; larger messages pass unchanged.
 pub(crate) fn coalesce(messages: Vec<Message>, max: u64) -> Vec<Message> {
     let mut joined: Vec<(Message, u64)> = Vec::with_capacity(messages.len());
     let mut newest_by_peer: BTreeMap<u64, usize> = BTreeMap::new();
     for message in messages {
         let bytes = message.entries.iter().map(size_of_entry).sum();
-        // Only the newest to that peer: what stands between two must stay between them.
+        // Merging into an older message would reorder the messages to this peer.
         let newest = newest_by_peer.get(&message.to).and_then(|index| joined.get_mut(*index));
         match newest {
             Some((earlier, size)) if *size + bytes <= max && continues(earlier, &message) => {
@@ -38,7 +38,7 @@ fn is_plain(message: &Message, kind: MessageType) -> bool {
     message.msg_type == kind as i32 && !message.reject && message.context.is_empty()
 }
 
-/// Whether the entries of `next` follow those of `earlier`.
+/// Returns true if the entries of `next` directly follow those of `earlier`.
 fn continues(earlier: &Message, next: &Message) -> bool {
     let kind = MessageType::MsgAppend;
     let (index, term) = match earlier.entries.last() {
@@ -56,7 +56,7 @@ fn append(earlier: &mut Message, next: Message) {
     earlier.commit = earlier.commit.max(next.commit);
 }
 
-/// Whether `next` acknowledges all that `earlier` does.
+/// Returns true if `next` acknowledges everything that `earlier` does.
 fn covers(earlier: &Message, next: &Message) -> bool {
     let kind = MessageType::MsgAppendResponse;
     is_plain(earlier, kind)
@@ -130,7 +130,7 @@ mod tests {
     }
 
     proptest! {
-        /// Every entry and the highest commit index arrive, in order, at whom they were meant for.
+        /// Each peer still receives all its entries in order, and the highest commit index.
         #[test]
         fn nothing_is_lost(
             steps in prop::collection::vec((1_u64..4, 0_u64..4, any::<bool>()), 0..40),

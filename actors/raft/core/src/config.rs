@@ -2,20 +2,17 @@
 
 use std::time::Duration;
 
-/// Everything a member is told at construction.
+/// Configuration of [`crate::RaftCore`].
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Own raft id: random, non-zero, never used before in this cluster.
     pub raft_id: u64,
-    /// Length of one tick: a heartbeat; ten to twenty of them make an election timeout.
+    /// Raft heartbeat interval. The election timeout is 10 to 20 ticks.
     pub tick: Duration,
-    /// Source of the election timeouts; members need different seeds.
+    /// Seed of the election timeouts; must differ between members.
     pub seed: u64,
-    /// Bounds on what the core accepts and holds.
     pub limits: Limits,
-    /// When to snapshot and what to keep.
     pub snapshots: SnapshotPolicy,
-    /// The mistake to make, if any.
     #[cfg(feature = "seeded-bugs")]
     pub seeded_bug: Option<crate::SeededBug>,
 }
@@ -35,22 +32,22 @@ impl Config {
     }
 }
 
-/// Bounds on what the core accepts and holds, in bytes unless said otherwise.
+/// Size limits of the core, in bytes unless noted.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// The largest single command.
     pub command_max: usize,
-    /// Proposals and messages that wait for the disk, in number.
+    /// Number of proposals and messages queued during a disk write.
     pub queue_len_max: usize,
-    /// Proposals and messages that wait for the disk.
+    /// Size of the proposals and messages queued during a disk write.
     pub queue_bytes_max: usize,
     /// Entries proposed but not yet committed.
     pub uncommitted_max: u64,
-    /// Committed entries handed out at once.
+    /// Committed entries per `Ready`.
     pub committed_per_ready_max: u64,
-    /// One message of entries to a peer.
+    /// Entries per append message.
     pub message_max: u64,
-    /// Messages to one peer without an answer, in number.
+    /// Number of unacknowledged appends per peer.
     pub inflight_messages_max: usize,
 }
 
@@ -68,25 +65,25 @@ impl Default for Limits {
     }
 }
 
-/// When to snapshot and how much of the log to keep behind the snapshot.
+/// Thresholds for taking snapshots and compacting the log.
 #[derive(Clone, Debug)]
 pub struct SnapshotPolicy {
-    /// Snapshot after so many applied entries.
+    /// Take a snapshot after this many applied entries.
     pub every_entries: u64,
-    /// Snapshot after so many bytes of applied entries.
+    /// Take a snapshot after this many bytes of applied entries.
     pub every_bytes: u64,
-    /// A member without others has nowhere else to get its state from, should its log be damaged:
-    /// what changed is in a snapshot after so long,
+    /// A single-node cluster takes a snapshot this long after a change, because it has no peer to
+    /// recover from if its log is damaged.
     pub lone_after: Duration,
-    /// but for this reason alone there is none more often than this.
+    /// Minimum interval before a snapshot that `lone_after` triggers.
     pub lone_every: Duration,
-    /// Never more often than this,
+    /// Minimum interval between snapshots.
     pub interval_min: Duration,
-    /// except for a peer that waits for one: there is at most one such need per new member.
+    /// Shorter minimum interval if a peer needs a snapshot, which happens once per new member.
     pub interval_min_for_peers: Duration,
     /// Entries kept for slow followers.
     pub trailing_entries: u64,
-    /// Bytes kept for slow followers; the smaller of the two bounds holds.
+    /// Bytes kept for slow followers. The stricter of the two limits applies.
     pub trailing_bytes: u64,
 }
 

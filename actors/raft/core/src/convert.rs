@@ -1,4 +1,4 @@
-//! Between the library's protobuf types and plain ones.
+//! Conversions to and from the protobuf types of raft-rs.
 
 use prost_raft::{DecodeError, Message as _};
 use raft::eraftpb::{
@@ -9,20 +9,16 @@ use raft::eraftpb::{
 use crate::durable::Members;
 use crate::input::MemberChange;
 
-/// The bytes of a peer message.
 pub fn encode_message(message: &Message) -> Vec<u8> {
     message.encode_to_vec()
 }
 
-/// Reads a peer message. What it says is checked later, when the core takes it.
-///
-/// # Errors
-/// If the bytes are not a peer message.
+/// Decodes a raft message. The core validates its content later.
 pub fn decode_message(bytes: &[u8]) -> Result<Message, DecodeError> {
     Message::decode(bytes)
 }
 
-/// Whether the library can read this entry without a panic, if it is ever applied.
+/// Checks that raft-rs can apply this entry without panicking.
 pub(crate) fn check_entry(entry: &Entry) -> Result<(), &'static str> {
     match EntryType::from_i32(entry.entry_type) {
         Some(EntryType::EntryNormal) => Ok(()),
@@ -48,7 +44,7 @@ pub(crate) fn decode_change_v2(bytes: &[u8]) -> Result<ConfChangeV2, &'static st
     }
 }
 
-/// The library panics on kinds that it does not know.
+/// Rejects unknown change types, on which raft-rs panics.
 fn check_kinds(kinds: impl IntoIterator<Item = i32>) -> Result<(), &'static str> {
     let is_known = |kind| ConfChangeType::from_i32(kind).is_some();
     match kinds.into_iter().all(is_known) {
@@ -84,7 +80,7 @@ pub(crate) fn members_from_pb(conf: &ConfState) -> Option<Members> {
         return None;
     }
     let mut members = Members { voters: conf.voters.clone(), learners: conf.learners.clone() };
-    // The library keeps sets without order; equal members must have equal bytes.
+    // raft-rs uses unordered sets; sort them to get a deterministic encoding.
     members.voters.sort_unstable();
     members.learners.sort_unstable();
     Some(members)

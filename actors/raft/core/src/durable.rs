@@ -1,7 +1,7 @@
-//! The durable state of one member as a value: what is on disk, and the rules it obeys.
+//! In-memory model of a member's durable raft state, and its consistency checks.
 //!
-//! The store reads it at start, the core mirrors it, and tests hold it as the model of a disk. One
-//! function says what a batch does to it.
+//! The store loads it at startup, the core keeps it as a mirror, and tests use it as a disk.
+//! [`DurableLog::apply`] defines the effect of a batch.
 
 use std::collections::BTreeSet;
 
@@ -10,31 +10,27 @@ use raft::eraftpb::{Entry, EntryType, HardState};
 use crate::batch::{Batch, Trim};
 use crate::error::Error;
 
-/// A place in the log.
+/// Index and term of a log entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// Counts entries from 1; 0 stands before the first.
+    /// Starts at 1; 0 is the position before the first entry.
     pub index: u64,
-    /// The term of the entry.
     pub term: u64,
 }
 
-/// A member list by raft id; both lists ascend.
+/// The raft configuration: ids of voters and of non-voting learners, each sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// They vote and count for commit.
     pub voters: Vec<u64>,
-    /// They only receive.
     pub learners: Vec<u64>,
 }
 
 impl Members {
-    /// Whether `raft_id` is in either list.
     pub fn contains(&self, raft_id: u64) -> bool {
         self.voters.contains(&raft_id) || self.learners.contains(&raft_id)
     }
 
-    /// Whether the lists ascend, share no id, name no zero, and somebody votes.
+    /// Returns true if the lists are sorted and disjoint, have no id 0, and include a voter.
     pub fn is_valid(&self) -> bool {
         let ascends = |ids: &[u64]| ids.windows(2).all(|pair| pair[0] < pair[1]);
         let all: BTreeSet<u64> = self.voters.iter().chain(&self.learners).copied().collect();
@@ -46,10 +42,10 @@ impl Members {
     }
 }
 
-/// Where a snapshot stands and who the members are there.
+/// Position and member list of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMeta {
-    /// The last entry it contains; index 0 while there is none.
+    /// The last included entry; index 0 if there is no snapshot.
     pub at: Position,
     /// The member list at that entry.
     pub members: Members,
@@ -62,8 +58,8 @@ pub struct DurableLog {
     pub hard_state: HardState,
     /// The newest snapshot.
     pub snapshot: SnapshotMeta,
-    /// The newest durable member list and the index of the entry that made it so. The list in
-    /// force after a start is the snapshot's, since the entries after it are applied again.
+    /// The latest durable member list and the index of the entry that set it. After a restart the
+    /// snapshot's list is used instead, because the later entries are replayed.
     pub members: (u64, Members),
     /// The last entry dropped from the log; the first one kept follows it.
     pub truncated: Position,
@@ -77,15 +73,15 @@ impl DurableLog {
         self.truncated.index + self.entries.len() as u64
     }
 
-    /// The index of the last entry after the snapshot that carries something; 0 if there is none.
-    /// The snapshot's own entry may be an empty one, which a state machine never hears of.
+    /// Returns the index of the last non-empty entry after the snapshot, or 0. The snapshot's index
+    /// is not a fallback, because that entry may be empty and never reach the state machine.
     pub fn last_command_index(&self) -> u64 {
         let says = |entry: &&Entry| !entry.data.is_empty() && entry.index > self.snapshot.at.index;
         self.entries.iter().rev().find(says).map_or(0, |entry| entry.index)
     }
 
-    /// Whether nobody but `raft_id` votes, by everything that is on this disk: then nothing can be
-    /// committed that is not here. The snapshot alone may be older than the other voters.
+    /// Returns true if `raft_id` is the only voter, so that this log holds every committed entry.
+    /// Checks the whole log, because the snapshot may predate other voters.
     pub fn is_only_voter(&self, raft_id: u64) -> bool {
         let (saved_at, members) = &self.members;
         let is_newer = |entry: &Entry| entry.index > *saved_at;
@@ -93,7 +89,7 @@ impl DurableLog {
         members.voters == [raft_id] && !self.entries.iter().any(|e| is_newer(e) && changes(e))
     }
 
-    /// The term at `index`, if the log still knows it.
+    /// Returns the term at `index`, or `None` if it is outside the log.
     pub fn term(&self, index: u64) -> Option<u64> {
         if index == self.truncated.index {
             return Some(self.truncated.term);
@@ -101,12 +97,11 @@ impl DurableLog {
         self.entry(index).map(|entry| entry.term)
     }
 
-    /// The entry at `index`, if the log holds it.
     pub fn entry(&self, index: u64) -> Option<&Entry> {
         self.entries.get(self.offset(index)?)
     }
 
-    /// What `batch` makes of this state.
+    /// Applies `batch` in the same way as the store does on disk.
     pub fn apply(&mut self, batch: &Batch) {
         self.hard_state = batch.hard_state.clone();
         if let Some(file) = &batch.snapshot {
@@ -133,10 +128,10 @@ impl DurableLog {
         }
     }
 
-    /// Checks everything that raft-rs would otherwise answer with a panic.
+    /// Checks the invariants whose violation would make raft-rs panic.
     ///
     /// # Errors
-    /// [`Error::StorageCorrupt`] that names the first value out of place.
+    /// [`Error::StorageCorrupt`] with the first inconsistent value.
     pub fn validate(&self) -> Result<(), Error> {
         self.check_log()?;
         self.check_snapshot()?;
@@ -144,7 +139,7 @@ impl DurableLog {
         self.check_members()
     }
 
-    /// The place of `index` in `entries`; `None` at or before `truncated`.
+    /// Returns the offset of `index` in `entries`, or `None` if it was compacted.
     fn offset(&self, index: u64) -> Option<usize> {
         let after = index.checked_sub(self.truncated.index)?.checked_sub(1)?;
         usize::try_from(after).ok()
@@ -218,7 +213,7 @@ impl DurableLog {
         require(*index <= commit, "members index", index, || {
             format!("at most the commit index {commit}")
         })?;
-        // The newest list was made before the snapshot: then it is the one inside.
+        // A list that is not newer than the snapshot must equal the snapshot's list.
         let is_same = *index > snapshot.at.index || *members == snapshot.members;
         require(is_same, "members", format!("{members:?}"), || {
             format!("{:?}, as in the snapshot", snapshot.members)
@@ -270,7 +265,7 @@ mod tests {
         use EntryType::{EntryConfChange, EntryNormal};
         assert!(log(&[7], (4, &[7]), &[(EntryNormal, 5)]).is_only_voter(7));
         assert!(!log(&[7], (4, &[7]), &[]).is_only_voter(8));
-        // The snapshot is from before the others came.
+        // The snapshot predates the other voters.
         assert!(!log(&[7], (5, &[7, 8, 9]), &[(EntryConfChange, 5)]).is_only_voter(7));
         assert!(!log(&[7], (4, &[7]), &[(EntryConfChange, 5)]).is_only_voter(7), "not yet applied");
         assert!(log(&[7, 8], (5, &[7]), &[(EntryConfChange, 5)]).is_only_voter(7), "alone again");

@@ -1,4 +1,4 @@
-//! What a raft member wants done.
+//! Effects of the raft core.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::batch::Batch;
 use crate::durable::{Members, Position};
 use crate::error::Error;
 
-/// Orders of [`crate::RaftCore`]; run them in the order returned.
+/// An effect of [`crate::RaftCore`]. Effects must run in the order returned.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Make the batch durable as a whole, then answer `Persisted`. Only one is ever outstanding.
+    /// Write the batch atomically, then reply with `Persisted`. At most one is in flight.
     Persist(Arc<Batch>),
     /// Send to peers; loss is tolerated.
     Send(Vec<Message>),
@@ -27,58 +27,51 @@ pub enum Effect {
     },
     /// Apply in order; each entry is committed and durable here.
     Apply(Vec<Committed>),
-    /// Encode the state as it is after the effects before this one; answer `SnapshotTaken`.
+    /// Encode the state that results from all earlier effects; reply with `SnapshotTaken`.
     TakeSnapshot {
         /// The last entry the state contains.
         at: Position,
         /// The member list at that entry.
         members: Members,
     },
-    /// Read the file of the newest durable snapshot for a peer; answer `SnapshotLoaded`.
+    /// Read the latest snapshot file for a peer; reply with `SnapshotLoaded`.
     LoadSnapshot(Position),
-    /// A proposal ended without a committed entry that this member can name, or a read without an
-    /// answer.
+    /// A proposal or read failed, or its outcome is unknown.
     Failed {
-        /// The proposal or read.
         op: OpId,
-        /// Why.
         why: Refusal,
     },
-    /// The answer to `ReadIndex`: this member led at some moment after the question, and the
-    /// effects before this one bring the state machine to `index` or further.
+    /// Reply to `ReadIndex`. Leadership was confirmed after the request, and earlier effects have
+    /// advanced the state machine to at least `index`.
     ReadReady {
-        /// The read.
         op: OpId,
-        /// Every write acknowledged before the question is at or before it.
+        /// Covers every write that was acknowledged before the request.
         index: u64,
     },
     /// The role, term or known leader changed.
     RoleChanged(Status),
-    /// A peer sent what no correct member sends; it was dropped.
+    /// A peer's message violated the protocol and was dropped.
     PeerViolation {
-        /// Its raft id.
+        /// Raft id of the peer.
         from: u64,
-        /// What is wrong.
         what: &'static str,
     },
     /// This member must stop; it ignores every further input.
     Fatal(Error),
 }
 
-/// One committed entry that says something; the library's own empty entries are left out.
+/// A committed entry. The empty entries of raft-rs are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Where it stands in the log.
     pub index: u64,
     /// The term of the leader that proposed it.
     pub term: u64,
-    /// The proposal of this member that it answers.
+    /// Set if this member proposed the entry.
     pub op: Option<OpId>,
-    /// What it carries.
     pub payload: Payload,
 }
 
-/// What a committed entry carries.
+/// Content of a committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
     /// The bytes of a proposal.
@@ -87,58 +80,51 @@ pub enum Payload {
     Members(Members),
 }
 
-/// Why a proposal ended.
+/// Reason why a proposal or read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// This member does not lead. Nothing was proposed.
+    /// This member is not the leader. Nothing was proposed.
     NotLeader {
-        /// Who does, as a raft id, if known.
+        /// Raft id of the leader, if known.
         leader: Option<u64>,
     },
-    /// Too much is waiting already. Nothing was proposed.
+    /// A queue is full. Nothing was proposed.
     Overloaded,
-    /// Empty, or over the largest command. Nothing was proposed.
+    /// The command is empty or too large. Nothing was proposed.
     Size,
-    /// Another membership change has not ended, or the id is not one. Nothing changed.
+    /// The membership change is invalid, or another is in progress. Nothing changed.
     Membership,
-    /// Leadership or disk was lost meanwhile: the entry may or may not be committed. Retry with
-    /// the same request id. Of a read: no majority answered in time.
+    /// Leadership was lost or the disk failed, so the entry may still commit; retry with the same
+    /// request id. For a read: no quorum responded in time.
     Unknown,
 }
 
-/// What this member is at the moment.
+/// Current role, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Its part in the current term.
     pub role: Role,
-    /// The current term.
     pub term: u64,
     /// The leader's raft id, if known.
     pub leader: Option<u64>,
 }
 
-/// How far a member is, as its leader knows.
+/// Replication progress of a member, as tracked by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
-    /// Who.
     pub raft_id: u64,
     /// The last index that it is known to hold durably; 0 if not known.
     pub matched: u64,
-    /// The leader has heard it within an election timeout.
+    /// The leader received a message from it within the last election timeout.
     pub is_active: bool,
-    /// Whether it votes.
     pub is_voter: bool,
 }
 
-/// The part of a member in its term.
+/// The raft role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether it would win an election.
+    /// In the pre-vote phase, which does not increment the term.
     PreCandidate,
-    /// Asks for votes.
     Candidate,
-    /// Proposes and replicates.
     Leader,
 }

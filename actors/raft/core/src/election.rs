@@ -1,9 +1,9 @@
-//! Random numbers from a seed, so that a replay elects the same leader.
+//! Seeded election timeouts, so that a replay elects the same leader.
 
 /// Ticks without a leader before the earliest election.
 pub(crate) const ELECTION_TICKS: usize = 10;
 
-/// Draws election timeouts.
+/// Generator of randomised election timeouts.
 #[derive(Debug)]
 pub(crate) struct ElectionTimeouts {
     state: u64,
@@ -14,13 +14,12 @@ impl ElectionTimeouts {
         ElectionTimeouts { state: seed }
     }
 
-    /// The next timeout in ticks: at least one election, less than two.
+    /// Returns a timeout in `ELECTION_TICKS..2 * ELECTION_TICKS`.
     pub(crate) fn draw(&mut self) -> usize {
         let spread = self.random() % ELECTION_TICKS as u64;
         ELECTION_TICKS + usize::try_from(spread).unwrap_or(0)
     }
 
-    /// The next random number.
     pub(crate) fn random(&mut self) -> u64 {
         jaco_kit_core::mix::draw(&mut self.state)
     }

@@ -1,40 +1,34 @@
-//! Why a member cannot start or cannot go on.
+//! Fatal errors of the raft core.
 
 /// A failure after which this member must not take part in consensus.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The durable state contradicts itself; nothing may be guessed or repaired.
+    /// The durable state is inconsistent. It is never repaired automatically.
     #[error("durable raft state is inconsistent: {what} is {found}, expected {expected}")]
     StorageCorrupt {
-        /// Which value.
         what: &'static str,
-        /// Its value.
         found: String,
-        /// The condition it breaks.
         expected: String,
     },
-    /// The settings do not make sense.
     #[error("invalid raft settings: {0}")]
     Config(String),
-    /// A batch did not become durable.
     #[error("writing the raft log failed: {0}")]
     StorageFailed(String),
-    /// The disk is an older copy. A vote by it could bring down what it had acknowledged since.
+    /// The disk was restored from an older copy. Voting with it could lose acknowledged entries.
     #[error(
         "the raft log ends at {last}, but this member had acknowledged entries up to {acknowledged}"
     )]
+    //~ LogRolledBack
     Forgotten {
-        /// The last entry.
+        /// Last index of the local log.
         last: u64,
-        /// The last entry that the leader knows to have been here.
+        /// Index that this member acknowledged, according to the leader.
         acknowledged: u64,
     },
     /// A committed configuration change cannot be applied.
     #[error("cannot apply the committed membership change at index {index}: {reason}")]
     MembershipChange {
-        /// Where it stands in the log.
         index: u64,
-        /// What the library said.
         reason: String,
     },
 }

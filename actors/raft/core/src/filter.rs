@@ -1,17 +1,16 @@
-//! What a peer may say. raft-rs panics on messages that no correct member sends, so they stop here.
+//! Validates incoming raft messages, because raft-rs panics on some protocol violations.
 //!
-//! The transport has already bound `from` to the peer's certificate and refused strangers.
+//! The transport has already authenticated the peer and checked `from` against its certificate.
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{Raft, StateRole, Storage};
 
 use crate::convert::{check_entry, members_from_pb};
 
-/// No cluster holds so many elections, nor so many entries; the distance keeps every later sum from
-/// overflowing.
+/// Upper bound on terms and indexes: unreachable in practice, and low enough to rule out overflow.
 const COUNT_MAX: u64 = u64::MAX >> 8;
 
-/// Checks `message` against the state of this member; the error says what is wrong.
+/// Checks `message` against this member's state. The error describes the violation.
 pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), &'static str> {
     if message.to != raft.id {
         return Err("addressed to another member");
@@ -19,14 +18,14 @@ pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(),
     if message.from == raft::INVALID_ID || message.from == raft.id {
         return Err("sent by nobody or by this member");
     }
-    // The library takes term 0 for a message of its own, and counts on from the highest.
+    // raft-rs treats term 0 as a local message, and would overflow on a huge term.
     if message.term == 0 || message.term > COUNT_MAX {
         return Err("an impossible term");
     }
     let Some(kind) = MessageType::from_i32(message.msg_type) else {
         return Err("unknown message type");
     };
-    // The library answers or ignores messages of an older term without looking inside.
+    // raft-rs does not inspect the content of messages from an older term.
     let is_stale = message.term < raft.term;
     match kind {
         MessageType::MsgAppend if is_stale => Ok(()),
@@ -40,14 +39,14 @@ pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(),
         MessageType::MsgAppendResponse if is_stale || raft.state != StateRole::Leader => Ok(()),
         MessageType::MsgAppendResponse => check_acknowledgement(message, raft),
         MessageType::MsgTimeoutNow => check_hand_over(message, raft),
-        // A member that has not finished writing has not asked yet; the library would let it lead,
-        // and then panics over the unwritten entries.
+        // Vote requests are sent only after the log is durable, so this vote is unsolicited.
+        // raft-rs would become leader and panic on the unpersisted entries.
         MessageType::MsgRequestVoteResponse
             if raft.state == StateRole::Candidate && !is_written(raft) =>
         {
             Err("answers a question that was not asked")
         }
-        // The library cannot refuse in term 0, and nobody counts the vote of a member so new.
+        // raft-rs cannot send a rejection in term 0, and such a new member's vote is not counted.
         MessageType::MsgRequestPreVote if raft.term == 0 => Err("asks a member without a term"),
         MessageType::MsgRequestVote
         | MessageType::MsgRequestPreVote
@@ -66,9 +65,10 @@ pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(),
     }
 }
 
-/// The index up to which this member has acknowledged entries by its leader's word, if its log ends
-/// before. A leader tells a member only of commits that it has acknowledged in the same term, so
-/// the disk is an older copy.
+/// Detects a disk that was restored from an older copy, and returns the acknowledged index.
+///
+/// The commit index in a raft heartbeat never exceeds what the follower acknowledged in that term,
+/// so it can be past the end of the log only if entries were lost.
 pub(crate) fn forgotten<S: Storage>(message: &Message, raft: &Raft<S>) -> Option<u64> {
     let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
     let is_beyond = message.commit > raft.raft_log.last_index();
@@ -77,8 +77,8 @@ pub(crate) fn forgotten<S: Storage>(message: &Message, raft: &Raft<S>) -> Option
 
 fn check_append<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), &'static str> {
     let (mut index, mut term) = (message.index, message.log_term);
-    // Every log begins with a snapshot, so nobody has an entry 1 to send. And the library takes
-    // term 0 for a match with any index past its log.
+    // Every log starts with a snapshot, so entry 1 is never sent. raft-rs would treat term 0 as
+    // matching any index past the end of its log.
     if index == 0 || term == 0 {
         return Err("entries after an impossible position");
     }
@@ -93,7 +93,7 @@ fn check_append<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), &'s
         (index, term) = (entry.index, entry.term);
         let is_committed = entry.index <= raft.raft_log.committed;
         let own = raft.raft_log.term(entry.index).ok();
-        // Below the truncation the term is unknown; the library does not look there either.
+        // Compacted entries have no known term, and raft-rs does not compare them either.
         if is_committed && own.is_some_and(|own| own != 0 && own != entry.term) {
             return Err("entries that contradict committed ones");
         }
@@ -108,7 +108,7 @@ fn check_acknowledgement<S: Storage>(
     if message.index.max(message.reject_hint) > raft.raft_log.last_index() {
         return Err("acknowledges more than was sent");
     }
-    // Members wait until the leader finds out that they need one.
+    // Followers never request snapshots; the leader decides when to send one.
     if message.request_snapshot != raft::INVALID_INDEX {
         return Err("asks for a snapshot");
     }
@@ -119,12 +119,12 @@ fn check_hand_over<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), 
     if message.term < raft.term {
         return Ok(());
     }
-    // A member that began an election or started anew knows its term, and no more who leads it.
+    // After a pre-vote or a restart, a member has the term but not the leader's id.
     let may_lead = raft.leader_id == raft::INVALID_ID || raft.leader_id == message.from;
     if !may_lead || message.term != raft.term {
         return Err("hands over leadership without having it");
     }
-    // It would win at once, with entries that are not durable.
+    // A sole voter would win immediately, with entries that are not yet durable.
     if raft.prs().is_singleton() && !is_written(raft) {
         return Err("hands over leadership to the only voter");
     }

@@ -1,4 +1,4 @@
-//! What a raft member is told.
+//! Inputs of the raft core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,28 +8,25 @@ use raft::eraftpb::Message;
 
 use crate::durable::Position;
 
-/// Facts and requests for [`crate::RaftCore`].
+/// An event or request for [`crate::RaftCore`].
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Replicate these bytes; answered by a `Committed` entry or a `Failed` effect with `op`.
+    /// Replicate a command. The reply is a `Committed` entry or a `Failed` effect with `op`.
     Propose {
-        /// Names the proposal in the answer.
         op: OpId,
         /// The command, not empty.
         data: Vec<u8>,
     },
-    /// Change the member list by one; answered as a proposal.
+    /// Propose a single-step membership change. Replies as for `Propose`.
     ChangeMembers {
-        /// Names the proposal in the answer.
         op: OpId,
-        /// The change.
         change: MemberChange,
     },
-    /// The batch `seq` is durable, or writing it failed and the disk is no longer trusted.
+    /// Result of writing the batch `seq`. A failure halts the core.
     Persisted {
         /// [`crate::Batch::seq`].
         seq: u64,
-        /// The error as text: it is for people only.
+        /// The error is only used for display.
         result: Result<(), String>,
     },
     /// A message from a peer whose identity the transport has verified as `message.from`.
@@ -39,48 +36,48 @@ pub enum Input {
         /// Its raft id.
         peer: u64,
     },
-    /// A snapshot message to this peer ended, also by a broken connection: the acknowledgement may
-    /// be lost with it, and the peer hears nothing more until this comes.
+    /// A snapshot transfer ended. It must also be reported if the connection broke, because
+    /// replication to the peer is paused until then.
     SnapshotReported {
         /// Its raft id.
         peer: u64,
-        /// Whether the peer acknowledged installing it.
+        /// True if the peer confirmed the installation.
         installed: bool,
     },
-    /// The state at the asked position, encoded as a snapshot file.
+    /// Reply to `TakeSnapshot`.
     SnapshotTaken {
         /// As in the effect `TakeSnapshot`.
         at: Position,
         /// The bytes of the file.
         data: Arc<Vec<u8>>,
     },
-    /// The state at the asked position could not be encoded.
+    /// Reply to `TakeSnapshot` if encoding failed.
     SnapshotFailed {
         /// As in the effect `TakeSnapshot`.
         at: Position,
     },
-    /// The file of the newest snapshot was read, or `None` if it could not be.
+    /// Reply to `LoadSnapshot`; `data` is `None` if the file could not be read.
     SnapshotLoaded {
         /// As in the effect `LoadSnapshot`.
         at: Position,
         /// The bytes of the file.
         data: Option<Arc<Vec<u8>>>,
     },
-    /// Who belongs to the cluster, whenever that changes; a leader makes the member list follow.
+    /// The desired membership changed. The leader reconciles the member list with it.
     Roster(Roster),
-    /// Asks for an index whose state contains every write acknowledged before now; answered by
-    /// `ReadReady` once this member has applied it, or by `Failed`. Only a leader can tell.
+    /// Request an index that covers every write acknowledged so far; leader only. The reply is
+    /// `ReadReady` once that index is applied, or `Failed`.
     ReadIndex {
-        /// Names the read in the answer; never used twice.
+        /// Must not be reused.
         op: OpId,
     },
-    /// This member is about to stop: it hands over if it leads and somebody can take over. The
-    /// outcome shows as `RoleChanged`, if there is one.
+    /// Transfer leadership before shutdown, if this member leads and has a successor. Success shows
+    /// as `RoleChanged`.
     TransferLeadership,
 }
 
 impl Input {
-    /// The proposal or read that is answered by name.
+    /// Returns the operation id if this input expects a reply.
     pub(crate) fn op(&self) -> Option<OpId> {
         match self {
             Input::Propose { op, .. }
@@ -91,54 +88,50 @@ impl Input {
     }
 }
 
-/// Who belongs to the cluster, by the replicated state.
+/// The desired membership, derived from the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
-    /// Everybody, in any order; raft ids and names are unique.
+    /// In any order; raft ids and names are unique.
     pub members: Vec<RosterMember>,
-    /// How long a voter is down before another member takes its vote.
+    /// A voter that is down for this long is replaced.
     pub voter_replace_after: Duration,
 }
 
 /// One member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RosterMember {
-    /// Its raft id.
     pub raft_id: u64,
-    /// Its host name; decides between equals.
+    /// Hostname, used as a tie-breaker.
     pub name: String,
-    /// Where it stands; voters are spread over zones. Empty is a zone like any other.
+    /// Voters are spread over zones. The empty string counts as one zone.
     pub zone: String,
-    /// What it may do.
     pub standing: Standing,
 }
 
-/// What a member of the roster may do.
+/// Lifecycle status of a member in the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Receives, and may not vote yet.
+    /// Receives the log but may not vote yet.
     Joining,
     /// May vote.
     Ready,
-    /// Nobody hears it.
+    /// Declared down by the failure detector.
     Down,
-    /// Is about to be taken out of the cluster.
+    /// About to be removed from the cluster.
     Leaving,
 }
 
 /// One change of the member list, by raft id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Add as a follower that does not vote, or take the vote from a voter.
+    /// Add a learner, or demote a voter.
     AddLearner(u64),
-    /// Add with a vote, or give one to a learner.
+    /// Add a voter, or promote a learner.
     AddVoter(u64),
-    /// Take out of the cluster.
     Remove(u64),
 }
 
 impl MemberChange {
-    /// The raft id it is about.
     pub fn raft_id(self) -> u64 {
         match self {
             MemberChange::AddLearner(id)

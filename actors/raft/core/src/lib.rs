@@ -5,14 +5,15 @@
 //! clock and the state machine stay outside: they are effects ([`Effect`]) and come back as inputs
 //! ([`Input`]).
 //!
-//! One batch at a time: while a [`Batch`] is being made durable the raft node is not touched and
-//! inputs wait in a bounded queue. So nothing leaves before what it depends on is on disk, and all
-//! proposals that arrive meanwhile share the next fsync.
+//! Only one [`Batch`] is written at a time. Meanwhile the raft node is paused and inputs wait in a
+//! bounded queue. So no message is sent before the state it depends on is durable, and the queued
+//! proposals share the next fsync (group commit).
 //!
-//! The member list is not changed by hand: every member is told who belongs to the cluster
-//! ([`Input::Roster`]), and the leader makes the list follow, one single-step change at a time
-//! (`membership`). Reads are confirmed by a majority, never by a lease (`reads`). What peers say is
-//! checked before the library sees it, because it panics where a lie would lead on (`filter`).
+//! The leader reconciles the member list with [`Input::Roster`] by single-step changes
+//! (`membership`). Reads use ReadIndex, never a leader lease (`reads`). Incoming messages are
+//! validated before raft-rs sees them (`validate_message`).
+//!
+//! Tested by `tests/cluster.rs` and the modules in `tests/cluster/`.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The log as raft-rs reads it: the mirror of the durable state, and the snapshot for peers.
+//! The raft-rs `Storage` implementation, backed by an in-memory mirror of the durable log.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use crate::batch::Batch;
 use crate::convert::members_to_pb;
 use crate::durable::DurableLog;
 
-/// Answers raft-rs from memory; nothing here waits or fails for a disk.
+/// Serves raft-rs from memory, so reads never block on the disk.
 #[derive(Debug)]
 pub(crate) struct Log {
     durable: DurableLog,
     /// The bytes of the newest snapshot while a peer needs them.
     image: Option<Arc<Vec<u8>>>,
-    /// A snapshot before this entry is useless to a joiner: it would not find itself in there.
+    /// An older snapshot is useless to a new member, because its member list lacks that member.
     image_index_min: u64,
-    /// Set by the library's question, which comes through a shared reference.
+    /// A `Cell`, because `Storage::snapshot` takes `&self`.
     image_wanted: Cell<bool>,
 }
 
@@ -38,22 +38,22 @@ impl Log {
         self.durable.apply(batch);
     }
 
-    /// A peer was added by the entry at `index`.
+    /// Requires snapshots for peers to include the entry at `index`, which added a member.
     pub(crate) fn require_image_from(&mut self, index: u64) {
         self.image_index_min = self.image_index_min.max(index);
     }
 
-    /// Keeps the bytes of the newest snapshot at hand, or lets them go.
+    /// Caches or releases the content of the latest snapshot.
     pub(crate) fn set_image(&mut self, image: Option<Arc<Vec<u8>>>) {
         self.image = image;
     }
 
-    /// Whether the library asked in vain since the last call.
+    /// Returns true if raft-rs requested an unavailable snapshot since the last call.
     pub(crate) fn take_image_wanted(&mut self) -> bool {
         self.image_wanted.take()
     }
 
-    /// Whether the newest snapshot is recent enough for every peer.
+    /// Returns true if the latest snapshot is recent enough for every peer.
     pub(crate) fn is_snapshot_recent(&self) -> bool {
         let index = self.durable.snapshot.at.index;
         index > 0 && index >= self.image_index_min
@@ -83,7 +83,7 @@ impl Storage for Log {
                 return Err(raft::Error::Store(StorageError::Unavailable));
             };
             let size = size_of_entry(entry);
-            // At least one entry goes out, however large it is.
+            // Always return at least one entry, even if it exceeds the limit.
             if size > room && !entries.is_empty() {
                 break;
             }
@@ -110,7 +110,7 @@ impl Storage for Log {
         Ok(self.durable.last_index())
     }
 
-    /// Any error but "temporarily unavailable" makes the library panic.
+    /// raft-rs panics on any error other than `SnapshotTemporarilyUnavailable`.
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         let meta = &self.durable.snapshot;
         let fits = self.is_snapshot_recent() && meta.at.index >= request_index;
@@ -127,7 +127,7 @@ impl Storage for Log {
     }
 }
 
-/// What an entry weighs against the limits of messages and of the log, in bytes.
+/// Returns the encoded size of an entry, which counts against the byte limits.
 pub(crate) fn size_of_entry(entry: &Entry) -> u64 {
     prost_raft::Message::encoded_len(entry) as u64
 }

@@ -1,22 +1,22 @@
-//! Who should vote: one step from the member list as it is towards the roster.
+//! Plans the next membership change that brings the raft member list closer to the roster.
 //!
-//! A pure function over a small picture of the cluster. What it needs to know of the past (who is
-//! caught up for long, who is down for long) is gathered elsewhere ([`watch`]). Only single-step
-//! changes come out, so that old and new majority always overlap.
+//! Planning is a pure function of a [`View`]; [`tracker`] supplies the facts that depend on time.
+//! All changes are single-step, so the old and new majorities always overlap. Tested by
+//! `membership/tests.rs` and `tests/cluster/membership.rs`.
 //!
-//! Steps in order; the first possible one is taken:
+//! The first applicable step is taken:
 //!
 //! | step | condition |
 //! |---|---|
-//! | hand over | this leader is to leave, and a voter that stays can take over |
+//! | transfer leadership | the leader is leaving, and a remaining voter can take over |
 //! | add a learner | a member of the roster is not in the list |
-//! | drop a voter that is to leave and not heard | the rest has a live majority |
-//! | demote a voter that is down for long | a fit learner exists |
-//! | promote a fit learner | voters are missing, and the number of voters ends odd |
-//! | drop a voter that is to leave | the rest has a live majority |
-//! | demote a surplus voter | there are more than the target |
-//! | demote a voter | the number is even for long and no fit learner exists |
-//! | remove a learner | it is not in the roster; or is to leave, and no voter above is left to drop |
+//! | drop an inactive leaving voter | the other voters have a live majority |
+//! | demote a voter that has long been down | a promotable learner exists |
+//! | promote a learner | voters are missing, and their final number is odd |
+//! | drop a leaving voter | the other voters have a live majority |
+//! | demote a surplus voter | there are more voters than the target |
+//! | demote a voter | the number has long been even and no learner is promotable |
+//! | remove a learner | it is not in the roster, or is leaving and no voter is left to drop |
 
 mod council;
 pub(crate) mod watch;
@@ -33,15 +33,15 @@ use crate::input::{MemberChange, Standing};
 pub(crate) struct View {
     /// Raft id of the leader, which is a voter.
     pub(crate) leader: u64,
-    /// Everybody in the roster or in the member list, each once.
+    /// The union of the roster and the member list.
     pub(crate) seats: Vec<Seat>,
     /// The number of voters has been even for longer than a change takes.
     pub(crate) is_even_for_long: bool,
-    /// No attempt to hand over was made lately.
+    /// No leadership transfer was attempted recently.
     pub(crate) may_hand_over: bool,
 }
 
-/// One member, real or wanted.
+/// An actual or desired member, as the planner sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct Seat {
     pub(crate) raft_id: u64,
@@ -50,46 +50,42 @@ pub(crate) struct Seat {
     /// `None`: not in the roster.
     pub(crate) standing: Option<Standing>,
     pub(crate) part: Part,
-    /// The leader has heard it within an election timeout.
+    /// Sent a message within the last election timeout.
     pub(crate) is_heard: bool,
-    /// Heard, and its log is as good as the leader's.
+    /// Active, and its log is close to the leader's.
     pub(crate) is_close: bool,
-    /// Close and ready for long: it may vote.
+    /// Ready and caught up for long enough to become a voter.
     pub(crate) is_fit: bool,
-    /// Down for so long that another shall vote.
+    /// Down for long enough to be replaced as a voter.
     pub(crate) is_lost: bool,
     /// The last index that it is known to hold.
     pub(crate) matched: u64,
 }
 
-/// The part of a member in the list in force.
+/// The role of a member in the current member list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     /// Not in the list.
     Outside,
-    /// Receives without a vote.
     Learner,
-    /// Votes.
     Voter,
 }
 
-/// What the leader does next.
+/// The leader's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     /// List and roster agree.
     Settled,
-    /// They differ, and nothing can be done yet.
+    /// List and roster differ, but no step is possible yet.
     Wait,
-    /// Propose this.
     Change(MemberChange),
-    /// Hand leadership to this voter.
     HandOver(u64),
 }
 
-/// The next step.
+/// Returns the next step.
 pub(crate) fn plan(view: &View) -> Plan {
     let council = Council::new(view);
-    // A roster that keeps nobody is no order to dissolve the cluster.
+    // An empty roster must not dissolve the cluster.
     if council.target == 0 {
         return Plan::Settled;
     }
@@ -121,7 +117,8 @@ pub(crate) fn successor(view: &View) -> Option<u64> {
     view.seats.iter().filter(can).max_by_key(fitness).map(|seat| seat.raft_id)
 }
 
-/// How many of so many members vote: odd, so that no vote is in vain, and at most seven.
+/// Returns the target number of voters, at most seven. It is odd, because one more voter would add
+/// no fault tolerance.
 pub(crate) fn voters_for(members: usize) -> usize {
     match members {
         0 => 0,

@@ -1,4 +1,4 @@
-//! The raft member: inputs into raft-rs, its `Ready` into effects, one durable batch at a time.
+//! [`RaftCore`]: feeds inputs to raft-rs and turns its `Ready` into effects, one batch at a time.
 //!
 //! ```text
 //!  inputs ─▶ queue ─▶ raft node ─▶ ready ─▶ Persist ──(Persisted)──▶ advance ─▶ Send, Apply ─┐
@@ -34,19 +34,20 @@ use crate::queue::Queue;
 use crate::reads::Reads;
 use crate::snapshots::Snapshots;
 
-/// One member of the consensus.
+/// One member of the raft group.
 ///
-/// Its first deadline is time zero: the first call of any kind starts it.
+/// The initial deadline is zero, and the first call of `step` or `wake` starts the member.
 pub struct RaftCore {
     config: Config,
     node: RawNode<Log>,
     timeouts: ElectionTimeouts,
     election_timeout: usize,
     status: Status,
-    /// Whether the last `Ready` was this leader's: only then may messages precede the disk.
+    /// True if this member was leader at the last `Ready`. Only then may messages be sent before
+    /// the disk write completes.
     led_last_ready: bool,
     members: Members,
-    /// Applied but not yet durable: the entry that made `members`.
+    /// Index of the entry that set `members`, until the list is persisted.
     members_unsaved: Option<u64>,
     applied: Position,
     proposals: Proposals,
@@ -56,7 +57,7 @@ pub struct RaftCore {
     queue: Queue,
     in_flight: Option<InFlight>,
     batches: u64,
-    /// The time of the call being worked on.
+    /// Time of the current call.
     now: Now,
     next_tick: Mono,
     tick_due: bool,
@@ -64,7 +65,7 @@ pub struct RaftCore {
     is_halted: bool,
 }
 
-/// A batch on its way to the disk and the `Ready` that waits for it.
+/// A batch being written, and the `Ready` that waits for it.
 struct InFlight {
     batch: Arc<Batch>,
     /// None for a batch that only carries a local snapshot.
@@ -72,13 +73,13 @@ struct InFlight {
 }
 
 impl RaftCore {
-    /// A member that goes on from what its disk holds.
+    /// Creates a member from its durable state.
     ///
     /// The state machine must already be at `durable.snapshot`: later entries come as `Apply`.
     ///
     /// # Errors
-    /// [`Error::StorageCorrupt`] if `durable` contradicts itself, [`Error::Config`] for settings
-    /// that raft-rs refuses.
+    /// [`Error::StorageCorrupt`] if `durable` is inconsistent, [`Error::Config`] if raft-rs rejects
+    /// the settings.
     pub fn new(config: Config, durable: DurableLog) -> Result<RaftCore, Error> {
         if config.raft_id == 0 {
             return Err(Error::Config("a raft id of zero".into()));
@@ -93,7 +94,7 @@ impl RaftCore {
             max_inflight_msgs: config.limits.inflight_messages_max,
             check_quorum: true,
             pre_vote: true,
-            // A lease is only as good as the clock; a stopped leader would answer from the past.
+            // Leases depend on clocks; a paused leader would serve stale reads.
             read_only_option: ReadOnlyOption::Safe,
             max_uncommitted_size: config.limits.uncommitted_max,
             max_committed_size_per_ready: config.limits.committed_per_ready_max,
@@ -106,7 +107,7 @@ impl RaftCore {
             .map_err(|error| Error::Config(error.to_string()))?;
         let mut timeouts = ElectionTimeouts::new(config.seed);
         let election_timeout = timeouts.draw();
-        // Another stream of the same seed, so that the questions of two lives differ.
+        // The nonce keeps read contexts distinct across restarts.
         let reads = Reads::new(ElectionTimeouts::new(!config.seed).random());
         let watch = Watch::new(
             config.tick.saturating_mul(u32::try_from(ELECTION_TICKS).unwrap_or(u32::MAX)),
@@ -140,7 +141,7 @@ impl RaftCore {
         Ok(core)
     }
 
-    /// What every call begins with.
+    /// Common prologue of `step_all` and `wake`.
     fn begin(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.now = now;
         self.watch.pass(now.mono);
@@ -148,17 +149,17 @@ impl RaftCore {
         self.start(out);
     }
 
-    /// Begins on the first call. A sole voter has nobody to wait for and campaigns at once.
+    /// Starts the member on the first call. A sole voter campaigns immediately.
     fn start(&mut self, out: &mut Vec<Effect>) {
         if mem::replace(&mut self.is_started, true) {
             return;
         }
         self.next_tick = self.now.mono.plus(self.config.tick);
         out.push(Effect::RoleChanged(self.status));
-        // Committed entries come first: one that changes the members forbids to campaign.
+        // Apply committed entries first, because a pending membership change blocks campaigning.
         self.pump(out);
         if self.is_sole_voter() && self.in_flight.is_none() && !self.is_halted {
-            // The error says that the library refuses; the election timeout tries again.
+            // On failure the election timeout triggers another attempt.
             drop(self.node.campaign());
             self.observe(out);
         }
@@ -172,13 +173,13 @@ impl RaftCore {
         self.is_sole_voter() && self.members.learners.is_empty()
     }
 
-    /// A leader without peers has nothing to send and nobody to hear from.
+    /// Returns false for a leader without peers, and for a new member without a member list.
     fn needs_ticks(&self) -> bool {
         let is_settled = self.is_alone() && self.status.role == Role::Leader;
         !is_settled && !self.members.voters.is_empty()
     }
 
-    /// Lets an input in, or refuses it at once.
+    /// Queues an input, or rejects it if the queue is full.
     fn admit(&mut self, input: Input, out: &mut Vec<Effect>) {
         let Err(refused) = self.queue.push(input, &self.config.limits) else { return };
         if let Some(op) = refused.op() {
@@ -186,7 +187,7 @@ impl RaftCore {
         }
     }
 
-    /// Works until a batch is in flight or nothing is left to do.
+    /// Drives raft-rs until a batch is in flight or nothing is left to do.
     fn pump(&mut self, out: &mut Vec<Effect>) {
         while self.in_flight.is_none() && !self.is_halted {
             if mem::take(&mut self.tick_due) {
@@ -203,7 +204,7 @@ impl RaftCore {
             }
             self.steer_members();
             self.ask_reads();
-            // Or a member with nothing else to do would never answer, which is another mistake.
+            // Without this an idle member would never reply, which is not the bug to inject.
             #[cfg(feature = "seeded-bugs")]
             if self.has_bug(crate::seeded::SeededBug::LeaseReads) {
                 self.answer_reads(out);
@@ -211,8 +212,8 @@ impl RaftCore {
             if self.node.has_ready() {
                 self.begin_ready(out);
             } else if self.snapshots.taken.is_some() || self.members_unsaved.is_some() {
-                // A member list counts from here on, so a restart must find it: whoever made it may
-                // be the one that is lost.
+                // Persist a new member list without waiting for the next entry. After a restart the
+                // leader that committed it may be gone.
                 let batch = Arc::new(self.batch(None));
                 out.push(Effect::Persist(batch.clone()));
                 self.in_flight = Some(InFlight { batch, ready: None });
@@ -223,7 +224,7 @@ impl RaftCore {
         self.serve_snapshots(out);
     }
 
-    /// Reports what changed and keeps the election timeout ours after each touch of the node.
+    /// Handles changes of role, term and leader. Call it after each mutation of the raft node.
     fn observe(&mut self, out: &mut Vec<Effect>) {
         let status = status_of(&self.node);
         if (status.role, status.term) != (self.status.role, self.status.term) {
@@ -231,14 +232,14 @@ impl RaftCore {
             for op in self.proposals.drain() {
                 out.push(Effect::Failed { op, why: Refusal::Unknown });
             }
-            // A read changes nothing, so it may go on elsewhere.
+            // Reads have no side effects, so they can safely be retried on the new leader.
             let why = Refusal::NotLeader { leader: status.leader };
             out.extend(self.reads.lose().into_iter().map(|op| Effect::Failed { op, why }));
             if status.role == Role::Leader || self.status.role == Role::Leader {
                 self.watch.restart(self.now.mono, status.role == Role::Leader);
             }
         }
-        // The library draws from a global source whenever it resets.
+        // raft-rs picks a timeout from a global RNG on every reset; override it for determinism.
         self.node.raft.set_randomized_election_timeout(self.election_timeout);
         if status != self.status {
             self.status = status;
@@ -246,7 +247,7 @@ impl RaftCore {
         }
     }
 
-    /// Starts what the snapshot policy or a peer asks for.
+    /// Takes or loads a snapshot if the policy or a peer requires one.
     fn serve_snapshots(&mut self, out: &mut Vec<Effect>) {
         if self.is_halted {
             return;
@@ -282,7 +283,7 @@ impl RaftCore {
                 out.push(Effect::Failed { op, why: Refusal::NotLeader { leader: None } });
             }
         }
-        // The rest of the daemon may go on for a while.
+        // The rest of the daemon may keep running and must not act as leader.
         self.status = Status { role: Role::Follower, leader: None, ..self.status };
         out.push(Effect::RoleChanged(self.status));
         out.push(Effect::Fatal(error));
@@ -297,7 +298,7 @@ impl Core for RaftCore {
         self.step_all(now, vec![input])
     }
 
-    /// Proposals that came in together share a batch, and with it an fsync.
+    /// Proposals that arrive together share one batch and one fsync.
     fn step_all(&mut self, now: Now, inputs: Vec<Input>) -> Vec<Effect> {
         let mut out = Vec::new();
         if !self.is_halted {
@@ -326,8 +327,8 @@ impl Core for RaftCore {
         }
         self.begin(now, &mut out);
         if self.needs_ticks() && now.mono >= self.next_tick {
-            // One tick, however late: a member that was stopped must hear its peers before it
-            // concludes that they are gone.
+            // Do not make up for missed ticks: after a pause the member must receive its peers'
+            // messages before it times out.
             self.tick_due = true;
             self.next_tick = now.mono.plus(self.config.tick);
         }

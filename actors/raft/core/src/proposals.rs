@@ -6,26 +6,25 @@ use jaco_kit_core::OpId;
 
 use crate::durable::Position;
 
-/// Which proposal is meant by which entry.
+/// Maps log positions to pending proposals.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
     by_index: BTreeMap<u64, (u64, OpId)>,
 }
 
 impl Proposals {
-    /// The leader has appended the proposal at this position.
     pub(crate) fn insert(&mut self, at: Position, op: OpId) {
         self.by_index.insert(at.index, (at.term, op));
     }
 
-    /// The proposal that the committed entry at `at` answers.
+    /// Removes and returns the proposal that was committed at `at`.
     pub(crate) fn take(&mut self, at: Position) -> Option<OpId> {
         let (term, op) = self.by_index.remove(&at.index)?;
-        // Another term means another leader's entry took the place.
+        // A different term means that another leader overwrote the entry.
         (term == at.term).then_some(op)
     }
 
-    /// Ends them all, oldest first.
+    /// Removes all proposals, oldest first.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = OpId> + use<> {
         std::mem::take(&mut self.by_index).into_values().map(|(_, op)| op)
     }

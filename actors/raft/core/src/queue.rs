@@ -1,4 +1,4 @@
-//! Inputs that wait while a batch is on its way to the disk.
+//! Queue of the inputs that arrive during a disk write.
 
 use std::collections::VecDeque;
 
@@ -8,8 +8,8 @@ use crate::log::size_of_entry;
 
 /// A queue bounded in number and bytes.
 ///
-/// Only proposals and peer messages count: they come at any rate. The rest answers an effect, so
-/// there are few of them and none may be lost.
+/// Only requests and peer messages count against the limits. Other inputs are rare, mostly replies
+/// to effects, and must not be lost.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     inputs: VecDeque<Input>,
@@ -18,7 +18,7 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Gives the input back if there is no room for it.
+    /// Returns the input as the error if the queue is full.
     pub(crate) fn push(&mut self, input: Input, limits: &Limits) -> Result<(), Input> {
         if let Some(bytes) = weight(&input) {
             let is_full =
@@ -44,14 +44,14 @@ impl Queue {
     }
 }
 
-/// Bytes of what counts against the bound; `None` for what does not count.
+/// Returns the bytes charged for an input, or `None` if it is exempt from the limits.
 fn weight(input: &Input) -> Option<usize> {
     match input {
         Input::Propose { data, .. } => Some(data.len()),
         Input::ChangeMembers { .. } | Input::ReadIndex { .. } => Some(0),
         Input::PeerMessage(message) => {
-            // A snapshot comes rarely and one at a time, is larger than any bound, and whoever sent it
-            // waits for what becomes of it.
+            // Snapshots are exempt: they are rare, exceed any limit, and the sender waits for the
+            // result.
             if message.snapshot.as_ref().is_some_and(|snapshot| !snapshot.data.is_empty()) {
                 return None;
             }

@@ -1,9 +1,9 @@
-//! Reads that wait: for a majority to confirm that this member leads, then for the state machine.
+//! Tracks pending ReadIndex requests, with retries.
 //!
 //! ```text
-//!  open ─▶ asked ─(a majority answered)─▶ confirmed ─(applied)─▶ answered
-//!    ▲        │
-//!    └─ 1 s ──┘   three times, then it ends without an answer
+//!  open ─▶ sent ─(quorum responded)─▶ confirmed ─(applied)─▶ completed
+//!    ▲       │
+//!    └─ 1 s ─┘   fails after three attempts
 //! ```
 
 use std::collections::BTreeMap;
@@ -11,15 +11,14 @@ use std::time::Duration;
 
 use jaco_kit_core::{Mono, OpId};
 
-/// How long one question may take.
 const TRY: Duration = Duration::from_secs(1);
-/// Questions per read. The library drops some without a word.
+/// Retries are needed because raft-rs drops some requests silently.
 const TRIES: u32 = 3;
 
-/// Every read between its question and its answer.
+/// The pending reads of a leader.
 #[derive(Debug)]
 pub(crate) struct Reads {
-    /// Tells this core's questions from those of its earlier lives.
+    /// Distinguishes this core's requests from those sent before a restart.
     nonce: u64,
     questions: u64,
     open: BTreeMap<OpId, Read>,
@@ -28,7 +27,7 @@ pub(crate) struct Reads {
 #[derive(Debug)]
 struct Read {
     stage: Stage,
-    /// The first question that may answer it.
+    /// Sequence number of the first request that may confirm this read.
     first: u64,
     tries: u32,
     until: Mono,
@@ -46,19 +45,18 @@ impl Reads {
         Reads { nonce, questions: 0, open: BTreeMap::new() }
     }
 
-    /// A new read, to be asked.
+    /// Queues a new read.
     pub(crate) fn insert(&mut self, now: Mono, op: OpId) {
         let first = self.questions + 1;
         let read = Read { stage: Stage::Open, first, tries: 1, until: now.plus(TRY) };
         self.open.insert(op, read);
     }
 
-    /// How many wait.
     pub(crate) fn len(&self) -> usize {
         self.open.len()
     }
 
-    /// The contexts of the questions to ask now, each unlike any before.
+    /// Marks queued reads as sent and returns a unique ReadIndex context for each.
     pub(crate) fn ask(&mut self, term: u64) -> Vec<Vec<u8>> {
         let mut contexts = Vec::new();
         for (op, read) in &mut self.open {
@@ -72,18 +70,20 @@ impl Reads {
         contexts
     }
 
-    /// A majority answered the question with this context, asked at the commit index `index`.
+    /// Records that a quorum confirmed the request `context` at commit index `index`.
     pub(crate) fn confirm(&mut self, context: &[u8], index: u64) {
         let (words, rest) = context.as_chunks::<8>();
         let words: Vec<u64> = words.iter().map(|word| u64::from_le_bytes(*word)).collect();
         let ([nonce, _, question, op], []) = (&words[..], rest) else { return };
         let Some(read) = self.open.get_mut(&OpId(*op)) else { return };
+        // A confirmation of an earlier request could yield a stale index.
         if *nonce == self.nonce && *question >= read.first {
             read.stage = Stage::Confirmed(index);
         }
     }
 
-    /// Ends those that the state machine has reached; with their indexes.
+    /// Removes and returns the reads whose index has been applied.
+    //~ take_completed
     pub(crate) fn answer(&mut self, applied: u64) -> Vec<(OpId, u64)> {
         let is_ready = |_: &OpId, read: &mut Read| match read.stage {
             Stage::Confirmed(index) => index <= applied,
@@ -96,23 +96,23 @@ impl Reads {
         self.open.extract_if(.., is_ready).map(|(op, read)| (op, index(read))).collect()
     }
 
-    /// Ends those that nobody confirmed: leadership is over. The others are still good.
+    /// Removes unconfirmed reads when leadership ends. Confirmed reads remain valid.
     pub(crate) fn lose(&mut self) -> Vec<OpId> {
         let is_lost = |_: &OpId, read: &mut Read| !matches!(read.stage, Stage::Confirmed(_));
         self.open.extract_if(.., is_lost).map(|(op, _)| op).collect()
     }
 
-    /// Ends all.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = OpId> + use<> {
         std::mem::take(&mut self.open).into_keys()
     }
 
-    /// When [`Reads::pass`] has something to do.
+    /// Returns the time of the next [`Reads::expire`].
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.open.values().map(|read| read.until).min()
     }
 
-    /// The time passes: late ones are asked again, or end and are returned.
+    /// Requeues timed-out reads. Removes and returns those with no attempts left.
+    //~ expire
     pub(crate) fn pass(&mut self, now: Mono) -> Vec<OpId> {
         for read in self.open.values_mut().filter(|read| read.until <= now) {
             read.until = now.plus(TRY);

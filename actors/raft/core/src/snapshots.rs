@@ -1,4 +1,4 @@
-//! When to snapshot, and what the log may drop behind one.
+//! Decides when to take a snapshot and how far to compact the log.
 
 use jaco_kit_core::{Mono, Now};
 
@@ -7,19 +7,19 @@ use crate::config::SnapshotPolicy;
 use crate::durable::{DurableLog, Position, SnapshotMeta};
 use crate::log::size_of_entry;
 
-/// Counts what was applied since the last snapshot and follows the one being taken.
+/// Tracks log growth since the last snapshot, and the snapshot in progress.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     policy: SnapshotPolicy,
     entries: u64,
     bytes: u64,
-    /// A peer needs a newer one than there is.
+    /// A peer needs a newer snapshot.
     is_demanded: bool,
-    /// Encoding the last one failed.
+    /// The last attempt failed to encode.
     is_owed: bool,
-    /// The moment at which a member without others applied its first command since the last one.
+    /// Single-node cluster only: time of the first command since the last snapshot.
     changed: Option<Mono>,
-    /// When the last one began.
+    /// Start time of the last snapshot.
     begun: Option<Mono>,
     taking: Option<SnapshotMeta>,
     /// Taken, waiting for a batch.
@@ -49,62 +49,63 @@ impl Snapshots {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// A member without others applied a command.
+    /// Records that a single-node cluster applied a command.
     pub(crate) fn change_alone(&mut self, now: Now) {
         self.changed.get_or_insert(now.mono);
     }
 
-    /// A peer cannot be served from the newest snapshot.
+    /// Requests a snapshot, because the latest one is too old for a peer.
     pub(crate) fn demand(&mut self) {
         self.is_demanded = true;
     }
 
-    /// When [`Snapshots::is_allowed`] should be asked again, if a snapshot is due.
+    /// Returns the earliest start of the next snapshot, if one is needed.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let due = self.is_due().then(|| self.not_before());
         due.into_iter().chain(self.lone_deadline()).min()
     }
 
-    /// Whether to start one now.
+    /// Returns true if a snapshot should start.
     pub(crate) fn is_allowed(&self, now: Now) -> bool {
         self.deadline().is_some_and(|at| now.mono >= at)
     }
 
-    /// Starts one.
     pub(crate) fn begin(&mut self, now: Now, meta: SnapshotMeta) {
         self.taking = Some(meta);
         self.begun = Some(now.mono);
         self.rest();
     }
 
-    /// The one being taken ended; `None` if it was not this one.
+    /// Ends the snapshot in progress. Returns `None` if it is not the one at `at`.
     pub(crate) fn end(&mut self, at: Position) -> Option<SnapshotMeta> {
         self.taking.take_if(|meta| meta.at == at)
     }
 
-    /// Encoding failed: due again as soon as the interval allows.
+    /// Schedules another attempt after the minimum interval.
     pub(crate) fn retry(&mut self) {
         self.is_owed = true;
     }
 
-    /// The newest snapshot holds everything: whoever asked for one before it was there will find
-    /// it, and no timer must wait for another.
+    /// Clears all triggers, because a snapshot covers every applied entry.
+    //~ clear_triggers
     pub(crate) fn rest(&mut self) {
         self.changed = None;
         (self.entries, self.bytes, self.is_demanded, self.is_owed) = (0, 0, false, false);
     }
 
-    /// A snapshot of the leader replaced everything.
+    /// Discards all pending work after a snapshot from the leader was installed.
+    //~ reset
     pub(crate) fn forget(&mut self) {
         self.rest();
         (self.taking, self.taken, self.loading) = (None, None, None);
     }
 
-    /// What may be dropped once a snapshot at `at` is durable.
+    /// Returns the entries to compact once the snapshot at `at` is durable.
     pub(crate) fn trim(&self, log: &DurableLog, at: Position) -> Trim {
         let by_count = at.index.saturating_sub(self.policy.trailing_entries);
         let mut keep_from = at.index + 1;
         let mut bytes = 0_u64;
+        // Keep a tail, so that slow followers can catch up without a snapshot.
         while keep_from > by_count + 1 {
             let Some(entry) = log.entry(keep_from - 1) else { break };
             bytes = bytes.saturating_add(size_of_entry(entry));
@@ -137,7 +138,7 @@ impl Snapshots {
         self.taking.is_none() && self.taken.is_none()
     }
 
-    /// The moment at which the changes of a member without others have waited long enough.
+    /// Returns the time of the next time-based snapshot of a single-node cluster.
     fn lone_deadline(&self) -> Option<Mono> {
         let changed = self.changed.filter(|_| self.is_idle())?;
         let after = changed.plus(self.policy.lone_after);

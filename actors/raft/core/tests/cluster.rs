@@ -1,4 +1,4 @@
-//! What clusters of cores promise: order, durability, agreement, one leader, no panic.
+//! Tests of in-memory raft clusters: ordering, durability, agreement and election safety.
 
 #[path = "cluster/hostile.rs"]
 mod hostile;
@@ -78,13 +78,13 @@ fn a_member_on_an_older_copy_of_its_disk_stops_before_it_votes() {
 
     let node = cluster.node(restored);
     *node = Node::new(node.config.clone(), copy, node.image.clone());
-    // The harness expects no member to stop by itself.
+    // Otherwise the harness panics on a fatal error.
     node.is_lied_to = true;
     cluster.pass(Duration::from_secs(1));
     let node = cluster.node(restored);
     assert_eq!(node.fatal, Some(Error::Forgotten { last, acknowledged: last + 1 }));
     assert_eq!(node.violations, [""; 0], "the leader is right");
-    // What it had acknowledged cannot be outvoted with its help.
+    // It must not help elect a leader that lacks the acknowledged entry.
     cluster.cut.insert(leader);
     cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.leader(), None);
@@ -153,7 +153,7 @@ fn a_failed_write_ends_participation() {
     let seq = node.writing.take().unwrap().seq;
     let effects = node.core.step(now, Input::Persisted { seq, result: Err("no space".into()) });
     assert!(matches!(effects[0], Effect::Failed { op: it, why: Refusal::Unknown } if it == op));
-    // The rest of the daemon may go on, and must not take it for the leader.
+    // The rest of the daemon may keep running and must not act as leader.
     assert!(matches!(effects[1], Effect::RoleChanged(status) if status.leader.is_none()));
     assert!(matches!(effects[2], Effect::Fatal(_)));
     assert_eq!(node.core.deadline(), None);
@@ -170,7 +170,7 @@ fn three_members_elect_replicate_and_survive_the_leader() {
     cluster.pass(Duration::from_secs(1));
     assert!(cluster.nodes.values().all(|node| node.applied == ["a"]));
 
-    // The last command never leaves the old leader: its fate is unknown to the client.
+    // This command is never replicated, so its outcome is unknown to the client.
     cluster.cut.insert(first);
     let lost = cluster.propose(first, "lost");
     cluster.pass(Duration::from_secs(5));
@@ -295,8 +295,8 @@ fn a_seed_replays_exactly() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Crashes at any moment, lost and torn batches, a bad network: members agree, keep what was
-    /// acknowledged, and after healing go on.
+    /// Under crashes, lost batches and network faults, members agree, keep acknowledged writes and
+    /// make progress after healing.
     #[test]
     fn members_agree_through_chaos_and_heal(seed: u64) {
         let mut cluster = Cluster::new(&[1, 2, 3], seed, many_snapshots);

@@ -1,4 +1,4 @@
-//! A member without others whose log is damaged, and files of a newer version.
+//! Tests of single-node recovery from a snapshot, and of files written by a newer version.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::support::sim_disk::{Replay, SimDisk, Survival};
 use jaco_raft::{Disk, Error, Store, check_formats, last_own_snapshot};
 use redb::{Database, TableDefinition};
 
-/// A member after its life, with a log that cannot be read.
+/// Runs the scenario and then truncates the log database.
 fn damaged(scenario: &Scenario) -> SimDisk {
     let disk = SimDisk::default();
     scenario.run(&disk).1.expect("a sound disk");
@@ -33,14 +33,14 @@ fn a_lone_member_goes_on_from_its_newest_snapshot() {
     assert_eq!(loaded.durable.last_index(), newest.at.index);
     assert!(store.persist(&jaco_raft_core::Batch::default()).is_ok());
     drop(store);
-    // Again, and nothing that was there is lost.
+    // A second recovery keeps both backups.
     drop(Store::revive(Arc::new(disk.clone()), &data_dir()).unwrap());
     let names = disk.list(&data_dir()).unwrap();
     assert!(
         names.contains(&"raft.before-42-1".into()) && names.contains(&"raft.before-42-2".into())
     );
 
-    // The one before it, when the newest is damaged too; none is none.
+    // Recovery falls back to the older snapshot, and fails if there is none.
     let disk = damaged(&scenario);
     let snapshots = |disk: &SimDisk| {
         let names = disk.list(Path::new("/data/raft")).unwrap();

@@ -1,4 +1,4 @@
-//! The life of one member: bootstrap, appends, overwrites, snapshots of both kinds, compaction.
+//! A write workload: bootstrap, appends, overwrites, local and installed snapshots, compaction.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl Scenario {
             self.append(term, n % 3 + 1, 30 + 90 * n);
         }
         self.append(term, 1, 20_000);
-        // A new leader replaces the uncommitted tail, shorter than it was.
+        // A new leader replaces the uncommitted tail with a shorter one.
         self.append_uncommitted(term, 4);
         self.overwrite(term + 1, 2);
         let at = self.committed();
@@ -155,8 +155,8 @@ impl Scenario {
         self.states.push(state);
     }
 
-    /// Runs on `disk` as far as it allows; returns how many batches were acknowledged, or `None`
-    /// if not even the bootstrap was.
+    /// Runs until the first error. Returns the number of acknowledged batches, or `None` if the
+    /// bootstrap failed.
     pub(crate) fn run(&self, disk: &SimDisk) -> (Option<usize>, Result<(), Error>) {
         let begun =
             Store::bootstrap(Arc::new(disk.clone()), &data_dir(), &marker(), snapshot(1, 1));
@@ -174,8 +174,7 @@ impl Scenario {
         (Some(self.batches.len()), Ok(()))
     }
 
-    /// Opens `disk` and checks it against the model: all that was acknowledged is there, and at
-    /// most the one batch after it, whole.
+    /// Checks that `disk` holds all acknowledged batches and at most one more complete batch.
     pub(crate) fn check(&self, disk: &SimDisk, acknowledged: Option<usize>) -> Result<(), String> {
         let opened = Store::open(Arc::new(disk.clone()), &data_dir());
         let opened = opened.map_err(|error| format!("does not open: {error:?}"))?;

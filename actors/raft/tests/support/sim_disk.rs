@@ -1,8 +1,8 @@
-//! A disk in memory that records every operation, so that a crash after any of them can be played.
+//! An in-memory disk that records operations, so that a crash after each can be simulated.
 //!
-//! The model is the least that POSIX promises: file content is durable after a sync of the file,
-//! names after a sync of their directory. What is not yet durable may survive a crash in full, not
-//! at all, as a prefix, or in part and torn at sectors.
+//! It models the minimum that POSIX guarantees: content is durable after a sync of the file, names
+//! after a sync of the directory. Unsynced writes may survive fully, not at all, as a prefix, or as
+//! a subset torn at sector boundaries.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use jaco_raft::{Disk, Lock, Space, StorageBackend};
 
 const SECTOR: usize = 512;
 
-/// One operation that changes the disk, or a note of the test between two of them.
+/// A recorded disk operation or test marker.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
     Name(NameOp),
@@ -32,7 +32,7 @@ pub(crate) enum Op {
     SyncDir {
         dir: PathBuf,
     },
-    /// So many batches are acknowledged.
+    /// Marker: this many batches have been acknowledged.
     Acknowledged(usize),
 }
 
@@ -56,7 +56,7 @@ impl NameOp {
     }
 }
 
-/// What is on a disk at one moment.
+/// The content of a disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Image {
     /// `None` is a directory.
@@ -117,18 +117,18 @@ impl Image {
     }
 }
 
-/// What survives of the operations that were not yet durable.
+/// Selects the unsynced operations that survive a crash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Survival {
     Nothing,
     Everything,
-    /// The first ones, the last of them torn; drawn from the seed.
+    /// A seeded random prefix, with its last write torn.
     Prefix(u64),
-    /// Any of them, some torn; drawn from the seed.
+    /// A seeded random subset, with some writes torn.
     Subset(u64),
 }
 
-/// Plays a recorded run up to a crash.
+/// Replays a recorded run up to a crash.
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     durable: Image,
@@ -137,7 +137,6 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Goes on from a disk that holds `image`.
     pub(crate) fn from_image(image: Image, acknowledged: Option<usize>) -> Replay {
         Replay { durable: image, pending: Vec::new(), acknowledged }
     }
@@ -169,7 +168,7 @@ impl Replay {
         }
     }
 
-    /// The disk after a crash now.
+    /// Returns the disk as a crash at this point would leave it.
     pub(crate) fn crash(&self, survival: Survival) -> Image {
         let mut image = self.durable.clone();
         let mut random = Random(match survival {
@@ -184,7 +183,7 @@ impl Replay {
                 (Survival::Nothing, _) => false,
                 (Survival::Everything, _) => true,
                 (Survival::Prefix(_), _) => at < n_prefix,
-                // A journal keeps the order of names.
+                // A journaling file system keeps directory operations in order.
                 (Survival::Subset(_), Op::Name(_)) => at < n_names,
                 (Survival::Subset(_), _) => random.below(2) == 0,
             };
@@ -201,7 +200,7 @@ impl Replay {
     }
 }
 
-/// Lets `op` reach the disk, with some sectors missing if it is torn.
+/// Applies `op` to the image, dropping random sectors if it is torn.
 fn keep(image: &mut Image, op: &Op, torn: Option<&mut Random>) {
     match op {
         Op::Name(name) => {
@@ -231,20 +230,16 @@ pub(crate) struct Random(pub u64);
 
 impl Random {
     pub(crate) fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % n as u64).expect("below a usize")
+        usize::try_from(jaco_kit_core::mix::draw(&mut self.0) % n as u64).expect("below a usize")
     }
 }
 
-/// Makes operations fail.
+/// An injected I/O error.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// This sync, counted from 0, fails; the content stays in the cache, as Linux does it.
+    /// The sync with this zero-based number fails. The data stays in the cache, as on Linux.
     Sync(usize),
-    /// Room for so many more bytes.
+    /// The disk is full after this many bytes.
     Full(usize),
 }
 
@@ -304,7 +299,7 @@ impl SimDisk {
         SimDisk { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// The file of a database that is there.
+    /// Opens an existing database file.
     pub(crate) fn database_of(&self, path: &Path) -> SimFile {
         let inode = self.inner().image.inode(path).expect("the file exists");
         SimFile { disk: self.clone(), inode }

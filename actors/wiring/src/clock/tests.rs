@@ -1,4 +1,4 @@
-//! Clocks of a few hosts that run right, wrong and not at all, and what time the cluster makes of it.
+//! Tests of cluster time with correct, wrong and missing host clocks.
 
 use super::*;
 
@@ -14,15 +14,15 @@ const START: i64 = 1_767_225_600_000;
 struct Host {
     node: NodeId,
     clock: ClusterClock,
-    /// By how much its wall clock is ahead of the true time.
+    /// Offset of its wall clock from the true time.
     off: i64,
     is_synchronised: bool,
-    /// Of the first release: it tells nobody its time.
+    /// Runs the first release, which sends no clock readings.
     is_old: bool,
 }
 
 struct Hosts {
-    /// True time since the begin.
+    /// True time elapsed since the start.
     time: i64,
     hosts: Vec<Host>,
     may_go_back: bool,
@@ -43,7 +43,7 @@ impl Hosts {
         hosts
     }
 
-    /// They have run for long enough that all clocks have a vote.
+    /// Returns hosts that have run long enough for all clocks to vote.
     fn settled(count: usize) -> Hosts {
         let mut hosts = Hosts::new(count, 0);
         hosts.run(HOUR);
@@ -58,7 +58,7 @@ impl Hosts {
 
     fn run(&mut self, time: i64) {
         let end = self.time + time;
-        // Over a long time they need not speak as often as they do.
+        // Fewer heartbeats keep long runs fast.
         let pause = if time > HOUR { 4 * SECOND } else { SECOND / 2 };
         while self.time < end {
             self.time += pause;
@@ -86,7 +86,7 @@ impl Hosts {
         }
     }
 
-    /// By how much cluster time is ahead of the true time, as each member has it.
+    /// Returns each member's offset of cluster time from the true time.
     fn off(&self) -> Vec<i64> {
         let mono = self.now(0).mono;
         self.hosts.iter().map(|host| host.clock.time_at(mono) - START - self.time).collect()
@@ -162,7 +162,7 @@ fn a_node_alone_believes_a_jump_after_ten_minutes() {
 #[test]
 fn a_date_set_by_hand_counts_after_a_day() {
     let mut hosts = Hosts::settled(1);
-    // Whoever sets the clock ends its synchronisation.
+    // Setting the clock manually clears its synchronised status.
     (hosts.hosts[0].off, hosts.hosts[0].is_synchronised) = (-10 * YEAR, false);
     hosts.run(23 * HOUR);
     assert_eq!(hosts.off(), [0]);
@@ -207,7 +207,7 @@ fn members_of_the_first_release_say_nothing_and_move_nothing() {
     hosts.hosts[0].off = -HOUR;
     hosts.run(HOUR);
     assert_eq!(hosts.off(), [0, 0, 0]);
-    // They stamp by their own clocks, and time goes on from there.
+    // Old leaders stamp with their own clocks, and cluster time follows.
     let (now, stamp) = (hosts.now(0), hosts.hosts[0].clock.read(hosts.now(0).mono).0 + 90_000);
     hosts.hosts[0].clock.follow(now, WallMs(stamp), true);
     assert_eq!(hosts.off()[0], 90 * SECOND);
@@ -221,7 +221,7 @@ fn a_wrong_stamp_moves_nobody_who_knows_better() {
     let clock = &mut hosts.hosts[0].clock;
     clock.follow(now, wrong, true);
     assert_eq!(hosts.off()[0], 0);
-    // Old members cannot read what would set the state back, so it must be followed.
+    // Old members cannot decode `SetClockBack`, so the timestamp must be followed.
     hosts.hosts[0].clock.follow(now, wrong, false);
     assert!(hosts.off()[0] > 364 * DAY);
 }

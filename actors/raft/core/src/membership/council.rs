@@ -1,21 +1,21 @@
-//! The single steps of the planner, each with its condition.
+//! Rules for adding, promoting, demoting and removing raft members.
 
 use std::cmp::Reverse;
 
 use super::{Part, Plan, Seat, View, successor, voters_for};
 use crate::input::{MemberChange, Standing};
 
-/// The voters of a [`View`], sorted by what is to become of them.
+/// The members of a [`View`], grouped for planning. Each step returns `None` if it does not apply.
 #[derive(Debug)]
 pub(super) struct Council<'a> {
     view: &'a View,
-    /// They vote and go on voting unless there are too many.
+    /// Voters that stay in the cluster.
     keepers: Vec<&'a Seat>,
-    /// They vote and shall not: not in the roster, or to leave.
+    /// Voters that are leaving or not in the roster.
     leavers: Vec<&'a Seat>,
-    /// Learners that may vote.
+    /// Learners that can be promoted.
     fit: Vec<&'a Seat>,
-    /// How many should vote.
+    /// Desired number of voters.
     pub(super) target: usize,
 }
 
@@ -43,7 +43,7 @@ impl<'a> Council<'a> {
         Some(Plan::Change(MemberChange::AddLearner(first.raft_id)))
     }
 
-    /// They weigh on every majority; without them a broken newcomer does no harm.
+    /// Inactive voters only enlarge the quorum. Dropping them first makes promotions safer.
     pub(super) fn drop_silent_leaver(&self) -> Option<Plan> {
         self.drop_first_leaver(|seat| !seat.is_heard)
     }
@@ -52,7 +52,7 @@ impl<'a> Council<'a> {
         self.drop_first_leaver(|_| true)
     }
 
-    /// First the demotion, then the promotion: a broken newcomer must not cost the majority.
+    /// Runs before the promotion, so that a failing new voter cannot cost the majority.
     pub(super) fn demote_lost(&self) -> Option<Plan> {
         if self.fit.is_empty() {
             return None;
@@ -64,6 +64,7 @@ impl<'a> Council<'a> {
         if self.promotions() == 0 || !self.can_bear_newcomer() {
             return None;
         }
+        // Prefer the zone with the fewest voters.
         let in_zone = |zone: &str| self.keepers.iter().filter(|seat| seat.zone == zone).count();
         let best = self.fit.iter().min_by_key(|seat| (in_zone(&seat.zone), seat.key()))?;
         Some(Plan::Change(MemberChange::AddVoter(best.raft_id)))
@@ -76,7 +77,7 @@ impl<'a> Council<'a> {
         self.demote_one(|_| true)
     }
 
-    /// One voter less fails no sooner than an even number.
+    /// An even number of voters tolerates no more failures than one voter fewer.
     pub(super) fn demote_to_odd(&self) -> Option<Plan> {
         let is_stuck = self.leavers.is_empty() && self.promotions() == 0;
         if self.voters() % 2 == 1 || !is_stuck || !self.view.is_even_for_long {
@@ -96,7 +97,7 @@ impl<'a> Council<'a> {
         Some(Plan::Change(MemberChange::Remove(first.raft_id)))
     }
 
-    /// Nothing to do, and nothing that only time can change.
+    /// Returns true if no step is needed, not even after a timeout.
     pub(super) fn is_settled(&self) -> bool {
         let in_place = |seat: &Seat| match seat.part {
             Part::Outside => seat.must_go(),
@@ -121,18 +122,19 @@ impl<'a> Council<'a> {
         })
     }
 
-    /// Whether the voters without this one can still commit.
+    /// Returns true if the other voters can commit without this one.
     fn can_spare(&self, seat: &Seat) -> bool {
         let live = self.live().filter(|other| other.raft_id != seat.raft_id).count();
         !self.leads(seat) && live >= majority(self.voters() - 1)
     }
 
-    /// Whether they can commit if one more voter never answers. One voter alone never can.
+    /// Returns true if a majority remains even if a new voter never responds. A sole voter is
+    /// exempt, or the cluster could never grow.
     fn can_bear_newcomer(&self) -> bool {
         self.voters() == 1 || self.live().count() >= majority(self.voters() + 1)
     }
 
-    /// How many learners to promote so that the voters that stay end up odd in number.
+    /// Returns the number of learners to promote so that the number of staying voters ends up odd.
     fn promotions(&self) -> usize {
         let missing = self.target.saturating_sub(self.keepers.len());
         let possible = missing.min(self.fit.len());
@@ -151,7 +153,7 @@ impl<'a> Council<'a> {
         }))
     }
 
-    /// The dead first, then from the zone with the most voters, then the last by name.
+    /// Prefers a dead voter, then the zone with the most voters, then the last name.
     fn demote_one(&self, which: impl Fn(&Seat) -> bool) -> Option<Plan> {
         let can_go = |seat: &&&Seat| which(seat) && self.can_spare(seat);
         let in_zone = |zone: &str| self.keepers.iter().filter(|seat| seat.zone == zone).count();

@@ -1,4 +1,4 @@
-//! Golden scripts of the planner, and what holds for every cluster.
+//! Golden scripts and property tests of the planner.
 //!
 //! Each `testdata/plan/*.txt` holds a script, `----`, and its output; `UPDATE_GOLDEN=1` rewrites the
 //! outputs. A line of the script is one of
@@ -6,11 +6,11 @@
 //! ```text
 //! NAME [voter|learner] [zone=Z] [ready|joining|down|leaving|stranger] [silent] [fit] [close] [lost]
 //! leader NAME
-//! even            the number of voters is even for long
-//! run             plans and does it until nothing comes any more
+//! even            the number of voters has been even for long
+//! run             applies planned steps until there are none
 //! ```
 //!
-//! A line with a name changes that member; what it does not say stays. `fit` says `close` too.
+//! A line that starts with a name sets the listed attributes of that member. `fit` implies `close`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -143,7 +143,7 @@ fn perform(view: &mut View, step: Plan) {
         Plan::Change(MemberChange::Remove(id)) => (id, Part::Outside),
     };
     view.seats.iter_mut().find(|seat| seat.raft_id == id).unwrap().part = part;
-    // Who is neither in the roster nor in the list is nobody.
+    // A view has only members of the roster or the list.
     view.seats.retain(|seat| seat.standing.is_some() || seat.part != Part::Outside);
 }
 
@@ -207,8 +207,8 @@ fn any_view() -> impl Strategy<Value = View> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Every cluster with a live majority comes to rest, keeps the majority at every step, and
-    /// never takes the vote from its leader. At rest a second look changes nothing.
+    /// Starting from a live majority, planning terminates, keeps the majority at every step, never
+    /// demotes the leader, and is stable at the end.
     #[test]
     fn plans_end_and_keep_the_majority(start in any_view()) {
         prop_assume!(has_live_majority(&start));
@@ -235,7 +235,7 @@ proptest! {
         prop_assert!(is_sound(&view), "ends at {:?} after {:?}", view, steps);
     }
 
-    /// Where all are well, the voters are those of the table and nobody is left out.
+    /// A healthy cluster reaches the target number of voters and includes every member.
     #[test]
     fn a_healthy_cluster_gets_its_voters(members in 1..10_usize, voters in 1..10_usize, zones in 1..4_usize) {
         let mut view = empty();
@@ -270,8 +270,7 @@ proptest! {
     }
 }
 
-/// At rest: who must go is needed for the majority, and so is whoever is too many, or makes the
-/// number even.
+/// Returns true if each remaining leaving, surplus or even-making voter is needed for the majority.
 fn is_sound(view: &View) -> bool {
     let target = voters_for(view.seats.iter().filter(|seat| !must_go(seat)).count());
     let voters = view.seats.iter().filter(|seat| seat.part == Part::Voter);

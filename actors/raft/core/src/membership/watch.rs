@@ -1,6 +1,6 @@
-//! What a leader remembers of the members over time: who was heard, who is caught up since when.
+//! Tracks member activity and catch-up over time, and schedules runs of the planner.
 //!
-//! Everything here begins anew with each leadership: times are this member's own.
+//! All times are local, so tracking restarts whenever leadership changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,29 +11,29 @@ use super::{Part, Seat, View};
 use crate::durable::Members;
 use crate::input::{Roster, RosterMember, Standing};
 
-/// How long a learner is caught up before it may vote; also how long a new leader waits before its
-/// first step, since the roster may lag behind the member list when both were just replayed.
+/// Time for which a learner must be caught up before promotion. A new leader also waits this long
+/// before its first change, because the roster may lag behind the member list after a replay.
 const STEADY: Duration = Duration::from_secs(3);
-/// Between two looks while list and roster differ.
+/// Interval between planner runs while list and roster differ.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// An even number of voters becomes odd again, downwards, after this.
+/// A voter is demoted if the number of voters stays even for this long.
 const EVEN_MAX: Duration = Duration::from_secs(20);
-/// Between two attempts to hand over: each one stops proposals for up to an election timeout.
+/// Interval between transfer attempts; each blocks proposals for up to an election timeout.
 const HAND_OVER_AGAIN: Duration = Duration::from_secs(10);
 
-/// Progress of one member at the moment.
+/// Current replication progress of one member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reach {
     /// The last index that it is known to hold.
     pub(crate) matched: u64,
-    /// Its log is as good as the leader's.
+    /// Its log is close to the leader's.
     pub(crate) is_close: bool,
 }
 
-/// Memory and alarm clock of the planner.
+/// History and timer of the membership planner.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    /// `None` until the first one came: then nothing is planned.
+    /// Nothing is planned until the first roster arrives.
     pub(crate) roster: Option<Roster>,
     heard_for: Duration,
     heard: BTreeMap<u64, Mono>,
@@ -48,7 +48,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// `heard_for`: how long one message proves that its sender is alive.
+    /// A member counts as active for `heard_for` after each message.
     pub(crate) fn new(heard_for: Duration) -> Watch {
         Watch {
             roster: None,
@@ -65,7 +65,7 @@ impl Watch {
         }
     }
 
-    /// Leadership begins or ends.
+    /// Resets the history when leadership is gained or lost.
     pub(crate) fn restart(&mut self, now: Mono, leads: bool) {
         let roster = self.roster.take();
         *self = Watch::new(self.heard_for);
@@ -76,9 +76,8 @@ impl Watch {
         }
     }
 
-    /// The roster changed.
     pub(crate) fn set_roster(&mut self, now: Mono, mut roster: Roster) {
-        // Nobody can be a member twice, or without an id.
+        // Drop duplicate and invalid ids.
         roster.members.sort_by_key(|member| member.raft_id);
         roster.members.dedup_by_key(|member| member.raft_id);
         roster.members.retain(|member| member.raft_id != raft::INVALID_ID);
@@ -87,69 +86,70 @@ impl Watch {
         self.call();
     }
 
-    /// Asks for a look as soon as possible.
+    /// Requests a planner run as soon as possible.
     pub(crate) fn call(&mut self) {
         self.is_due = self.roster.is_some();
         self.is_settled &= !self.is_due;
     }
 
-    /// A member sent something.
+    /// Records a message from a member.
     pub(crate) fn hear(&mut self, now: Mono, raft_id: u64) {
         self.heard.insert(raft_id, now);
     }
 
-    /// Whether a member sent something lately.
+    /// Returns true if the member sent a message recently.
     pub(crate) fn is_heard(&self, now: Mono, raft_id: u64) -> bool {
         self.heard.get(&raft_id).is_some_and(|at| now.since(*at) < self.heard_for)
     }
 
-    /// When to look again.
+    /// Returns the time of the next planner run.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.next
     }
 
-    /// The time passes: after this the deadline lies ahead or is none.
+    /// Marks a planner run as due if the deadline has passed, and clears the deadline.
+    //~ advance
     pub(crate) fn pass(&mut self, now: Mono) {
         if self.next.take_if(|at| *at <= now).is_some() {
             self.is_due = true;
         }
     }
 
-    /// Whether a look is asked for.
     pub(crate) fn is_due(&self) -> bool {
         self.is_due
     }
 
-    /// Whether list and roster differ, as far as is known.
+    /// Returns true if list and roster may differ.
     pub(crate) fn is_unsettled(&self) -> bool {
         !self.is_settled
     }
 
-    /// Begins a look. `false`: this leadership is too young to act.
+    /// Starts a planner run. Returns false if the leader is too new to make changes.
     pub(crate) fn begin_look(&mut self, now: Mono) -> bool {
         (self.is_due, self.next) = (false, None);
         now >= *self.not_before.get_or_insert(now.plus(STEADY))
     }
 
-    /// List and roster agree: nothing more to watch.
+    /// Stops tracking, because list and roster agree.
     pub(crate) fn settle(&mut self) {
         self.is_settled = true;
         self.good_since.clear();
         self.even_since = None;
     }
 
-    /// Looks again after a while.
+    /// Schedules another planner run.
+    //~ retry_later
     pub(crate) fn wait(&mut self, now: Mono) {
         self.next = Some(now.plus(LOOK_AGAIN));
     }
 
-    /// An attempt to hand over began.
+    /// Records the start of a leadership transfer.
     pub(crate) fn note_hand_over(&mut self, now: Mono) {
         self.handed_over = Some(now);
         self.wait(now);
     }
 
-    /// Notes who is caught up; `reach` knows everybody in the list but this leader.
+    /// Records which members are caught up. `reach` covers the member list except the leader.
     pub(crate) fn sample(&mut self, now: Mono, reach: &BTreeMap<u64, Reach>) {
         let standing = self.standings();
         let is_good = |id: &u64| {
@@ -165,7 +165,7 @@ impl Watch {
         self.heard.retain(|id, _| reach.contains_key(id));
     }
 
-    /// The picture for the planner. Without a roster everybody in the list counts as ready.
+    /// Builds the planner's input. Without a roster all listed members count as ready.
     pub(crate) fn view(
         &mut self,
         now: Mono,
@@ -193,6 +193,7 @@ impl Watch {
         }
     }
 
+    //~ member_view
     fn seat(
         &self,
         now: Mono,

@@ -1,4 +1,4 @@
-//! Inputs into the raft node: checked here, since the library forwards, drops or panics instead.
+//! Passes inputs to raft-rs, after rejecting those that it would forward, drop or panic on.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use crate::input::{Input, MemberChange};
 
 impl RaftCore {
     /// Feeds one input to the raft node.
+    //~ handle_input
     pub(super) fn take(&mut self, input: Input, out: &mut Vec<Effect>) {
         match input {
             Input::Propose { op, data } => self.propose(op, data, out),
@@ -44,7 +45,7 @@ impl RaftCore {
             Input::Roster(roster) => self.watch.set_roster(self.now.mono, roster),
             Input::ReadIndex { op } => self.read_index(op, out),
             Input::TransferLeadership => self.hand_over(),
-            // Handled before the queue: it ends the wait that the queue is for.
+            // Never queued: `step_all` handles it directly, because the queue waits for it.
             Input::Persisted { .. } => {}
         }
     }
@@ -53,10 +54,10 @@ impl RaftCore {
         let refusal = if data.is_empty() || data.len() > self.config.limits.command_max {
             Refusal::Size
         } else if self.node.raft.state != StateRole::Leader {
-            // The library would forward it and say nothing of its fate.
+            // raft-rs would forward the proposal without reporting its outcome.
             Refusal::NotLeader { leader: self.status.leader }
         } else if self.node.raft.lead_transferee.is_some() {
-            // Somebody else is about to lead.
+            // A leadership transfer is in progress.
             Refusal::NotLeader { leader: None }
         } else if self.node.propose(Vec::new(), data).is_ok() {
             return self.track(op);
@@ -79,7 +80,7 @@ impl RaftCore {
         out.push(Effect::Failed { op, why: refusal });
     }
 
-    /// The leader has just appended the proposal as its last entry.
+    /// Associates `op` with the entry that was just appended.
     fn track(&mut self, op: OpId) {
         let at =
             Position { index: self.node.raft.raft_log.last_index(), term: self.node.raft.term };
@@ -99,13 +100,13 @@ impl RaftCore {
         if self.node.raft.state == StateRole::Leader && self.node.raft.prs().get(from).is_some() {
             self.watch.hear(self.now.mono, from);
         }
-        // The only error left is a response from somebody who is no longer a member.
+        // The only remaining error is a response from a removed member.
         drop(self.node.step(message));
         self.end_needless_snapshot(from);
     }
 
-    /// A late refusal can make the library send a snapshot to a member that holds its content. The
-    /// acknowledgement then brings nothing new, so the library goes on waiting for one.
+    /// Resumes replication after a redundant snapshot. A delayed rejection can make raft-rs send a
+    /// snapshot to an up-to-date member, and then ignore its acknowledgement as stale.
     fn end_needless_snapshot(&mut self, peer: u64) {
         let progress = self.node.raft.prs().get(peer);
         if progress.is_some_and(|progress| progress.is_snapshot_caught_up()) {

@@ -1,4 +1,4 @@
-//! The leader makes the member list follow the roster, one change at a time.
+//! Executes the membership planner's steps on the leader.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use crate::input::MemberChange;
 use crate::membership::watch::Reach;
 use crate::membership::{Plan, plan, successor};
 
-/// A member this many entries behind the commit index will have them in a moment.
+/// A member counts as caught up within this many entries of the commit index.
 const LAG_MAX: u64 = 64;
 
 impl RaftCore {
-    /// Takes the next step towards the roster if it is time to look. A change under way ends with
-    /// its application, which asks for the next look.
+    /// Runs the planner if it is due and no change is pending. Applying a change requests the next
+    /// run.
     pub(super) fn steer_members(&mut self) {
         let leads = self.node.raft.state == StateRole::Leader;
         if !leads || !self.watch.is_due() || self.node.raft.has_pending_conf() {
@@ -41,7 +41,7 @@ impl RaftCore {
         }
     }
 
-    /// Notes at each tick who is caught up, while somebody waits for it.
+    /// Samples replication progress on each tick while the membership is unsettled.
     pub(super) fn sample_members(&mut self) {
         if self.node.raft.state == StateRole::Leader && self.watch.is_unsettled() {
             let reach = self.reach();
@@ -49,7 +49,7 @@ impl RaftCore {
         }
     }
 
-    /// Hands leadership to the voter that can take over soonest, if there is one.
+    /// Transfers leadership to the most up-to-date voter, if there is one.
     pub(super) fn hand_over(&mut self) {
         if self.node.raft.state != StateRole::Leader {
             return;
@@ -63,14 +63,14 @@ impl RaftCore {
         }
     }
 
-    /// Proposes a change of the member list; `false` if it was not taken.
+    /// Proposes a membership change. Returns false if it was rejected.
     pub(super) fn propose_members(&mut self, change: MemberChange) -> bool {
         self.is_possible(change)
             && self.node.propose_conf_change(Vec::new(), change_to_pb(change)).is_ok()
     }
 
-    /// Whether the library takes the change: it would replace one that comes too early by an empty
-    /// entry, and panic when some others are applied.
+    /// Returns true if the change is safe to propose. raft-rs replaces a second pending change by
+    /// an empty entry, and panics if the leader or the last voter loses its vote.
     pub(super) fn is_possible(&self, change: MemberChange) -> bool {
         let takes_vote = match change {
             MemberChange::AddVoter(_) => false,
@@ -81,8 +81,8 @@ impl RaftCore {
         change.raft_id() != 0 && !self.node.raft.has_pending_conf() && !takes_vote
     }
 
-    /// A leader that just took the vote from itself, by a change that another leader proposed. The
-    /// library would go on leading and panic at the next commit.
+    /// Steps down if this leader applied its own demotion, proposed by an earlier leader. raft-rs
+    /// would keep leading and panic at the next commit.
     pub(super) fn step_down_without_vote(&mut self) {
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Leader && !raft.promotable() {
@@ -90,13 +90,13 @@ impl RaftCore {
         }
     }
 
-    /// Progress of everybody in the list but this leader.
+    /// Returns the progress of all members except this leader.
     pub(super) fn reach(&self) -> BTreeMap<u64, Reach> {
         let log = &self.node.raft.raft_log;
         let last = log.last_index();
         let of = |id: &u64| {
             let progress = self.node.raft.prs().get(*id)?;
-            // With nothing left to send, the library leaves a member in the probing state.
+            // raft-rs leaves a member in `Probe` while there is nothing to send.
             let is_in_touch = match progress.state {
                 ProgressState::Replicate => true,
                 ProgressState::Probe => progress.matched == last,

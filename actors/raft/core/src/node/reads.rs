@@ -1,5 +1,5 @@
-//! Linearizable reads: a majority confirms the leadership, the state machine catches up, then the
-//! answer goes out.
+//! Linearizable reads by ReadIndex: a quorum confirms leadership, then the reply waits until the
+//! index is applied.
 
 use jaco_kit_core::OpId;
 use raft::{ReadState, StateRole};
@@ -21,8 +21,8 @@ impl RaftCore {
         out.push(Effect::Failed { op, why });
     }
 
-    /// Asks what is open. Before this leader has committed an entry of its term it does not know
-    /// what is committed, and the library drops the question: it waits.
+    /// Submits queued reads to raft-rs. It drops ReadIndex requests until the leader has committed
+    /// an entry of its own term, so reads stay queued until then.
     pub(super) fn ask_reads(&mut self) {
         #[cfg(feature = "seeded-bugs")]
         if self.has_bug(SeededBug::LeaseReads) && self.node.raft.in_lease() {
@@ -46,13 +46,13 @@ impl RaftCore {
         }
     }
 
-    /// Answers those that the effects so far bring the state machine to.
+    /// Completes the reads whose index is applied by the effects emitted so far.
     pub(super) fn answer_reads(&mut self, out: &mut Vec<Effect>) {
         let answered = self.reads.answer(self.applied.index);
         out.extend(answered.into_iter().map(|(op, index)| Effect::ReadReady { op, index }));
     }
 
-    /// Ends those that have waited for too long.
+    /// Fails the reads that have timed out.
     pub(super) fn expire_reads(&mut self, out: &mut Vec<Effect>) {
         let why = Refusal::Unknown;
         out.extend(self.reads.pass(self.now.mono).into_iter().map(|op| Effect::Failed { op, why }));

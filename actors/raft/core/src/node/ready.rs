@@ -1,4 +1,4 @@
-//! A `Ready` of the library: first the disk, then what depends on it, then the state machine.
+//! Processes a raft-rs `Ready`: persist, then send dependent messages, then apply.
 
 use std::mem;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ impl RaftCore {
     pub(super) fn begin_ready(&mut self, out: &mut Vec<Effect>) {
         let mut ready = self.node.ready();
         let leads = self.status.role == Role::Leader;
-        // Messages from before this leadership may be votes or acknowledgements: they wait.
+        // A leader may replicate in parallel with its own write. Its first `Ready` is excluded,
+        // because it may still hold votes or acknowledgements, which must wait for the disk.
         if mem::replace(&mut self.led_last_ready, leads) {
             self.send(ready.take_messages(), out);
         }
@@ -43,14 +44,14 @@ impl RaftCore {
             self.in_flight = Some(InFlight { batch, ready: Some(ready) });
             return;
         }
-        // At most the commit index moved. It goes with the next batch: until then a restart learns
-        // it again from the leader, or by leading.
+        // At most the commit index changed. It is written with the next batch, because a restarted
+        // member can recover it from the leader or by winning an election.
         let hard_state = self.node.raft.hard_state();
         let batch = Arc::new(Batch { hard_state, ..Batch::default() });
         self.finish(InFlight { batch, ready: Some(ready) }, out);
     }
 
-    /// Everything that became due for the disk, as one batch.
+    /// Collects all pending writes into one batch.
     pub(super) fn batch(&mut self, ready: Option<&Ready>) -> Batch {
         self.batches += 1;
         let mut batch = Batch {
@@ -91,7 +92,7 @@ impl RaftCore {
         }
     }
 
-    /// The batch is durable, or had nothing that must be: everything that waited for it follows.
+    /// Continues a `Ready` once its batch is durable or needs no write.
     fn finish(&mut self, in_flight: InFlight, out: &mut Vec<Effect>) {
         let InFlight { batch, ready } = in_flight;
         self.node.mut_store().apply(&batch);
@@ -141,10 +142,10 @@ impl RaftCore {
             if self.has_bug(SeededBug::SkipEmptyConfEntry) && seeded::says_nothing(&entry) {
                 continue;
             }
-            // The type comes before emptiness: an empty configuration change is legal.
+            // Match on the type first, because an empty configuration change is valid.
             let payload = match entry.get_entry_type() {
                 EntryType::EntryNormal if entry.data.is_empty() => {
-                    // The library put it in the place of a second membership change.
+                    // If this was our proposal, raft-rs replaced a concurrent membership change.
                     let why = Refusal::Membership;
                     out.extend(op.map(|op| Effect::Failed { op, why }));
                     continue;
@@ -186,14 +187,14 @@ impl RaftCore {
         self.members = members.clone();
         self.step_down_without_vote();
         self.watch.call();
-        // Replaying after a restart must not put an older list in the place of a newer one.
+        // A replay must not overwrite a newer durable list.
         if entry.index > self.durable().members.0 {
             self.members_unsaved = Some(entry.index);
         }
         Ok(members)
     }
 
-    /// After a restart the log must lead to the member list that was durable before it.
+    /// Checks that replaying the log reproduces the durable member list.
     fn check_replayed(&self, index: u64, members: &Members) -> Result<(), String> {
         let (saved_index, saved) = &self.durable().members;
         if *saved_index == index && saved != members {
@@ -203,11 +204,11 @@ impl RaftCore {
     }
 }
 
-/// Puts a snapshot of the leader into `batch`; it takes the place of the whole log.
+/// Adds a snapshot from the leader to `batch`, replacing the whole log.
 fn install(snapshot: &raft::eraftpb::Snapshot, batch: &mut Batch) {
     let metadata = snapshot.get_metadata();
     let at = Position { index: metadata.index, term: metadata.term };
-    // The filter has let no other list through.
+    // `validate_message` has already rejected invalid lists.
     let members = members_from_pb(metadata.get_conf_state()).unwrap_or_default();
     batch.trim = Trim::Whole(at);
     batch.members = Some((at.index, members.clone()));

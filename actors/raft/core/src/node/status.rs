@@ -1,4 +1,4 @@
-//! What a member tells about itself.
+//! Read-only accessors of the raft core.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ impl RaftCore {
         self.status
     }
 
-    /// The member list in force: that of the last applied entry.
+    /// The member list as of the last applied entry.
     pub fn members(&self) -> &Members {
         &self.members
     }
@@ -32,13 +32,12 @@ impl RaftCore {
         self.node.raft.raft_log.committed
     }
 
-    /// What this member knows to be durable.
+    /// The in-memory mirror of the durable state.
     pub fn durable(&self) -> &DurableLog {
         self.node.raft.raft_log.store().durable()
     }
 
-    /// How far everybody in the list is, voters first; empty unless this member leads, since only
-    /// a leader knows.
+    /// Returns the replication progress of all members, voters first. Empty on a non-leader.
     pub fn progress(&self) -> Vec<MemberProgress> {
         if self.status.role != Role::Leader {
             return Vec::new();

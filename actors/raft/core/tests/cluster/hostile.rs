@@ -1,7 +1,7 @@
-//! No message makes a member panic or write what it cannot read again, whatever its part is.
+//! Tests that forged messages cause no panic and no corrupt disk, in any role.
 //!
-//! A victim of each part is brought up among honest peers; then it hears only lies. They are near the
-//! truth: terms and indexes around the victim's own.
+//! A victim reaches its role among correct peers and then receives only forged messages, with terms
+//! and indexes close to its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use prost_raft::Message as _;
 
 use crate::support::{Cluster, Node, many_snapshots};
 
-/// Which member hears the lies.
+/// The role of the member under test.
 #[derive(Clone, Copy, Debug)]
 enum Victim {
     Leader,
@@ -38,7 +38,7 @@ const VICTIMS: [Victim; 7] = [
     Victim::SoleVoter,
 ];
 
-/// Numbers near one of the victim's own, or far away.
+/// An index relative to the victim's log, or an extreme value.
 #[derive(Clone, Copy, Debug)]
 enum Near {
     Zero,
@@ -61,7 +61,7 @@ impl Near {
     }
 }
 
-/// One lie, to be made concrete when the victim's state is known.
+/// Template of a forged message, resolved against the victim's state.
 #[derive(Clone, Debug)]
 struct Lie {
     kind: i32,
@@ -79,7 +79,7 @@ struct Lie {
     priority: i64,
 }
 
-/// What happens between two lies.
+/// An event between two forged messages.
 #[derive(Clone, Copy, Debug)]
 enum Between {
     Nothing,
@@ -184,7 +184,7 @@ impl Lie {
             from: self.from,
             term: term(self.term),
             index,
-            // Often the right one, so that the lie goes deeper.
+            // Often the correct term, so that the message passes the first checks.
             log_term: node
                 .core
                 .durable()
@@ -211,7 +211,7 @@ impl Lie {
     }
 }
 
-/// The victim among honest peers, in the part it is to have.
+/// Builds a cluster in which the returned member has the victim's role.
 fn raise(victim: Victim) -> (Cluster, u64) {
     let mut cluster = Cluster::new(&[1, 2, 3], 5, many_snapshots);
     if matches!(victim, Victim::SoleVoter) {
@@ -254,7 +254,7 @@ fn raise(victim: Victim) -> (Cluster, u64) {
     (cluster, id)
 }
 
-/// Lets a member campaign: it hears votes only as far as it has to.
+/// Drives a member into the role `wanted` by delivering only the necessary votes.
 fn campaign(cluster: &mut Cluster, id: u64, wanted: Role) {
     for _ in 0..100 {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
@@ -301,7 +301,7 @@ fn happen(node: &mut Node, now: &mut Mono, what: Between, n: u64) {
         Between::HandOver => Input::TransferLeadership,
         Between::Report(peer, installed) => Input::SnapshotReported { peer, installed },
         Between::Crash => {
-            // What the liars left on the disk is a disk to start from.
+            // The member must be able to restart from its disk.
             node.finish_write();
             node.restart(false);
             node.is_lied_to = true;
@@ -335,7 +335,7 @@ fn victims_have_the_part_they_are_named_for() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// After any lies the member either goes on, or stops and says why; and its disk is readable.
+    /// The member either continues or halts with an error, and its disk stays valid.
     #[test]
     fn no_lie_makes_a_member_panic(
         victim in prop::sample::select(VICTIMS.to_vec()),
@@ -356,7 +356,7 @@ proptest! {
     }
 }
 
-/// Gives the messages while the disk is busy, so that the member takes them in one go.
+/// Delivers the messages during a disk write, so that they are processed as one batch.
 fn at_once(cluster: &mut Cluster, id: u64, messages: Vec<Message>) -> Vec<&'static str> {
     for message in messages {
         cluster.step(id, Input::PeerMessage(Box::new(message)));

@@ -17,7 +17,7 @@ fn grown(ids: &[u64]) -> Cluster {
     cluster
 }
 
-/// The member list on which everybody agrees.
+/// Returns voters and learners, and asserts that all members agree on them.
 fn list(cluster: &Cluster) -> (Vec<u64>, Vec<u64>) {
     let mut lists = cluster.nodes.values().map(|node| node.core.members().clone());
     let first = lists.next().expect("a member");
@@ -39,7 +39,7 @@ fn joiners_get_in_and_vote_without_any_write_to_wait_for() {
     let mut cluster = grown(&[2]);
     assert_eq!(list(&cluster), (vec![1], vec![2]), "two members, one voter");
     cluster.join(3);
-    // A broken connection puts the library in the probing state, and nothing brings it out again.
+    // A broken connection moves the peer to `Probe`, where it stays while the log is idle.
     cluster.pass(Duration::from_secs(1));
     cluster.step(1, Input::PeerUnreachable { peer: 2 });
     cluster.step(1, Input::PeerUnreachable { peer: 3 });
@@ -55,7 +55,7 @@ fn joiners_get_in_and_vote_without_any_write_to_wait_for() {
     assert_eq!(before, after, "at rest nothing is written");
 }
 
-/// A refusal from before the member had anything arrives when it has everything.
+/// A rejection from when the member's log was empty arrives after it has caught up.
 #[test]
 fn a_late_refusal_cuts_nobody_off() {
     let mut cluster = Cluster::new(&[1], 3, many_snapshots);
@@ -106,7 +106,7 @@ fn a_joiner_with_an_empty_log_waits_and_remembers_its_term() {
     let node = cluster.node(4);
     assert_eq!((node.core.status().role, node.core.deadline()), (Role::Follower, None));
     cluster.cut.clear();
-    // Only so far that it has heard of the leader.
+    // Run only until the first message from the leader arrives.
     while cluster.node(4).writing.is_none() {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
         cluster.wake(1);
@@ -161,7 +161,7 @@ fn a_planned_stop_hands_over_within_a_moment() {
     let next = cluster.leader().expect("a new leader without any time passing");
     assert_ne!(next, leader);
     assert!(cluster.node(leader).failed.iter().any(|(op, _)| *op == refused));
-    // Nobody to hand over to: nothing happens.
+    // Without a successor nothing happens.
     let mut alone = grown(&[]);
     alone.step(1, Input::TransferLeadership);
     alone.settle();
@@ -185,8 +185,7 @@ fn a_dead_voter_is_replaced_after_its_time_only() {
     assert!(members.voters.contains(&4) && members.voters.len() == 3);
 }
 
-/// The entry that takes the vote from a member may be committed by that member itself. The library
-/// then panics at the next commit.
+/// A member may commit its own demotion as leader. raft-rs would then panic at the next commit.
 #[test]
 fn a_leader_that_commits_its_own_removal_steps_down() {
     for change in [MemberChange::Remove as fn(u64) -> MemberChange, MemberChange::AddLearner] {
@@ -197,7 +196,7 @@ fn a_leader_that_commits_its_own_removal_steps_down() {
         let third = 6 - old - next;
         cluster.cut.insert(third);
         cluster.step(old, Input::ChangeMembers { op: OpId(900), change: change(next) });
-        // The entry gets to the disk of the next leader; the answer is lost with the old one.
+        // The next leader persists the entry, but the old leader never gets the acknowledgement.
         while let Some(message) = cluster.network.pop_front() {
             cluster.deliver(message);
         }
@@ -210,7 +209,7 @@ fn a_leader_that_commits_its_own_removal_steps_down() {
             let leads = node.core.status().role == Role::Leader;
             assert!(!leads || node.core.members().voters.contains(&next), "leads without a vote");
             has_led |= cluster.leaders.values().any(|id| *id == next);
-            // Always something that is not yet durable.
+            // Keep unpersisted entries in the log.
             for _ in 0..3 {
                 cluster.propose(next, "x");
             }
@@ -227,7 +226,7 @@ fn a_leader_that_commits_its_own_removal_steps_down() {
     }
 }
 
-/// Stirs for a while, heals, and waits until the voters are right.
+/// Injects random faults, heals the cluster, and waits for the expected number of voters.
 fn phase(cluster: &mut Cluster, calm: usize, voters: usize) {
     for _ in 0..1_200 {
         cluster.stir(calm);
@@ -251,7 +250,7 @@ fn phase(cluster: &mut Cluster, calm: usize, voters: usize) {
     panic!("not {voters} voters after a minute: {cores:?}");
 }
 
-/// Takes members out in good order.
+/// Removes members gracefully.
 fn retire(cluster: &mut Cluster, ids: &[u64], calm: usize, voters: usize) {
     ids.iter().for_each(|id| cluster.stand(*id, Standing::Leaving));
     phase(cluster, calm, voters);
@@ -280,7 +279,7 @@ proptest! {
         phase(&mut cluster, calm, 3);
         [4, 5].into_iter().for_each(|id| cluster.join(id));
         phase(&mut cluster, calm, 5);
-        // Its disk is gone: a new id, never the old one again.
+        // A member that lost its disk must use a new raft id.
         let wiped = 1 + seed % 5;
         cluster.destroy(wiped);
         cluster.join(6);
@@ -304,8 +303,8 @@ proptest! {
     }
 }
 
-/// The last entry of a quiet cluster gave a vote. Whoever is restarted must know of it without the
-/// member that led then, or three voters would not survive the loss of one.
+/// The last entry of an idle cluster is a promotion. Restarted members must recover it without the
+/// old leader, or three voters would not survive the loss of one.
 #[test]
 fn a_vote_given_last_counts_after_everybody_was_restarted_and_one_disk_was_lost() {
     for lost in [1, 2, 3] {

@@ -1,4 +1,4 @@
-//! Linearizable reads. The support cluster compares every answer with the acknowledged writes.
+//! Tests of linearizable reads. The harness checks each reply against the acknowledged writes.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn only_a_leader_answers_and_not_before_a_majority_does() {
 #[test]
 fn a_leader_without_a_commit_of_its_term_answers_once_it_has_one() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    // Its first entry reaches nobody, everything else does.
+    // Drop all appends, so that the leader cannot commit its first entry.
     let mut read = None;
     for _ in 0..200 {
         cluster.now = cluster.now.plus(Duration::from_millis(50));
@@ -85,7 +85,7 @@ fn a_read_that_nobody_confirms_ends_after_three_tries() {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
         [1, 2, 3].into_iter().for_each(|id| cluster.wake(id));
         while let Some(mut message) = cluster.network.pop_front() {
-            // The answers come, but without what they answer.
+            // Strip the context, so that responses keep the leader alive but confirm no read.
             if message.get_msg_type() == MessageType::MsgHeartbeatResponse {
                 message.context.clear();
             }
@@ -108,7 +108,7 @@ fn a_leader_that_was_cut_off_does_not_answer_from_the_past() {
     cluster.pass(Duration::from_secs(4));
     let old = cluster.leader().unwrap();
     cluster.cut.insert(old);
-    // It stops for a while and does not notice that the others go on without it.
+    // The old leader is paused while the others elect a new one.
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != old).collect();
     for _ in 0..60 {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
@@ -150,7 +150,7 @@ fn reads_wait_within_bounds() {
     assert_eq!(cluster.node(leader).failed, refused);
     cluster.settle();
     assert_eq!(cluster.node(leader).reads.len(), 3);
-    // A failed disk ends what waits.
+    // A disk failure fails pending reads.
     cluster.propose(leader, "a");
     let open = cluster.read(leader);
     let now = cluster.now();

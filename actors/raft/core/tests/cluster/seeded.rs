@@ -1,4 +1,4 @@
-//! The checks of these tests find well-known mistakes: each is put in and must be noticed.
+//! Mutation tests: the harness must detect each injected bug.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A cluster of cores in memory: a disk that takes its time, a network that loses, crashes.
+//! In-memory cluster of raft cores with slow disks, a lossy network and crashes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,11 +16,7 @@ pub(crate) struct Random(u64);
 
 impl Random {
     pub(crate) fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % n as u64).expect("below a usize")
+        usize::try_from(jaco_kit_core::mix::draw(&mut self.0) % n as u64).expect("below a usize")
     }
 }
 
@@ -36,11 +32,11 @@ pub(crate) struct Node {
     pub(crate) applied: Vec<String>,
     pub(crate) done: Vec<OpId>,
     pub(crate) failed: Vec<(OpId, Refusal)>,
-    /// Answered reads: the index, and how many commands were applied then.
+    /// Completed reads: the read index and the number of commands applied at that time.
     pub(crate) reads: BTreeMap<OpId, (u64, usize)>,
     pub(crate) persists: usize,
     pub(crate) violations: Vec<&'static str>,
-    /// Its peers lie, so it may have to stop.
+    /// Record a fatal error instead of panicking.
     pub(crate) is_lied_to: bool,
     pub(crate) fatal: Option<Error>,
 }
@@ -121,7 +117,7 @@ impl Node {
         Some(Input::Persisted { seq: batch.seq, result: Ok(()) })
     }
 
-    /// Power fails: the batch being written may have become durable or not.
+    /// Simulates a power failure. `is_written` decides if the in-flight batch survives.
     pub(crate) fn restart(&mut self, is_written: bool) {
         if is_written {
             self.finish_write();
@@ -154,7 +150,7 @@ pub(crate) struct Cluster {
     pub(crate) acknowledged: Vec<String>,
     acknowledged_ops: BTreeSet<OpId>,
     texts: BTreeMap<OpId, String>,
-    /// Open reads: how many commands were acknowledged when each was asked.
+    /// Pending reads, with the number of commands acknowledged when each started.
     asked: BTreeMap<OpId, usize>,
 }
 
@@ -183,7 +179,7 @@ impl Cluster {
         }
     }
 
-    /// A new member with an empty disk; the roster names it.
+    /// Adds a member with an empty disk to the roster.
     pub(crate) fn join(&mut self, id: u64) {
         let mut config = Config::new(id, self.random.0.wrapping_add(id));
         (self.change)(&mut config);
@@ -191,7 +187,7 @@ impl Cluster {
         self.stand(id, Standing::Ready);
     }
 
-    /// Disk and process of a member are gone for ever; the roster forgets it.
+    /// Destroys a member's disk and process, and removes it from the roster.
     pub(crate) fn destroy(&mut self, id: u64) {
         self.nodes.remove(&id);
         self.cut.remove(&id);
@@ -199,7 +195,7 @@ impl Cluster {
         self.tell_roster();
     }
 
-    /// Changes the roster's word on one member, and tells everybody.
+    /// Sets a member's status and sends the roster to all members.
     pub(crate) fn stand(&mut self, raft_id: u64, standing: Standing) {
         self.roster.members.retain(|member| member.raft_id != raft_id);
         let (name, zone) = (format!("n{raft_id}"), format!("z{}", raft_id % 2));
@@ -248,7 +244,7 @@ impl Cluster {
         self.check_answers(id);
     }
 
-    /// Invariant 10: a read sees every write that was acknowledged before it was asked.
+    /// Invariant 10: a read sees every write that was acknowledged before it started.
     fn check_answers(&mut self, id: u64) {
         let node = self.nodes.get(&id).expect("a member");
         for op in &node.done {
@@ -283,8 +279,8 @@ impl Cluster {
         }
     }
 
-    /// A transport ends a snapshot when its connection breaks, with the message or with the
-    /// acknowledgement on it; without that the peer stays in limbo.
+    /// Like the transport, reports a snapshot as failed if it or its acknowledgement is lost.
+    /// Replication to the peer would otherwise stay paused.
     pub(crate) fn report_loss(&mut self, message: &Message) {
         let (leader, peer) = match message.get_msg_type() {
             MessageType::MsgSnapshot => (message.from, message.to),
@@ -308,7 +304,7 @@ impl Cluster {
         }
     }
 
-    /// Lets everything happen that needs no time.
+    /// Runs until idle without advancing time.
     pub(crate) fn settle(&mut self) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         loop {
@@ -367,7 +363,7 @@ impl Cluster {
         self.stir(1);
     }
 
-    /// One random event; crashes and cuts are so many times rarer.
+    /// Runs one random event, with crashes and partitions `calm` times rarer.
     pub(crate) fn stir(&mut self, calm: usize) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         let id = ids[self.random.below(ids.len())];
@@ -395,10 +391,10 @@ impl Cluster {
             15..=22 => {
                 let written = self.node(id).finish_write();
                 let answer = self.node(id).answers.pop_front();
-                // What a shell finds in its mailbox together comes together.
+                // Batch the inputs, as the shell does.
                 self.step_all(id, written.into_iter().chain(answer).collect());
             }
-            // Reordered, sometimes twice, sometimes never.
+            // Deliver messages out of order, and sometimes duplicate or drop one.
             _ if self.network.is_empty() => {}
             way => {
                 let at = self.random.below(self.network.len());
@@ -415,7 +411,7 @@ impl Cluster {
         }
     }
 
-    /// State machines are prefixes of one another, whatever happens.
+    /// Asserts that every member's applied commands are a prefix of the longest list.
     pub(crate) fn check_agreement(&self) {
         let longest = self.nodes.values().map(|n| &n.applied).max_by_key(|a| a.len());
         for node in self.nodes.values() {
