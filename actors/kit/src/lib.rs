@@ -7,15 +7,15 @@
 #![forbid(unsafe_code)]
 
 mod clock;
+mod entropy;
 mod recorder;
-mod seed;
 mod shell;
 mod supervisor;
 mod tls;
 
 pub use clock::Clock;
+pub use entropy::{Seeds, host_id};
 pub use recorder::Recorder;
-pub use seed::{Seeds, host_id};
 pub use shell::{Broken, Deliver, Perform, Shell};
 pub use supervisor::{Critical, Supervisor};
 pub use tls::{ClientCertPolicy, PolicyVerifier, ServerCertPolicy, unverified_tls};

@@ -19,7 +19,7 @@ struct Step {
 }
 
 impl Recorder {
-    const KEPT: usize = 64;
+    const CAPACITY: usize = 64;
 
     /// Records an input. Only the variant name is kept, because the fields may hold secrets.
     //~ record
@@ -28,7 +28,7 @@ impl Recorder {
         // The writer fails after the first word, which stops the formatting early.
         let _ = write!(kind, "{input:?}");
         let mut steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
-        if steps.len() == Recorder::KEPT {
+        if steps.len() == Recorder::CAPACITY {
             steps.pop_front();
         }
         steps.push_back(Step { at, actor, kind: kind.0 });
@@ -82,6 +82,6 @@ mod tests {
         for at in 0..100 {
             recorder.note(Mono(at), "raft", &Input::Tick);
         }
-        assert_eq!(recorder.tail().lines().count(), Recorder::KEPT);
+        assert_eq!(recorder.tail().lines().count(), Recorder::CAPACITY);
     }
 }

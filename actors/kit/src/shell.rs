@@ -52,10 +52,10 @@ pub struct Shell<C: Core, P> {
 /// Message from the shell to itself: the mailbox has been drained into the inbox.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Emptied;
+struct MailboxDrained;
 
 /// Maximum number of queued inputs per shell.
-const MAILBOX: usize = 4_096;
+const MAILBOX_CAPACITY: usize = 4_096;
 
 impl<C, P> Shell<C, P>
 where
@@ -77,16 +77,16 @@ where
         }
         for effect in effects {
             if let Err(error) = self.driver.perform(effect) {
-                tracing::error!(actor = self.name, %error, "driver broke");
+                tracing::error!(actor = self.name, %error, "driver failed");
                 ctx.stop();
                 return;
             }
         }
-        self.arm(ctx);
+        self.arm_timer(ctx);
     }
 
     /// Moves the shell's single timer to the core's deadline.
-    fn arm(&mut self, ctx: &mut Context<Self>) {
+    fn arm_timer(&mut self, ctx: &mut Context<Self>) {
         let deadline = self.core.deadline();
         if self.timer.as_ref().map(|(at, _)| *at) == deadline {
             return;
@@ -116,7 +116,7 @@ where
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         // A core may have initial work, such as starting an election.
         let effects = self.core.wake(self.driver.now(self.clock));
         self.perform(effects, ctx);
@@ -140,12 +140,12 @@ where
         self.inbox.push(input);
         if self.inbox.len() == 1 {
             // actix handles this notification only after it has drained the mailbox.
-            ctx.notify(Emptied);
+            ctx.notify(MailboxDrained);
         }
     }
 }
 
-impl<C, P> Handler<Emptied> for Shell<C, P>
+impl<C, P> Handler<MailboxDrained> for Shell<C, P>
 where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
@@ -153,7 +153,7 @@ where
 {
     type Result = ();
 
-    fn handle(&mut self, _: Emptied, ctx: &mut Self::Context) {
+    fn handle(&mut self, _: MailboxDrained, ctx: &mut Self::Context) {
         let inputs = std::mem::take(&mut self.inbox);
         let effects = self.core.step_all(self.driver.now(self.clock), inputs);
         self.perform(effects, ctx);

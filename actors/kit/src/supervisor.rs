@@ -64,8 +64,8 @@ impl Supervisor {
     }
 
     /// Sets the stop policy of the actor `name`.
-    pub fn supervise(&self, name: &'static str, critical: Critical) {
-        self.shared.borrow_mut().actors.insert(name, critical);
+    pub fn supervise(&self, name: &'static str, policy: Critical) {
+        self.shared.borrow_mut().actors.insert(name, policy);
     }
 
     /// Marks the daemon as shutting down; actors that stop afterwards are ignored.
@@ -94,11 +94,11 @@ impl Supervisor {
         }
         match shared.actors.get(name) {
             Some(&Critical::Exit(code)) => {
-                tracing::error!(actor = name, "actor stopped, ending the daemon");
+                tracing::error!(actor = name, "actor stopped, shutting down the daemon");
                 shared.exit.send_replace(Some(code));
             }
             Some(Critical::Rebuild(_)) => {
-                tracing::warn!(actor = name, "actor stopped, building a new one");
+                tracing::warn!(actor = name, "actor stopped, rebuilding it");
                 drop(shared);
                 let supervisor = self.clone();
                 actix::spawn(async move {

@@ -62,7 +62,7 @@ async fn until(seen: &Rc<RefCell<Vec<u32>>>, count: usize) {
 }
 
 #[actix::test]
-async fn what_is_in_the_mailbox_together_is_handed_over_together() {
+async fn queued_inputs_are_passed_as_one_batch() {
     let supervisor = Supervisor::new(Clock::new());
     let seen = Rc::default();
     let shell = start(&supervisor, &seen);

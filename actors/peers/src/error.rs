@@ -7,9 +7,9 @@ use std::path::PathBuf;
 /// Error of this crate. Peer calls and the join client have their own error types.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot draw randomness")]
+    #[error("cannot read random bytes from the kernel")]
     Random(#[source] io::Error),
-    #[error("cannot make a {what}")]
+    #[error("cannot create the {what}")]
     Make {
         what: &'static str,
         #[source]
@@ -21,13 +21,13 @@ pub enum Error {
     /// The key is malformed or does not match its certificate.
     #[error("unusable private key: {reason}")]
     Key { reason: &'static str },
-    #[error("certificate request refused: {reason}")]
+    #[error("certificate request rejected: {reason}")]
     Request { reason: &'static str },
     /// A cluster id or node id cannot be encoded in a certificate.
-    #[error("the {what} {name:?} does not fit into a certificate")]
+    #[error("the {what} {name:?} cannot be used in a certificate")]
     Name { what: &'static str, name: String },
     /// A time is outside the range that certificates can encode.
-    #[error("the time {0} ms does not fit into a certificate")]
+    #[error("the time {0} ms is out of range for a certificate")]
     Time(u64),
     #[error("cannot set up TLS")]
     Tls(#[source] rustls::Error),

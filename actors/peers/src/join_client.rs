@@ -20,10 +20,10 @@ use crate::pki::JoinToken;
 use crate::tls::{DigestMismatch, pinned_client_config};
 
 /// Applies separately to connecting and to receiving the response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a response body in bytes.
-const ANSWER_MAX: usize = 4 << 20;
+const RESPONSE_MAX: usize = 4 << 20;
 
 /// Failure of a request to the join API.
 #[derive(Debug, thiserror::Error)]
@@ -46,14 +46,14 @@ pub enum JoinError {
         source: io::Error,
     },
     /// If the request was already sent, it may have taken effect.
-    #[error("{address} did not answer in time")]
+    #[error("{address} did not respond in time")]
     Timeout { address: String },
-    #[error("cannot make a request from the path {path:?}")]
+    #[error("invalid request path {path:?}")]
     Path { path: String },
     #[error("cannot set up TLS")]
     Setup(#[source] crate::Error),
     /// The response is malformed, too large or truncated. The request may have taken effect.
-    #[error("{address} did not answer as a member does")]
+    #[error("{address} sent an invalid response")]
     //~ Response
     Answer {
         address: String,
@@ -73,16 +73,16 @@ pub async fn join_call(
     path: &str,
     body: Vec<u8>,
 ) -> Result<(u16, Vec<u8>), JoinError> {
-    let late = || JoinError::Timeout { address: address.into() };
+    let timed_out = || JoinError::Timeout { address: address.into() };
     let request = Request::post(path)
         .header(HOST, address)
         .header(CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body)))
         .map_err(|_| JoinError::Path { path: path.into() })?;
-    let stream = timeout(PATIENCE, connect(address, token)).await.map_err(|_| late())??;
-    let answer = exchange(stream, request);
-    let answer = timeout(PATIENCE, answer).await.map_err(|_| late())?;
-    answer.map_err(|source| JoinError::Answer { address: address.into(), source })
+    let stream = timeout(TIMEOUT, connect(address, token)).await.map_err(|_| timed_out())??;
+    let response = exchange(stream, request);
+    let response = timeout(TIMEOUT, response).await.map_err(|_| timed_out())?;
+    response.map_err(|source| JoinError::Answer { address: address.into(), source })
 }
 
 /// Connects and verifies the server.
@@ -121,18 +121,18 @@ async fn exchange(
     request: Request<Full<Bytes>>,
 ) -> Result<(u16, Vec<u8>), Box<dyn std::error::Error + Send + Sync>> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async {
+    let response = async {
         let response = sender.send_request(request).await?;
         let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER_MAX).collect().await?;
+        let body = Limited::new(response.into_body(), RESPONSE_MAX).collect().await?;
         Ok((status, body.to_bytes().to_vec()))
     };
-    let mut answer = std::pin::pin!(answer);
+    let mut response = std::pin::pin!(response);
     tokio::select! {
-        done = &mut answer => done,
+        done = &mut response => done,
         // The connection may close before the buffered response has been consumed.
         ended = connection => match ended {
-            Ok(()) => answer.await,
+            Ok(()) => response.await,
             Err(error) => Err(error.into()),
         },
     }

@@ -15,12 +15,12 @@
 
 mod error;
 mod join_client;
+mod node_files;
 pub mod pki;
-mod store;
 pub mod tls;
 pub mod transport;
 
 pub use error::Error;
 pub use jaco_wire::peer::{Method, Refusal};
 pub use join_client::{JoinError, join_call};
-pub use store::NodeFiles;
+pub use node_files::NodeFiles;

@@ -23,20 +23,20 @@ fn node() -> NodeId {
     NodeId::from("00112233445566778899aabbccddeeff")
 }
 
-fn authority() -> Authority {
+fn ca() -> Authority {
     Authority::create(&cluster(), NOW).unwrap()
 }
 
-fn sign(authority: &Authority, csr: &[u8]) -> Result<String, jaco_peers::Error> {
-    let signed = authority.sign_node(csr, &cluster(), &node(), NOW, NODE_LIFETIME)?;
+fn sign(ca: &Authority, csr: &[u8]) -> Result<String, jaco_peers::Error> {
+    let signed = ca.sign_node(csr, &cluster(), &node(), NOW, NODE_LIFETIME)?;
     Ok(signed.cert_pem)
 }
 
 /// Checks the fields that every node certificate must have, regardless of the CSR.
-fn check_profile(pem: &str, authority: &Authority) {
+fn check_profile(pem: &str, ca: &Authority) {
     let der = certificates_from_pem(pem).unwrap().swap_remove(0);
     let (_, leaf) = X509Certificate::from_der(&der).unwrap();
-    let root_der = certificates_from_pem(&authority.cert_pem).unwrap().swap_remove(0);
+    let root_der = certificates_from_pem(&ca.cert_pem).unwrap().swap_remove(0);
     let (_, root) = X509Certificate::from_der(&root_der).unwrap();
     leaf.verify_signature(Some(root.public_key())).unwrap();
     assert_eq!(leaf.subject().to_string(), format!("O={}, OU=node", cluster()));
@@ -58,34 +58,33 @@ fn check_profile(pem: &str, authority: &Authority) {
 
 #[test]
 fn certificates_have_the_profile_and_name_their_node() {
-    let authority = authority();
+    let ca = ca();
     let key = NodeKey::create().unwrap();
-    let signed =
-        authority.sign_node(&key.csr_der, &cluster(), &node(), NOW, NODE_LIFETIME).unwrap();
-    check_profile(&signed.cert_pem, &authority);
+    let signed = ca.sign_node(&key.csr_der, &cluster(), &node(), NOW, NODE_LIFETIME).unwrap();
+    check_profile(&signed.cert_pem, &ca);
     assert_eq!(validity(&signed.cert_pem).unwrap().not_after, signed.not_after);
     let der = certificates_from_pem(&signed.cert_pem).unwrap().swap_remove(0);
     assert_eq!(PeerId::from_der(&der).unwrap().serial, signed.serial);
-    let again = authority.sign_node(&key.csr_der, &cluster(), &node(), NOW, NODE_LIFETIME).unwrap();
+    let again = ca.sign_node(&key.csr_der, &cluster(), &node(), NOW, NODE_LIFETIME).unwrap();
     assert_ne!(again.serial, signed.serial);
 }
 
 #[test]
-fn the_root_is_an_authority_for_ten_years() {
-    let authority = authority();
-    let der = certificates_from_pem(&authority.cert_pem).unwrap().swap_remove(0);
+fn the_root_is_a_ca_for_ten_years() {
+    let ca = ca();
+    let der = certificates_from_pem(&ca.cert_pem).unwrap().swap_remove(0);
     let (_, root) = X509Certificate::from_der(&der).unwrap();
     assert!(root.is_ca());
-    let held = validity(&authority.cert_pem).unwrap();
+    let held = validity(&ca.cert_pem).unwrap();
     let years = Duration::from_millis(held.not_after.0 - NOW.0).as_secs() / 86_400 / 365;
     assert_eq!(years, 10);
     assert!(held.not_before < NOW);
-    assert!(PeerId::from_der(&der).is_err(), "a root speaks for no node");
+    assert!(PeerId::from_der(&der).is_err(), "a root has no node identity");
 }
 
 #[test]
 fn a_stored_root_is_checked() {
-    let (one, other) = (authority(), authority());
+    let (one, other) = (ca(), ca());
     assert_ne!(spki_digest(&one.cert_pem).unwrap(), spki_digest(&other.cert_pem).unwrap());
     assert!(Authority::from_pem(&one.cert_pem, &one.key_pem).is_ok());
     assert!(Authority::from_pem(&one.cert_pem, &other.key_pem).is_err());
@@ -93,20 +92,20 @@ fn a_stored_root_is_checked() {
     assert!(Authority::from_pem(&one.cert_pem, "nonsense").is_err());
     let key = NodeKey::create().unwrap();
     let leaf = sign(&one, &key.csr_der).unwrap();
-    assert!(Authority::from_pem(&leaf, &key.key_pem).is_err(), "a node is no authority");
+    assert!(Authority::from_pem(&leaf, &key.key_pem).is_err(), "a node is not a CA");
 }
 
 #[test]
 fn secrets_are_not_in_debug_output() {
     let token = JoinToken::create([7; 32]).unwrap();
     assert!(!format!("{token:?}").contains(&token.secret_text()));
-    assert!(!format!("{:?}", authority()).contains("PRIVATE"));
+    assert!(!format!("{:?}", ca()).contains("PRIVATE"));
     assert!(!format!("{:?}", NodeKey::create().unwrap()).contains("PRIVATE"));
 }
 
 #[test]
-fn what_a_request_asks_for_is_ignored() {
-    let authority = authority();
+fn names_and_extensions_in_a_csr_are_ignored() {
+    let ca = ca();
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let mut greedy =
         CertificateParams::new(vec!["evil.example".into(), "10.0.0.1".into()]).unwrap();
@@ -115,35 +114,35 @@ fn what_a_request_asks_for_is_ignored() {
     greedy.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
     greedy.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::Any];
     let csr = greedy.serialize_request(&key).unwrap();
-    check_profile(&sign(&authority, csr.der()).unwrap(), &authority);
+    check_profile(&sign(&ca, csr.der()).unwrap(), &ca);
 }
 
 #[test]
-fn other_kinds_of_keys_are_refused() {
-    let authority = authority();
+fn other_kinds_of_keys_are_rejected() {
+    let ca = ca();
     for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384] {
         let key = KeyPair::generate_for(algorithm).unwrap();
         let csr = CertificateParams::default().serialize_request(&key).unwrap();
-        let refused = sign(&authority, csr.der());
+        let refused = sign(&ca, csr.der());
         assert!(matches!(refused, Err(jaco_peers::Error::Request { .. })), "{refused:?}");
     }
 }
 
 #[test]
-fn names_and_times_that_do_not_fit_are_refused() {
-    let authority = authority();
+fn names_and_times_that_do_not_fit_are_rejected() {
+    let ca = ca();
     let csr = NodeKey::create().unwrap().csr_der;
     for bad in ["", "a/node/b", "UPPER", "-a", "a b", "ä", &"x".repeat(64)] {
         let node = NodeId::from(bad);
-        let refused = authority.sign_node(&csr, &cluster(), &node, NOW, NODE_LIFETIME);
+        let refused = ca.sign_node(&csr, &cluster(), &node, NOW, NODE_LIFETIME);
         assert!(matches!(refused, Err(jaco_peers::Error::Name { .. })), "{bad}");
         assert!(Authority::create(&ClusterId::from(bad), NOW).is_err(), "{bad}");
     }
     for now in [u64::MAX, u64::MAX / 1_000, 253_402_300_799_000] {
-        let refused = authority.sign_node(&csr, &cluster(), &node(), WallMs(now), NODE_LIFETIME);
+        let refused = ca.sign_node(&csr, &cluster(), &node(), WallMs(now), NODE_LIFETIME);
         assert!(matches!(refused, Err(jaco_peers::Error::Time(_))), "{now}");
     }
-    let early = authority.sign_node(&csr, &cluster(), &node(), WallMs(0), NODE_LIFETIME);
+    let early = ca.sign_node(&csr, &cluster(), &node(), WallMs(0), NODE_LIFETIME);
     assert!(early.is_ok());
 }
 
@@ -153,7 +152,7 @@ fn retries_of_one_key_have_one_digest() {
     let digest = csr_key_digest(&one.csr_der).unwrap();
     assert_eq!((digest.len(), csr_key_digest(&one.csr_der).unwrap()), (64, digest.clone()));
     assert_ne!(csr_key_digest(&other.csr_der).unwrap(), digest);
-    let leaf = sign(&authority(), &one.csr_der).unwrap();
+    let leaf = sign(&ca(), &one.csr_der).unwrap();
     assert_eq!(jaco_peers::pki::hex(&spki_digest(&leaf).unwrap()), digest);
 }
 
@@ -204,7 +203,7 @@ proptest! {
         changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..4),
         cut in prop::option::of(any::<usize>()),
     ) {
-        let authority = authority();
+        let ca = ca();
         let mut csr = NodeKey::create().unwrap().csr_der;
         for (at, byte) in changes {
             let at = at % csr.len();
@@ -213,20 +212,20 @@ proptest! {
         if let Some(cut) = cut {
             csr.truncate(cut % (csr.len() + 1));
         }
-        if let Ok(pem) = sign(&authority, &csr) {
-            check_profile(&pem, &authority);
+        if let Ok(pem) = sign(&ca, &csr) {
+            check_profile(&pem, &ca);
         }
     }
 
     #[test]
     fn noise_is_neither_request_nor_certificate(noise in prop::collection::vec(any::<u8>(), 0..400)) {
-        prop_assert!(sign(&authority(), &noise).is_err());
+        prop_assert!(sign(&ca(), &noise).is_err());
         prop_assert!(PeerId::from_der(&noise).is_err());
     }
 
     #[test]
     fn damaged_certificates_never_panic(at: usize, byte: u8, cut: usize) {
-        let pem = sign(&authority(), &NodeKey::create().unwrap().csr_der).unwrap();
+        let pem = sign(&ca(), &NodeKey::create().unwrap().csr_der).unwrap();
         let mut der = certificates_from_pem(&pem).unwrap().swap_remove(0).to_vec();
         let at = at % der.len();
         der[at] = byte;

@@ -25,11 +25,7 @@ pub enum Error {
     },
     /// A fixed-size field has the wrong length.
     #[error("field {field} has {found} bytes, not {expected}")]
-    FieldSize {
-        field: &'static str,
-        found: usize,
-        expected: usize,
-    },
+    FieldSize { field: &'static str, found: usize, expected: usize },
     /// The command inside the entry does not parse or does not serialise.
     #[error("cannot convert the command of a log entry")]
     Body(#[source] serde_json::Error),
@@ -38,22 +34,12 @@ pub enum Error {
     Magic,
     /// The bytes end inside a field, or a length in them points past their end.
     #[error("snapshot ends at byte {len} inside the {what} at byte {offset}")]
-    Truncated {
-        what: &'static str,
-        offset: usize,
-        len: usize,
-    },
+    Truncated { what: &'static str, offset: usize, len: usize },
     #[error("checksum of the {what} at byte {offset} does not match")]
-    Checksum {
-        what: &'static str,
-        offset: usize,
-    },
+    Checksum { what: &'static str, offset: usize },
     /// The checksums match, but the structure is inconsistent.
     #[error("snapshot is malformed at byte {offset}: {reason}")]
-    Malformed {
-        offset: usize,
-        reason: &'static str,
-    },
+    Malformed { offset: usize, reason: &'static str },
     /// A frame of the peer port is empty or too large.
     #[error("a peer frame of {found} bytes; at least one and at most 8 MiB are allowed")]
     FrameSize {
@@ -62,14 +48,10 @@ pub enum Error {
     },
     /// A frame is valid protobuf but has an unknown type or outcome.
     #[error("not a peer frame: {reason}")]
-    Frame {
-        reason: &'static str,
-    },
+    Frame { reason: &'static str },
     /// A section is too large for the format.
     #[error("section {name} is too large for a snapshot")]
-    TooLarge {
-        name: String,
-    },
+    TooLarge { name: String },
 }
 
 fn newer(needs: &str) -> String {

@@ -2,7 +2,7 @@
 //!
 //! Callers use plain structs, so they do not depend on the code generator.
 
-#![expect(unreachable_pub, reason = "the generator knows only one visibility")]
+#![expect(unreachable_pub, reason = "prost makes every item public")]
 
 pub(crate) mod log {
     include!(concat!(env!("OUT_DIR"), "/jaco.log.v1.rs"));

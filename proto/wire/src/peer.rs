@@ -26,11 +26,11 @@ pub const STREAM_ITEM_MAX: usize = 1024 * 1024;
 
 /// Defines an enum with conversions to and from its wire numbers.
 macro_rules! numbers {
-    ($(#[$doc:meta])* $name:ident { $($(#[$word_doc:meta])* $word:ident = $number:literal),+ $(,)? }) => {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $number:literal),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $name {
-            $($(#[$word_doc])* $word = $number),+
+            $($(#[$variant_doc])* $variant = $number),+
         }
 
         impl $name {
@@ -41,7 +41,7 @@ macro_rules! numbers {
 
             /// Returns `None` for an unknown number.
             pub const fn from_number(number: u32) -> Option<$name> {
-                match number { $($number => Some($name::$word),)+ _ => None }
+                match number { $($number => Some($name::$variant),)+ _ => None }
             }
         }
     };
@@ -263,7 +263,7 @@ fn to_pb(frame: Frame) -> pb::peer_frame::Body {
         Frame::SnapshotEnd { installed } => Body::SnapshotEnd(pb::SnapshotEnd { installed }),
         Frame::Call(request) => Body::Call(request_to_pb(request)),
         Frame::OpenStream(request) => Body::OpenStream(request_to_pb(request)),
-        Frame::Answer { id, outcome } => Body::Answer(answer_to_pb(id, outcome)),
+        Frame::Answer { id, outcome } => Body::Answer(response_to_pb(id, outcome)),
         Frame::Item { id, payload } => Body::Item(pb::StreamItem { id, payload }),
         Frame::Credit { id, items } => Body::Credit(pb::StreamCredit { id, items }),
         Frame::Cancel { id } => Body::Cancel(pb::Cancel { id }),
@@ -289,7 +289,7 @@ fn from_pb(body: pb::peer_frame::Body) -> Result<Frame, Error> {
         Body::SnapshotEnd(end) => Frame::SnapshotEnd { installed: end.installed },
         Body::Call(request) => Frame::Call(request_from_pb(request)),
         Body::OpenStream(request) => Frame::OpenStream(request_from_pb(request)),
-        Body::Answer(answer) => answer_from_pb(answer)?,
+        Body::Answer(answer) => response_from_pb(answer)?,
         Body::Item(item) => Frame::Item { id: item.id, payload: item.payload },
         Body::Credit(credit) => Frame::Credit { id: credit.id, items: credit.items },
         Body::Cancel(cancel) => Frame::Cancel { id: cancel.id },
@@ -306,7 +306,7 @@ fn request_from_pb(request: pb::CallRequest) -> Request {
     Request { id, method, payload, timeout_ms }
 }
 
-fn answer_to_pb(id: u64, outcome: Outcome) -> pb::CallAnswer {
+fn response_to_pb(id: u64, outcome: Outcome) -> pb::CallAnswer {
     let (outcome, payload, reason) = match outcome {
         Outcome::Done(payload) => (1, payload, String::new()),
         Outcome::Refused(reason) => (2, Vec::new(), reason),
@@ -316,7 +316,7 @@ fn answer_to_pb(id: u64, outcome: Outcome) -> pb::CallAnswer {
     pb::CallAnswer { id, outcome, payload, reason }
 }
 
-fn answer_from_pb(answer: pb::CallAnswer) -> Result<Frame, Error> {
+fn response_from_pb(answer: pb::CallAnswer) -> Result<Frame, Error> {
     let outcome = match answer.outcome {
         1 => Outcome::Done(answer.payload),
         2 => Outcome::Refused(answer.reason),

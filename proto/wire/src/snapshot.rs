@@ -198,22 +198,27 @@ fn read_section(reader: &mut Reader<'_>) -> Result<Section, Error> {
     if reader.u32("section checksum")? != crc32c::crc32c(stored) {
         return Err(Error::Checksum { what: "section", offset });
     }
-    let body = unpack(stored, stored_len, plain_len, offset)?;
+    let body = decompress(stored, stored_len, plain_len, offset)?;
     Ok(Section { name: name.to_owned(), count, body })
 }
 
-fn unpack(stored: &[u8], stored_len: u64, plain_len: u64, offset: usize) -> Result<Vec<u8>, Error> {
+fn decompress(
+    stored: &[u8],
+    stored_len: u64,
+    plain_len: u64,
+    offset: usize,
+) -> Result<Vec<u8>, Error> {
     let limit = stored_len.saturating_mul(LZ4_RATIO_MAX).saturating_add(LZ4_SLACK);
     let malformed = |reason| Error::Malformed { offset, reason };
     if plain_len > limit {
-        return Err(malformed("the plain length is beyond what LZ4 can reach"));
+        return Err(malformed("the uncompressed length exceeds the maximum LZ4 ratio"));
     }
     let plain_len = usize::try_from(plain_len)
-        .map_err(|_| malformed("the plain length does not fit this machine"))?;
+        .map_err(|_| malformed("the uncompressed length exceeds the address space"))?;
     let body = lz4_flex::block::decompress(stored, plain_len)
         .map_err(|_| malformed("a section does not decompress"))?;
     if body.len() != plain_len {
-        return Err(malformed("a section has another length than it says"));
+        return Err(malformed("a section does not have its declared length"));
     }
     Ok(body)
 }

@@ -47,7 +47,7 @@ fn check_golden(name: &str, bytes: &[u8]) {
 }
 
 /// Recomputes the file digest, so that corruption reaches the inner checks.
-fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
+fn repair_digest(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.truncate(bytes.len().saturating_sub(32));
     let digest = Sha256::digest(&bytes);
     bytes.extend_from_slice(&digest);
@@ -95,7 +95,7 @@ fn formats_2_to_4_are_what_they_were() {
 }
 
 #[test]
-fn unknown_versions_are_refused_by_name() {
+fn unknown_versions_are_rejected_by_name() {
     let mut entry = encode_entry(&header(), &json!(null), 1).unwrap();
     assert_eq!(entry[..2], [8, 1], "the format is the first field");
     entry[1] = 9;
@@ -132,7 +132,10 @@ fn a_claimed_length_does_not_allocate() {
     for claim in [u64::MAX, 1 << 40, 101, 99] {
         let mut bad = good.clone();
         bad[at..at + 8].copy_from_slice(&claim.to_le_bytes());
-        assert!(matches!(decode_snapshot(&seal(bad)), Err(Error::Malformed { .. })), "{claim}");
+        assert!(
+            matches!(decode_snapshot(&repair_digest(bad)), Err(Error::Malformed { .. })),
+            "{claim}"
+        );
     }
 }
 
@@ -172,7 +175,7 @@ proptest! {
         let at = at % (bad.len() - 8);
         bad[at..at + 8].copy_from_slice(&bytes);
         bad.truncate(bad.len() - cut % 200);
-        drop(decode_snapshot(&seal(bad)));
+        drop(decode_snapshot(&repair_digest(bad)));
     }
 
     #[test]
@@ -180,7 +183,7 @@ proptest! {
         let mut bytes = b"JACOSNP1\x01\0\0\0".to_vec();
         bytes.extend_from_slice(&noise);
         drop(decode_snapshot(&bytes));
-        drop(decode_snapshot(&seal(bytes)));
+        drop(decode_snapshot(&repair_digest(bytes)));
         drop(decode_entry::<Value>(&noise));
     }
 }

@@ -86,8 +86,8 @@ fn unknown_bodies_and_outcomes_are_errors() {
 #[test]
 fn numbers_mean_the_same_both_ways() {
     for number in 0..20 {
-        assert!(Method::from_number(number).is_none_or(|word| word.number() == number));
-        assert!(Purpose::from_number(number).is_none_or(|word| word.number() == number));
+        assert!(Method::from_number(number).is_none_or(|variant| variant.number() == number));
+        assert!(Purpose::from_number(number).is_none_or(|variant| variant.number() == number));
     }
     assert_eq!(Method::from_number(11), Some(Method::Removed));
     assert_eq!(Method::from_number(12), Some(Method::Look));

@@ -7,14 +7,14 @@
 #![forbid(unsafe_code)]
 
 mod backoff;
+mod clocks;
 mod core;
 pub mod mix;
-mod now;
 mod op;
-mod resolv;
+mod resolv_conf;
 
 pub use backoff::Backoff;
+pub use clocks::{Mono, Now, Wall};
 pub use core::Core;
-pub use now::{Mono, Now, Wall};
 pub use op::{OpId, OpIds};
-pub use resolv::name_servers;
+pub use resolv_conf::name_servers;

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_of_the_same_bytes_are_refused() {
+    fn other_texts_of_the_same_bytes_are_rejected() {
         assert_eq!(decode::<1>("my"), Some(*b"f"));
         for text in ["mz", "MY", "m1", "m", "myy", "m=", "mä"] {
             assert_eq!(decode::<1>(text), None, "{text}");

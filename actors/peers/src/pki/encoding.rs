@@ -35,7 +35,7 @@ pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     }
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
-        Ok(_) => Err(Error::Certificate { reason: "there are bytes behind it" }),
+        Ok(_) => Err(Error::Certificate { reason: "it has trailing bytes" }),
         Err(_) => Err(Error::Certificate { reason: "it is not X.509" }),
     }
 }

@@ -3,17 +3,17 @@
 //! This module issues and parses certificates; [`crate::tls`] verifies them. Callers pass the time,
 //! and randomness comes from the kernel.
 
-mod authority;
 mod base32;
+mod ca;
+mod csr;
 mod encoding;
-mod identity;
-mod request;
-mod token;
+mod join_token;
+mod peer_id;
 
-pub use authority::{Authority, NODE_LIFETIME, NodeCertificate};
+pub use ca::{Authority, NODE_LIFETIME, NodeCertificate};
+pub use csr::{NodeKey, csr_key_digest};
 pub use encoding::{certificates_from_pem, hex, spki_digest};
 pub(crate) use encoding::{key_from_pem, spki_digest_of_der};
-pub use identity::dns_name;
-pub use identity::{PeerId, Validity, validity};
-pub use request::{NodeKey, csr_key_digest};
-pub use token::{BadToken, JoinToken};
+pub use join_token::{BadToken, JoinToken};
+pub use peer_id::dns_name;
+pub use peer_id::{PeerId, Validity, validity};

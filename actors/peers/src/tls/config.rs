@@ -11,8 +11,8 @@ use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::Error;
 use crate::tls::identity::{Identity, provider};
-use crate::tls::member::Members;
-use crate::tls::pin::PinnedRoot;
+use crate::tls::member_verifier::MemberVerifier;
+use crate::tls::pinned_ca::PinnedCa;
 use crate::tls::roster::Roster;
 
 /// ALPN identifier of the peer protocol.
@@ -27,11 +27,12 @@ pub fn peer_server_config(
     identity: &Identity,
     roster: &Roster,
 ) -> Result<Arc<ServerConfig>, Error> {
-    let members = Members { identity: identity.clone(), roster: roster.clone(), dialled: None };
+    let policy =
+        MemberVerifier { identity: identity.clone(), roster: roster.clone(), dialled: None };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?
-        .with_client_cert_verifier(Arc::new(PolicyVerifier::new(members, &provider())))
+        .with_client_cert_verifier(Arc::new(PolicyVerifier::new(policy, &provider())))
         .with_cert_resolver(identity.alone());
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
     // A resumed session presents no certificate, so it would skip the roster check.
@@ -50,12 +51,12 @@ pub fn peer_client_config(
     node: &NodeId,
 ) -> Result<Arc<ClientConfig>, Error> {
     let dialled = Some(node.clone());
-    let members = Members { identity: identity.clone(), roster: roster.clone(), dialled };
+    let policy = MemberVerifier { identity: identity.clone(), roster: roster.clone(), dialled };
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PolicyVerifier::new(members, &provider())))
+        .with_custom_certificate_verifier(Arc::new(PolicyVerifier::new(policy, &provider())))
         .with_client_cert_resolver(identity.alone());
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
     config.resumption = Resumption::disabled();
@@ -83,7 +84,7 @@ pub fn api_server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Error
 /// # Errors
 /// As [`peer_server_config`].
 pub fn pinned_client_config(digest: [u8; 32]) -> Result<Arc<ClientConfig>, Error> {
-    let verifier = PolicyVerifier::new(PinnedRoot { digest }, &provider());
+    let verifier = PolicyVerifier::new(PinnedCa { digest }, &provider());
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?

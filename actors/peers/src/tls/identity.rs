@@ -49,7 +49,7 @@ impl Identity {
         let same =
             (&new.id.cluster_id, &new.id.node_id) == (&current.id.cluster_id, &current.id.node_id);
         if !same {
-            return Err(Error::Certificate { reason: "it is one of another node" });
+            return Err(Error::Certificate { reason: "it belongs to another node" });
         }
         *current = Arc::new(new);
         Ok(())
@@ -69,14 +69,14 @@ impl Identity {
 
     /// Returns a resolver that presents only the leaf.
     //~ leaf_resolver
-    pub(super) fn alone(&self) -> Arc<Present> {
-        Arc::new(Present { identity: self.clone(), with_root: false })
+    pub(super) fn alone(&self) -> Arc<NodeCertResolver> {
+        Arc::new(NodeCertResolver { identity: self.clone(), with_root: false })
     }
 
     /// Returns a resolver that presents the leaf and the root.
     //~ chain_resolver
-    pub(super) fn with_root(&self) -> Arc<Present> {
-        Arc::new(Present { identity: self.clone(), with_root: true })
+    pub(super) fn with_root(&self) -> Arc<NodeCertResolver> {
+        Arc::new(NodeCertResolver { identity: self.clone(), with_root: true })
     }
 }
 
@@ -88,25 +88,25 @@ impl fmt::Debug for Identity {
 
 /// Resolves the node's current certificate for each new connection.
 #[derive(Debug)]
-pub(super) struct Present {
+pub(super) struct NodeCertResolver {
     identity: Identity,
     with_root: bool,
 }
 
-impl Present {
+impl NodeCertResolver {
     fn current(&self) -> Arc<CertifiedKey> {
         let loaded = self.identity.loaded();
         if self.with_root { loaded.chain.clone() } else { loaded.leaf.clone() }
     }
 }
 
-impl ResolvesServerCert for Present {
+impl ResolvesServerCert for NodeCertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.current())
     }
 }
 
-impl ResolvesClientCert for Present {
+impl ResolvesClientCert for NodeCertResolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.current())
     }
@@ -131,7 +131,9 @@ impl Loaded {
             .map_err(|_| Error::Key { reason: "TLS cannot use it" })?;
         let with = |chain: Vec<CertificateDer<'static>>| CertifiedKey::new(chain, signing.clone());
         let alone = with(vec![leaf.clone()]);
-        alone.keys_match().map_err(|_| Error::Key { reason: "it is not the certificate's" })?;
+        alone
+            .keys_match()
+            .map_err(|_| Error::Key { reason: "it does not match the certificate" })?;
         let mut chain = vec![leaf];
         chain.extend(roots);
         let store = Arc::new(store);

@@ -24,9 +24,9 @@ pub struct RosterEntry {
 /// Reason for rejecting a certificate that the cluster CA signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAdmitted {
-    #[error("the certificate is not one of a node: {reason}")]
+    #[error("not a node certificate: {reason}")]
     Profile { reason: String },
-    #[error("the certificate is one of cluster {found}")]
+    #[error("the certificate belongs to cluster {found}")]
     Cluster { found: ClusterId },
     #[error("node {node} is not a member")]
     Member { node: NodeId },
@@ -34,12 +34,12 @@ pub enum NotAdmitted {
     #[error("the certificate {serial} of node {node} is not in use")]
     Serial { node: NodeId, serial: String },
     /// The certificate has expired, and the stale roster does not list it.
-    #[error("the certificate {serial} of node {node} has ended")]
-    Ended { node: NodeId, serial: String },
+    #[error("the certificate {serial} of node {node} has expired")]
+    Expired { node: NodeId, serial: String },
     #[error("dialled node {dialled}, found node {found}")]
     OtherNode { dialled: NodeId, found: NodeId },
     #[error("the certificate is this node's own")]
-    Itself,
+    OwnCertificate,
 }
 
 /// The current members. Clones share the same list.
@@ -63,7 +63,7 @@ impl Roster {
     }
 
     /// Returns true if the certificate's serial number is listed for its node.
-    pub(super) fn lists(&self, peer: &PeerId) -> bool {
+    pub(super) fn lists_serial(&self, peer: &PeerId) -> bool {
         let members = self.members();
         members.get(&peer.node_id).is_some_and(|entry| entry.serials.contains(&peer.serial))
     }

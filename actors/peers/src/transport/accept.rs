@@ -15,43 +15,47 @@ use crate::pki::PeerId;
 use crate::tls::PEER_ALPN;
 use crate::transport::counters::count;
 use crate::transport::dial::Connection;
-use crate::transport::frames::Broken;
-use crate::transport::gate::{Gate, Ticket};
+use crate::transport::frames::ConnectionError;
+use crate::transport::handshake_limit::{HandshakeLimiter, HandshakePermit};
 use crate::transport::shared::{Shared, lock};
-use crate::transport::socket::{Bounded, PROMPT, tune};
-use crate::transport::{hello, raft_in, serve_calls, snapshot_in};
+use crate::transport::socket::{LimitedSocket, USER_TIMEOUT, set_options};
+use crate::transport::{hello, raft_receive, rpc_server, snapshot_receive};
 
 /// Delay after `accept` fails, usually for lack of file descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Limit per peer and purpose. A peer needs one connection; the rest allows for half-open ones.
-const OPEN: usize = 16;
+const CONNECTIONS_PER_PEER: usize = 16;
 
 /// Counts one connection against its peer's limit until dropped.
-struct Place<'s> {
+struct ConnectionPermit<'s> {
     shared: &'s Shared,
-    whose: (NodeId, Purpose),
+    key: (NodeId, Purpose),
 }
 
-impl<'s> Place<'s> {
-    fn take(shared: &'s Shared, node: &NodeId, purpose: Purpose) -> Option<Place<'s>> {
-        let whose = (node.clone(), purpose);
+impl<'s> ConnectionPermit<'s> {
+    fn acquire(
+        shared: &'s Shared,
+        node: &NodeId,
+        purpose: Purpose,
+    ) -> Option<ConnectionPermit<'s>> {
+        let key = (node.clone(), purpose);
         let mut incoming = lock(&shared.incoming);
-        let open = incoming.entry(whose.clone()).or_default();
-        (*open < OPEN).then(|| {
+        let open = incoming.entry(key.clone()).or_default();
+        (*open < CONNECTIONS_PER_PEER).then(|| {
             *open += 1;
-            Place { shared, whose }
+            ConnectionPermit { shared, key }
         })
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for ConnectionPermit<'_> {
     fn drop(&mut self) {
         let mut incoming = lock(&self.shared.incoming);
-        if let Some(open) = incoming.get_mut(&self.whose) {
+        if let Some(open) = incoming.get_mut(&self.key) {
             *open = open.saturating_sub(1);
             if *open == 0 {
-                incoming.remove(&self.whose);
+                incoming.remove(&self.key);
             }
         }
     }
@@ -60,58 +64,64 @@ impl Drop for Place<'_> {
 /// Accept loop; runs until the runtime shuts down.
 pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<ServerConfig>) {
     let limits = &shared.config.limits;
-    let gate = Gate::new(limits.handshakes_per_address, limits.handshakes);
+    let limiter = HandshakeLimiter::new(limits.handshakes_per_address, limits.handshakes);
     let acceptor = TlsAcceptor::from(config);
     loop {
         let (socket, address) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a peer connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
-        match gate.enter(address.ip()) {
-            Some(ticket) => {
-                tokio::spawn(welcome(shared.clone(), acceptor.clone(), socket, address, ticket));
+        match limiter.try_acquire(address.ip()) {
+            Some(permit) => {
+                tokio::spawn(handle_connection(
+                    shared.clone(),
+                    acceptor.clone(),
+                    socket,
+                    address,
+                    permit,
+                ));
             }
-            None => count(&shared.tally.turned_away),
+            None => count(&shared.counters.over_handshake_limit),
         }
     }
 }
 
 /// Authenticates a connection and serves it.
-async fn welcome(
+async fn handle_connection(
     shared: Arc<Shared>,
     acceptor: TlsAcceptor,
     socket: TcpStream,
     address: SocketAddr,
-    ticket: Ticket,
+    permit: HandshakePermit,
 ) {
     let mut connection = match authenticate(&shared, &acceptor, socket).await {
         Ok(connection) => connection,
         Err(reason) => {
-            count(&shared.tally.refused_handshakes);
-            tracing::debug!(%address, reason, "peer connection refused");
+            count(&shared.counters.refused_handshakes);
+            tracing::debug!(%address, reason, "peer connection rejected");
             return;
         }
     };
     // The roster may have changed since the handshake.
     let Ok(raft_id) = shared.roster.admit(&connection.id) else {
-        count(&shared.tally.refused_handshakes);
+        count(&shared.counters.refused_handshakes);
         return;
     };
     let id = connection.id.clone();
     let ended = tokio::select! {
-        ended = converse(&shared, &mut connection, raft_id, ticket) => ended,
-        () = shared.dismissed(&id, None) => Err(Broken::Closed),
+        ended = negotiate_and_serve(&shared, &mut connection, raft_id, permit) => ended,
+        () = shared.revoked(&id, None) => Err(ConnectionError::Closed),
     };
-    if let Err(broken) = ended {
-        if broken.is_violation() {
-            count(&shared.tally.broken_frames);
+    if let Err(error) = ended {
+        if error.is_violation() {
+            count(&shared.counters.broken_frames);
             shared.violation(raft_id, "a malformed frame");
         }
-        tracing::debug!(node = %id.node_id, %address, error = %broken, "peer connection ended");
+        tracing::debug!(node = %id.node_id, %address, %error, "peer connection ended");
     }
 }
 
@@ -122,53 +132,57 @@ async fn authenticate(
     socket: TcpStream,
 ) -> Result<Connection, String> {
     let limits = &shared.config.limits;
-    tune(&socket, PROMPT).map_err(|error| error.to_string())?;
-    let handshake = acceptor.accept(Bounded::new(socket, limits.handshake_bytes));
+    set_options(&socket, USER_TIMEOUT).map_err(|error| error.to_string())?;
+    let handshake = acceptor.accept(LimitedSocket::new(socket, limits.handshake_bytes));
     let mut stream = timeout(limits.handshake_timeout, handshake)
         .await
-        .map_err(|_| "too slow".to_owned())?
+        .map_err(|_| "handshake timed out".to_owned())?
         .map_err(|error| error.to_string())?;
     let (_, session) = stream.get_ref();
     if session.alpn_protocol() != Some(PEER_ALPN) {
-        return Err("another protocol".into());
+        return Err("wrong ALPN protocol".into());
     }
     let leaf = session.peer_certificates().and_then(<[_]>::first).ok_or("no certificate")?;
     let id = PeerId::from_der(leaf).map_err(|error| error.to_string())?;
-    stream.get_mut().0.lift();
+    stream.get_mut().0.remove_limit();
     Ok(Connection::new(TlsStream::Server(stream), id))
 }
 
 /// Exchanges hello frames, then serves the connection according to its purpose.
-async fn converse(
+async fn negotiate_and_serve(
     shared: &Arc<Shared>,
     connection: &mut Connection,
     raft_id: u64,
-    ticket: Ticket,
-) -> Result<(), Broken> {
-    let patience = shared.config.limits.handshake_timeout;
-    let first = timeout(patience, connection.reader.next()).await.unwrap_or(Err(Broken::Closed))?;
+    permit: HandshakePermit,
+) -> Result<(), ConnectionError> {
+    let time_limit = shared.config.limits.handshake_timeout;
+    let first = timeout(time_limit, connection.reader.next())
+        .await
+        .unwrap_or(Err(ConnectionError::Closed))?;
     let purpose = match &first {
         Frame::Hello(hello) => hello::check(&shared.config, hello, raft_id),
         _ => Err(Refusal::Malformed),
     };
     let agreed = purpose.and_then(|purpose| {
-        let place = Place::take(shared, &connection.id.node_id, purpose);
-        place.map(|place| (purpose, place)).ok_or(Refusal::TooMany)
+        let connection_permit = ConnectionPermit::acquire(shared, &connection.id.node_id, purpose);
+        connection_permit
+            .map(|connection_permit| (purpose, connection_permit))
+            .ok_or(Refusal::TooMany)
     });
-    let (purpose, _place) = match agreed {
+    let (purpose, _permit) = match agreed {
         Ok(agreed) => agreed,
         Err(why) => {
-            count(&shared.tally.refused_hellos);
-            connection.writer.write(hello::refusal(&shared.config, why)).await?;
+            count(&shared.counters.refused_hellos);
+            connection.writer.write(hello::rejection(&shared.config, why)).await?;
             // Let the peer close first, so that it receives the reason.
-            let _ = timeout(patience, connection.reader.next()).await;
+            let _ = timeout(time_limit, connection.reader.next()).await;
             return Ok(());
         }
     };
-    connection.writer.write(Frame::Hello(hello::mine(&shared.config, purpose))).await?;
-    drop(ticket);
-    count(&shared.tally.accepted);
-    shared.heard(&connection.id.node_id);
+    connection.writer.write(Frame::Hello(hello::local(&shared.config, purpose))).await?;
+    drop(permit);
+    count(&shared.counters.accepted);
+    shared.record_contact(&connection.id.node_id);
     // The peer is up, so our own connections to it can skip their back-off.
     if let Some(peer) = shared.peer(&connection.id.node_id) {
         peer.alive.notify_waiters();
@@ -176,16 +190,16 @@ async fn converse(
     // Call connections survive a change of raft id: a rejoining member gets its new id through a
     // call, and must still receive the response.
     let id = connection.id.clone();
-    let outdated = shared.dismissed(&id, Some(raft_id));
+    let outdated = shared.revoked(&id, Some(raft_id));
     match purpose {
-        Purpose::Calls => serve_calls::serve(shared, connection).await,
+        Purpose::Calls => rpc_server::serve(shared, connection).await,
         Purpose::Raft => tokio::select! {
-            ended = raft_in::serve(shared, connection, raft_id) => ended,
-            () = outdated => Err(Broken::Closed),
+            ended = raft_receive::serve(shared, connection, raft_id) => ended,
+            () = outdated => Err(ConnectionError::Closed),
         },
         Purpose::Snapshot => tokio::select! {
-            ended = snapshot_in::serve(shared, connection, raft_id) => ended,
-            () = outdated => Err(Broken::Closed),
+            ended = snapshot_receive::serve(shared, connection, raft_id) => ended,
+            () = outdated => Err(ConnectionError::Closed),
         },
     }
 }

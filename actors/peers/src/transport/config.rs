@@ -52,7 +52,7 @@ pub struct Limits {
     /// Concurrent incoming snapshots.
     pub snapshots: usize,
     /// A snapshot transfer is aborted after this long without progress.
-    pub snapshot_patience: Duration,
+    pub snapshot_idle_timeout: Duration,
     /// Minimum interval between reports that a peer is unreachable.
     pub report_interval: Duration,
 }
@@ -73,7 +73,7 @@ impl Default for Limits {
             backoff_max: Duration::from_secs(2),
             snapshot_bytes: 1 << 30,
             snapshots: 2,
-            snapshot_patience: Duration::from_secs(600),
+            snapshot_idle_timeout: Duration::from_secs(600),
             report_interval: Duration::from_millis(100),
         }
     }

@@ -12,11 +12,11 @@ macro_rules! counters {
 
         /// The live, atomic form of [`Counters`].
         #[derive(Debug, Default)]
-        pub(super) struct Tally {
+        pub(super) struct AtomicCounters {
             $(pub(super) $name: AtomicU64),+
         }
 
-        impl Tally {
+        impl AtomicCounters {
             pub(super) fn snapshot(&self) -> Counters {
                 Counters { $($name: self.$name.load(Ordering::Relaxed)),+ }
             }
@@ -28,7 +28,7 @@ counters! {
     /// Incoming connections accepted.
     accepted,
     /// Connections closed immediately because of the handshake limit.
-    turned_away,
+    over_handshake_limit,
     /// Incoming connections that failed before they were authenticated.
     refused_handshakes,
     /// Authenticated connections whose hello was rejected.

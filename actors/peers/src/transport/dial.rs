@@ -12,23 +12,23 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use crate::pki::{PeerId, dns_name};
 use crate::tls::{PEER_ALPN, peer_client_config};
 use crate::transport::counters::count;
-use crate::transport::frames::{Broken, FrameReader, FrameWriter};
+use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
 use crate::transport::hello;
 use crate::transport::peer::Peer;
 use crate::transport::shared::Shared;
-use crate::transport::socket::{Bounded, PATIENT, PROMPT, tune};
+use crate::transport::socket::{LimitedSocket, SNAPSHOT_USER_TIMEOUT, USER_TIMEOUT, set_options};
 
 /// An authenticated connection after both hellos.
 #[derive(Debug)]
 pub(super) struct Connection {
-    pub(super) reader: FrameReader<ReadHalf<TlsStream<Bounded>>>,
-    pub(super) writer: FrameWriter<WriteHalf<TlsStream<Bounded>>>,
+    pub(super) reader: FrameReader<ReadHalf<TlsStream<LimitedSocket>>>,
+    pub(super) writer: FrameWriter<WriteHalf<TlsStream<LimitedSocket>>>,
     /// Identity from the peer's certificate.
     pub(super) id: PeerId,
 }
 
 impl Connection {
-    pub(super) fn new(stream: TlsStream<Bounded>, id: PeerId) -> Connection {
+    pub(super) fn new(stream: TlsStream<LimitedSocket>, id: PeerId) -> Connection {
         let (read, write) = tokio::io::split(stream);
         Connection { reader: FrameReader::new(read), writer: FrameWriter::new(write), id }
     }
@@ -39,18 +39,18 @@ impl Connection {
 pub(super) enum DialError {
     #[error("cannot connect")]
     Connect(#[source] io::Error),
-    #[error("no answer in time")]
+    #[error("timed out")]
     Timeout,
     #[error("the TLS handshake failed")]
     Handshake(#[source] io::Error),
     #[error("cannot set up TLS")]
     Setup(#[source] crate::Error),
     #[error("the other side is not a member")]
-    Stranger,
-    #[error("refused: {why:?}")]
+    NotMember,
+    #[error("hello rejected: {why:?}")]
     Refused { why: Refusal },
     #[error("the hello failed")]
-    Hello(#[source] Broken),
+    Hello(#[source] ConnectionError),
 }
 
 /// Connects to a peer, verifies its identity and exchanges hello frames.
@@ -62,16 +62,16 @@ pub(super) async fn dial(
     let dialled = attempt(shared, peer, purpose).await;
     match &dialled {
         Ok(_) => {
-            count(&shared.tally.dialled);
-            peer.heard(shared.clock.mono());
+            count(&shared.counters.dialled);
+            peer.record_contact(shared.clock.mono());
         }
         Err(error) => {
-            count(&shared.tally.failed_dials);
+            count(&shared.counters.failed_dials);
             let cause = std::error::Error::source(error).map(ToString::to_string);
             tracing::debug!(node = %peer.node, address = %peer.address, %error, cause, "cannot dial");
             // A rejection still proves that the peer is up.
             if let DialError::Refused { .. } = error {
-                peer.heard(shared.clock.mono());
+                peer.record_contact(shared.clock.mono());
             }
         }
     }
@@ -84,13 +84,14 @@ async fn attempt(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Conne
         .await
         .map_err(|_| DialError::Timeout)?
         .map_err(DialError::Connect)?;
-    let patience = if purpose == Purpose::Snapshot { PATIENT } else { PROMPT };
-    tune(&socket, patience).map_err(DialError::Connect)?;
+    let time_limit =
+        if purpose == Purpose::Snapshot { SNAPSHOT_USER_TIMEOUT } else { USER_TIMEOUT };
+    set_options(&socket, time_limit).map_err(DialError::Connect)?;
     let config = peer_client_config(&shared.identity, &shared.roster, &peer.node)
         .map_err(DialError::Setup)?;
     let name = ServerName::try_from(dns_name(&shared.config.cluster_id))
-        .map_err(|_| DialError::Stranger)?;
-    let bounded = Bounded::new(socket, limits.handshake_bytes);
+        .map_err(|_| DialError::NotMember)?;
+    let bounded = LimitedSocket::new(socket, limits.handshake_bytes);
     let handshake = TlsConnector::from(config).connect(name, bounded);
     let mut stream = timeout(limits.handshake_timeout, handshake)
         .await
@@ -98,11 +99,11 @@ async fn attempt(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Conne
         .map_err(DialError::Handshake)?;
     let (_, session) = stream.get_ref();
     let leaf = session.peer_certificates().and_then(<[_]>::first);
-    let id = leaf.and_then(|der| PeerId::from_der(der).ok()).ok_or(DialError::Stranger)?;
+    let id = leaf.and_then(|der| PeerId::from_der(der).ok()).ok_or(DialError::NotMember)?;
     if session.alpn_protocol() != Some(PEER_ALPN) {
-        return Err(DialError::Stranger);
+        return Err(DialError::NotMember);
     }
-    stream.get_mut().0.lift();
+    stream.get_mut().0.remove_limit();
     let mut connection = Connection::new(TlsStream::Client(stream), id);
     let hellos =
         timeout(limits.handshake_timeout, exchange(shared, peer, purpose, &mut connection));
@@ -116,8 +117,8 @@ async fn exchange(
     purpose: Purpose,
     connection: &mut Connection,
 ) -> Result<(), DialError> {
-    let mine = hello::mine(&shared.config, purpose);
-    connection.writer.write(Frame::Hello(mine)).await.map_err(DialError::Hello)?;
+    let local = hello::local(&shared.config, purpose);
+    connection.writer.write(Frame::Hello(local)).await.map_err(DialError::Hello)?;
     match connection.reader.next().await.map_err(DialError::Hello)? {
         Frame::Hello(theirs) => match hello::check(&shared.config, &theirs, peer.raft_id) {
             Ok(agreed) if agreed == purpose => Ok(()),
@@ -129,6 +130,6 @@ async fn exchange(
             shared.handler.refused(&peer.node, why, epoch);
             Err(DialError::Refused { why })
         }
-        _ => Err(DialError::Hello(Broken::OutOfPlace("no hello"))),
+        _ => Err(DialError::Hello(ConnectionError::UnexpectedFrame("expected a hello"))),
     }
 }

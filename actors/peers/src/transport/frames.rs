@@ -7,14 +7,14 @@ use jaco_wire::peer::{FRAME_HEADER, Frame, decode_frame, encode_frame, frame_len
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The read buffer grows by this much at a time, never by the untrusted frame length.
-const READ: usize = 64 << 10;
+const READ_CHUNK: usize = 64 << 10;
 
 /// Small frames are combined into one write up to the size of a TLS record.
-const GATHERED: usize = 16 << 10;
+const WRITE_BATCH: usize = 16 << 10;
 
 /// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Broken {
+pub(super) enum ConnectionError {
     #[error("the connection was closed")]
     Closed,
     #[error("the connection failed")]
@@ -22,14 +22,14 @@ pub(super) enum Broken {
     #[error("a malformed frame")]
     Malformed(#[source] jaco_wire::Error),
     /// A well-formed frame that the protocol does not allow at this point.
-    #[error("a frame out of place: {0}")]
-    OutOfPlace(&'static str),
+    #[error("unexpected frame: {0}")]
+    UnexpectedFrame(&'static str),
 }
 
-impl Broken {
+impl ConnectionError {
     /// Returns true for a protocol violation by the peer, as opposed to a network failure.
     pub(super) fn is_violation(&self) -> bool {
-        matches!(self, Broken::Malformed(_) | Broken::OutOfPlace(_))
+        matches!(self, ConnectionError::Malformed(_) | ConnectionError::UnexpectedFrame(_))
     }
 }
 
@@ -45,31 +45,31 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// Reads the next frame. Cancel safe.
-    pub(super) async fn next(&mut self) -> Result<Frame, Broken> {
+    pub(super) async fn next(&mut self) -> Result<Frame, ConnectionError> {
         loop {
             if let Some(frame) = self.buffered()? {
                 return Ok(frame);
             }
-            self.buffer.reserve(READ);
+            self.buffer.reserve(READ_CHUNK);
             match self.stream.read_buf(&mut self.buffer).await {
-                Ok(0) if self.buffer.is_empty() => return Err(Broken::Closed),
-                Ok(0) => return Err(Broken::Io(io::ErrorKind::UnexpectedEof.into())),
+                Ok(0) if self.buffer.is_empty() => return Err(ConnectionError::Closed),
+                Ok(0) => return Err(ConnectionError::Io(io::ErrorKind::UnexpectedEof.into())),
                 Ok(_) => {}
-                Err(error) => return Err(Broken::Io(error)),
+                Err(error) => return Err(ConnectionError::Io(error)),
             }
         }
     }
 
-    fn buffered(&mut self) -> Result<Option<Frame>, Broken> {
+    fn buffered(&mut self) -> Result<Option<Frame>, ConnectionError> {
         let Some(header) = self.buffer.first_chunk::<FRAME_HEADER>() else { return Ok(None) };
-        let length = frame_length(*header).map_err(Broken::Malformed)?;
+        let length = frame_length(*header).map_err(ConnectionError::Malformed)?;
         let Some(body) = self.buffer.get(FRAME_HEADER..FRAME_HEADER + length) else {
             return Ok(None);
         };
-        let frame = decode_frame(body).map_err(Broken::Malformed)?;
+        let frame = decode_frame(body).map_err(ConnectionError::Malformed)?;
         self.buffer.advance(FRAME_HEADER + length);
         // Release the memory of a large frame.
-        if self.buffer.is_empty() && self.buffer.capacity() > 4 * READ {
+        if self.buffer.is_empty() && self.buffer.capacity() > 4 * READ_CHUNK {
             self.buffer = BytesMut::new();
         }
         Ok(Some(frame))
@@ -87,7 +87,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     /// Writes and flushes a frame.
-    pub(super) async fn write(&mut self, frame: Frame) -> Result<(), Broken> {
+    pub(super) async fn write(&mut self, frame: Frame) -> Result<(), ConnectionError> {
         self.write_with(frame, || None).await
     }
 
@@ -96,15 +96,15 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         &mut self,
         frame: Frame,
         mut next: impl FnMut() -> Option<Frame>,
-    ) -> Result<(), Broken> {
-        let mut bytes = encode_frame(frame).map_err(Broken::Malformed)?;
-        while bytes.len() < GATHERED
+    ) -> Result<(), ConnectionError> {
+        let mut bytes = encode_frame(frame).map_err(ConnectionError::Malformed)?;
+        while bytes.len() < WRITE_BATCH
             && let Some(frame) = next()
         {
-            bytes.extend(encode_frame(frame).map_err(Broken::Malformed)?);
+            bytes.extend(encode_frame(frame).map_err(ConnectionError::Malformed)?);
         }
-        self.stream.write_all(&bytes).await.map_err(Broken::Io)?;
-        self.stream.flush().await.map_err(Broken::Io)
+        self.stream.write_all(&bytes).await.map_err(ConnectionError::Io)?;
+        self.stream.flush().await.map_err(ConnectionError::Io)
     }
 
     /// Shuts down the write half.
@@ -119,13 +119,13 @@ mod tests {
     use super::*;
 
     /// Reads frames until the first error.
-    async fn read_all(bytes: &[u8]) -> (Vec<Frame>, Broken) {
+    async fn read_all(bytes: &[u8]) -> (Vec<Frame>, ConnectionError) {
         let mut reader = FrameReader::new(bytes);
         let mut frames = Vec::new();
         loop {
             match reader.next().await {
                 Ok(frame) => frames.push(frame),
-                Err(broken) => return (frames, broken),
+                Err(error) => return (frames, error),
             }
         }
     }
@@ -136,11 +136,11 @@ mod tests {
         bytes.extend(encode_frame(Frame::Cancel { id: 2 }).unwrap());
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames, [Frame::Cancel { id: 1 }, Frame::Cancel { id: 2 }]);
-        assert!(matches!(end, Broken::Closed));
+        assert!(matches!(end, ConnectionError::Closed));
         bytes.pop();
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames.len(), 1);
-        assert!(matches!(end, Broken::Io(_)));
+        assert!(matches!(end, ConnectionError::Io(_)));
     }
 
     #[tokio::test]

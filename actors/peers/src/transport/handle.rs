@@ -17,12 +17,12 @@ use tokio::task::AbortHandle;
 use crate::error::Error;
 use crate::tls::{Identity, RosterEntry, peer_server_config};
 use crate::transport::accept;
-use crate::transport::calls::{self, CallError};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{Counters, count};
-use crate::transport::replies::Replies;
+use crate::transport::rpc_client::{self, CallError};
+use crate::transport::rpc_stream::ResponseStream;
 use crate::transport::shared::{Shared, lock};
-use crate::transport::snapshot_out;
+use crate::transport::snapshot_send;
 
 /// Largest message that fits into a frame. The raft core's messages are far smaller.
 const MESSAGE_MAX: usize = FRAME_MAX - 64;
@@ -49,9 +49,9 @@ impl Drop for Thread {
 }
 
 /// Aborts the task of a call when the caller's future is dropped.
-struct EndTask(AbortHandle);
+struct AbortOnDrop(AbortHandle);
 
-impl Drop for EndTask {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -112,21 +112,21 @@ impl Peers {
     pub fn send(&self, messages: Vec<Message>) {
         for message in messages {
             if message.msg_type == MessageType::MsgSnapshot as i32 {
-                snapshot_out::send(&self.shared, message);
+                snapshot_send::send(&self.shared, message);
                 continue;
             }
             let Some(peer) = self.shared.peer_by_raft_id(message.to) else {
-                count(&self.shared.tally.dropped_messages);
+                count(&self.shared.counters.dropped_messages);
                 continue;
             };
             let bytes = encode_message(&message);
             if bytes.len() > MESSAGE_MAX {
                 tracing::error!(raft_id = message.to, size = bytes.len(), "raft message too large");
-                count(&self.shared.tally.dropped_messages);
+                count(&self.shared.counters.dropped_messages);
                 continue;
             }
             if !peer.queue.push(bytes) {
-                count(&self.shared.tally.dropped_messages);
+                count(&self.shared.counters.dropped_messages);
                 self.shared.report_unreachable(&peer);
             }
         }
@@ -142,19 +142,19 @@ impl Peers {
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<u8>, CallError>> + Send + 'static + use<> {
         let peer = self.shared.peer(node);
-        let (answered, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let task = self.shared.runtime.spawn(async move {
             let result = match peer {
-                Some(peer) => calls::call(peer, method, payload, timeout).await,
+                Some(peer) => rpc_client::call(peer, method, payload, timeout).await,
                 None => Err(CallError::Unreachable),
             };
             // The caller may be gone.
-            let _ = answered.send(result);
+            let _ = sender.send(result);
         });
-        let end = EndTask(task.abort_handle());
+        let end = AbortOnDrop(task.abort_handle());
         async move {
             let _end = end;
-            answer.await.unwrap_or(Err(CallError::Closed))
+            response.await.unwrap_or(Err(CallError::Closed))
         }
     }
 
@@ -167,7 +167,7 @@ impl Peers {
         payload: Vec<u8>,
     ) -> impl Stream<Item = Result<Vec<u8>, CallError>> + Send + Unpin + 'static + use<> {
         let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
-        Replies::new(peer.and_then(|peer| calls::open_stream(peer, method, payload)))
+        ResponseStream::new(peer.and_then(|peer| rpc_client::open_stream(peer, method, payload)))
     }
 
     /// Returns the time since the last contact with a peer, or `None` if there was none.
@@ -177,7 +177,7 @@ impl Peers {
     }
 
     pub fn counters(&self) -> Counters {
-        self.shared.tally.snapshot()
+        self.shared.counters.snapshot()
     }
 
     /// Closes all connections and stops the thread. Joins the thread unless called from it.

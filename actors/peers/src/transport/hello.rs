@@ -5,7 +5,7 @@ use jaco_wire::peer::{Frame, Hello, PEER_PROTOCOL, Purpose, Refusal};
 use crate::transport::config::Config;
 
 /// Builds this member's hello.
-pub(super) fn mine(config: &Config, purpose: Purpose) -> Hello {
+pub(super) fn local(config: &Config, purpose: Purpose) -> Hello {
     Hello {
         protocol: PEER_PROTOCOL,
         cluster_id: config.cluster_id.to_string(),
@@ -35,7 +35,7 @@ pub(super) fn check(config: &Config, hello: &Hello, raft_id: u64) -> Result<Purp
 }
 
 /// Builds the frame that rejects a connection.
-pub(super) fn refusal(config: &Config, why: Refusal) -> Frame {
+pub(super) fn rejection(config: &Config, why: Refusal) -> Frame {
     Frame::Refused { reason: why.number(), epoch: config.epoch, protocol: PEER_PROTOCOL }
 }
 
@@ -54,10 +54,10 @@ mod tests {
             raft_id: 7,
             limits: Limits::default(),
         };
-        let call = mine(&config, Purpose::Calls);
+        let call = local(&config, Purpose::Calls);
         assert_eq!(check(&config, &call, 7), Ok(Purpose::Calls));
         assert_eq!(check(&config, &call, 8), Ok(Purpose::Calls));
-        let good = mine(&config, Purpose::Raft);
+        let good = local(&config, Purpose::Raft);
         assert_eq!(check(&config, &good, 7), Ok(Purpose::Raft));
         for (change, why) in [
             (Hello { protocol: 2, ..good.clone() }, Refusal::Protocol),

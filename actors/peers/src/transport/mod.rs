@@ -5,31 +5,31 @@
 //! and streams), and one for a snapshot. Queues are bounded; overflow is dropped and reported.
 
 mod accept;
-mod calls;
-mod calls_link;
 mod config;
 mod counters;
 mod dial;
-mod filter;
 mod frames;
-mod gate;
+mod handshake_limit;
 mod hello;
 mod outbox;
 mod peer;
-mod queue;
-mod raft_in;
-mod raft_link;
-mod replies;
-mod serve_calls;
+mod raft_filter;
+mod raft_queue;
+mod raft_receive;
+mod raft_send;
+mod rpc_client;
+mod rpc_connection;
+mod rpc_server;
+mod rpc_stream;
 mod shared;
-mod snapshot_in;
-mod snapshot_out;
+mod snapshot_receive;
+mod snapshot_send;
 mod socket;
 
 mod handle;
 
-pub use calls::CallError;
 pub use config::{Config, Handler, Limits};
 pub use counters::Counters;
-pub use gate::{Gate, Ticket};
 pub use handle::Peers;
+pub use handshake_limit::{HandshakeLimiter, HandshakePermit};
+pub use rpc_client::CallError;

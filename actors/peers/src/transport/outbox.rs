@@ -6,19 +6,19 @@ use jaco_wire::peer::{Frame, Outcome};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// Bytes charged per frame on top of its payload, which also bounds the number of small frames.
-const FRAME_WEIGHT: usize = 1_024;
+const FRAME_OVERHEAD: usize = 1_024;
 
 /// A queued frame. It holds its share of the capacity until dropped.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) frame: Frame,
-    _room: Option<OwnedSemaphorePermit>,
+    _permits: Option<OwnedSemaphorePermit>,
 }
 
 /// The sending half of the queue. Clones share the capacity.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     capacity: u32,
     frames: mpsc::UnboundedSender<Outgoing>,
 }
@@ -27,20 +27,20 @@ impl Outbox {
     /// Creates a queue of `capacity` bytes and returns both halves.
     pub(super) fn new(capacity: u32) -> (Outbox, mpsc::UnboundedReceiver<Outgoing>) {
         let (frames, outgoing) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(capacity.try_into().unwrap_or(usize::MAX)));
-        (Outbox { room, capacity, frames }, outgoing)
+        let permits = Arc::new(Semaphore::new(capacity.try_into().unwrap_or(usize::MAX)));
+        (Outbox { permits, capacity, frames }, outgoing)
     }
 
     /// Queues a frame. Returns false if the queue is full or closed.
     pub(super) fn try_push(&self, frame: Frame) -> bool {
-        let room = self.room.clone().try_acquire_many_owned(self.weight(&frame));
-        room.is_ok_and(|room| self.put(frame, Some(room)))
+        let permits = self.permits.clone().try_acquire_many_owned(self.weight(&frame));
+        permits.is_ok_and(|permits| self.put(frame, Some(permits)))
     }
 
     /// Waits for capacity and queues a frame. Returns false if the writer task has ended.
     pub(super) async fn push(&self, frame: Frame) -> bool {
-        match self.room.clone().acquire_many_owned(self.weight(&frame)).await {
-            Ok(room) => self.put(frame, Some(room)),
+        match self.permits.clone().acquire_many_owned(self.weight(&frame)).await {
+            Ok(permits) => self.put(frame, Some(permits)),
             Err(_) => false,
         }
     }
@@ -50,8 +50,8 @@ impl Outbox {
         self.put(frame, None);
     }
 
-    fn put(&self, frame: Frame, room: Option<OwnedSemaphorePermit>) -> bool {
-        self.frames.send(Outgoing { frame, _room: room }).is_ok()
+    fn put(&self, frame: Frame, permits: Option<OwnedSemaphorePermit>) -> bool {
+        self.frames.send(Outgoing { frame, _permits: permits }).is_ok()
     }
 
     fn weight(&self, frame: &Frame) -> u32 {
@@ -64,7 +64,7 @@ impl Outbox {
             _ => 0,
         };
         // Cap the weight, so that any frame fits into an empty queue.
-        u32::try_from(payload + FRAME_WEIGHT).unwrap_or(u32::MAX).min(self.capacity)
+        u32::try_from(payload + FRAME_OVERHEAD).unwrap_or(u32::MAX).min(self.capacity)
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_is_taken_and_given_back() {
+    async fn capacity_is_acquired_and_released() {
         let (outbox, mut written) = Outbox::new(10_000);
         assert!(outbox.try_push(item(7_000)));
         assert!(!outbox.try_push(item(7_000)));

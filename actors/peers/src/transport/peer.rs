@@ -10,10 +10,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
 use crate::tls::RosterEntry;
-use crate::transport::calls::Calls;
 use crate::transport::config::Limits;
 use crate::transport::outbox::Outgoing;
-use crate::transport::queue::Queue;
+use crate::transport::raft_queue::Queue;
+use crate::transport::rpc_client::Calls;
 use crate::transport::shared::lock;
 
 /// The outgoing side of the traffic with one peer. Replaced if its address or raft id changes.
@@ -62,12 +62,12 @@ impl Peer {
         (peer, requests)
     }
 
-    pub(super) fn is_of(&self, entry: &RosterEntry) -> bool {
+    pub(super) fn matches(&self, entry: &RosterEntry) -> bool {
         self.raft_id == entry.raft_id && self.address == entry.address
     }
 
     /// Registers a task to be aborted when the peer is retired.
-    pub(super) fn own(&self, task: AbortHandle) {
+    pub(super) fn register_task(&self, task: AbortHandle) {
         let mut tasks = lock(&self.tasks);
         if tasks.retired {
             task.abort();
@@ -88,7 +88,7 @@ impl Peer {
         self.calls.close();
     }
 
-    pub(super) fn heard(&self, now: Mono) {
+    pub(super) fn record_contact(&self, now: Mono) {
         self.last_contact.store(now.0.saturating_add(1), Ordering::Relaxed);
     }
 

@@ -14,9 +14,9 @@ use tokio::sync::watch;
 use crate::pki::PeerId;
 use crate::tls::{Identity, Roster, RosterEntry};
 use crate::transport::config::{Config, Handler};
-use crate::transport::counters::{Tally, count};
+use crate::transport::counters::{AtomicCounters, count};
 use crate::transport::peer::Peer;
-use crate::transport::{calls_link, raft_link};
+use crate::transport::{raft_send, rpc_connection};
 
 /// One per transport.
 pub(super) struct Shared {
@@ -24,7 +24,7 @@ pub(super) struct Shared {
     pub(super) identity: Identity,
     pub(super) roster: Roster,
     pub(super) handler: Arc<dyn Handler>,
-    pub(super) tally: Tally,
+    pub(super) counters: AtomicCounters,
     pub(super) clock: Clock,
     pub(super) runtime: Handle,
     /// All members except this node.
@@ -60,7 +60,7 @@ impl Shared {
             identity,
             roster: Roster::default(),
             handler,
-            tally: Tally::default(),
+            counters: AtomicCounters::default(),
             clock: Clock::new(),
             runtime,
             peers: Mutex::default(),
@@ -77,7 +77,7 @@ impl Shared {
         let mut peers = lock(&self.peers);
         let outdated: Vec<NodeId> = peers
             .values()
-            .filter(|peer| !members.get(&peer.node).is_some_and(|entry| peer.is_of(entry)))
+            .filter(|peer| !members.get(&peer.node).is_some_and(|entry| peer.matches(entry)))
             .map(|peer| peer.node.clone())
             .collect();
         for node in outdated {
@@ -97,9 +97,11 @@ impl Shared {
     fn start_peer(self: &Arc<Shared>, entry: &RosterEntry) -> Arc<Peer> {
         let (peer, requests) = Peer::new(entry, &self.config.limits);
         let peer = Arc::new(peer);
-        peer.own(self.runtime.spawn(raft_link::run(self.clone(), peer.clone())).abort_handle());
-        let calls = calls_link::run(self.clone(), peer.clone(), requests);
-        peer.own(self.runtime.spawn(calls).abort_handle());
+        peer.register_task(
+            self.runtime.spawn(raft_send::run(self.clone(), peer.clone())).abort_handle(),
+        );
+        let calls = rpc_connection::run(self.clone(), peer.clone(), requests);
+        peer.register_task(self.runtime.spawn(calls).abort_handle());
         peer
     }
 
@@ -119,9 +121,9 @@ impl Shared {
         lock(&self.peers).values().find(|peer| peer.raft_id == raft_id).cloned()
     }
 
-    pub(super) fn heard(&self, node: &NodeId) {
+    pub(super) fn record_contact(&self, node: &NodeId) {
         if let Some(peer) = self.peer(node) {
-            peer.heard(self.clock.mono());
+            peer.record_contact(self.clock.mono());
         }
     }
 
@@ -137,14 +139,14 @@ impl Shared {
 
     /// Counts and reports a protocol violation.
     pub(super) fn violation(&self, raft_id: u64, what: &'static str) {
-        count(&self.tally.violations);
-        tracing::debug!(raft_id, reason = what, "peer broke the rules");
+        count(&self.counters.violations);
+        tracing::debug!(raft_id, reason = what, "peer violated the protocol");
         self.handler.violation(raft_id, what);
     }
 
     /// Resolves when the roster no longer admits a connection: its node was removed, its
     /// certificate was replaced, or its raft id differs from `raft_id`.
-    pub(super) async fn dismissed(&self, id: &PeerId, raft_id: Option<u64>) {
+    pub(super) async fn revoked(&self, id: &PeerId, raft_id: Option<u64>) {
         let mut changes = self.changes.subscribe();
         let counts = || match (self.roster.admit(id), raft_id) {
             (Ok(now), Some(bound)) => now == bound,
@@ -167,7 +169,7 @@ impl Shared {
     }
 
     /// Returns the delay before reconnecting, given that the last attempt took `spent`.
-    pub(super) fn pause(&self, backoff: &mut Backoff, spent: Duration) -> Duration {
+    pub(super) fn reconnect_delay(&self, backoff: &mut Backoff, spent: Duration) -> Duration {
         backoff.next_delay().saturating_sub(spent).max(self.config.limits.backoff_first)
     }
 }

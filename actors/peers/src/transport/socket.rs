@@ -11,45 +11,45 @@ use tokio::net::TcpStream;
 
 /// `TCP_USER_TIMEOUT`. Without it, the kernel's retransmission back-off would delay recovery long
 /// after a partition has healed.
-pub(super) const PROMPT: Duration = Duration::from_secs(3);
+pub(super) const USER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Longer for snapshots, because waiting for a stalled receiver is cheaper than starting over.
-pub(super) const PATIENT: Duration = Duration::from_secs(30);
+pub(super) const SNAPSHOT_USER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Keepalive probes start after this idle time and repeat every second.
-const IDLE: Duration = Duration::from_secs(5);
-const TESTS: u32 = 3;
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
+const KEEPALIVE_PROBES: u32 = 3;
 
 /// Sets `TCP_NODELAY`, keepalive and `TCP_USER_TIMEOUT`.
-pub(super) fn tune(socket: &TcpStream, unacknowledged: Duration) -> io::Result<()> {
+pub(super) fn set_options(socket: &TcpStream, unacknowledged: Duration) -> io::Result<()> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(socket, true)?;
-    sockopt::set_tcp_keepidle(socket, IDLE)?;
+    sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(socket, Duration::from_secs(1))?;
-    sockopt::set_tcp_keepcnt(socket, TESTS)?;
+    sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?;
     let ms = u32::try_from(unacknowledged.as_millis()).unwrap_or(u32::MAX);
     Ok(sockopt::set_tcp_user_timeout(socket, ms)?)
 }
 
-/// A socket that limits the bytes read until [`Bounded::lift`] is called.
+/// A socket that limits the bytes read until [`LimitedSocket::remove_limit`] is called.
 #[derive(Debug)]
-pub(super) struct Bounded {
+pub(super) struct LimitedSocket {
     socket: TcpStream,
     left: Option<usize>,
 }
 
-impl Bounded {
-    pub(super) fn new(socket: TcpStream, bytes: usize) -> Bounded {
-        Bounded { socket, left: Some(bytes) }
+impl LimitedSocket {
+    pub(super) fn new(socket: TcpStream, bytes: usize) -> LimitedSocket {
+        LimitedSocket { socket, left: Some(bytes) }
     }
 
     /// Removes the limit once the peer is authenticated.
-    pub(super) fn lift(&mut self) {
+    pub(super) fn remove_limit(&mut self) {
         self.left = None;
     }
 }
 
-impl AsyncRead for Bounded {
+impl AsyncRead for LimitedSocket {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -61,18 +61,18 @@ impl AsyncRead for Bounded {
         if let (Some(left), Poll::Ready(Ok(()))) = (&mut this.left, &read) {
             match left.checked_sub(buffer.filled().len() - before) {
                 Some(rest) => *left = rest,
-                None => return Poll::Ready(Err(too_much())),
+                None => return Poll::Ready(Err(limit_exceeded())),
             }
         }
         read
     }
 }
 
-fn too_much() -> io::Error {
+fn limit_exceeded() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "too many bytes before authentication")
 }
 
-impl AsyncWrite for Bounded {
+impl AsyncWrite for LimitedSocket {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

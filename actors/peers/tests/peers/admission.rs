@@ -18,13 +18,13 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::support::{
-    Ca, Files, Node, PATIENCE, cluster, cluster_id, eventually, introduce, message, node_id,
+    Ca, Files, Node, TIMEOUT, cluster, cluster_id, eventually, message, node_id, share_roster,
 };
 
 const DAY: u64 = 86_400_000;
 
 /// A malformed frame, which makes the server close a connection that passed the handshake.
-const NO_FRAME: &[u8] = &[0, 0, 0, 1, 0];
+const MALFORMED_FRAME: &[u8] = &[0, 0, 0, 1, 0];
 
 fn now() -> u64 {
     Clock::new().wall().0
@@ -52,35 +52,37 @@ fn client(files: &Files, server: &Node) -> ClientConfig {
 }
 
 /// Connects, writes and reads to the end. Returns the bytes received or the TLS alert.
-async fn knock(config: ClientConfig, server: &Node, say: &[u8]) -> Result<Vec<u8>, String> {
+async fn exchange(config: ClientConfig, server: &Node, bytes: &[u8]) -> Result<Vec<u8>, String> {
     let socket = TcpStream::connect(server.peers.local_addr()).await.unwrap();
     let name = ServerName::try_from(dns_name(&cluster_id())).unwrap();
     let connected = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
     let mut stream = connected.map_err(|error| error.to_string())?;
-    let _ = stream.write_all(say).await;
+    let _ = stream.write_all(bytes).await;
     // In TLS 1.3 a client sees the rejection of its certificate only when it reads.
-    let mut answer = Vec::new();
-    match stream.read_to_end(&mut answer).await {
+    let mut response = Vec::new();
+    match stream.read_to_end(&mut response).await {
         Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => Err(error.to_string()),
-        _ => Ok(answer),
+        _ => Ok(response),
     }
 }
 
 /// Expects the handshake to fail with `alert`.
-async fn expect_refusal(config: ClientConfig, server: &Node, alert: &str) {
-    expect_refusal_after(config, server, alert).await;
+async fn expect_rejection(config: ClientConfig, server: &Node, alert: &str) {
+    expect_alert(config, server, alert).await;
     let peers = &server.peers;
     eventually("the count", || (peers.counters().refused_handshakes == 1).then_some(())).await;
     assert_eq!((peers.counters().accepted, peers.counters().refused_hellos), (0, 0));
 }
 
 #[tokio::test]
-async fn the_one_who_is_listed_gets_in() {
+async fn a_listed_member_is_accepted() {
     let ca = Ca::new();
     let files = ca.issue(2);
     let node = server(&ca, &[&files.serial]);
     assert!(
-        knock(client(&files, &node), &node, NO_FRAME).await.is_ok_and(|answer| answer.is_empty())
+        exchange(client(&files, &node), &node, MALFORMED_FRAME)
+            .await
+            .is_ok_and(|response| response.is_empty())
     );
     assert_eq!(node.peers.counters().refused_handshakes, 0);
     let peers = &node.peers;
@@ -88,36 +90,36 @@ async fn the_one_who_is_listed_gets_in() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_root_is_refused() {
+async fn a_certificate_of_another_root_is_rejected() {
     let (ca, other) = (Ca::new(), Ca::new());
     let foreign = Files { root: ca.0.cert_pem.clone(), ..other.issue(2) };
     let node = server(&ca, &[&foreign.serial]);
     // Both roots have the same subject, so it is the signature check that fails.
-    expect_refusal(client(&foreign, &node), &node, "DecryptError").await;
+    expect_rejection(client(&foreign, &node), &node, "DecryptError").await;
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_in_use_counts_whatever_its_dates_say() {
+async fn a_listed_certificate_is_accepted_outside_its_validity_period() {
     let ca = Ca::new();
     for made in [now() - 91 * DAY, now() + DAY] {
         let odd = ca.issue_at(2, WallMs(made));
         let node = server(&ca, &[&odd.serial]);
-        assert!(knock(client(&odd, &node), &node, NO_FRAME).await.is_ok());
+        assert!(exchange(client(&odd, &node), &node, MALFORMED_FRAME).await.is_ok());
         let node = server(&ca, &[&ca.issue(2).serial]);
-        expect_refusal(client(&odd, &node), &node, "CertificateUnknown").await;
+        expect_rejection(client(&odd, &node), &node, "CertificateUnknown").await;
         let node = server(&ca, &[]);
         node.peers.set_roster(vec![node.entry()]);
-        expect_refusal(client(&odd, &node), &node, "CertificateUnknown").await;
+        expect_rejection(client(&odd, &node), &node, "CertificateUnknown").await;
         // Tolerating the validity period must not skip the other checks.
         let other = Ca::new().issue_at(2, WallMs(made));
         let foreign = Files { root: ca.0.cert_pem.clone(), ..other };
         let node = server(&ca, &[&foreign.serial]);
-        expect_refusal(client(&foreign, &node), &node, "DecryptError").await;
+        expect_rejection(client(&foreign, &node), &node, "DecryptError").await;
     }
 }
 
 #[tokio::test]
-async fn while_the_view_is_old_an_ended_certificate_counts_only_if_it_is_known() {
+async fn a_stale_roster_accepts_an_expired_certificate_only_if_listed() {
     let ca = Ca::new();
     let ended = ca.issue_at(2, WallMs(now() - 91 * DAY));
     let with_old_view = |known: Vec<String>| {
@@ -134,13 +136,13 @@ async fn while_the_view_is_old_an_ended_certificate_counts_only_if_it_is_known()
         node
     };
     let node = with_old_view(vec![ended.serial.clone()]);
-    assert!(knock(client(&ended, &node), &node, NO_FRAME).await.is_ok());
+    assert!(exchange(client(&ended, &node), &node, MALFORMED_FRAME).await.is_ok());
     let node = with_old_view(vec![ca.issue(2).serial]);
-    expect_refusal(client(&ended, &node), &node, "CertificateUnknown").await;
+    expect_rejection(client(&ended, &node), &node, "CertificateUnknown").await;
 }
 
 #[tokio::test]
-async fn members_that_were_off_until_all_certificates_ended_talk_again() {
+async fn members_reconnect_after_all_certificates_expired() {
     let ca = Ca::new();
     let long_ago = WallMs(now() - 120 * DAY);
     let nodes: Vec<Node> = (1..=3).map(|n| Node::start(n, ca.issue_at(n, long_ago))).collect();
@@ -155,23 +157,23 @@ async fn members_that_were_off_until_all_certificates_ended_talk_again() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_no_member_is_refused() {
+async fn a_non_member_is_rejected() {
     let ca = Ca::new();
-    let stranger = ca.issue(3);
-    let node = server(&ca, &[&stranger.serial]);
-    expect_refusal(client(&stranger, &node), &node, "CertificateUnknown").await;
+    let non_member = ca.issue(3);
+    let node = server(&ca, &[&non_member.serial]);
+    expect_rejection(client(&non_member, &node), &node, "CertificateUnknown").await;
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_no_longer_in_use_is_refused() {
+async fn a_certificate_that_is_no_longer_in_use_is_rejected() {
     let ca = Ca::new();
     let (old, new) = (ca.issue(2), ca.issue(2));
     let node = server(&ca, &[&new.serial]);
-    expect_refusal(client(&old, &node), &node, "CertificateUnknown").await;
+    expect_rejection(client(&old, &node), &node, "CertificateUnknown").await;
 }
 
 #[tokio::test]
-async fn while_the_view_is_old_any_certificate_of_a_member_counts_and_no_other() {
+async fn a_stale_roster_accepts_unlisted_certificates_of_members_only() {
     let (ca, other) = (Ca::new(), Ca::new());
     let renewed = ca.issue(2);
     let foreign = Files { root: ca.0.cert_pem.clone(), ..other.issue(2) };
@@ -182,38 +184,38 @@ async fn while_the_view_is_old_any_certificate_of_a_member_counts_and_no_other()
     };
     let node = server(&ca, &[]);
     old_view(&node);
-    assert!(knock(client(&renewed, &node), &node, NO_FRAME).await.is_ok());
-    expect_refusal_after(client(&foreign, &node), &node, "DecryptError").await;
+    assert!(exchange(client(&renewed, &node), &node, MALFORMED_FRAME).await.is_ok());
+    expect_alert(client(&foreign, &node), &node, "DecryptError").await;
     let node = server(&ca, &[]);
     old_view(&node);
-    expect_refusal(client(&ca.issue(3), &node), &node, "CertificateUnknown").await;
+    expect_rejection(client(&ca.issue(3), &node), &node, "CertificateUnknown").await;
 }
 
 /// Expects the handshake to fail with `alert`, without checking the server's counters.
-async fn expect_refusal_after(config: ClientConfig, server: &Node, alert: &str) {
-    let refused = knock(config, server, &[]).await;
+async fn expect_alert(config: ClientConfig, server: &Node, alert: &str) {
+    let refused = exchange(config, server, &[]).await;
     assert!(refused.as_ref().is_err_and(|text| text.contains(alert)), "{refused:?}, not {alert}");
 }
 
 #[tokio::test]
-async fn a_certificate_for_another_cluster_is_refused() {
+async fn a_certificate_for_another_cluster_is_rejected() {
     let ca = Ca::new();
     let elsewhere = ca.issue_for(&ClusterId::from("elsewhere"), 2, WallMs(now()));
     let node = server(&ca, &[&elsewhere.serial]);
     let mut config = client(&ca.issue(2), &node);
     config.client_auth_cert_resolver = resolver(&elsewhere);
-    expect_refusal(config, &node, "CertificateUnknown").await;
+    expect_rejection(config, &node, "CertificateUnknown").await;
 }
 
 #[tokio::test]
-async fn a_certificate_of_this_very_node_is_refused() {
+async fn a_certificate_of_this_very_node_is_rejected() {
     let ca = Ca::new();
     let node = server(&ca, &[]);
     let files = ca.issue(2);
     let mut config = client(&files, &node);
     let mine = client(&Files { ..node.files.clone() }, &node);
     config.client_auth_cert_resolver = mine.client_auth_cert_resolver;
-    expect_refusal(config, &node, "CertificateUnknown").await;
+    expect_rejection(config, &node, "CertificateUnknown").await;
 }
 
 /// Issues a certificate with a node's names but the given OU and extended key usage.
@@ -239,7 +241,7 @@ fn odd_certificate(ca: &Ca, unit: &str, usage: rcgen::ExtendedKeyUsagePurpose) -
 }
 
 #[tokio::test]
-async fn certificates_for_other_uses_are_refused() {
+async fn certificates_for_other_uses_are_rejected() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, CodeSigning, ServerAuth};
     let ca = Ca::new();
     for (unit, usage, alert) in [
@@ -253,7 +255,7 @@ async fn certificates_for_other_uses_are_refused() {
         let good = ca.issue(2);
         let mut config = client(&good, &node);
         config.client_auth_cert_resolver = resolver(&odd);
-        expect_refusal(config, &node, alert).await;
+        expect_rejection(config, &node, alert).await;
     }
 }
 
@@ -269,29 +271,29 @@ fn resolver(files: &Files) -> Arc<dyn rustls::client::ResolvesClientCert> {
 }
 
 #[tokio::test]
-async fn a_listed_certificate_without_its_key_is_refused() {
+async fn a_listed_certificate_without_its_key_is_rejected() {
     let ca = Ca::new();
     let files = ca.issue(2);
     let node = server(&ca, &[&files.serial]);
     let mut config = client(&files, &node);
     config.client_auth_cert_resolver = resolver(&Files { key: ca.issue(2).key, ..files });
-    expect_refusal(config, &node, "DecryptError").await;
+    expect_rejection(config, &node, "DecryptError").await;
 }
 
 #[tokio::test]
-async fn a_client_without_certificate_is_refused() {
+async fn a_client_without_certificate_is_rejected() {
     let ca = Ca::new();
     let files = ca.issue(2);
     let node = server(&ca, &[&files.serial]);
     let mut config = client(&files, &node);
-    config.client_auth_cert_resolver = Arc::new(Nothing);
-    expect_refusal(config, &node, "CertificateRequired").await;
+    config.client_auth_cert_resolver = Arc::new(NoCertificate);
+    expect_rejection(config, &node, "CertificateRequired").await;
 }
 
 #[derive(Debug)]
-struct Nothing;
+struct NoCertificate;
 
-impl rustls::client::ResolvesClientCert for Nothing {
+impl rustls::client::ResolvesClientCert for NoCertificate {
     fn resolve(
         &self,
         _: &[&[u8]],
@@ -306,19 +308,19 @@ impl rustls::client::ResolvesClientCert for Nothing {
 }
 
 #[tokio::test]
-async fn other_protocols_are_refused() {
+async fn other_protocols_are_rejected() {
     let ca = Ca::new();
     let files = ca.issue(2);
     let node = server(&ca, &[&files.serial]);
     let mut config = client(&files, &node);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    expect_refusal(config, &node, "NoApplicationProtocol").await;
+    expect_rejection(config, &node, "NoApplicationProtocol").await;
 
     let node = server(&ca, &[&files.serial]);
     let mut config = client(&files, &node);
     config.alpn_protocols.clear();
-    let refused = knock(config, &node, &[]).await;
-    assert!(!refused.is_ok_and(|answer| !answer.is_empty()));
+    let refused = exchange(config, &node, &[]).await;
+    assert!(!refused.is_ok_and(|response| !response.is_empty()));
     eventually("the count", || (node.peers.counters().refused_handshakes == 1).then_some(())).await;
 
     let node = server(&ca, &[&files.serial]);
@@ -328,7 +330,7 @@ async fn other_protocols_are_refused() {
             .unwrap()
             .with_root_certificates(rustls::RootCertStore::empty())
             .with_client_cert_resolver(resolver(&files));
-    expect_refusal(old, &node, "ProtocolVersion").await;
+    expect_rejection(old, &node, "ProtocolVersion").await;
 }
 
 #[tokio::test]
@@ -338,14 +340,14 @@ async fn a_session_is_not_resumed_without_a_look_at_the_certificate() {
     let node = server(&ca, &[&files.serial]);
     let mut config = client(&files, &node);
     config.resumption = rustls::client::Resumption::in_memory_sessions(8);
-    assert!(knock(config.clone(), &node, NO_FRAME).await.is_ok());
+    assert!(exchange(config.clone(), &node, MALFORMED_FRAME).await.is_ok());
     node.peers.set_roster(vec![node.entry()]);
-    let refused = knock(config, &node, &[]).await;
+    let refused = exchange(config, &node, &[]).await;
     assert!(refused.is_err_and(|text| text.contains("CertificateUnknown")));
 }
 
 #[tokio::test]
-async fn whoever_answers_for_another_node_is_refused_by_the_caller() {
+async fn the_client_rejects_a_server_with_another_node_id() {
     let (ca, nodes) = cluster(3);
     let swapped = |node: &Node| {
         let mut entry = nodes[1].entry();
@@ -354,16 +356,16 @@ async fn whoever_answers_for_another_node_is_refused_by_the_caller() {
     };
     nodes[0].peers.set_roster(swapped(&nodes[2]));
     assert_eq!(nodes[0].ping(2).await, Err(CallError::Unreachable));
-    let before = nodes[2].notes.calls.lock().unwrap().len();
+    let before = nodes[2].handler.calls.lock().unwrap().len();
     assert_eq!((nodes[2].peers.counters().accepted, before), (0, 0));
     // Back at the right address.
     nodes[0].peers.set_roster(swapped(&nodes[1]));
-    nodes[0].ping_until_answered(2).await;
+    nodes[0].ping_until_ok(2).await;
     drop(ca);
 }
 
 #[tokio::test]
-async fn servers_with_foreign_or_unlisted_certificates_are_refused_by_the_caller() {
+async fn servers_with_foreign_or_unlisted_certificates_are_rejected_by_the_caller() {
     let (ca, other) = (Ca::new(), Ca::new());
     let ended = ca.issue_at(2, WallMs(now() - 91 * DAY));
     for (files, listed) in [(other.issue(2), true), (ended, false), (ca.issue(2), false)] {
@@ -377,7 +379,7 @@ async fn servers_with_foreign_or_unlisted_certificates_are_refused_by_the_caller
         caller.peers.set_roster(vec![caller.entry(), entry]);
         assert_eq!(caller.ping(2).await, Err(CallError::Unreachable));
         assert_eq!(server.peers.counters().accepted, 0);
-        assert!(server.notes.calls.lock().unwrap().is_empty());
+        assert!(server.handler.calls.lock().unwrap().is_empty());
     }
 }
 
@@ -387,26 +389,26 @@ async fn open_connections_end_when_a_node_is_removed() {
     let mut kept = nodes[0].peers.stream(&node_id(2), Method::Status, b"1".to_vec());
     assert_eq!(kept.next().await, Some(Ok(b"0".to_vec())));
     nodes[0].peers.send(vec![message(MessageType::MsgHeartbeat, 1, 2, 1)]);
-    let notes = nodes[1].notes.clone();
-    eventually("the message", || notes.messages.lock().unwrap().pop()).await;
+    let handler = nodes[1].handler.clone();
+    eventually("the message", || handler.messages.lock().unwrap().pop()).await;
     nodes[1].peers.set_roster(vec![nodes[1].entry()]);
     assert_eq!(kept.next().await, Some(Err(CallError::Closed)));
     assert_eq!(nodes[0].ping(2).await, Err(CallError::Unreachable));
     nodes[0].peers.send(vec![message(MessageType::MsgHeartbeat, 1, 2, 2)]);
-    let unreachable = nodes[0].notes.clone();
+    let unreachable = nodes[0].handler.clone();
     eventually("the report", || unreachable.unreachable.lock().unwrap().get(&2).copied()).await;
-    assert!(notes.messages.lock().unwrap().is_empty());
+    assert!(handler.messages.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn the_one_who_removes_a_node_ends_its_own_connections_too() {
+async fn removing_a_node_closes_outgoing_connections_too() {
     let (_ca, nodes) = cluster(2);
     let mut kept = nodes[0].peers.stream(&node_id(2), Method::Status, b"1".to_vec());
     assert_eq!(kept.next().await, Some(Ok(b"0".to_vec())));
     nodes[0].peers.set_roster(vec![nodes[0].entry()]);
     assert_eq!(kept.next().await, Some(Err(CallError::Closed)));
-    let notes = nodes[1].notes.clone();
-    eventually("the end of the stream", || (*notes.dropped.lock().unwrap() == 1).then_some(()))
+    let handler = nodes[1].handler.clone();
+    eventually("the end of the stream", || (*handler.dropped.lock().unwrap() == 1).then_some(()))
         .await;
     assert_eq!(nodes[0].ping(2).await, Err(CallError::Unreachable));
 }
@@ -427,14 +429,15 @@ async fn a_renewed_certificate_is_used_without_a_restart() {
     both.serials = vec![renewed.serial.clone()];
     nodes[1].peers.set_roster(vec![both, nodes[1].entry()]);
     assert_eq!(kept.next().await, Some(Err(CallError::Closed)));
-    nodes[0].ping_until_answered(2).await;
-    let stranger = ca.issue(2);
-    let refused = nodes[0].identity.replace(&stranger.root, &stranger.certificate, &stranger.key);
+    nodes[0].ping_until_ok(2).await;
+    let non_member = ca.issue(2);
+    let refused =
+        nodes[0].identity.replace(&non_member.root, &non_member.certificate, &non_member.key);
     assert!(refused.is_err(), "a certificate of another node");
 }
 
 #[tokio::test]
-async fn silent_and_numerous_strangers_are_closed() {
+async fn idle_and_excess_handshakes_are_closed() {
     let ca = Ca::new();
     let node = Node::start_with(1, ca.issue(1), |config| {
         config.limits.handshake_timeout = Duration::from_secs(1);
@@ -445,22 +448,23 @@ async fn silent_and_numerous_strangers_are_closed() {
     for _ in 0..5 {
         silent.push(TcpStream::connect(address).await.unwrap());
     }
-    let mut turned_away = 0;
+    let mut over_handshake_limit = 0;
     for mut socket in silent {
-        let ended = tokio::time::timeout(PATIENCE, socket.read(&mut [0; 16])).await.unwrap();
-        turned_away += usize::from(!ended.is_ok_and(|bytes| bytes > 0));
+        let ended = tokio::time::timeout(TIMEOUT, socket.read(&mut [0; 16])).await.unwrap();
+        over_handshake_limit += usize::from(!ended.is_ok_and(|bytes| bytes > 0));
     }
-    assert_eq!(turned_away, 5, "all end");
-    let counts = |c: jaco_peers::transport::Counters| (c.turned_away, c.refused_handshakes);
+    assert_eq!(over_handshake_limit, 5, "all end");
+    let counts =
+        |c: jaco_peers::transport::Counters| (c.over_handshake_limit, c.refused_handshakes);
     eventually("the counts", || (counts(node.peers.counters()) == (2, 3)).then_some(())).await;
     let other = Node::start(2, ca.issue(2));
     let nodes = [node, other];
-    introduce(&nodes);
-    nodes[1].ping_until_answered(1).await;
+    share_roster(&nodes);
+    nodes[1].ping_until_ok(1).await;
 }
 
 #[tokio::test]
-async fn strangers_do_not_get_more_than_a_few_bytes_read() {
+async fn reads_are_limited_before_authentication() {
     let ca = Ca::new();
     let node = Node::start_with(1, ca.issue(1), |config| config.limits.handshake_bytes = 1_000);
     let mut socket = TcpStream::connect(node.peers.local_addr()).await.unwrap();
@@ -469,7 +473,7 @@ async fn strangers_do_not_get_more_than_a_few_bytes_read() {
     record.resize(2_000, 0);
     socket.write_all(&record).await.unwrap();
     let mut rest = Vec::new();
-    let _ = tokio::time::timeout(PATIENCE, socket.read_to_end(&mut rest)).await.unwrap();
+    let _ = tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut rest)).await.unwrap();
     eventually("the refusal", || (node.peers.counters().refused_handshakes == 1).then_some(()))
         .await;
 }

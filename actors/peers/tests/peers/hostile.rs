@@ -21,26 +21,26 @@ use tokio_rustls::client::TlsStream;
 use crate::support::{Node, cluster, cluster_id, eventually, message, node_id, snapshot};
 
 /// An authenticated connection from node 2 to node 1 that can send arbitrary bytes.
-struct Raw(TlsStream<TcpStream>);
+struct RawConnection(TlsStream<TcpStream>);
 
-impl Raw {
-    async fn connect(server: &Node, identity: &Identity) -> Raw {
+impl RawConnection {
+    async fn connect(server: &Node, identity: &Identity) -> RawConnection {
         let roster = Roster::new(vec![server.entry()]);
         let config = peer_client_config(identity, &roster, &node_id(server.number)).unwrap();
         let socket = TcpStream::connect(server.peers.local_addr()).await.unwrap();
         let name = ServerName::try_from(dns_name(&cluster_id())).unwrap();
-        Raw(TlsConnector::from(config).connect(name, socket).await.unwrap())
+        RawConnection(TlsConnector::from(config).connect(name, socket).await.unwrap())
     }
 
     /// Connects and exchanges hello frames.
-    async fn greet(server: &Node, identity: &Identity, purpose: Purpose) -> Raw {
-        let mut raw = Raw::connect(server, identity).await;
-        raw.say(Frame::Hello(hello(purpose.number()))).await;
-        assert!(matches!(raw.hear().await, Some(Frame::Hello(_))));
+    async fn open(server: &Node, identity: &Identity, purpose: Purpose) -> RawConnection {
+        let mut raw = RawConnection::connect(server, identity).await;
+        raw.send(Frame::Hello(hello(purpose.number()))).await;
+        assert!(matches!(raw.receive().await, Some(Frame::Hello(_))));
         raw
     }
 
-    async fn say(&mut self, frame: Frame) {
+    async fn send(&mut self, frame: Frame) {
         self.bytes(&encode_frame(frame).unwrap()).await;
     }
 
@@ -51,7 +51,7 @@ impl Raw {
     }
 
     /// The next frame, or `None` at the end.
-    async fn hear(&mut self) -> Option<Frame> {
+    async fn receive(&mut self) -> Option<Frame> {
         let mut header = [0; FRAME_HEADER];
         self.0.read_exact(&mut header).await.ok()?;
         let mut body = vec![0; frame_length(header).unwrap()];
@@ -61,7 +61,7 @@ impl Raw {
 
     /// Waits until the other side closes.
     async fn expect_end(&mut self) {
-        while self.hear().await.is_some() {}
+        while self.receive().await.is_some() {}
     }
 }
 
@@ -80,9 +80,9 @@ fn call(id: u64, method: u32) -> Frame {
 }
 
 #[tokio::test]
-async fn hellos_that_lie_are_refused_with_the_reason() {
+async fn invalid_hellos_are_rejected_with_the_reason() {
     let (_ca, nodes) = cluster(2);
-    let lies = [
+    let bad_hellos = [
         (Hello { raft_id: 1, ..hello(1) }, Refusal::RaftId),
         (Hello { raft_id: 3, ..hello(1) }, Refusal::RaftId),
         (Hello { epoch: 0, ..hello(1) }, Refusal::Epoch),
@@ -91,57 +91,60 @@ async fn hellos_that_lie_are_refused_with_the_reason() {
         (hello(0), Refusal::Malformed),
         (hello(4), Refusal::Malformed),
     ];
-    for (lie, why) in &lies {
-        let mut raw = Raw::connect(&nodes[0], &nodes[1].identity).await;
-        raw.say(Frame::Hello(lie.clone())).await;
+    for (bad_hello, why) in &bad_hellos {
+        let mut raw = RawConnection::connect(&nodes[0], &nodes[1].identity).await;
+        raw.send(Frame::Hello(bad_hello.clone())).await;
         let expected = Frame::Refused { reason: why.number(), epoch: 1, protocol: PEER_PROTOCOL };
-        assert_eq!(raw.hear().await, Some(expected), "{lie:?}");
+        assert_eq!(raw.receive().await, Some(expected), "{bad_hello:?}");
     }
-    let mut raw = Raw::connect(&nodes[0], &nodes[1].identity).await;
-    raw.say(call(1, 3)).await;
-    assert!(matches!(raw.hear().await, Some(Frame::Refused { .. })), "a call before the hello");
+    let mut raw = RawConnection::connect(&nodes[0], &nodes[1].identity).await;
+    raw.send(call(1, 3)).await;
+    assert!(matches!(raw.receive().await, Some(Frame::Refused { .. })), "a call before the hello");
     assert_eq!(nodes[0].peers.counters().refused_hellos, 8);
-    assert!(nodes[0].notes.calls.lock().unwrap().is_empty());
+    assert!(nodes[0].handler.calls.lock().unwrap().is_empty());
 }
 
 /// A member that lost its log has no valid raft id and requests one through a call.
 #[tokio::test]
-async fn calls_are_the_nodes_whatever_its_raft_id() {
+async fn calls_do_not_depend_on_the_raft_id() {
     let (_ca, nodes) = cluster(2);
-    let mut raw = Raw::connect(&nodes[0], &nodes[1].identity).await;
-    raw.say(Frame::Hello(Hello { raft_id: 99, ..hello(Purpose::Calls.number()) })).await;
-    assert!(matches!(raw.hear().await, Some(Frame::Hello(_))));
-    raw.say(call(1, Method::Ping.number())).await;
-    assert!(matches!(raw.hear().await, Some(Frame::Answer { id: 1, outcome: Outcome::Done(_) })));
-    let callers = nodes[0].notes.calls.lock().unwrap().clone();
+    let mut raw = RawConnection::connect(&nodes[0], &nodes[1].identity).await;
+    raw.send(Frame::Hello(Hello { raft_id: 99, ..hello(Purpose::Calls.number()) })).await;
+    assert!(matches!(raw.receive().await, Some(Frame::Hello(_))));
+    raw.send(call(1, Method::Ping.number())).await;
+    assert!(matches!(
+        raw.receive().await,
+        Some(Frame::Answer { id: 1, outcome: Outcome::Done(_) })
+    ));
+    let callers = nodes[0].handler.calls.lock().unwrap().clone();
     assert_eq!(callers, [(node_id(2), Method::Ping)]);
     let mut entry = nodes[1].entry();
     entry.raft_id = 100;
     nodes[0].peers.set_roster(vec![nodes[0].entry(), entry]);
-    raw.say(call(2, Method::Ping.number())).await;
-    let answer = raw.hear().await;
-    assert!(matches!(answer, Some(Frame::Answer { id: 2, .. })), "{answer:?}: still its own");
+    raw.send(call(2, Method::Ping.number())).await;
+    let response = raw.receive().await;
+    assert!(matches!(response, Some(Frame::Answer { id: 2, .. })), "{response:?}: still its own");
 }
 
 #[tokio::test]
-async fn a_member_cannot_have_connections_without_end() {
+async fn connections_per_peer_are_limited() {
     let (_ca, nodes) = cluster(2);
     let mut open = Vec::new();
     for _ in 0..16 {
-        open.push(Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Raft).await);
+        open.push(RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Raft).await);
     }
-    let mut raw = Raw::connect(&nodes[0], &nodes[1].identity).await;
-    raw.say(Frame::Hello(hello(Purpose::Raft.number()))).await;
+    let mut raw = RawConnection::connect(&nodes[0], &nodes[1].identity).await;
+    raw.send(Frame::Hello(hello(Purpose::Raft.number()))).await;
     let reason = Refusal::TooMany.number();
     let expected = Frame::Refused { reason, epoch: 1, protocol: PEER_PROTOCOL };
-    assert_eq!(raw.hear().await, Some(expected));
-    Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await;
+    assert_eq!(raw.receive().await, Some(expected));
+    RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await;
     drop(open);
     nodes[1].peers.send(vec![message(MessageType::MsgHeartbeat, 2, 1, 5)]);
-    let notes = nodes[0].notes.clone();
+    let handler = nodes[0].handler.clone();
     eventually("the message", || {
         nodes[1].peers.send(vec![message(MessageType::MsgHeartbeat, 2, 1, 5)]);
-        notes.messages.lock().unwrap().pop()
+        handler.messages.lock().unwrap().pop()
     })
     .await;
 }
@@ -159,7 +162,7 @@ async fn sizes_and_garbage_close_the_connection_and_are_counted() {
     let mut expected = 0;
     for purpose in [Purpose::Raft, Purpose::Calls, Purpose::Snapshot] {
         for bytes in bad {
-            let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, purpose).await;
+            let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, purpose).await;
             raw.bytes(bytes).await;
             raw.expect_end().await;
             expected += 1;
@@ -167,14 +170,14 @@ async fn sizes_and_garbage_close_the_connection_and_are_counted() {
     }
     let peers = &nodes[0].peers;
     eventually("all counts", || (peers.counters().broken_frames == expected).then_some(())).await;
-    let violations = nodes[0].notes.violations.lock().unwrap().clone();
+    let violations = nodes[0].handler.violations.lock().unwrap().clone();
     assert!(violations.iter().all(|violation| *violation == (2, "a malformed frame")));
     assert_eq!(violations.len(), 15);
-    nodes[1].ping_until_answered(1).await;
+    nodes[1].ping_until_ok(1).await;
 }
 
 #[tokio::test]
-async fn frames_that_have_no_place_close_the_connection() {
+async fn unexpected_frames_close_the_connection() {
     let (_ca, nodes) = cluster(2);
     let end = Frame::SnapshotEnd { installed: true };
     let frames = |purpose| match purpose {
@@ -190,51 +193,52 @@ async fn frames_that_have_no_place_close_the_connection() {
     };
     for purpose in [Purpose::Raft, Purpose::Calls, Purpose::Snapshot] {
         for frame in frames(purpose) {
-            let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, purpose).await;
-            raw.say(frame).await;
+            let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, purpose).await;
+            raw.send(frame).await;
             raw.expect_end().await;
         }
     }
     let peers = &nodes[0].peers;
     eventually("all counts", || (peers.counters().broken_frames == 9).then_some(())).await;
-    assert!(nodes[0].notes.calls.lock().unwrap().is_empty());
+    assert!(nodes[0].handler.calls.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn unknown_methods_are_answered_and_numbers_not_shared() {
+async fn unknown_methods_and_duplicate_ids_are_rejected() {
     let (_ca, nodes) = cluster(2);
-    let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Calls).await;
+    let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Calls).await;
     for (id, method) in [(1, 0), (2, 1_000), (3, u32::MAX)] {
-        raw.say(call(id, method)).await;
-        let answer = Frame::Answer { id, outcome: Outcome::UnknownMethod };
-        assert_eq!(raw.hear().await, Some(answer));
+        raw.send(call(id, method)).await;
+        let response = Frame::Answer { id, outcome: Outcome::UnknownMethod };
+        assert_eq!(raw.receive().await, Some(response));
     }
     // No open request has these ids.
-    raw.say(Frame::Cancel { id: 77 }).await;
-    raw.say(Frame::Credit { id: 78, items: u32::MAX }).await;
-    raw.say(call(4, Method::Ping.number())).await;
-    let answer = Frame::Answer { id: 4, outcome: Outcome::Done(b"x".to_vec()) };
-    assert_eq!(raw.hear().await, Some(answer));
-    raw.say(call(5, Method::Status.number())).await;
-    raw.say(call(5, Method::Ping.number())).await;
+    raw.send(Frame::Cancel { id: 77 }).await;
+    raw.send(Frame::Credit { id: 78, items: u32::MAX }).await;
+    raw.send(call(4, Method::Ping.number())).await;
+    let response = Frame::Answer { id: 4, outcome: Outcome::Done(b"x".to_vec()) };
+    assert_eq!(raw.receive().await, Some(response));
+    raw.send(call(5, Method::Status.number())).await;
+    raw.send(call(5, Method::Ping.number())).await;
     raw.expect_end().await;
-    let notes = nodes[0].notes.clone();
-    eventually("the end of the call", || (*notes.dropped.lock().unwrap() == 1).then_some(())).await;
+    let handler = nodes[0].handler.clone();
+    eventually("the end of the call", || (*handler.dropped.lock().unwrap() == 1).then_some(()))
+        .await;
 }
 
 #[tokio::test]
-async fn a_reader_that_lies_about_its_room_gets_no_more() {
+async fn excess_credit_does_not_enlarge_the_window() {
     let (_ca, nodes) = cluster(2);
-    let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Calls).await;
+    let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Calls).await;
     let method = Method::Logs.number();
     let request = Request { id: 1, method, payload: b"1000".to_vec(), timeout_ms: 0 };
-    raw.say(Frame::OpenStream(request)).await;
+    raw.send(Frame::OpenStream(request)).await;
     for _ in 0..20 {
-        raw.say(Frame::Credit { id: 1, items: u32::MAX }).await;
+        raw.send(Frame::Credit { id: 1, items: u32::MAX }).await;
     }
-    raw.say(call(2, Method::Ping.number())).await;
+    raw.send(call(2, Method::Ping.number())).await;
     let mut items = 0;
-    while let Some(frame) = raw.hear().await {
+    while let Some(frame) = raw.receive().await {
         match frame {
             Frame::Item { id: 1, .. } => items += 1,
             Frame::Answer { id: 2, .. } => break,
@@ -257,29 +261,30 @@ async fn snapshots_that_do_not_fit_are_not_delivered() {
         (MessageType::MsgSnapshot, 3, 10),
         (MessageType::MsgSnapshot, 2, u64::MAX),
     ] {
-        let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await;
-        raw.say(begin(kind, from, size)).await;
-        assert_eq!(raw.hear().await, Some(Frame::SnapshotEnd { installed: false }));
+        let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await;
+        raw.send(begin(kind, from, size)).await;
+        assert_eq!(raw.receive().await, Some(Frame::SnapshotEnd { installed: false }));
     }
-    let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await;
-    raw.say(begin(MessageType::MsgSnapshot, 2, 10)).await;
-    raw.say(Frame::SnapshotChunk { offset: 0, data: vec![0; 11] }).await;
+    let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await;
+    raw.send(begin(MessageType::MsgSnapshot, 2, 10)).await;
+    raw.send(Frame::SnapshotChunk { offset: 0, data: vec![0; 11] }).await;
     raw.expect_end().await;
-    assert!(nodes[0].notes.snapshots.lock().unwrap().is_empty());
+    assert!(nodes[0].handler.snapshots.lock().unwrap().is_empty());
     nodes[1].peers.send(vec![snapshot(2, 1, vec![1; 10])]);
-    let notes = nodes[1].notes.clone();
-    eventually("the report", || notes.reports.lock().unwrap().pop()).await;
-    assert_eq!(nodes[0].notes.snapshots.lock().unwrap().len(), 1);
+    let handler = nodes[1].handler.clone();
+    eventually("the report", || handler.reports.lock().unwrap().pop()).await;
+    assert_eq!(nodes[0].handler.snapshots.lock().unwrap().len(), 1);
 }
 
 #[tokio::test]
 async fn raft_messages_that_do_not_parse_are_dropped_one_by_one() {
     let (_ca, nodes) = cluster(2);
-    let mut raw = Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Raft).await;
+    let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Raft).await;
     let good = encode_message(&message(MessageType::MsgHeartbeat, 2, 1, 5));
-    raw.say(Frame::Raft(vec![vec![0xff; 9], good.clone(), Vec::new(), good])).await;
-    let notes = nodes[0].notes.clone();
-    eventually("the good ones", || (notes.messages.lock().unwrap().len() == 2).then_some(())).await;
+    raw.send(Frame::Raft(vec![vec![0xff; 9], good.clone(), Vec::new(), good])).await;
+    let handler = nodes[0].handler.clone();
+    eventually("the good ones", || (handler.messages.lock().unwrap().len() == 2).then_some(()))
+        .await;
     assert_eq!(nodes[0].peers.counters().violations, 2);
 }
 
@@ -302,10 +307,10 @@ fn noise_in_every_phase_ends_nothing_but_its_connection() {
                 return;
             }
             let mut raw = match phase {
-                1 => Raw::connect(&nodes[0], &nodes[1].identity).await,
-                2 => Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Raft).await,
-                3 => Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Calls).await,
-                _ => Raw::greet(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await,
+                1 => RawConnection::connect(&nodes[0], &nodes[1].identity).await,
+                2 => RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Raft).await,
+                3 => RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Calls).await,
+                _ => RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Snapshot).await,
             };
             raw.bytes(&noise).await;
             let _ = raw.0.shutdown().await;
@@ -314,5 +319,5 @@ fn noise_in_every_phase_ends_nothing_but_its_connection() {
         Ok(())
     });
     outcome.unwrap();
-    runtime.block_on(nodes[2].ping_until_answered(1));
+    runtime.block_on(nodes[2].ping_until_ok(1));
 }

@@ -37,9 +37,10 @@ async fn member(files: &Files) -> String {
             let echo = service_fn(|request: Request<Incoming>| async move {
                 let head = format!("{} {} ", request.method(), request.uri());
                 let body = request.into_body().collect().await.unwrap().to_bytes();
-                let answer = [head.as_bytes(), &body].concat();
-                let answer = Response::builder().status(201).body(Full::new(Bytes::from(answer)));
-                Ok::<_, Infallible>(answer.unwrap())
+                let response = [head.as_bytes(), &body].concat();
+                let response =
+                    Response::builder().status(201).body(Full::new(Bytes::from(response)));
+                Ok::<_, Infallible>(response.unwrap())
             });
             let server = hyper::server::conn::http1::Builder::new();
             let _ = server.serve_connection(TokioIo::new(stream), echo).await;
@@ -53,7 +54,7 @@ async fn recorder(config: Arc<ServerConfig>) -> (String, Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let recorded = Arc::new(Mutex::new(Vec::new()));
-    let tape = recorded.clone();
+    let sink = recorded.clone();
     let acceptor = TlsAcceptor::from(config);
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
@@ -61,7 +62,7 @@ async fn recorder(config: Arc<ServerConfig>) -> (String, Arc<Mutex<Vec<u8>>>) {
             let mut buffer = [0; 4_096];
             // One read is enough to detect a leak.
             if let Ok(count @ 1..) = stream.read(&mut buffer).await {
-                tape.lock().unwrap().extend_from_slice(&buffer[..count]);
+                sink.lock().unwrap().extend_from_slice(&buffer[..count]);
             }
         }
     });
@@ -134,7 +135,7 @@ async fn the_true_root_behind_a_false_certificate_gets_no_byte() {
 }
 
 #[tokio::test]
-async fn only_certificates_of_nodes_that_hold_now_are_trusted() {
+async fn only_unexpired_node_certificates_are_trusted() {
     let ca = Ca::new();
     let now = Clock::new().wall().0;
     let expired = ca.issue_at(1, WallMs(now - 91 * 86_400_000));
@@ -176,7 +177,7 @@ async fn a_chain_without_the_root_is_a_mismatch() {
 }
 
 #[tokio::test]
-async fn failures_say_what_they_are() {
+async fn each_failure_has_its_own_error() {
     let ca = Ca::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -17,7 +17,7 @@ use jaco_raft_core::eraftpb::{Message, MessageType, Snapshot};
 use jaco_wire::peer::{Method, Refusal};
 
 /// Far longer than anything here takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn cluster_id() -> ClusterId {
     ClusterId::from("3f2b8a52-8c0e-4f27-9d0c-1f2e3d4c5b6a")
@@ -30,7 +30,7 @@ pub(crate) fn node_id(number: u64) -> NodeId {
 /// Polls `check` until it returns a value.
 pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let clock = Clock::new();
-    while clock.mono().0 < u64::try_from(PATIENCE.as_millis()).unwrap() {
+    while clock.mono().0 < u64::try_from(TIMEOUT.as_millis()).unwrap() {
         if let Some(found) = check() {
             return found;
         }
@@ -96,7 +96,7 @@ impl IntoMs for jaco_kit_core::Wall {
 
 /// A handler that records every callback.
 #[derive(Default)]
-pub(crate) struct Notes {
+pub(crate) struct RecordingHandler {
     pub(crate) messages: Mutex<Vec<Message>>,
     pub(crate) snapshots: Mutex<Vec<Message>>,
     pub(crate) unreachable: Mutex<BTreeMap<u64, usize>>,
@@ -119,7 +119,7 @@ impl Drop for OnDrop {
     }
 }
 
-impl Handler for Notes {
+impl Handler for RecordingHandler {
     fn raft_message(&self, message: Message) {
         self.messages.lock().unwrap().push(message);
     }
@@ -196,7 +196,7 @@ pub(crate) struct Node {
     pub(crate) number: u64,
     pub(crate) files: Files,
     pub(crate) identity: Identity,
-    pub(crate) notes: Arc<Notes>,
+    pub(crate) handler: Arc<RecordingHandler>,
     pub(crate) peers: Peers,
 }
 
@@ -215,10 +215,13 @@ impl Node {
             limits: Limits::default(),
         };
         change(&mut config);
-        let notes = Arc::new(Notes { installs: Mutex::new(true), ..Notes::default() });
+        let handler = Arc::new(RecordingHandler {
+            installs: Mutex::new(true),
+            ..RecordingHandler::default()
+        });
         let identity = files.identity();
-        let peers = Peers::start(config, identity.clone(), Vec::new(), notes.clone()).unwrap();
-        Node { number, files, identity, notes, peers }
+        let peers = Peers::start(config, identity.clone(), Vec::new(), handler.clone()).unwrap();
+        Node { number, files, identity, handler, peers }
     }
 
     pub(crate) fn entry(&self) -> RosterEntry {
@@ -235,13 +238,13 @@ impl Node {
         &self,
         other: u64,
     ) -> Result<Vec<u8>, jaco_peers::transport::CallError> {
-        self.peers.call(&node_id(other), Method::Ping, b"hello".to_vec(), PATIENCE).await
+        self.peers.call(&node_id(other), Method::Ping, b"hello".to_vec(), TIMEOUT).await
     }
 
     /// Retries until a ping succeeds, since the connection may be in back-off.
-    pub(crate) async fn ping_until_answered(&self, other: u64) {
+    pub(crate) async fn ping_until_ok(&self, other: u64) {
         let clock = Clock::new();
-        while clock.mono().0 < u64::try_from(PATIENCE.as_millis()).unwrap() {
+        while clock.mono().0 < u64::try_from(TIMEOUT.as_millis()).unwrap() {
             if self.ping(other).await.is_ok() {
                 return;
             }
@@ -256,12 +259,12 @@ pub(crate) fn cluster(count: u64) -> (Ca, Vec<Node>) {
     let ca = Ca::new();
     let nodes: Vec<Node> =
         (1..=count).map(|number| Node::start(number, ca.issue(number))).collect();
-    introduce(&nodes);
+    share_roster(&nodes);
     (ca, nodes)
 }
 
 /// Makes all nodes members of each other's rosters.
-pub(crate) fn introduce(nodes: &[Node]) {
+pub(crate) fn share_roster(nodes: &[Node]) {
     let roster: Vec<RosterEntry> = nodes.iter().map(Node::entry).collect();
     for node in nodes {
         node.peers.set_roster(roster.clone());

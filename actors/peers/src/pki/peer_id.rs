@@ -29,12 +29,12 @@ impl PeerId {
         let certificate = parse(der)?;
         let subject = certificate.subject();
         let cluster = only(subject.iter_organization())
-            .ok_or(Error::Certificate { reason: "it names no single organisation" })?;
+            .ok_or(Error::Certificate { reason: "it must have exactly one organisation" })?;
         if only(subject.iter_organizational_unit()) != Some(NODE_UNIT) {
             return Err(Error::Certificate { reason: "its organisational unit is not node" });
         }
         let uri = only_uri(&certificate)
-            .ok_or(Error::Certificate { reason: "it has no single URI among its names" })?;
+            .ok_or(Error::Certificate { reason: "it must have exactly one URI name" })?;
         let (in_uri, node) = split_uri(uri)
             .ok_or(Error::Certificate { reason: "its URI is not jaco://<cluster>/node/<id>" })?;
         if in_uri != cluster {
@@ -106,11 +106,11 @@ fn only_uri<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
 
 fn split_uri(uri: &str) -> Option<(&str, &str)> {
     let (cluster, node) = uri.strip_prefix("jaco://")?.split_once("/node/")?;
-    (is_plain(cluster) && is_plain(node)).then_some((cluster, node))
+    (is_dns_label(cluster) && is_dns_label(node)).then_some((cluster, node))
 }
 
 /// Returns true if `name` is a lowercase DNS label, which is valid in every certificate field.
-pub(super) fn is_plain(name: &str) -> bool {
+pub(super) fn is_dns_label(name: &str) -> bool {
     let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=63).contains(&name.len())
         && name.bytes().all(legal)

@@ -12,36 +12,36 @@ use tokio::time::timeout;
 use crate::transport::config::Handler;
 use crate::transport::counters::count;
 use crate::transport::dial::{Connection, dial};
-use crate::transport::frames::{Broken, FrameWriter};
+use crate::transport::frames::{ConnectionError, FrameWriter};
 use crate::transport::peer::Peer;
 use crate::transport::shared::Shared;
 
 const CHUNK: usize = 1 << 20;
 
 /// Reports the result when dropped, so that an aborted task also reports exactly once.
-struct Report {
+struct ReportOnDrop {
     handler: Arc<dyn Handler>,
     raft_id: u64,
     installed: bool,
 }
 
-impl Drop for Report {
+impl Drop for ReportOnDrop {
     fn drop(&mut self) {
         self.handler.snapshot_reported(self.raft_id, self.installed);
     }
 }
 
 /// Ensures that only one snapshot at a time is sent to a peer.
-struct Only(Arc<Peer>);
+struct SendPermit(Arc<Peer>);
 
-impl Only {
-    fn claim(peer: &Arc<Peer>) -> Option<Only> {
+impl SendPermit {
+    fn acquire(peer: &Arc<Peer>) -> Option<SendPermit> {
         let was_busy = peer.sends_snapshot.swap(true, Ordering::AcqRel);
-        (!was_busy).then(|| Only(peer.clone()))
+        (!was_busy).then(|| SendPermit(peer.clone()))
     }
 }
 
-impl Drop for Only {
+impl Drop for SendPermit {
     fn drop(&mut self) {
         self.0.sends_snapshot.store(false, Ordering::Release);
     }
@@ -50,26 +50,26 @@ impl Drop for Only {
 /// Starts the transfer in the background. The handler always receives the result.
 pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     let raft_id = message.to;
-    let report = Report { handler: shared.handler.clone(), raft_id, installed: false };
+    let report = ReportOnDrop { handler: shared.handler.clone(), raft_id, installed: false };
     let peer = shared.peer_by_raft_id(raft_id);
-    let only = peer.as_ref().and_then(Only::claim);
+    let permit = peer.as_ref().and_then(SendPermit::acquire);
     let task_shared = shared.clone();
     let task = shared.runtime.spawn(async move {
         // Move the whole guard into the task, not just the field that is assigned below.
         let mut report = report;
         let shared = task_shared;
-        if let Some(only) = only {
-            let sent = transfer(&shared, &only.0, message).await;
-            tracing::info!(node = %only.0.node, installed = ?sent, "snapshot sent");
+        if let Some(permit) = permit {
+            let sent = transfer(&shared, &permit.0, message).await;
+            tracing::info!(node = %permit.0.node, installed = ?sent, "snapshot sent");
             report.installed = matches!(sent, Some(true));
             // Release the permit first, because the report may trigger the next snapshot.
-            drop(only);
+            drop(permit);
         }
-        let tally = &shared.tally;
-        count(if report.installed { &tally.snapshots_sent } else { &tally.snapshots_failed });
+        let counters = &shared.counters;
+        count(if report.installed { &counters.snapshots_sent } else { &counters.snapshots_failed });
     });
     if let Some(peer) = peer {
-        peer.own(task.abort_handle());
+        peer.register_task(task.abort_handle());
     }
 }
 
@@ -79,22 +79,22 @@ async fn transfer(shared: &Shared, peer: &Peer, mut message: Message) -> Option<
     let head = encode_message(&message);
     let connection = dial(shared, peer, Purpose::Snapshot).await.ok()?;
     let Connection { mut reader, mut writer, id } = connection;
-    let patience = shared.config.limits.snapshot_patience;
+    let time_limit = shared.config.limits.snapshot_idle_timeout;
     let exchange = async {
         tokio::select! {
             // An early reply is a rejection.
             early = reader.next() => return early,
-            sent = write_all(&mut writer, head, &data, patience) => sent?,
+            sent = write_all(&mut writer, head, &data, time_limit) => sent?,
         }
-        timeout(patience, reader.next()).await.unwrap_or(Err(Broken::Closed))
+        timeout(time_limit, reader.next()).await.unwrap_or(Err(ConnectionError::Closed))
     };
-    let answer = tokio::select! {
-        answer = exchange => answer,
-        () = shared.dismissed(&id, Some(peer.raft_id)) => Err(Broken::Closed),
+    let response = tokio::select! {
+        response = exchange => response,
+        () = shared.revoked(&id, Some(peer.raft_id)) => Err(ConnectionError::Closed),
     };
-    match answer {
+    match response {
         Ok(Frame::SnapshotEnd { installed }) => {
-            peer.heard(shared.clock.mono());
+            peer.record_contact(shared.clock.mono());
             writer.finish().await;
             Some(installed)
         }
@@ -110,14 +110,14 @@ async fn write_all<W: tokio::io::AsyncWrite + Unpin>(
     writer: &mut FrameWriter<W>,
     message: Vec<u8>,
     data: &[u8],
-    patience: Duration,
-) -> Result<(), Broken> {
+    time_limit: Duration,
+) -> Result<(), ConnectionError> {
     let size = u64::try_from(data.len()).unwrap_or(u64::MAX);
     writer.write(Frame::SnapshotBegin { message, size }).await?;
     let mut offset = 0;
     for part in data.chunks(CHUNK) {
         let chunk = Frame::SnapshotChunk { offset, data: part.to_vec() };
-        timeout(patience, writer.write(chunk)).await.unwrap_or(Err(Broken::Closed))?;
+        timeout(time_limit, writer.write(chunk)).await.unwrap_or(Err(ConnectionError::Closed))?;
         offset += u64::try_from(part.len()).unwrap_or(u64::MAX);
     }
     Ok(())

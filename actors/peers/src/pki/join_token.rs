@@ -66,7 +66,7 @@ impl fmt::Debug for JoinToken {
 pub enum BadToken {
     #[error("a join token looks like JACO1-<52 characters>-<26 characters>")]
     Shape,
-    #[error("a join token starts with JACO1; this one is of another version")]
+    #[error("a join token starts with JACO1; this one has a different version")]
     Version,
     #[error("the digest of a join token has 52 characters of a-z and 2-7; this one is damaged")]
     Digest,

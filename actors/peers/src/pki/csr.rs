@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::pki::encoding::{hex, sha256};
 
 /// An Ed25519 CSR has about 150 bytes; the rest allows for ignored fields.
-const REQUEST_MAX: usize = 8 * 1024;
+const CSR_MAX: usize = 8 * 1024;
 
 /// A new Ed25519 key and its CSR.
 pub struct NodeKey {
@@ -49,13 +49,13 @@ pub fn csr_key_digest(csr_der: &[u8]) -> Result<String, Error> {
 /// Verifies a CSR's proof of possession and returns its SubjectPublicKeyInfo. All other fields are
 /// ignored.
 pub(super) fn public_key_info(csr_der: &[u8]) -> Result<Vec<u8>, Error> {
-    if csr_der.len() > REQUEST_MAX {
+    if csr_der.len() > CSR_MAX {
         return Err(Error::Request { reason: "it is too large" });
     }
     let (rest, request) = X509CertificationRequest::from_der(csr_der)
         .map_err(|_| Error::Request { reason: "it is not PKCS #10" })?;
     if !rest.is_empty() {
-        return Err(Error::Request { reason: "there are bytes behind it" });
+        return Err(Error::Request { reason: "it has trailing bytes" });
     }
     let key = &request.certification_request_info.subject_pki;
     if key.algorithm.algorithm != OID_SIG_ED25519 || key.algorithm.parameters.is_some() {

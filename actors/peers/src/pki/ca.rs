@@ -12,9 +12,9 @@ use rcgen::{
 };
 
 use crate::error::Error;
+use crate::pki::csr::public_key_info;
 use crate::pki::encoding::{certificates_from_pem, parse};
-use crate::pki::identity::{NODE_UNIT, PeerId, dns_name, is_plain, serial_text};
-use crate::pki::request::public_key_info;
+use crate::pki::peer_id::{NODE_UNIT, PeerId, dns_name, is_dns_label, serial_text};
 
 /// Validity period of a node certificate.
 pub const NODE_LIFETIME: Duration = Duration::from_secs(90 * DAY);
@@ -23,7 +23,7 @@ const DAY: u64 = 86_400;
 const ROOT_LIFETIME: Duration = Duration::from_secs(3_652 * DAY);
 
 /// Certificates are backdated by this much, to tolerate nodes with slow clocks.
-const BACK_DATED: Duration = Duration::from_secs(3_600);
+const BACKDATE: Duration = Duration::from_secs(3_600);
 
 /// Start of the year 9000 in Unix seconds. X.509 times have four-digit years.
 const SECONDS_MAX: u64 = 221_845_392_000;
@@ -77,17 +77,17 @@ impl Authority {
     /// # Errors
     /// If certificate or key are unreadable or do not belong together.
     pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Authority, Error> {
-        let authority = Authority { cert_pem: cert_pem.into(), key_pem: key_pem.into() };
-        let key = authority.key()?;
+        let ca = Authority { cert_pem: cert_pem.into(), key_pem: key_pem.into() };
+        let key = ca.key()?;
         let der = certificates_from_pem(cert_pem)?.swap_remove(0);
         let certificate = parse(&der)?;
         if !certificate.is_ca() {
-            return Err(Error::Certificate { reason: "it is not one of an authority" });
+            return Err(Error::Certificate { reason: "it is not a CA certificate" });
         }
         if certificate.public_key().raw != key.subject_public_key_info() {
-            return Err(Error::Key { reason: "it is not the key of the certificate" });
+            return Err(Error::Key { reason: "it does not match the certificate" });
         }
-        Ok(authority)
+        Ok(ca)
     }
 
     /// Issues a node certificate for the public key in a CSR. All other fields of the CSR are
@@ -140,7 +140,7 @@ impl Authority {
 
 /// Returns certificate parameters with an empty subject, and the expiry time.
 fn params(now: WallMs, lifetime: Duration) -> Result<(CertificateParams, WallMs), Error> {
-    let start = (now.0 / 1_000).saturating_sub(BACK_DATED.as_secs());
+    let start = (now.0 / 1_000).saturating_sub(BACKDATE.as_secs());
     let end = (now.0 / 1_000)
         .checked_add(lifetime.as_secs())
         .filter(|end| *end < SECONDS_MAX)
@@ -154,7 +154,7 @@ fn params(now: WallMs, lifetime: Duration) -> Result<(CertificateParams, WallMs)
 }
 
 fn check_name(what: &'static str, name: &str) -> Result<(), Error> {
-    if is_plain(name) { Ok(()) } else { Err(Error::Name { what, name: name.into() }) }
+    if is_dns_label(name) { Ok(()) } else { Err(Error::Name { what, name: name.into() }) }
 }
 
 fn ia5(text: String) -> Result<rcgen::string::Ia5String, Error> {

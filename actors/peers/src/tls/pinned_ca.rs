@@ -22,11 +22,11 @@ pub struct DigestMismatch {
 
 /// Finds the pinned CA in the presented chain and uses it as the only trust anchor.
 #[derive(Debug)]
-pub(super) struct PinnedRoot {
+pub(super) struct PinnedCa {
     pub(super) digest: [u8; 32],
 }
 
-impl PinnedRoot {
+impl PinnedCa {
     /// Returns the presented certificate whose key has the pinned digest.
     fn find<'c>(
         &self,
@@ -48,7 +48,7 @@ impl PinnedRoot {
     }
 }
 
-impl ServerCertPolicy for PinnedRoot {
+impl ServerCertPolicy for PinnedCa {
     /// Ignores the dialled name, because users reach members by arbitrary addresses. Verifies the
     /// server name that all nodes of the cluster share instead.
     fn verify_server_cert(

@@ -14,49 +14,49 @@ use tokio::time::timeout;
 
 use crate::transport::counters::count;
 use crate::transport::dial::Connection;
-use crate::transport::frames::{Broken, FrameReader, FrameWriter};
+use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
 use crate::transport::outbox::{Outbox, Outgoing};
 use crate::transport::shared::{Shared, lock};
 
 /// Upper bound on the timeout that a caller requests.
-const LONGEST: Duration = Duration::from_secs(3_600);
+const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 /// Added to the caller's timeout. The server's timeout only matters if the cancellation is lost.
-const GRACE: Duration = Duration::from_secs(1);
+const TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 
 /// Rejection reasons are truncated to this many bytes.
 const REASON_MAX: usize = 64 << 10;
 
 /// Upper bound of the bytes that a frame adds to its payload.
-const ENVELOPE: usize = 64;
+const FRAME_OVERHEAD: usize = 64;
 
 /// State shared by the tasks of one connection.
-struct Serving {
+struct Session {
     shared: Arc<Shared>,
     from: NodeId,
     outbox: Outbox,
     /// Limits the payload bytes of requests in progress.
     work: Arc<Semaphore>,
-    open: Mutex<BTreeMap<u64, Open>>,
+    open: Mutex<BTreeMap<u64, RunningRequest>>,
 }
 
 /// One request in progress; dropping it ends its task.
-struct Open {
+struct RunningRequest {
     task: AbortHandle,
     /// Remaining flow-control credit in items; `None` for a call.
     credit: Option<Arc<Semaphore>>,
 }
 
-impl Drop for Open {
+impl Drop for RunningRequest {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
 /// Aborts all request tasks when the connection ends.
-struct EndAll<'s>(&'s Serving);
+struct AbortAllOnDrop<'s>(&'s Session);
 
-impl Drop for EndAll<'_> {
+impl Drop for AbortAllOnDrop<'_> {
     fn drop(&mut self) {
         let open = std::mem::take(&mut *lock(&self.0.open));
         drop(open);
@@ -64,136 +64,143 @@ impl Drop for EndAll<'_> {
 }
 
 /// Serves an RPC connection until it ends.
-pub(super) async fn serve(shared: &Arc<Shared>, connection: &mut Connection) -> Result<(), Broken> {
+pub(super) async fn serve(
+    shared: &Arc<Shared>,
+    connection: &mut Connection,
+) -> Result<(), ConnectionError> {
     let limits = &shared.config.limits;
-    let (outbox, mut answers) = Outbox::new(limits.call_bytes);
-    let serving = Arc::new(Serving {
+    let (outbox, mut responses) = Outbox::new(limits.call_bytes);
+    let session = Arc::new(Session {
         shared: shared.clone(),
         from: connection.id.node_id.clone(),
         outbox,
         work: Arc::new(Semaphore::new(limits.call_bytes.try_into().unwrap_or(usize::MAX))),
         open: Mutex::default(),
     });
-    let _end = EndAll(&serving);
+    let _end = AbortAllOnDrop(&session);
     tokio::select! {
-        ended = take(&serving, &mut connection.reader) => ended,
-        ended = send(&mut answers, &mut connection.writer) => ended,
+        ended = receive(&session, &mut connection.reader) => ended,
+        ended = send(&mut responses, &mut connection.writer) => ended,
     }
 }
 
 async fn send<W: AsyncWrite + Unpin>(
-    answers: &mut mpsc::UnboundedReceiver<Outgoing>,
+    responses: &mut mpsc::UnboundedReceiver<Outgoing>,
     writer: &mut FrameWriter<W>,
-) -> Result<(), Broken> {
-    while let Some(outgoing) = answers.recv().await {
+) -> Result<(), ConnectionError> {
+    while let Some(outgoing) = responses.recv().await {
         // The frames batched into this write release their capacity before it completes.
-        writer.write_with(outgoing.frame, || Some(answers.try_recv().ok()?.frame)).await?;
+        writer.write_with(outgoing.frame, || Some(responses.try_recv().ok()?.frame)).await?;
     }
     Ok(())
 }
 
-async fn take<R: AsyncRead + Unpin>(
-    serving: &Arc<Serving>,
+async fn receive<R: AsyncRead + Unpin>(
+    session: &Arc<Session>,
     reader: &mut FrameReader<R>,
-) -> Result<(), Broken> {
+) -> Result<(), ConnectionError> {
     loop {
         let frame = reader.next().await?;
-        serving.shared.heard(&serving.from);
+        session.shared.record_contact(&session.from);
         match frame {
-            Frame::Call(request) => begin(serving, request, false).await?,
-            Frame::OpenStream(request) => begin(serving, request, true).await?,
-            Frame::Credit { id, items } => serving.grant(id, items),
+            Frame::Call(request) => begin(session, request, false).await?,
+            Frame::OpenStream(request) => begin(session, request, true).await?,
+            Frame::Credit { id, items } => session.grant(id, items),
             Frame::Cancel { id } => {
-                let cancelled = lock(&serving.open).remove(&id);
+                let cancelled = lock(&session.open).remove(&id);
                 drop(cancelled);
             }
-            _ => return Err(Broken::OutOfPlace("no call")),
+            _ => return Err(ConnectionError::UnexpectedFrame("expected a request")),
         }
     }
 }
 
 /// Starts a task for a request, or rejects the request.
-async fn begin(serving: &Arc<Serving>, request: Request, is_stream: bool) -> Result<(), Broken> {
+async fn begin(
+    session: &Arc<Session>,
+    request: Request,
+    is_stream: bool,
+) -> Result<(), ConnectionError> {
     let id = request.id;
-    let running = lock(&serving.open).len();
-    if lock(&serving.open).contains_key(&id) {
-        return Err(Broken::OutOfPlace("a request with a number in use"));
+    let running = lock(&session.open).len();
+    if lock(&session.open).contains_key(&id) {
+        return Err(ConnectionError::UnexpectedFrame("a duplicate request id"));
     }
-    let refusal = match Method::from_number(request.method) {
+    let rejection = match Method::from_number(request.method) {
         None => Outcome::UnknownMethod,
-        Some(_) if running >= serving.shared.config.limits.calls => Outcome::TooMany,
+        Some(_) if running >= session.shared.config.limits.calls => Outcome::TooMany,
         Some(method) => {
-            count(&serving.shared.tally.calls_served);
-            start(serving, method, request, is_stream).await;
+            count(&session.shared.counters.calls_served);
+            start(session, method, request, is_stream).await;
             return Ok(());
         }
     };
-    serving.outbox.push(Frame::Answer { id, outcome: refusal }).await;
+    session.outbox.push(Frame::Answer { id, outcome: rejection }).await;
     Ok(())
 }
 
 /// Waits for capacity, which applies backpressure to the peer, and spawns the task.
-async fn start(serving: &Arc<Serving>, method: Method, request: Request, is_stream: bool) {
+async fn start(session: &Arc<Session>, method: Method, request: Request, is_stream: bool) {
     let Request { id, payload, timeout_ms, .. } = request;
     let weight = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-    let weight = weight.min(serving.shared.config.limits.call_bytes);
-    let room = serving.work.clone().acquire_many_owned(weight).await;
+    let weight = weight.min(session.shared.config.limits.call_bytes);
+    let capacity = session.work.clone().acquire_many_owned(weight).await;
     let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
     let credit = is_stream.then(|| Arc::new(Semaphore::new(window)));
-    let task_serving = serving.clone();
+    let task_session = session.clone();
     let task_credit = credit.clone();
     // Hold the lock across the spawn, so that the task cannot remove its entry before it exists.
-    let mut open = lock(&serving.open);
-    let task = serving.shared.runtime.spawn(async move {
-        let serving = task_serving;
+    let mut open = lock(&session.open);
+    let task = session.shared.runtime.spawn(async move {
+        let session = task_session;
         let outcome = match task_credit {
             Some(credit) => {
                 // A stream may run indefinitely, so it must not hold capacity.
-                drop(room);
-                serving.run_stream(id, method, payload, &credit).await
+                drop(capacity);
+                session.run_stream(id, method, payload, &credit).await
             }
             None => {
-                let outcome = serving.run_call(method, payload, timeout_ms).await;
-                drop(room);
+                let outcome = session.run_call(method, payload, timeout_ms).await;
+                drop(capacity);
                 outcome
             }
         };
-        serving.outbox.push(Frame::Answer { id, outcome }).await;
-        let ended = lock(&serving.open).remove(&id);
+        session.outbox.push(Frame::Answer { id, outcome }).await;
+        let ended = lock(&session.open).remove(&id);
         drop(ended);
     });
-    open.insert(id, Open { task: task.abort_handle(), credit });
+    open.insert(id, RunningRequest { task: task.abort_handle(), credit });
 }
 
 /// Builds a rejection, truncating the reason to fit into a frame.
-fn refused(mut reason: String) -> Outcome {
+fn rejected(mut reason: String) -> Outcome {
     let end = (0..=REASON_MAX.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at));
     reason.truncate(end.unwrap_or(0));
     Outcome::Refused(reason)
 }
 
-impl Serving {
+impl Session {
     fn grant(&self, id: u64, items: u32) {
         let open = lock(&self.open);
         if let Some(credit) = open.get(&id).and_then(|open| open.credit.as_ref()) {
             let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
             // Never exceed the window, however much credit the peer grants.
-            let room = window.saturating_sub(credit.available_permits());
-            credit.add_permits(usize::try_from(items).unwrap_or(window).min(room));
+            let capacity = window.saturating_sub(credit.available_permits());
+            credit.add_permits(usize::try_from(items).unwrap_or(window).min(capacity));
         }
     }
 
     async fn run_call(&self, method: Method, payload: Vec<u8>, timeout_ms: u64) -> Outcome {
-        let patience = Duration::from_millis(timeout_ms).min(LONGEST) + GRACE;
+        let time_limit = Duration::from_millis(timeout_ms).min(CALL_TIMEOUT_MAX) + TIMEOUT_GRACE;
         let call = self.shared.handler.call(self.from.clone(), method, payload);
-        match timeout(patience, call).await {
-            Ok(Ok(answer)) if answer.len() > FRAME_MAX - ENVELOPE => {
-                Outcome::Refused("the answer is too large".into())
+        match timeout(time_limit, call).await {
+            Ok(Ok(response)) if response.len() > FRAME_MAX - FRAME_OVERHEAD => {
+                Outcome::Refused("the response is too large".into())
             }
-            Ok(Ok(answer)) => Outcome::Done(answer),
-            Ok(Err(reason)) => refused(reason),
+            Ok(Ok(response)) => Outcome::Done(response),
+            Ok(Err(reason)) => rejected(reason),
             // The caller has already timed out.
-            Err(_) => Outcome::Refused("it took too long".into()),
+            Err(_) => Outcome::Refused("the call timed out".into()),
         }
     }
 
@@ -219,7 +226,7 @@ impl Serving {
                         return Outcome::Refused("the connection has ended".into());
                     }
                 }
-                Some(Err(reason)) => return refused(reason),
+                Some(Err(reason)) => return rejected(reason),
                 None => return Outcome::Done(Vec::new()),
             }
         }
@@ -232,8 +239,8 @@ mod tests {
 
     #[test]
     fn long_reasons_are_cut_between_characters() {
-        assert_eq!(refused("no".into()), Outcome::Refused("no".into()));
-        let Outcome::Refused(cut) = refused("€".repeat(REASON_MAX)) else { unreachable!() };
+        assert_eq!(rejected("no".into()), Outcome::Refused("no".into()));
+        let Outcome::Refused(cut) = rejected("€".repeat(REASON_MAX)) else { unreachable!() };
         assert!(cut.len() > REASON_MAX - 3 && cut.len() <= REASON_MAX);
         assert!(cut.chars().all(|character| character == '€'));
     }

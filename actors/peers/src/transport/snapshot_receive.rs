@@ -10,26 +10,27 @@ use tokio::time::timeout;
 
 use crate::transport::counters::count;
 use crate::transport::dial::Connection;
-use crate::transport::filter::{self, Way};
-use crate::transport::frames::{Broken, FrameReader};
+use crate::transport::frames::{ConnectionError, FrameReader};
+use crate::transport::raft_filter::{self, Channel};
 use crate::transport::shared::{Shared, lock};
 
 /// Counts one transfer against the limit of concurrent snapshots until dropped.
-struct Place<'s> {
+struct ReceivePermit<'s> {
     shared: &'s Shared,
     node: NodeId,
 }
 
-impl<'s> Place<'s> {
+impl<'s> ReceivePermit<'s> {
     /// Returns `None` if the limit is reached or this peer is already sending a snapshot.
-    fn take(shared: &'s Shared, node: &NodeId) -> Option<Place<'s>> {
+    fn acquire(shared: &'s Shared, node: &NodeId) -> Option<ReceivePermit<'s>> {
         let mut receiving = lock(&shared.receiving);
         let free = receiving.len() < shared.config.limits.snapshots;
-        (free && receiving.insert(node.clone())).then(|| Place { shared, node: node.clone() })
+        (free && receiving.insert(node.clone()))
+            .then(|| ReceivePermit { shared, node: node.clone() })
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for ReceivePermit<'_> {
     fn drop(&mut self) {
         lock(&self.shared.receiving).remove(&self.node);
     }
@@ -40,9 +41,9 @@ pub(super) async fn serve(
     shared: &Shared,
     connection: &mut Connection,
     raft_id: u64,
-) -> Result<(), Broken> {
-    let place = Place::take(shared, &connection.id.node_id);
-    let installed = match &place {
+) -> Result<(), ConnectionError> {
+    let permit = ReceivePermit::acquire(shared, &connection.id.node_id);
+    let installed = match &permit {
         None => false,
         Some(_) => match receive(shared, &mut connection.reader, raft_id).await? {
             Some(message) => shared.handler.snapshot(message).await,
@@ -50,13 +51,13 @@ pub(super) async fn serve(
         },
     };
     if installed {
-        count(&shared.tally.snapshots_received);
+        count(&shared.counters.snapshots_received);
     }
-    drop(place);
+    drop(permit);
     connection.writer.write(Frame::SnapshotEnd { installed }).await?;
     // Let the sender close first; closing here could reset the connection and discard the reply.
-    let patience = shared.config.limits.handshake_timeout;
-    let _ = timeout(patience, connection.reader.next()).await;
+    let time_limit = shared.config.limits.handshake_timeout;
+    let _ = timeout(time_limit, connection.reader.next()).await;
     connection.writer.finish().await;
     Ok(())
 }
@@ -66,25 +67,25 @@ async fn receive<R: AsyncRead + Unpin>(
     shared: &Shared,
     reader: &mut FrameReader<R>,
     raft_id: u64,
-) -> Result<Option<Message>, Broken> {
+) -> Result<Option<Message>, ConnectionError> {
     let limits = &shared.config.limits;
-    let Frame::SnapshotBegin { message, size } = next(reader, limits.snapshot_patience).await?
+    let Frame::SnapshotBegin { message, size } = next(reader, limits.snapshot_idle_timeout).await?
     else {
-        return Err(Broken::OutOfPlace("no snapshot"));
+        return Err(ConnectionError::UnexpectedFrame("expected a snapshot"));
     };
-    let mut message = match filter::accept(&message, raft_id, shared.config.raft_id, Way::Snapshot)
-    {
-        Ok(message) => message,
-        Err(what) => {
-            shared.violation(raft_id, what);
-            return Ok(None);
-        }
-    };
+    let mut message =
+        match raft_filter::accept(&message, raft_id, shared.config.raft_id, Channel::Snapshot) {
+            Ok(message) => message,
+            Err(what) => {
+                shared.violation(raft_id, what);
+                return Ok(None);
+            }
+        };
     if size > limits.snapshot_bytes {
-        tracing::warn!(raft_id, size, "snapshot refused as too large");
+        tracing::warn!(raft_id, size, "snapshot rejected as too large");
         return Ok(None);
     }
-    let data = collect(reader, size, limits.snapshot_patience).await?;
+    let data = collect(reader, size, limits.snapshot_idle_timeout).await?;
     message.snapshot.get_or_insert_default().data = data;
     Ok(Some(message))
 }
@@ -93,17 +94,19 @@ async fn receive<R: AsyncRead + Unpin>(
 async fn collect<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
     size: u64,
-    patience: Duration,
-) -> Result<Vec<u8>, Broken> {
+    time_limit: Duration,
+) -> Result<Vec<u8>, ConnectionError> {
     let mut data = Vec::new();
     let len = |data: &Vec<u8>| u64::try_from(data.len()).unwrap_or(u64::MAX);
     while len(&data) < size {
-        let Frame::SnapshotChunk { offset, data: part } = next(reader, patience).await? else {
-            return Err(Broken::OutOfPlace("no part of a snapshot"));
+        let Frame::SnapshotChunk { offset, data: part } = next(reader, time_limit).await? else {
+            return Err(ConnectionError::UnexpectedFrame("expected a snapshot chunk"));
         };
         let end = len(&data).saturating_add(len(&part));
         if offset != len(&data) || part.is_empty() || end > size {
-            return Err(Broken::OutOfPlace("a part that does not fit its snapshot"));
+            return Err(ConnectionError::UnexpectedFrame(
+                "a snapshot chunk with a bad offset or size",
+            ));
         }
         data.extend_from_slice(&part);
     }
@@ -112,9 +115,9 @@ async fn collect<R: AsyncRead + Unpin>(
 
 async fn next<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
-    patience: Duration,
-) -> Result<Frame, Broken> {
-    timeout(patience, reader.next()).await.unwrap_or(Err(Broken::Closed))
+    time_limit: Duration,
+) -> Result<Frame, ConnectionError> {
+    timeout(time_limit, reader.next()).await.unwrap_or(Err(ConnectionError::Closed))
 }
 
 #[cfg(test)]
@@ -122,7 +125,7 @@ mod tests {
     use super::*;
     use jaco_wire::peer::encode_frame;
 
-    async fn collect_from(parts: &[(u64, usize)], size: u64) -> Result<Vec<u8>, Broken> {
+    async fn collect_from(parts: &[(u64, usize)], size: u64) -> Result<Vec<u8>, ConnectionError> {
         let frames = parts.iter().flat_map(|(offset, len)| {
             encode_frame(Frame::SnapshotChunk { offset: *offset, data: vec![7; *len] }).unwrap()
         });
@@ -136,9 +139,9 @@ mod tests {
         assert!(collect_from(&[], 0).await.unwrap().is_empty());
         for bad in [&[(0, 3), (2, 2)][..], &[(1, 4)], &[(0, 6)], &[(0, 0)], &[(u64::MAX, 1)]] {
             let refused = collect_from(bad, 5).await;
-            assert!(refused.is_err_and(|broken| broken.is_violation()), "{bad:?}");
+            assert!(refused.is_err_and(|error| error.is_violation()), "{bad:?}");
         }
-        assert!(matches!(collect_from(&[(0, 3)], 5).await, Err(Broken::Closed)));
+        assert!(matches!(collect_from(&[(0, 3)], 5).await, Err(ConnectionError::Closed)));
         assert!(collect_from(&[(0, 3)], u64::MAX).await.is_err(), "nothing is reserved for claims");
     }
 }

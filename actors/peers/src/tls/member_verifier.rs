@@ -15,17 +15,21 @@ use crate::tls::roster::{NotAdmitted, Roster};
 
 /// Certificate policy of the peer port, for both client and server.
 #[derive(Debug)]
-pub(super) struct Members {
+pub(super) struct MemberVerifier {
     pub(super) identity: Identity,
     pub(super) roster: Roster,
     /// The expected node on outgoing connections; `None` on incoming ones.
     pub(super) dialled: Option<NodeId>,
 }
 
-impl Members {
+impl MemberVerifier {
     /// Checks the identity against the roster, after the chain was verified. An expired certificate
     /// is accepted only if the roster lists its serial number.
-    fn admit(&self, certificate: &CertificateDer<'_>, date: Date) -> Result<(), NotAdmitted> {
+    fn admit(
+        &self,
+        certificate: &CertificateDer<'_>,
+        date: TimeValidity,
+    ) -> Result<(), NotAdmitted> {
         let peer = PeerId::from_der(certificate)
             .map_err(|error| NotAdmitted::Profile { reason: error.to_string() })?;
         let me = self.identity.id();
@@ -33,7 +37,7 @@ impl Members {
             return Err(NotAdmitted::Cluster { found: peer.cluster_id });
         }
         if peer.node_id == me.node_id {
-            return Err(NotAdmitted::Itself);
+            return Err(NotAdmitted::OwnCertificate);
         }
         if let Some(dialled) = &self.dialled
             && *dialled != peer.node_id
@@ -41,17 +45,17 @@ impl Members {
             return Err(NotAdmitted::OtherNode { dialled: dialled.clone(), found: peer.node_id });
         }
         self.roster.admit(&peer)?;
-        if date == Date::Over && !self.roster.lists(&peer) {
-            return Err(NotAdmitted::Ended { node: peer.node_id, serial: peer.serial });
+        if date == TimeValidity::Expired && !self.roster.lists_serial(&peer) {
+            return Err(NotAdmitted::Expired { node: peer.node_id, serial: peer.serial });
         }
-        if date != Date::Holds {
+        if date != TimeValidity::Valid {
             let node = &peer.node_id;
-            tracing::warn!(%node, ?date, "the dates of a member's certificate are off");
+            tracing::warn!(%node, ?date, "accepting a peer certificate outside its validity period");
         }
         Ok(())
     }
 
-    fn check(&self, certificate: &CertificateDer<'_>, date: Date) -> Result<(), Error> {
+    fn check(&self, certificate: &CertificateDer<'_>, date: TimeValidity) -> Result<(), Error> {
         self.admit(certificate, date)
             .map_err(|reason| CertificateError::Other(OtherError(Arc::new(reason))).into())
     }
@@ -59,34 +63,34 @@ impl Members {
 
 /// Validity of a certificate according to this node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Date {
-    Holds,
+enum TimeValidity {
+    Valid,
     /// Issued by a node whose clock is ahead.
-    Early,
-    Over,
+    NotYetValid,
+    Expired,
 }
 
 /// Verifies a chain, but reports a violation of the validity period instead of failing. Otherwise a
 /// cluster that was off until its certificates expired could never elect the leader that renews
 /// them.
-fn verify_undated<T>(
+fn verify_ignoring_time<T>(
     now: UnixTime,
     verify: impl Fn(UnixTime) -> Result<T, Error>,
-) -> Result<(T, Date), Error> {
+) -> Result<(T, TimeValidity), Error> {
     let (moment, date) = match verify(now) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            (not_after, Date::Over)
+            (not_after, TimeValidity::Expired)
         }
         Err(Error::InvalidCertificate(CertificateError::NotValidYetContext {
             not_before, ..
-        })) => (not_before, Date::Early),
-        other => return Ok((other?, Date::Holds)),
+        })) => (not_before, TimeValidity::NotYetValid),
+        other => return Ok((other?, TimeValidity::Valid)),
     };
     // The time error may hide others, so verify again at a time inside the validity period.
     Ok((verify(moment)?, date))
 }
 
-impl ServerCertPolicy for Members {
+impl ServerCertPolicy for MemberVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -96,7 +100,7 @@ impl ServerCertPolicy for Members {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let servers = &self.identity.loaded().servers;
-        let (verified, date) = verify_undated(now, |at| {
+        let (verified, date) = verify_ignoring_time(now, |at| {
             servers.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, at)
         })?;
         self.check(end_entity, date)?;
@@ -104,7 +108,7 @@ impl ServerCertPolicy for Members {
     }
 }
 
-impl ClientCertPolicy for Members {
+impl ClientCertPolicy for MemberVerifier {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -112,8 +116,9 @@ impl ClientCertPolicy for Members {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let clients = &self.identity.loaded().clients;
-        let (verified, date) =
-            verify_undated(now, |at| clients.verify_client_cert(end_entity, intermediates, at))?;
+        let (verified, date) = verify_ignoring_time(now, |at| {
+            clients.verify_client_cert(end_entity, intermediates, at)
+        })?;
         self.check(end_entity, date)?;
         Ok(verified)
     }

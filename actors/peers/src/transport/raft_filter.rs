@@ -5,7 +5,7 @@ use jaco_raft_core::eraftpb::{Message, MessageType};
 
 /// The kind of connection on which a message arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Channel {
     Messages,
     Snapshot,
 }
@@ -13,22 +13,27 @@ pub(super) enum Way {
 /// Decodes a message and checks that it is from `from` and addressed to `to`.
 ///
 /// This binds the sender to its certificate. The raft core validates terms and indexes.
-pub(super) fn accept(bytes: &[u8], from: u64, to: u64, way: Way) -> Result<Message, &'static str> {
+pub(super) fn accept(
+    bytes: &[u8],
+    from: u64,
+    to: u64,
+    channel: Channel,
+) -> Result<Message, &'static str> {
     let message = decode_message(bytes).map_err(|_| "a raft message that does not parse")?;
     if message.from != from {
-        return Err("a raft message in the name of another member");
+        return Err("a raft message with a forged sender");
     }
     if message.to != to {
         return Err("a raft message for another member");
     }
     let kind = MessageType::from_i32(message.msg_type).ok_or("a raft message of unknown kind")?;
-    if !is_for(kind, way) {
-        return Err("a raft message of a kind that peers do not send here");
+    if !is_allowed_on(kind, channel) {
+        return Err("a raft message type that this connection does not allow");
     }
     Ok(message)
 }
 
-fn is_for(kind: MessageType, way: Way) -> bool {
+fn is_allowed_on(kind: MessageType, channel: Channel) -> bool {
     match kind {
         MessageType::MsgAppend
         | MessageType::MsgAppendResponse
@@ -38,8 +43,8 @@ fn is_for(kind: MessageType, way: Way) -> bool {
         | MessageType::MsgRequestPreVoteResponse
         | MessageType::MsgHeartbeat
         | MessageType::MsgHeartbeatResponse
-        | MessageType::MsgTimeoutNow => way == Way::Messages,
-        MessageType::MsgSnapshot => way == Way::Snapshot,
+        | MessageType::MsgTimeoutNow => channel == Channel::Messages,
+        MessageType::MsgSnapshot => channel == Channel::Snapshot,
         // These are local to raft-rs, or would bypass the checks on forwarded calls.
         MessageType::MsgHup
         | MessageType::MsgBeat
@@ -65,7 +70,7 @@ mod tests {
     #[test]
     fn only_kinds_that_peers_send_pass() {
         let passed: Vec<i32> = (-1..40)
-            .filter(|kind| accept(&bytes(*kind, 1, 2), 1, 2, Way::Messages).is_ok())
+            .filter(|kind| accept(&bytes(*kind, 1, 2), 1, 2, Channel::Messages).is_ok())
             .collect();
         let expected = [
             MessageType::MsgAppend,
@@ -82,7 +87,7 @@ mod tests {
         expected.sort_unstable();
         assert_eq!(passed, expected);
         let alone: Vec<i32> = (-1..40)
-            .filter(|kind| accept(&bytes(*kind, 1, 2), 1, 2, Way::Snapshot).is_ok())
+            .filter(|kind| accept(&bytes(*kind, 1, 2), 1, 2, Channel::Snapshot).is_ok())
             .collect();
         assert_eq!(alone, [MessageType::MsgSnapshot as i32]);
     }
@@ -91,7 +96,10 @@ mod tests {
     fn sender_and_addressee_are_bound() {
         let kind = MessageType::MsgHeartbeat as i32;
         for (from, to) in [(3, 2), (0, 2), (2, 2), (1, 1), (1, 0)] {
-            assert!(accept(&bytes(kind, from, to), 1, 2, Way::Messages).is_err(), "{from} {to}");
+            assert!(
+                accept(&bytes(kind, from, to), 1, 2, Channel::Messages).is_err(),
+                "{from} {to}"
+            );
         }
     }
 }

@@ -7,7 +7,7 @@ use jaco_wire::peer::{Frame, Purpose};
 use tokio::time::Instant;
 
 use crate::transport::dial::{Connection, dial};
-use crate::transport::frames::Broken;
+use crate::transport::frames::ConnectionError;
 use crate::transport::peer::Peer;
 use crate::transport::shared::Shared;
 
@@ -21,21 +21,21 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
         peer.queue.wait().await;
         let started = Instant::now();
         if let Ok(connection) = dial(&shared, &peer, Purpose::Raft).await {
-            let Err(broken) = pump(&shared, &peer, connection).await;
-            if broken.is_violation() {
-                shared.violation(peer.raft_id, "an answer to raft messages");
+            let Err(error) = pump(&shared, &peer, connection).await;
+            if error.is_violation() {
+                shared.violation(peer.raft_id, "a frame on a send-only connection");
             }
-            tracing::debug!(node = %peer.node, error = %broken, "connection for messages ended");
+            tracing::debug!(node = %peer.node, %error, "raft connection closed");
             if started.elapsed() > shared.config.limits.backoff_max {
                 backoff.reset();
             }
         }
         let lost = u64::try_from(peer.queue.clear()).unwrap_or(u64::MAX);
-        shared.tally.dropped_messages.fetch_add(lost, Ordering::Relaxed);
+        shared.counters.dropped_messages.fetch_add(lost, Ordering::Relaxed);
         shared.report_unreachable(&peer);
-        let pause = shared.pause(&mut backoff, started.elapsed());
+        let reconnect_delay = shared.reconnect_delay(&mut backoff, started.elapsed());
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(reconnect_delay) => {}
             () = peer.alive.notified() => {}
         }
     }
@@ -46,28 +46,28 @@ async fn pump(
     shared: &Shared,
     peer: &Peer,
     connection: Connection,
-) -> Result<std::convert::Infallible, Broken> {
+) -> Result<std::convert::Infallible, ConnectionError> {
     let Connection { mut reader, mut writer, id } = connection;
     let write = async {
         loop {
             let batch = peer.queue.take(BATCH).await;
             let size = u64::try_from(batch.len()).unwrap_or(u64::MAX);
-            if let Err(broken) = writer.write(Frame::Raft(batch)).await {
-                shared.tally.dropped_messages.fetch_add(size, Ordering::Relaxed);
-                return broken;
+            if let Err(error) = writer.write(Frame::Raft(batch)).await {
+                shared.counters.dropped_messages.fetch_add(size, Ordering::Relaxed);
+                return error;
             }
         }
     };
     // The peer never sends on this connection; reading detects that it was closed.
     let read = async {
         match reader.next().await {
-            Ok(_) => Broken::OutOfPlace("an answer to raft messages"),
-            Err(broken) => broken,
+            Ok(_) => ConnectionError::UnexpectedFrame("a frame on a send-only connection"),
+            Err(error) => error,
         }
     };
     Err(tokio::select! {
-        broken = write => broken,
-        broken = read => broken,
-        () = shared.dismissed(&id, Some(peer.raft_id)) => Broken::Closed,
+        error = write => error,
+        error = read => error,
+        () = shared.revoked(&id, Some(peer.raft_id)) => ConnectionError::Closed,
     })
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// Counts unauthenticated connections, in total and per IP address.
 #[derive(Debug)]
-pub struct Gate {
+pub struct HandshakeLimiter {
     per_address: usize,
     total: usize,
     waiting: Mutex<Waiting>,
@@ -20,18 +20,18 @@ struct Waiting {
 
 /// Counts one unauthenticated connection until dropped.
 #[derive(Debug)]
-pub struct Ticket {
-    gate: Arc<Gate>,
+pub struct HandshakePermit {
+    limiter: Arc<HandshakeLimiter>,
     address: IpAddr,
 }
 
-impl Gate {
-    pub fn new(per_address: usize, total: usize) -> Arc<Gate> {
-        Arc::new(Gate { per_address, total, waiting: Mutex::default() })
+impl HandshakeLimiter {
+    pub fn new(per_address: usize, total: usize) -> Arc<HandshakeLimiter> {
+        Arc::new(HandshakeLimiter { per_address, total, waiting: Mutex::default() })
     }
 
     /// Returns a permit, or `None` if either limit is reached.
-    pub fn enter(self: &Arc<Gate>, address: IpAddr) -> Option<Ticket> {
+    pub fn try_acquire(self: &Arc<HandshakeLimiter>, address: IpAddr) -> Option<HandshakePermit> {
         // An IPv4-mapped IPv6 address shares the limit of its IPv4 address.
         let address = address.to_canonical();
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -42,13 +42,13 @@ impl Gate {
         waiting.total += 1;
         waiting.by_address.insert(address, of_address + 1);
         drop(waiting);
-        Some(Ticket { gate: self.clone(), address })
+        Some(HandshakePermit { limiter: self.clone(), address })
     }
 }
 
-impl Drop for Ticket {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        let mut waiting = self.gate.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.limiter.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.total = waiting.total.saturating_sub(1);
         if let Some(count) = waiting.by_address.get_mut(&self.address) {
             *count = count.saturating_sub(1);
@@ -64,18 +64,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_limited_and_given_back() {
-        let gate = Gate::new(2, 3);
+    fn permits_are_limited_and_released() {
+        let limiter = HandshakeLimiter::new(2, 3);
         let [a, b] = ["10.0.0.1", "10.0.0.2"].map(|text| text.parse::<IpAddr>().unwrap());
-        let first = gate.enter(a).unwrap();
-        let _second = gate.enter("::ffff:10.0.0.1".parse().unwrap()).unwrap();
-        assert!(gate.enter(a).is_none(), "two of one address are enough");
-        let third = gate.enter(b).unwrap();
-        assert!(gate.enter(b).is_none(), "three are enough");
+        let first = limiter.try_acquire(a).unwrap();
+        let _second = limiter.try_acquire("::ffff:10.0.0.1".parse().unwrap()).unwrap();
+        assert!(limiter.try_acquire(a).is_none(), "two of one address are enough");
+        let third = limiter.try_acquire(b).unwrap();
+        assert!(limiter.try_acquire(b).is_none(), "three are enough");
         drop(third);
-        assert!(gate.enter(a).is_none());
+        assert!(limiter.try_acquire(a).is_none());
         drop(first);
-        assert!(gate.enter(a).is_some());
-        assert_eq!(gate.waiting.lock().unwrap().by_address.len(), 1, "nothing is left behind");
+        assert!(limiter.try_acquire(a).is_some());
+        assert_eq!(limiter.waiting.lock().unwrap().by_address.len(), 1, "nothing is left behind");
     }
 }

@@ -52,7 +52,7 @@ impl NodeFiles {
         self.identity()?;
         let directory = data_dir.join(DIRECTORY);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        created.map_err(file("create", &directory))?;
+        created.map_err(file_error("create", &directory))?;
         sync_directory(data_dir)?;
         for step in Self::steps() {
             step(self, &directory)?;
@@ -63,9 +63,9 @@ impl NodeFiles {
     /// The steps of [`NodeFiles::write`], separate so that tests can simulate a crash between them.
     fn steps() -> [Step; 4] {
         [
-            |files, directory| put(directory, ROOTS, &files.roots),
-            |files, directory| put(directory, NEXT_KEY, &files.key),
-            |files, directory| put(directory, CERTIFICATE, &files.certificate),
+            |files, directory| write_atomic(directory, ROOTS, &files.roots),
+            |files, directory| write_atomic(directory, NEXT_KEY, &files.key),
+            |files, directory| write_atomic(directory, CERTIFICATE, &files.certificate),
             |_, directory| promote_key(directory),
         ]
     }
@@ -76,18 +76,18 @@ impl NodeFiles {
     /// If a file is unreadable, or the certificate exists but another file is missing.
     pub fn read(data_dir: &Path) -> Result<Option<NodeFiles>, Error> {
         let directory = data_dir.join(DIRECTORY);
-        let Some(certificate) = get(&directory, CERTIFICATE)? else { return Ok(None) };
-        let roots = get(&directory, ROOTS)?.ok_or_else(|| missing(&directory, ROOTS))?;
+        let Some(certificate) = read_optional(&directory, CERTIFICATE)? else { return Ok(None) };
+        let roots = read_optional(&directory, ROOTS)?.ok_or_else(|| missing(&directory, ROOTS))?;
         let mut files = NodeFiles { roots, certificate, key: String::new() };
         // A write was interrupted. Complete it if the new certificate is already in place.
-        if let Some(next) = get(&directory, NEXT_KEY)? {
+        if let Some(next) = read_optional(&directory, NEXT_KEY)? {
             files.key = next;
             if files.identity().is_ok() {
                 promote_key(&directory)?;
                 return Ok(Some(files));
             }
         }
-        files.key = get(&directory, KEY)?.ok_or_else(|| missing(&directory, KEY))?;
+        files.key = read_optional(&directory, KEY)?.ok_or_else(|| missing(&directory, KEY))?;
         Ok(Some(files))
     }
 }
@@ -96,14 +96,14 @@ impl NodeFiles {
 type Step = fn(&NodeFiles, &Path) -> Result<(), Error>;
 
 /// Writes a file atomically and durably, with mode 0600.
-fn put(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
-    let aside = directory.join(format!("{name}.tmp"));
-    remove(&aside)?;
-    let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&aside);
-    let mut written = opened.map_err(file("create", &aside))?;
-    written.write_all(text.as_bytes()).map_err(file("write", &aside))?;
-    written.sync_all().map_err(file("sync", &aside))?;
-    rename(&aside, &directory.join(name))?;
+fn write_atomic(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let temp = directory.join(format!("{name}.tmp"));
+    remove(&temp)?;
+    let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp);
+    let mut written = opened.map_err(file_error("create", &temp))?;
+    written.write_all(text.as_bytes()).map_err(file_error("write", &temp))?;
+    written.sync_all().map_err(file_error("sync", &temp))?;
+    rename(&temp, &directory.join(name))?;
     sync_directory(directory)
 }
 
@@ -114,34 +114,38 @@ fn promote_key(directory: &Path) -> Result<(), Error> {
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), Error> {
-    fs::rename(from, to).map_err(file("rename to", to))
+    fs::rename(from, to).map_err(file_error("rename to", to))
 }
 
 fn remove(path: &Path) -> Result<(), Error> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(file("remove", path)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(file_error("remove", path)(error))
+        }
         _ => Ok(()),
     }
 }
 
-fn get(directory: &Path, name: &str) -> Result<Option<String>, Error> {
+fn read_optional(directory: &Path, name: &str) -> Result<Option<String>, Error> {
     let path = directory.join(name);
     match fs::read_to_string(&path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(file("read", &path)(error)),
+        Err(error) => Err(file_error("read", &path)(error)),
     }
 }
 
 fn sync_directory(directory: &Path) -> Result<(), Error> {
-    File::open(directory).and_then(|opened| opened.sync_all()).map_err(file("sync", directory))
+    File::open(directory)
+        .and_then(|opened| opened.sync_all())
+        .map_err(file_error("sync", directory))
 }
 
 fn missing(directory: &Path, name: &str) -> Error {
-    file("read", &directory.join(name))(io::ErrorKind::NotFound.into())
+    file_error("read", &directory.join(name))(io::ErrorKind::NotFound.into())
 }
 
-fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     let path: PathBuf = path.to_owned();
     move |source| Error::File { action, path, source }
 }
@@ -155,16 +159,16 @@ mod tests {
 
     use crate::pki::{Authority, NODE_LIFETIME, NodeKey};
 
-    fn issue(authority: &Authority) -> NodeFiles {
+    fn issue(ca: &Authority) -> NodeFiles {
         let (cluster, node) = (ClusterId::from("c"), NodeId::from("n"));
         let key = NodeKey::create().unwrap();
         let now = WallMs(1_790_000_000_000);
-        let signed = authority.sign_node(&key.csr_der, &cluster, &node, now, NODE_LIFETIME);
+        let signed = ca.sign_node(&key.csr_der, &cluster, &node, now, NODE_LIFETIME);
         let certificate = signed.unwrap().cert_pem;
-        NodeFiles { roots: authority.cert_pem.clone(), certificate, key: key.key_pem }
+        NodeFiles { roots: ca.cert_pem.clone(), certificate, key: key.key_pem }
     }
 
-    fn authority() -> Authority {
+    fn ca() -> Authority {
         Authority::create(&ClusterId::from("c"), WallMs(1_790_000_000_000)).unwrap()
     }
 
@@ -172,7 +176,7 @@ mod tests {
     fn files_come_back_and_are_closed_to_others() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(NodeFiles::read(dir.path()).unwrap(), None);
-        let files = issue(&authority());
+        let files = issue(&ca());
         files.write(dir.path()).unwrap();
         assert_eq!(NodeFiles::read(dir.path()).unwrap(), Some(files));
         let node = dir.path().join(DIRECTORY);
@@ -189,8 +193,8 @@ mod tests {
 
     #[test]
     fn a_crash_between_any_two_steps_leaves_one_whole_identity() {
-        let authority = authority();
-        let (old, new) = (issue(&authority), issue(&authority));
+        let ca = ca();
+        let (old, new) = (issue(&ca), issue(&ca));
         for crash in 0..=NodeFiles::steps().len() {
             let dir = tempfile::tempdir().unwrap();
             old.write(dir.path()).unwrap();
@@ -211,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_belong_together_is_not_written() {
-        let authority = authority();
-        let (one, other) = (issue(&authority), issue(&authority));
+    fn a_mismatched_key_is_not_written() {
+        let ca = ca();
+        let (one, other) = (issue(&ca), issue(&ca));
         let dir = tempfile::tempdir().unwrap();
         let mixed = NodeFiles { key: other.key, ..one };
         assert!(matches!(mixed.write(dir.path()), Err(Error::Key { .. })));
@@ -223,7 +227,7 @@ mod tests {
     #[test]
     fn a_missing_file_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        issue(&authority()).write(dir.path()).unwrap();
+        issue(&ca()).write(dir.path()).unwrap();
         fs::remove_file(dir.path().join(DIRECTORY).join(KEY)).unwrap();
         let error = NodeFiles::read(dir.path()).unwrap_err();
         assert!(error.to_string().ends_with("node/node.key"), "{error}");

@@ -8,11 +8,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Instant;
 
-use crate::transport::calls::Link;
 use crate::transport::dial::{Connection, dial};
-use crate::transport::frames::{Broken, FrameReader, FrameWriter};
+use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
 use crate::transport::outbox::Outgoing;
 use crate::transport::peer::Peer;
+use crate::transport::rpc_client::ConnectionState;
 use crate::transport::shared::Shared;
 
 /// Connects on demand. A connection failure fails all open requests.
@@ -29,22 +29,22 @@ pub(super) async fn run(
         }
         let started = Instant::now();
         if let Ok(connection) = dial(&shared, &peer, Purpose::Calls).await {
-            let Err(broken) = pump(&shared, &peer, connection, first, &mut requests).await;
-            if broken.is_violation() {
-                shared.violation(peer.raft_id, "a broken answer to calls");
+            let Err(error) = pump(&shared, &peer, connection, first, &mut requests).await;
+            if error.is_violation() {
+                shared.violation(peer.raft_id, "an invalid RPC response");
             }
-            tracing::debug!(node = %peer.node, error = %broken, "connection for calls ended");
+            tracing::debug!(node = %peer.node, %error, "rpc connection closed");
             // Only a connection that lasted resets the back-off, in case the peer is flapping.
             if started.elapsed() > shared.config.limits.backoff_max {
                 backoff.reset();
             }
         }
-        peer.calls.fail_all(Link::Resting);
+        peer.calls.fail_all(ConnectionState::BackingOff);
         // The queued frames belong to the requests that just failed.
         while requests.try_recv().is_ok() {}
-        let pause = shared.pause(&mut backoff, started.elapsed());
+        let reconnect_delay = shared.reconnect_delay(&mut backoff, started.elapsed());
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(reconnect_delay) => {}
             () = peer.alive.notified() => {}
         }
         peer.calls.set_usable();
@@ -62,12 +62,12 @@ async fn pump(
     connection: Connection,
     first: Outgoing,
     requests: &mut UnboundedReceiver<Outgoing>,
-) -> Result<Infallible, Broken> {
+) -> Result<Infallible, ConnectionError> {
     let Connection { mut reader, mut writer, id } = connection;
     Err(tokio::select! {
-        broken = send(peer, &mut writer, first, requests) => broken,
-        broken = take(shared, peer, &mut reader) => broken,
-        () = shared.dismissed(&id, Some(peer.raft_id)) => Broken::Closed,
+        error = send(peer, &mut writer, first, requests) => error,
+        error = receive(shared, peer, &mut reader) => error,
+        () = shared.revoked(&id, Some(peer.raft_id)) => ConnectionError::Closed,
     })
 }
 
@@ -76,7 +76,7 @@ async fn send<W: AsyncWrite + Unpin>(
     writer: &mut FrameWriter<W>,
     first: Outgoing,
     requests: &mut UnboundedReceiver<Outgoing>,
-) -> Broken {
+) -> ConnectionError {
     let is_wanted = |outgoing: &Outgoing| match &outgoing.frame {
         Frame::Call(request) | Frame::OpenStream(request) => peer.calls.mark_sent(request.id),
         _ => true,
@@ -88,34 +88,34 @@ async fn send<W: AsyncWrite + Unpin>(
                 let mut rest = std::iter::from_fn(|| requests.try_recv().ok());
                 Some(rest.find(is_wanted)?.frame)
             };
-            if let Err(broken) = writer.write_with(outgoing.frame, waiting).await {
-                return broken;
+            if let Err(error) = writer.write_with(outgoing.frame, waiting).await {
+                return error;
             }
         }
         next = requests.recv().await;
     }
-    Broken::Closed
+    ConnectionError::Closed
 }
 
-async fn take<R: AsyncRead + Unpin>(
+async fn receive<R: AsyncRead + Unpin>(
     shared: &Shared,
     peer: &Peer,
     reader: &mut FrameReader<R>,
-) -> Broken {
+) -> ConnectionError {
     loop {
         let frame = match reader.next().await {
             Ok(frame) => frame,
-            Err(broken) => return broken,
+            Err(error) => return error,
         };
-        peer.heard(shared.clock.mono());
+        peer.record_contact(shared.clock.mono());
         match frame {
             Frame::Answer { id, outcome } => peer.calls.answered(id, outcome),
             Frame::Item { id, payload } => {
                 if !peer.calls.item(id, payload) {
-                    return Broken::OutOfPlace("an item without credit");
+                    return ConnectionError::UnexpectedFrame("an item without credit");
                 }
             }
-            _ => return Broken::OutOfPlace("no answer to a call"),
+            _ => return ConnectionError::UnexpectedFrame("expected a response"),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::transport::peer::Peer;
 use crate::transport::shared::lock;
 
 /// Upper bound of the bytes that a frame adds to its payload.
-const ENVELOPE: usize = 64;
+const FRAME_OVERHEAD: usize = 64;
 
 /// Failure of a call or stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,68 +23,68 @@ pub enum CallError {
     #[error("the node cannot be reached")]
     Unreachable,
     /// The call may have taken effect.
-    #[error("the node did not answer in time")]
+    #[error("the node did not respond in time")]
     Timeout,
     /// The call was rejected for the given reason.
-    #[error("the node refused: {0}")]
+    #[error("the node rejected the request: {0}")]
     Refused(String),
     /// The limit of open calls is reached on either side.
     #[error("too many calls are open")]
     TooMany,
     /// The call may have taken effect.
-    #[error("the connection ended before the answer")]
+    #[error("the connection closed before the response")]
     Closed,
 }
 
-pub(super) type Answer = Result<Vec<u8>, CallError>;
+pub(super) type CallResult = Result<Vec<u8>, CallError>;
 
 /// Channel to the caller that waits for a response.
 #[derive(Debug)]
 enum Waiter {
-    Call(oneshot::Sender<Answer>),
-    Stream(mpsc::Sender<Answer>),
+    Call(oneshot::Sender<CallResult>),
+    Stream(mpsc::Sender<CallResult>),
 }
 
 #[derive(Debug)]
-struct Open {
+struct PendingRequest {
     waiter: Waiter,
     /// The request was handed to the connection.
     sent: bool,
-    _slot: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// State of the RPC connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Link {
+pub(super) enum ConnectionState {
     /// Connected, connecting, or ready to connect.
     Usable,
     /// The last attempt failed; calls fail immediately until the back-off ends.
-    Resting,
+    BackingOff,
     /// The peer is no longer a member.
-    Gone,
+    Removed,
 }
 
 #[derive(Debug)]
 struct State {
-    link: Link,
+    link: ConnectionState,
     next_id: u64,
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, PendingRequest>,
 }
 
 /// Open calls to one peer, and the queue to the task that sends them.
 #[derive(Debug)]
 pub(super) struct Calls {
     state: Mutex<State>,
-    slots: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     outbox: Outbox,
 }
 
 impl Calls {
     pub(super) fn new(limits: &Limits) -> (Calls, mpsc::UnboundedReceiver<Outgoing>) {
         let (outbox, requests) = Outbox::new(limits.call_bytes);
-        let state = State { link: Link::Usable, next_id: 1, open: BTreeMap::new() };
-        let slots = Arc::new(Semaphore::new(limits.calls));
-        (Calls { state: Mutex::new(state), slots, outbox }, requests)
+        let state = State { link: ConnectionState::Usable, next_id: 1, open: BTreeMap::new() };
+        let permits = Arc::new(Semaphore::new(limits.calls));
+        (Calls { state: Mutex::new(state), permits, outbox }, requests)
     }
 
     fn begin(
@@ -94,14 +94,14 @@ impl Calls {
         payload: Vec<u8>,
         timeout_ms: u64,
     ) -> Result<u64, CallError> {
-        if payload.len() > FRAME_MAX - ENVELOPE {
+        if payload.len() > FRAME_MAX - FRAME_OVERHEAD {
             return Err(CallError::Refused("the payload is too large".into()));
         }
         let mut state = lock(&self.state);
-        if state.link != Link::Usable {
+        if state.link != ConnectionState::Usable {
             return Err(CallError::Unreachable);
         }
-        let slot = self.slots.clone().try_acquire_owned().map_err(|_| CallError::TooMany)?;
+        let permit = self.permits.clone().try_acquire_owned().map_err(|_| CallError::TooMany)?;
         let id = state.next_id;
         state.next_id += 1;
         let request = Request { id, method: method.number(), payload, timeout_ms };
@@ -112,7 +112,7 @@ impl Calls {
         if !self.outbox.try_push(frame) {
             return Err(CallError::TooMany);
         }
-        state.open.insert(id, Open { waiter, sent: false, _slot: slot });
+        state.open.insert(id, PendingRequest { waiter, sent: false, _permit: permit });
         Ok(id)
     }
 
@@ -157,9 +157,9 @@ impl Calls {
     }
 
     /// Fails all open requests and sets the state of the connection.
-    pub(super) fn fail_all(&self, link: Link) {
+    pub(super) fn fail_all(&self, link: ConnectionState) {
         let mut state = lock(&self.state);
-        if state.link != Link::Gone {
+        if state.link != ConnectionState::Removed {
             state.link = link;
         }
         let open = std::mem::take(&mut state.open);
@@ -174,18 +174,18 @@ impl Calls {
     /// Accepts requests again after a back-off.
     pub(super) fn set_usable(&self) {
         let mut state = lock(&self.state);
-        if state.link == Link::Resting {
-            state.link = Link::Usable;
+        if state.link == ConnectionState::BackingOff {
+            state.link = ConnectionState::Usable;
         }
     }
 
     /// Fails all open and future requests.
     pub(super) fn close(&self) {
-        self.fail_all(Link::Gone);
+        self.fail_all(ConnectionState::Removed);
     }
 
     /// Cancels a request whose caller is gone, and notifies the peer if it was sent.
-    fn abandon(&self, id: u64) {
+    fn cancel(&self, id: u64) {
         let open = lock(&self.state).open.remove(&id);
         if open.is_some_and(|open| open.sent) {
             self.outbox.push_small(Frame::Cancel { id });
@@ -201,30 +201,30 @@ impl Calls {
 
 impl Waiter {
     /// Delivers the final result, unless the caller is gone.
-    fn end(self, answer: Answer) {
+    fn end(self, response: CallResult) {
         match self {
-            Waiter::Call(answered) => drop(answered.send(answer)),
-            Waiter::Stream(items) => drop(items.try_send(answer)),
+            Waiter::Call(sender) => drop(sender.send(response)),
+            Waiter::Stream(items) => drop(items.try_send(response)),
         }
     }
 }
 
 /// Cancels its request when dropped.
 #[derive(Debug)]
-pub(super) struct InProgress {
+pub(super) struct CancelOnDrop {
     peer: Arc<Peer>,
     id: u64,
 }
 
-impl InProgress {
+impl CancelOnDrop {
     pub(super) fn grant(&self, items: u32) {
         self.peer.calls.grant(self.id, items);
     }
 }
 
-impl Drop for InProgress {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        self.peer.calls.abandon(self.id);
+        self.peer.calls.cancel(self.id);
     }
 }
 
@@ -233,34 +233,34 @@ pub(super) async fn call(
     peer: Arc<Peer>,
     method: Method,
     payload: Vec<u8>,
-    patience: Duration,
-) -> Answer {
-    let (answered, answer) = oneshot::channel();
-    let ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
-    let id = peer.calls.begin(Waiter::Call(answered), method, payload, ms)?;
-    let _in_progress = InProgress { peer, id };
-    match timeout(patience, answer).await {
-        Ok(answer) => answer.unwrap_or(Err(CallError::Closed)),
+    time_limit: Duration,
+) -> CallResult {
+    let (sender, response) = oneshot::channel();
+    let ms = u64::try_from(time_limit.as_millis()).unwrap_or(u64::MAX);
+    let id = peer.calls.begin(Waiter::Call(sender), method, payload, ms)?;
+    let _guard = CancelOnDrop { peer, id };
+    match timeout(time_limit, response).await {
+        Ok(response) => response.unwrap_or(Err(CallError::Closed)),
         Err(_) => Err(CallError::Timeout),
     }
 }
 
 /// The receiving state of an open stream.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenStream {
     /// No item follows an error.
-    pub(super) items: mpsc::Receiver<Answer>,
-    pub(super) in_progress: InProgress,
+    pub(super) items: mpsc::Receiver<CallResult>,
+    pub(super) guard: CancelOnDrop,
 }
 
 pub(super) fn open_stream(
     peer: Arc<Peer>,
     method: Method,
     payload: Vec<u8>,
-) -> Result<Opened, CallError> {
+) -> Result<OpenStream, CallError> {
     // One more than the window, so that a final error always fits.
     let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
     let (sender, items) = mpsc::channel(window + 1);
     let id = peer.calls.begin(Waiter::Stream(sender), method, payload, 0)?;
-    Ok(Opened { items, in_progress: InProgress { peer, id } })
+    Ok(OpenStream { items, guard: CancelOnDrop { peer, id } })
 }
