@@ -11,9 +11,9 @@ use jaco_raft_core::{Batch, SnapshotFile, Trim};
 use crate::disk::Disk;
 use crate::error::Error;
 use crate::files::{sync_parent, write_atomic};
+use crate::log_database::LogDatabase;
 use crate::marker::Marker;
 use crate::store::check_snapshot;
-use crate::tables::Tables;
 
 /// The raft directory in use.
 pub(crate) fn raft_dir(data_dir: &Path) -> PathBuf {
@@ -21,7 +21,7 @@ pub(crate) fn raft_dir(data_dir: &Path) -> PathBuf {
 }
 
 /// The staging directory of a bootstrap.
-fn new_dir(data_dir: &Path) -> PathBuf {
+fn staging_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft.new")
 }
 
@@ -34,13 +34,13 @@ pub(crate) fn create(
     file: Option<SnapshotFile>,
 ) -> Result<(), Error> {
     for path in [Marker::path(data_dir), raft_dir(data_dir)] {
-        if is_there(disk, &path)? {
+        if exists(disk, &path)? {
             return Err(Error::AlreadyInitialized { path });
         }
     }
     prepare(disk, data_dir, marker, file)?;
     marker.store(disk, data_dir)?;
-    adopt(disk, data_dir)
+    rename_staging_dir(disk, data_dir)
 }
 
 /// Replaces the log by an empty one under a new raft id, and keeps the old directory as a backup.
@@ -50,13 +50,13 @@ pub(crate) fn create(
 pub(crate) fn replace(disk: &dyn Disk, data_dir: &Path, marker: &Marker) -> Result<(), Error> {
     prepare(disk, data_dir, marker, None)?;
     marker.store(disk, data_dir)?;
-    let (raft, kept) =
+    let (raft, backup) =
         (raft_dir(data_dir), data_dir.join(format!("raft.before-{}", marker.raft_id)));
-    if is_there(disk, &raft)? {
-        disk.rename(&raft, &kept).map_err(Error::io("rename to", &kept))?;
-        sync_parent(disk, &kept)?;
+    if exists(disk, &raft)? {
+        disk.rename(&raft, &backup).map_err(Error::io("rename to", &backup))?;
+        sync_parent(disk, &backup)?;
     }
-    adopt(disk, data_dir)
+    rename_staging_dir(disk, data_dir)
 }
 
 /// Replaces an unreadable log by one that starts with the snapshot `file`, and keeps the old
@@ -72,16 +72,16 @@ pub(crate) fn revive(
 ) -> Result<(), Error> {
     prepare(disk, data_dir, marker, Some(file))?;
     let mut number = 1;
-    let kept = loop {
-        let kept = data_dir.join(format!("raft.before-{}-{number}", marker.raft_id));
-        if !is_there(disk, &kept)? {
-            break kept;
+    let backup = loop {
+        let backup = data_dir.join(format!("raft.before-{}-{number}", marker.raft_id));
+        if !exists(disk, &backup)? {
+            break backup;
         }
         number += 1;
     };
-    disk.rename(&raft_dir(data_dir), &kept).map_err(Error::io("rename to", &kept))?;
-    sync_parent(disk, &kept)?;
-    adopt(disk, data_dir)
+    disk.rename(&raft_dir(data_dir), &backup).map_err(Error::io("rename to", &backup))?;
+    sync_parent(disk, &backup)?;
+    rename_staging_dir(disk, data_dir)
 }
 
 /// Writes and syncs the raft files in the staging directory.
@@ -94,7 +94,7 @@ fn prepare(
     if let Some(file) = &file {
         check_snapshot(marker, &file.meta, &file.data)?;
     }
-    let dir = new_dir(data_dir);
+    let dir = staging_dir(data_dir);
     discard(disk, &dir)?;
     let node = data_dir.join("node");
     for path in [&dir, &node] {
@@ -116,14 +116,14 @@ fn prepare(
             }
         }
     };
-    Tables::open(disk, &dir)?.create(marker, &batch)?;
-    sync_parent(disk, &Tables::path(&dir))
+    LogDatabase::open(disk, &dir)?.create(marker, &batch)?;
+    sync_parent(disk, &LogDatabase::path(&dir))
 }
 
 /// Renames the staging directory of a committed bootstrap, unless that is already done.
-pub(crate) fn adopt(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
-    let (from, to) = (new_dir(data_dir), raft_dir(data_dir));
-    if is_there(disk, &to)? || !is_there(disk, &from)? {
+pub(crate) fn rename_staging_dir(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
+    let (from, to) = (staging_dir(data_dir), raft_dir(data_dir));
+    if exists(disk, &to)? || !exists(disk, &from)? {
         return Ok(());
     }
     disk.rename(&from, &to).map_err(Error::io("rename to", &to))?;
@@ -131,7 +131,7 @@ pub(crate) fn adopt(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
 }
 
 /// Returns true if a file or directory exists at `path`.
-pub(crate) fn is_there(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
+pub(crate) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else { return Ok(false) };
     let names = disk.list(dir).map_err(Error::io("list", dir))?;
     Ok(names.iter().any(|found| name == found.as_str()))

@@ -9,7 +9,7 @@ use prost_raft::Message;
 const CRC_LEN: usize = 4;
 
 /// The stored form of `body` under `key`.
-pub(crate) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
+pub(crate) fn add_checksum(key: &[u8], body: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(CRC_LEN + body.len());
     out.extend_from_slice(&checksum(key, body).to_le_bytes());
     out.extend_from_slice(body);
@@ -17,7 +17,7 @@ pub(crate) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
 }
 
 /// The body stored under `key`, or `None` if the checksum does not match.
-pub(crate) fn open<'a>(key: &[u8], stored: &'a [u8]) -> Option<&'a [u8]> {
+pub(crate) fn verify_checksum<'a>(key: &[u8], stored: &'a [u8]) -> Option<&'a [u8]> {
     let (crc, body) = stored.split_first_chunk::<CRC_LEN>()?;
     (u32::from_le_bytes(*crc) == checksum(key, body)).then_some(body)
 }

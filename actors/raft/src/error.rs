@@ -45,9 +45,7 @@ pub enum Error {
         path: PathBuf,
     },
     #[error("{} is in use by another process", path.display())]
-    Locked {
-        path: PathBuf,
-    },
+    Locked { path: PathBuf },
     /// A file operation failed. The disk's content is unknown until the next start.
     #[error("cannot {action} {}", path.display())]
     Io {
@@ -66,9 +64,7 @@ pub enum Error {
     },
     /// A snapshot's header does not match its metadata or the marker.
     #[error("refused to store a snapshot that does not match its position: {reason}")]
-    SnapshotMismatch {
-        reason: String,
-    },
+    SnapshotMismatch { reason: String },
     /// All writes are rejected after one has failed.
     #[error("the store has stopped after an earlier failure")]
     Stopped,

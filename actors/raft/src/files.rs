@@ -9,10 +9,10 @@ use crate::error::Error;
 
 /// Writes a file atomically and durably: write a temporary file, sync, rename, sync the parent.
 pub(crate) fn write_atomic(disk: &dyn Disk, path: &Path, data: &[u8]) -> Result<(), Error> {
-    let aside = path.with_extension("tmp");
-    disk.write(&aside, data).map_err(Error::io("write", &aside))?;
-    disk.sync_file(&aside).map_err(Error::io("sync", &aside))?;
-    disk.rename(&aside, path).map_err(Error::io("rename to", path))?;
+    let temp = path.with_extension("tmp");
+    disk.write(&temp, data).map_err(Error::io("write", &temp))?;
+    disk.sync_file(&temp).map_err(Error::io("sync", &temp))?;
+    disk.rename(&temp, path).map_err(Error::io("rename to", path))?;
     sync_parent(disk, path)
 }
 

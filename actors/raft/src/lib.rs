@@ -18,8 +18,8 @@ mod error;
 
 mod codec;
 mod files;
+mod log_database;
 mod marker;
-mod tables;
 
 mod bootstrap;
 mod persister;

@@ -90,7 +90,7 @@ impl Marker {
             return Err(corrupt("the checksum does not match", &marker.digest()));
         }
         if marker.raft_id == 0 {
-            return Err(corrupt("raft id 0", "another"));
+            return Err(corrupt("raft id 0", "a non-zero id"));
         }
         Ok(Some(marker))
     }

@@ -74,7 +74,11 @@ fn run(mut store: Store, jobs: &Receiver<Job>, mut done: impl FnMut(Input)) {
                 let data = match store.load_snapshot(at) {
                     Ok(bytes) => Some(Arc::new(bytes)),
                     Err(error) => {
-                        tracing::error!(error = chain(&error), index = at.index, "no snapshot");
+                        tracing::error!(
+                            error = chain(&error),
+                            index = at.index,
+                            "cannot load snapshot"
+                        );
                         None
                     }
                 };

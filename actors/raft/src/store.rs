@@ -6,12 +6,12 @@ use std::sync::Arc;
 use jaco_raft_core::{Batch, DurableLog, Members, Position, SnapshotFile, SnapshotMeta};
 use jaco_wire::verify_snapshot;
 
-use crate::bootstrap::{self, is_there, raft_dir};
+use crate::bootstrap::{self, exists, raft_dir};
 use crate::disk::{Disk, Lock, Space};
 use crate::error::Error;
 use crate::files::{snapshot_path, snapshot_position, write_atomic};
+use crate::log_database::LogDatabase;
 use crate::marker::Marker;
-use crate::tables::Tables;
 
 /// The newest snapshot and the one before it.
 const SNAPSHOTS_KEPT: usize = 2;
@@ -23,7 +23,7 @@ pub struct Store {
     data_dir: PathBuf,
     raft_dir: PathBuf,
     marker: Marker,
-    tables: Tables,
+    database: LogDatabase,
     has_failed: bool,
     _lock: Box<dyn Lock>,
 }
@@ -45,7 +45,7 @@ impl Store {
     /// [`Error::StorageCorrupt`] or [`Error::StorageIncomplete`] for damaged data,
     /// [`Error::Locked`] if another process uses the directory, or an I/O error.
     pub fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<Option<(Store, Loaded)>, Error> {
-        let lock = hold(&*disk, data_dir)?;
+        let lock = lock_dir(&*disk, data_dir)?;
         Store::open_locked(disk, data_dir, lock)
     }
 
@@ -63,7 +63,7 @@ impl Store {
         file: SnapshotFile,
     ) -> Result<(Store, Loaded), Error> {
         disk.create_dir(data_dir).map_err(Error::io("create", data_dir))?;
-        let lock = hold(&*disk, data_dir)?;
+        let lock = lock_dir(&*disk, data_dir)?;
         bootstrap::create(&*disk, data_dir, marker, Some(file))?;
         Store::reopen(disk, data_dir, lock)
     }
@@ -78,7 +78,7 @@ impl Store {
         marker: &Marker,
     ) -> Result<(Store, Loaded), Error> {
         disk.create_dir(data_dir).map_err(Error::io("create", data_dir))?;
-        let lock = hold(&*disk, data_dir)?;
+        let lock = lock_dir(&*disk, data_dir)?;
         bootstrap::create(&*disk, data_dir, marker, None)?;
         Store::reopen(disk, data_dir, lock)
     }
@@ -93,7 +93,7 @@ impl Store {
         data_dir: &Path,
         marker: &Marker,
     ) -> Result<(Store, Loaded), Error> {
-        let lock = hold(&*disk, data_dir)?;
+        let lock = lock_dir(&*disk, data_dir)?;
         bootstrap::replace(&*disk, data_dir, marker)?;
         Store::reopen(disk, data_dir, lock)
     }
@@ -105,7 +105,7 @@ impl Store {
     /// [`Error::StorageIncomplete`] if there is no such snapshot; otherwise as [`Store::open`].
     //~ recover_from_snapshot
     pub fn revive(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Store, Loaded), Error> {
-        let lock = hold(&*disk, data_dir)?;
+        let lock = lock_dir(&*disk, data_dir)?;
         let (marker, file) = last_own_snapshot(&*disk, data_dir)?.ok_or_else(|| {
             let missing = raft_dir(data_dir).join("snap-*.snap");
             Error::StorageIncomplete { missing, present: "the node marker" }
@@ -169,31 +169,31 @@ impl Store {
     ) -> Result<Option<(Store, Loaded)>, Error> {
         let raft_dir = raft_dir(data_dir);
         let Some(marker) = Marker::load(&*disk, data_dir)? else {
-            if is_there(&*disk, &raft_dir)? {
+            if exists(&*disk, &raft_dir)? {
                 let missing = Marker::path(data_dir);
                 return Err(Error::StorageIncomplete { missing, present: "a raft directory" });
             }
             return Ok(None);
         };
-        bootstrap::adopt(&*disk, data_dir)?;
-        if !is_there(&*disk, &Tables::path(&raft_dir))? {
+        bootstrap::rename_staging_dir(&*disk, data_dir)?;
+        if !exists(&*disk, &LogDatabase::path(&raft_dir))? {
             // Opening would create an empty database, and the member could vote twice in a term.
-            let missing = Tables::path(&raft_dir);
+            let missing = LogDatabase::path(&raft_dir);
             return Err(Error::StorageIncomplete { missing, present: "the node marker" });
         }
-        let tables = Tables::open(&*disk, &raft_dir)?;
+        let database = LogDatabase::open(&*disk, &raft_dir)?;
         let data_dir = data_dir.to_owned();
         let store =
-            Store { disk, data_dir, raft_dir, marker, tables, has_failed: false, _lock: lock };
+            Store { disk, data_dir, raft_dir, marker, database, has_failed: false, _lock: lock };
         let loaded = store.load()?;
-        store.sweep(loaded.durable.snapshot.at);
+        store.remove_stale_files(loaded.durable.snapshot.at);
         Ok(Some((store, loaded)))
     }
 
     fn load(&self) -> Result<Loaded, Error> {
-        let durable = self.tables.load(&self.marker)?;
+        let durable = self.database.load(&self.marker)?;
         durable.validate().map_err(|error| Error::StorageCorrupt {
-            path: Tables::path(&self.raft_dir),
+            path: LogDatabase::path(&self.raft_dir),
             what: error.to_string(),
             expected: "a consistent log".into(),
         })?;
@@ -217,9 +217,9 @@ impl Store {
             // Write the file first, so that the database never points to a missing snapshot.
             write_atomic(&*self.disk, &snapshot_path(&self.raft_dir, file.meta.at), &file.data)?;
         }
-        self.tables.persist(batch)?;
+        self.database.persist(batch)?;
         if let Some(file) = &batch.snapshot {
-            self.sweep(file.meta.at);
+            self.remove_stale_files(file.meta.at);
         }
         Ok(())
     }
@@ -235,7 +235,7 @@ impl Store {
     }
 
     /// Removes obsolete snapshots and temporary files. Failures are retried on the next call.
-    fn sweep(&self, newest: Position) {
+    fn remove_stale_files(&self, newest: Position) {
         let names = self.disk.list(&self.raft_dir).unwrap_or_default();
         let mut snapshots: Vec<Position> =
             names.iter().filter_map(|name| snapshot_position(name)).collect();
@@ -317,7 +317,7 @@ pub fn last_own_snapshot(
     Ok(None)
 }
 
-fn hold(disk: &dyn Disk, data_dir: &Path) -> Result<Box<dyn Lock>, Error> {
+fn lock_dir(disk: &dyn Disk, data_dir: &Path) -> Result<Box<dyn Lock>, Error> {
     disk.lock(data_dir).map_err(|source| match source.kind() {
         std::io::ErrorKind::WouldBlock => Error::Locked { path: data_dir.to_owned() },
         _ => Error::Io { action: "lock", path: data_dir.to_owned(), source },
@@ -336,10 +336,10 @@ pub(crate) fn check_snapshot(
         Err(error) => return mismatch(error.to_string()),
     };
     if (header.index, header.term) != (meta.at.index, meta.at.term) {
-        return mismatch(format!("its header says {} of term {}", header.index, header.term));
+        return mismatch(format!("its header has index {} of term {}", header.index, header.term));
     }
     if (&header.voters, &header.learners) != (&meta.members.voters, &meta.members.learners) {
-        return mismatch("its header names other members".into());
+        return mismatch("its header has a different member list".into());
     }
     if (header.cluster_id, header.epoch) != (marker.cluster_id, marker.epoch) {
         return mismatch("it belongs to another cluster or epoch".into());

@@ -1,7 +1,7 @@
 //! Crash tests of the store: a power failure after every disk operation, I/O errors and bit flips.
 
-#[path = "crash/revive.rs"]
-mod revive;
+#[path = "crash/recovery.rs"]
+mod recovery;
 mod support;
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use jaco_raft::{Disk, Error, Store};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use support::scenario::{Scenario, data_dir, database_path};
-use support::sim_disk::{Fault, Op, Replay, SimDisk, Survival};
+use support::sim_disk::{InjectedError, Op, Replay, SimDisk, Survival};
 
 /// Checks every crash point of a recorded run. Returns the number of disk images checked.
 fn check_crashes(scenario: &Scenario, ops: &[Op], start: Replay, n_seeds: u64) -> usize {
@@ -21,14 +21,14 @@ fn check_crashes(scenario: &Scenario, ops: &[Op], start: Replay, n_seeds: u64) -
             continue;
         }
         let seed = |n: u64| (at as u64) << 8 | n;
-        let mut ways = vec![Survival::Nothing, Survival::Everything];
+        let mut survivals = vec![Survival::Nothing, Survival::Everything];
         for n in 0..n_seeds {
-            ways.extend([Survival::Prefix(seed(n)), Survival::Subset(seed(n))]);
+            survivals.extend([Survival::Prefix(seed(n)), Survival::Subset(seed(n))]);
         }
-        for way in ways {
-            let disk = SimDisk::from_image(replay.crash(way));
+        for survival in survivals {
+            let disk = SimDisk::from_image(replay.crash(survival));
             if let Err(reason) = scenario.check(&disk, replay.acknowledged) {
-                panic!("crash after operation {at} ({}), {way:?}: {reason}", short(op));
+                panic!("crash after operation {at} ({}), {survival:?}: {reason}", short(op));
             }
             n_disks += 1;
         }
@@ -79,19 +79,19 @@ fn every_crash_point_of_a_recovery_is_one_of_the_member() {
 
 /// Control: the check must detect the data loss on a disk that ignores a sync.
 #[test]
-fn the_check_finds_a_disk_that_lies() {
+fn the_check_detects_an_ignored_sync() {
     let scenario = Scenario::new(1);
     let disk = SimDisk::default();
     scenario.run(&disk).1.unwrap();
     let is_sync = |op: &Op| matches!(op, Op::SyncFile { .. } | Op::SyncDir { .. });
     let syncs = disk.ops().iter().filter(|op| is_sync(op)).count();
     let mut n_found = 0;
-    for lie in 0..syncs {
+    for ignored in 0..syncs {
         let (mut replay, mut seen, mut is_found) = (Replay::default(), 0, false);
         for op in disk.ops() {
-            let is_lie = is_sync(&op) && seen == lie;
+            let is_ignored = is_sync(&op) && seen == ignored;
             seen += usize::from(is_sync(&op));
-            if is_lie {
+            if is_ignored {
                 continue;
             }
             replay.push(&op);
@@ -113,7 +113,7 @@ fn a_failed_sync_stops_the_store_and_loses_nothing_acknowledged() {
     let n_syncs = clean.n_syncs();
     for at in 0..n_syncs {
         let disk = SimDisk::default();
-        disk.set_fault(Fault::Sync(at));
+        disk.set_fault(InjectedError::Sync(at));
         let (acknowledged, result) = scenario.run(&disk);
         // The final sync happens on close, where its failure is not reported.
         if result.is_ok() {
@@ -136,7 +136,7 @@ fn a_stopped_store_refuses_everything() {
         support::scenario::snapshot(1, 1),
     )
     .unwrap();
-    disk.set_fault(Fault::Sync(disk.n_syncs()));
+    disk.set_fault(InjectedError::Sync(disk.n_syncs()));
     assert!(store.persist(&scenario.batches[0]).is_err());
     assert!(matches!(store.persist(&scenario.batches[0]), Err(Error::Stopped)));
 }
@@ -148,7 +148,7 @@ fn a_full_disk_is_named_and_loses_nothing_acknowledged() {
     let mut n_full = 0;
     loop {
         let disk = SimDisk::default();
-        disk.set_fault(Fault::Full(room));
+        disk.set_fault(InjectedError::Full(room));
         let (acknowledged, result) = scenario.run(&disk);
         let after = SimDisk::from_image(disk.image());
         scenario.check(&after, acknowledged).unwrap_or_else(|r| panic!("room {room}: {r}"));
@@ -304,28 +304,31 @@ fn a_joiner_and_a_rejoin_are_one_member_or_the_other_at_every_crash_point() {
     assert_eq!(loaded.durable, jaco_raft_core::DurableLog::default());
     assert!(loaded.snapshot.is_empty());
     drop(store);
-    let born = disk.ops().len();
+    let bootstrap_ops = disk.ops().len();
     drop(Store::replace(shared(), &data_dir(), &second).unwrap());
     let mut replay = Replay::default();
     let mut seen = std::collections::BTreeSet::new();
     for (at, op) in disk.ops().iter().enumerate() {
         replay.push(op);
-        for way in [Survival::Nothing, Survival::Everything, Survival::Subset(at as u64)] {
-            let disk = SimDisk::from_image(replay.crash(way));
+        for survival in [Survival::Nothing, Survival::Everything, Survival::Subset(at as u64)] {
+            let disk = SimDisk::from_image(replay.crash(survival));
             let found = match Store::open(Arc::new(disk.clone()), &data_dir()) {
                 Ok(None) => "nothing",
                 Ok(Some((_, loaded))) if loaded.marker.raft_id == 42 => "first",
                 Ok(Some(_)) => "second",
                 Err(Error::StorageIncomplete { .. } | Error::StorageCorrupt { .. })
-                    if at > born =>
+                    if at > bootstrap_ops =>
                 {
                     let again = Store::replace(Arc::new(disk), &data_dir(), &second);
                     assert_eq!(again.unwrap().1.marker.raft_id, 43);
                     "between"
                 }
-                Err(error) => panic!("operation {at} ({}), {way:?}: {error}", short(op)),
+                Err(error) => panic!("operation {at} ({}), {survival:?}: {error}", short(op)),
             };
-            assert!(at < born || found != "nothing", "the member is gone after operation {at}");
+            assert!(
+                at < bootstrap_ops || found != "nothing",
+                "the member is gone after operation {at}"
+            );
             seen.insert(found);
         }
     }

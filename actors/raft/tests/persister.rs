@@ -87,7 +87,7 @@ fn commands_survive_a_restart() {
 }
 
 #[test]
-fn nothing_begins_by_itself() {
+fn an_empty_directory_is_not_initialised() {
     let dir = tempfile::tempdir().unwrap();
     assert!(Store::open(Arc::new(HostDisk), dir.path()).unwrap().is_none());
 }

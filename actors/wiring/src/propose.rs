@@ -1,13 +1,13 @@
 //! Proposes commands, locally or by forwarding to the leader, and delivers their results.
 
+use crate::authorize;
 use crate::entry::{decode, encode_at};
-use crate::member::{Member, deliver};
-use crate::permit;
+use crate::router::{Member, deliver};
 use crate::step::{Answer, Delivery, Io, Step, Ticket};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs, level};
-use jaco_raft_core::Refusal;
+use jaco_raft_core::Rejection;
 
 /// The recipient of a proposal's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,24 +28,24 @@ pub(crate) enum Origin {
 
 impl Member {
     /// Proposes a command from the API.
-    pub fn submit(&mut self, now: Now, ticket: Ticket, envelope: &Envelope) -> Vec<Step> {
-        self.propose(now, Origin::Call(ticket), envelope)
+    pub fn submit(&mut self, now: Now, call: Ticket, envelope: &Envelope) -> Vec<Step> {
+        self.propose(now, Origin::Call(call), envelope)
     }
 
     /// Proposes a command that a follower forwarded.
-    pub fn forwarded(&mut self, now: Now, from: &NodeId, ticket: Ticket, data: &[u8]) -> Vec<Step> {
+    pub fn forwarded(&mut self, now: Now, from: &NodeId, call: Ticket, data: &[u8]) -> Vec<Step> {
         match self.check_forwarded(from, data) {
-            Ok(envelope) => self.propose(now, Origin::Call(ticket), &envelope),
-            Err(fault) => self.answer(Origin::Call(ticket), 0, Err(fault)),
+            Ok(envelope) => self.propose(now, Origin::Call(call), &envelope),
+            Err(fault) => self.reply(Origin::Call(call), 0, Err(fault)),
         }
     }
 
     fn check_forwarded(&self, from: &NodeId, data: &[u8]) -> Result<Envelope, Fault> {
         let envelope = decode(data).map_err(|error| {
-            let message = format!("a forwarded command does not decode: {error}");
+            let message = format!("cannot decode a forwarded command: {error}");
             Fault::new(ErrorCode::VersionSkew, message)
         })?;
-        permit::check(from, &envelope)?;
+        authorize::check(from, &envelope)?;
         // Never forward twice, so that a command cannot loop between members.
         if self.leads { Ok(envelope) } else { Err(self.no_leader()) }
     }
@@ -62,11 +62,11 @@ impl Member {
             // Hold the reply until the entry is applied here, so that the caller can read its
             // write.
             Ok((index, result)) if index > self.state.applied_index => {
-                self.behind.entry(index).or_default().push((origin, result));
+                self.held_replies.entry(index).or_default().push((origin, result));
                 Vec::new()
             }
-            Ok((index, result)) => self.answer(origin, index, result),
-            Err(fault) => self.answer(origin, 0, Err(fault)),
+            Ok((index, result)) => self.reply(origin, index, result),
+            Err(fault) => self.reply(origin, 0, Err(fault)),
         }
     }
 
@@ -77,7 +77,7 @@ impl Member {
             request_id: RequestId(u128::from(self.session) << 64 | u128::from(serial)),
             // `send_proposal` sets the timestamp.
             at: WallMs(0),
-            identity: Identity::from(permit::SYSTEM),
+            identity: Identity::from(authorize::SYSTEM),
             os_user: None,
             command,
         };
@@ -87,7 +87,7 @@ impl Member {
     /// Stamps a command with cluster time and proposes it. The leader restamps forwarded commands,
     /// so that one node's wrong clock cannot advance cluster time and expire things early.
     fn propose(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
-        let mut steps = self.keep_time(now);
+        let mut steps = self.correct_clock(now);
         steps.extend(self.send_proposal(now, origin, envelope));
         steps
     }
@@ -102,19 +102,19 @@ impl Member {
             );
             let hint = format!("when all members run {version}: jaco cluster feature raise");
             let fault = Fault::new(ErrorCode::VersionSkew, message).with("hint", hint);
-            return self.answer(origin, 0, Err(fault));
+            return self.reply(origin, 0, Err(fault));
         }
         let data = match encode_at(envelope, self.clock.read(now.mono), level) {
             Ok(data) => data,
             Err(error) => {
-                let message = format!("the command does not encode: {error}");
-                return self.answer(origin, 0, Err(Fault::new(ErrorCode::Internal, message)));
+                let message = format!("cannot encode the command: {error}");
+                return self.reply(origin, 0, Err(Fault::new(ErrorCode::Internal, message)));
             }
         };
         if self.leads {
             return self.deliver_proposal(origin, data);
         }
-        match self.leader_elsewhere() {
+        match self.remote_leader() {
             Some(to) => {
                 let op = self.ops.next_id();
                 self.pending.insert(op, origin);
@@ -122,7 +122,7 @@ impl Member {
             }
             None => {
                 let fault = self.leaderless(now);
-                self.answer(origin, 0, Err(fault))
+                self.reply(origin, 0, Err(fault))
             }
         }
     }
@@ -134,31 +134,31 @@ impl Member {
     }
 
     /// Handles a proposal or read that failed or has an unknown outcome.
-    pub(crate) fn failed(&mut self, now: Now, op: OpId, why: Refusal) -> Vec<Step> {
+    pub(crate) fn failed(&mut self, now: Now, op: OpId, why: Rejection) -> Vec<Step> {
         if self.reads.contains_key(&op) {
-            let fault = self.refusal(why);
+            let fault = self.rejection(why);
             return self.read_failed(now, op, fault);
         }
         let Some(origin) = self.pending.remove(&op) else { return Vec::new() };
-        let fault = self.refusal(why);
-        self.answer(origin, 0, Err(fault))
+        let fault = self.rejection(why);
+        self.reply(origin, 0, Err(fault))
     }
 
-    fn refusal(&self, why: Refusal) -> Fault {
+    fn rejection(&self, why: Rejection) -> Fault {
         match why {
-            Refusal::NotLeader { .. } => self.no_leader(),
-            Refusal::Overloaded => {
-                Fault::new(ErrorCode::TooManyRequests, "too many changes wait to be written")
+            Rejection::NotLeader { .. } => self.no_leader(),
+            Rejection::Overloaded => {
+                Fault::new(ErrorCode::TooManyRequests, "too many changes are waiting to be written")
                     .with("retry_after", 1)
             }
-            Refusal::Size => {
+            Rejection::Size => {
                 Fault::new(ErrorCode::LimitExceeded, "the change is larger than one log entry")
             }
-            Refusal::Membership => {
-                Fault::new(ErrorCode::Conflict, "another change of the members is under way")
+            Rejection::Membership => {
+                Fault::new(ErrorCode::Conflict, "another membership change is in progress")
                     .with("operation", "membership")
             }
-            Refusal::Unknown => {
+            Rejection::Unknown => {
                 Fault::new(ErrorCode::NoLeader, "it is not known whether the change was written")
                     .with("outcome", "unknown")
                     .with("retry_after", 1)
@@ -191,7 +191,7 @@ impl Member {
             .count();
         let needed = voters / 2 + 1;
         let message =
-            format!("this side reaches {reachable} of {voters} voters; {needed} are needed");
+            format!("this node reaches {reachable} of {voters} voters; {needed} are needed");
         Fault::new(ErrorCode::QuorumLost, message)
             .with("reachable", reachable)
             .with("needed", needed)
@@ -199,27 +199,27 @@ impl Member {
     }
 
     /// Delivers the result of a command to its origin.
-    pub(crate) fn answer(&mut self, origin: Origin, index: u64, answer: Answer) -> Vec<Step> {
-        let result = |answer: Answer| answer.map(|_| ());
+    pub(crate) fn reply(&mut self, origin: Origin, index: u64, outcome: Answer) -> Vec<Step> {
+        let result = |outcome: Answer| outcome.map(|_| ());
         vec![match origin {
             Origin::Scheduler(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Scheduler(jaco_scheduler::Input::Proposed { op, result }))
             }
             Origin::Runtime(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Runtime(jaco_runtime_core::Input::Proposed { op, result }))
             }
             Origin::Liveness(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Liveness(jaco_liveness_core::Input::Proposed { op, result }))
             }
             Origin::Acme(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Acme(jaco_ingress_core::acme::Input::Proposed { op, result }))
             }
             Origin::Forget(node) => {
-                self.forgetting.remove(&node);
+                self.removing.remove(&node);
                 return Vec::new();
             }
             Origin::Clock => {
@@ -227,7 +227,7 @@ impl Member {
                 return Vec::new();
             }
             Origin::Audit => return Vec::new(),
-            Origin::Call(ticket) => Step::Io(Io::Answer { ticket, index, answer }),
+            Origin::Call(call) => Step::Io(Io::Answer { ticket: call, index, answer: outcome }),
         }]
     }
 }

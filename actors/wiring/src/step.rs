@@ -37,7 +37,7 @@ pub enum Delivery {
 pub struct Ticket(pub u64);
 
 /// The result of a command.
-//~ CommandResult
+//~ ProposalResult
 pub type Answer = Result<Reply, Fault>;
 
 /// A member's entry in the transport's roster.
@@ -171,13 +171,13 @@ pub enum Io {
 pub enum Error {
     #[error("raft stopped")]
     Raft(#[source] jaco_raft_core::Error),
-    #[error("cannot decode what the log holds at index {index}")]
+    #[error("cannot decode the log entry or snapshot at index {index}")]
     Decode {
         index: u64,
         #[source]
         source: jaco_wire::Error,
     },
-    #[error("most members have another state at index {index}")]
+    #[error("the state differs from that of most members at index {index}")]
     Diverged { index: u64 },
     #[error("cannot read the state in the snapshot at index {index}")]
     Snapshot {

@@ -33,8 +33,8 @@ const YEAR: u64 = 365 * 24 * 60 * MINUTE;
 struct World {
     now: u64,
     /// Offset of the wall clock in milliseconds.
-    off: u64,
-    member: Member,
+    wall_offset: u64,
+    router: Member,
     raft: RaftCore,
     scheduler: Scheduler,
     runtime: RuntimeCore,
@@ -43,9 +43,9 @@ struct World {
     disk_on: bool,
     unwritten: Vec<u64>,
     published: Arc<State>,
-    answers: Vec<(Ticket, Answer, u64)>,
+    replies: Vec<(Ticket, Answer, u64)>,
     /// Nodes that were notified of their removal.
-    told: Vec<NodeId>,
+    notified: Vec<NodeId>,
     /// Check invariants after each step. Long tests turn this off for speed.
     checks: bool,
 }
@@ -80,23 +80,23 @@ impl World {
         let me = Me { node: node_id(), raft_id: RAFT_ID };
         World {
             now: 0,
-            off: 0,
+            wall_offset: 0,
             published: Arc::new(state.clone()),
-            member: Member::new(Now::default(), me, start(state, FIRST.index)),
+            router: Member::new(Now::default(), me, start(state, FIRST.index)),
             raft: RaftCore::new(Config::new(RAFT_ID, 1), durable).expect("the log is valid"),
             scheduler: Scheduler::new(jaco_scheduler::Settings::default(), 1),
             runtime: RuntimeCore::new(host(), Settings::default(), 1),
             steps: VecDeque::new(),
             disk_on: true,
             unwritten: Vec::new(),
-            answers: Vec::new(),
-            told: Vec::new(),
+            replies: Vec::new(),
+            notified: Vec::new(),
             checks: true,
         }
     }
 
     fn now(&self) -> Now {
-        Now { mono: Mono(self.now), wall: Wall(1_000_000 + self.now + self.off) }
+        Now { mono: Mono(self.now), wall: Wall(1_000_000 + self.now + self.wall_offset) }
     }
 
     /// Advances time by `ms`, waking each core at its deadline.
@@ -109,8 +109,8 @@ impl World {
             self.scheduler_effects(effects);
             let effects = self.runtime.wake(self.now());
             self.runtime_effects(effects);
-            if self.member.deadline().is_some_and(|at| at <= self.now().mono) {
-                let steps = self.member.wake(self.now());
+            if self.router.deadline().is_some_and(|at| at <= self.now().mono) {
+                let steps = self.router.wake(self.now());
                 self.steps.extend(steps);
             }
             self.drain();
@@ -118,7 +118,7 @@ impl World {
                 self.raft.deadline(),
                 self.scheduler.deadline(),
                 self.runtime.deadline(),
-                self.member.deadline(),
+                self.router.deadline(),
             ];
             match deadlines.into_iter().flatten().min() {
                 Some(Mono(at)) if at <= end => self.now = at.max(self.now + 1),
@@ -129,9 +129,9 @@ impl World {
     }
 
     /// Completes all pending removal notifications.
-    fn all_know(&mut self) {
-        for node in std::mem::take(&mut self.told) {
-            let steps = self.member.told_removed(self.now(), node);
+    fn confirm_removals(&mut self) {
+        for node in std::mem::take(&mut self.notified) {
+            let steps = self.router.told_removed(self.now(), node);
             self.steps.extend(steps);
         }
         self.run(100);
@@ -144,7 +144,7 @@ impl World {
                 Step::Io(io) => self.io(io),
             }
             if self.checks {
-                self.member.check_invariants();
+                self.router.check_invariants();
             }
         }
     }
@@ -176,21 +176,21 @@ impl World {
 
     fn raft_effects(&mut self, effects: Vec<jaco_raft_core::Effect>) {
         for effect in effects {
-            let steps = self.member.from_raft(self.now(), effect);
+            let steps = self.router.from_raft(self.now(), effect);
             self.steps.extend(steps);
         }
     }
 
     fn scheduler_effects(&mut self, effects: Vec<jaco_scheduler::Effect>) {
         for effect in effects {
-            let steps = self.member.from_scheduler(self.now(), effect);
+            let steps = self.router.from_scheduler(self.now(), effect);
             self.steps.extend(steps);
         }
     }
 
     fn runtime_effects(&mut self, effects: Vec<jaco_runtime_core::Effect>) {
         for effect in effects {
-            let steps = self.member.from_runtime(self.now(), effect);
+            let steps = self.router.from_runtime(self.now(), effect);
             self.steps.extend(steps);
         }
     }
@@ -201,13 +201,13 @@ impl World {
             Io::Persist(batch) => self.unwritten.push(batch.seq),
             Io::Publish { state, .. } => self.published = state,
             Io::Answer { ticket, answer, .. } => {
-                self.answers.push((ticket, answer, self.published.applied_index));
+                self.replies.push((ticket, answer, self.published.applied_index));
             }
             // The fake engine never replies, and no test reads the leader or roster.
             Io::Runtime(_) | Io::PublishLeader(_) | Io::Peers(_) => {}
             // There are no peers.
             Io::Send(_) | Io::EncodeSnapshot { .. } => {}
-            Io::TellRemoved(node) => self.told.push(node),
+            Io::TellRemoved(node) => self.notified.push(node),
             Io::SetKillList(list) if list.is_empty() => {}
             other => panic!("a single member asks for {other:?}"),
         }
@@ -227,7 +227,7 @@ impl World {
             os_user: None,
             command,
         };
-        let steps = self.member.submit(self.now(), Ticket(ticket), &envelope);
+        let steps = self.router.submit(self.now(), Ticket(ticket), &envelope);
         self.steps.extend(steps);
         self.drain();
     }
@@ -289,11 +289,11 @@ fn a_sole_member_leads_at_once_and_answers_after_it_shows_the_state() {
     let mut world = World::new();
     world.run(50);
     world.submit(1, 11, unknown_delete());
-    let [(ticket, answer, shown)] = &world.answers[..] else { panic!("{:?}", world.answers) };
+    let [(ticket, answer, published)] = &world.replies[..] else { panic!("{:?}", world.replies) };
     assert_eq!(*ticket, Ticket(1));
     let fault = answer.as_ref().unwrap_err();
     assert_eq!(fault.code, ErrorCode::DeploymentNotFound);
-    assert_eq!(*shown, world.member.state().applied_index, "shown before it was answered");
+    assert_eq!(*published, world.router.state().applied_index, "shown before it was answered");
 }
 
 #[test]
@@ -303,13 +303,13 @@ fn nothing_is_answered_before_it_is_durable() {
     world.disk_on = false;
     world.submit(1, 11, unknown_delete());
     world.submit(2, 12, unknown_delete());
-    assert!(world.answers.is_empty());
+    assert!(world.replies.is_empty());
     world.disk_on = true;
     for seq in std::mem::take(&mut world.unwritten) {
         world.written(seq);
         world.drain();
     }
-    let tickets: Vec<u64> = world.answers.iter().map(|(ticket, ..)| ticket.0).collect();
+    let tickets: Vec<u64> = world.replies.iter().map(|(ticket, ..)| ticket.0).collect();
     assert_eq!(tickets, [1, 2]);
 }
 
@@ -321,7 +321,7 @@ fn a_retry_with_the_same_id_gets_the_same_answer() {
     world.submit(2, 11, unknown_delete());
     world.submit(3, 11, Command::Delete { deployment: "other".into(), volumes: true });
     let codes: Vec<_> =
-        world.answers.iter().map(|(_, a, _)| a.as_ref().unwrap_err().code).collect();
+        world.replies.iter().map(|(_, a, _)| a.as_ref().unwrap_err().code).collect();
     assert_eq!(
         codes,
         [
@@ -336,13 +336,13 @@ fn a_retry_with_the_same_id_gets_the_same_answer() {
 fn a_member_with_nothing_to_do_writes_nothing() {
     let mut world = World::new();
     world.run(1_000);
-    let before = world.member.state().applied_index;
+    let before = world.router.state().applied_index;
     world.run(120_000);
-    assert_eq!(world.member.state().applied_index, before);
+    assert_eq!(world.router.state().applied_index, before);
 }
 
 /// Counts the steps that publish the state.
-fn shown(steps: &[Step]) -> usize {
+fn published(steps: &[Step]) -> usize {
     let shows = |step: &&Step| {
         matches!(step, Step::Io(Io::Publish { .. }))
             || matches!(step, Step::Deliver(to) if matches!(**to,
@@ -357,8 +357,8 @@ fn a_restarted_member_shows_nothing_older_than_what_it_had_acknowledged() {
     let mut state = State::default();
     jaco_state::apply(&mut state, FIRST.index, &init()).result.unwrap();
     let me = Me { node: node_id(), raft_id: RAFT_ID };
-    let mut member = Member::new(Now::default(), me, start(state, 5));
-    assert_eq!(shown(&member.show()), 0);
+    let mut router = Member::new(Now::default(), me, start(state, 5));
+    assert_eq!(published(&router.show()), 0);
     let mut entry = |index| {
         let envelope = Envelope { request_id: RequestId(u128::from(index)), ..init() };
         let committed = Committed {
@@ -367,7 +367,7 @@ fn a_restarted_member_shows_nothing_older_than_what_it_had_acknowledged() {
             op: None,
             payload: Payload::Command(jaco_wiring::encode(&envelope, 1).unwrap()),
         };
-        shown(&member.from_raft(Now::default(), jaco_raft_core::Effect::Apply(vec![committed])))
+        published(&router.from_raft(Now::default(), jaco_raft_core::Effect::Apply(vec![committed])))
     };
     assert_eq!(entry(3), 0, "replayed");
     assert_eq!(entry(5), 3, "to watchers, the scheduler and the runtime");
@@ -385,7 +385,7 @@ fn a_node_that_joined_and_never_came_is_removed() {
     let node = Node { id: id.clone(), name, raft_id: 8, ..first.node };
     let join = JoinNode { secret_hash: hash, key_digest: "6".repeat(64), node };
     world.submit(2, 12, Command::JoinNode(Box::new(join)));
-    let has = |world: &World| world.member.state().nodes.contains_key(&id);
+    let has = |world: &World| world.router.state().nodes.contains_key(&id);
     assert!(has(&world));
     world.run(14 * MINUTE);
     world.submit(3, 13, unknown_delete());
@@ -394,11 +394,11 @@ fn a_node_that_joined_and_never_came_is_removed() {
     world.run(2 * MINUTE);
     world.submit(4, 14, unknown_delete());
     world.run(10_000);
-    assert_eq!(world.told, std::slice::from_ref(&id), "it is told once");
-    assert!(has(&world), "it is forgotten before it knows");
-    world.all_know();
-    assert!(!has(&world), "the ghost stays");
-    assert!(world.member.state().tombstones.contains_key(&8));
+    assert_eq!(world.notified, std::slice::from_ref(&id), "it is notified once");
+    assert!(has(&world), "it was removed before it was notified");
+    world.confirm_removals();
+    assert!(!has(&world), "the abandoned node was not removed");
+    assert!(world.router.state().tombstones.contains_key(&8));
 }
 
 #[test]
@@ -408,16 +408,16 @@ fn a_voter_among_others_shows_nothing_by_its_own_log_alone() {
     let me = Me { node: node_id(), raft_id: RAFT_ID };
     // The snapshot predates the other voters.
     let among_others = Start { is_only_voter: false, ..start(state, 3) };
-    let mut member = Member::new(Now::default(), me, among_others);
+    let mut router = Member::new(Now::default(), me, among_others);
     let committed = Committed {
         index: 3,
         term: 2,
         op: None,
         payload: Payload::Command(jaco_wiring::encode(&init(), 1).unwrap()),
     };
-    let steps = member.from_raft(Now::default(), jaco_raft_core::Effect::Apply(vec![committed]));
-    assert_eq!(shown(&steps), 0, "others may have acknowledged more");
-    assert!(!member.has_caught_up());
+    let steps = router.from_raft(Now::default(), jaco_raft_core::Effect::Apply(vec![committed]));
+    assert_eq!(published(&steps), 0, "others may have acknowledged more");
+    assert!(!router.has_caught_up());
 }
 
 #[test]
@@ -442,23 +442,23 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
         let join = JoinNode { secret_hash, key_digest: "6".repeat(64), node };
         world.submit(n * 10 + 1, u128::from(n) * 10 + 1, Command::JoinNode(Box::new(join)));
     }
-    let said = |world: &World| world.member.complete(world.now(), Word::default()).checkpoint;
-    assert_eq!(said(&world), None, "nothing to compare yet");
-    let before = world.member.state().applied_index;
+    let checkpoint = |world: &World| world.router.complete(world.now(), Word::default()).checkpoint;
+    assert_eq!(checkpoint(&world), None, "nothing to compare yet");
+    let before = world.router.state().applied_index;
     world.checks = false;
     for n in 0..=1_024 - before {
         world.submit(1_000 + n, u128::from(1_000 + n), unknown_delete());
     }
-    let mine = said(&world).expect("the log is long enough");
+    let mine = checkpoint(&world).expect("the log is long enough");
     assert_eq!(mine.index, 1_024);
-    let word = |hash: &str, index| {
+    let heartbeat = |hash: &str, index| {
         let checkpoint = Some(Checkpoint { index, hash: hash.to_owned() });
         Word { checkpoint, ..Word::default() }
     };
     let (second, third) = (NodeId::from("n2"), NodeId::from("n3"));
-    assert!(world.member.heard(world.now(), &second, &word(&mine.hash, 1_024)).is_empty());
+    assert!(world.router.heard(world.now(), &second, &heartbeat(&mine.hash, 1_024)).is_empty());
     assert!(
-        world.member.heard(world.now(), &second, &word("other", 2_048)).is_empty(),
+        world.router.heard(world.now(), &second, &heartbeat("other", 2_048)).is_empty(),
         "another index"
     );
     let found = |steps: Vec<Step>| match &steps[..] {
@@ -466,13 +466,16 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
         other => panic!("{other:?}"),
     };
     assert!(
-        !found(world.member.heard(world.now(), &second, &word("other", 1_024))),
+        !found(world.router.heard(world.now(), &second, &heartbeat("other", 1_024))),
         "one against one"
     );
     assert!(
-        world.member.heard(world.now(), &second, &word("other", 1_024)).is_empty(),
-        "said once"
+        world.router.heard(world.now(), &second, &heartbeat("other", 1_024)).is_empty(),
+        "reported once"
     );
-    assert!(world.member.heard(world.now(), &third, &word("a third one", 1_024)).is_empty());
-    assert!(found(world.member.heard(world.now(), &third, &word("other", 1_024))), "two of three");
+    assert!(world.router.heard(world.now(), &third, &heartbeat("a third one", 1_024)).is_empty());
+    assert!(
+        found(world.router.heard(world.now(), &third, &heartbeat("other", 1_024))),
+        "two of three"
+    );
 }

@@ -7,7 +7,7 @@
 use raft::eraftpb::{Message, MessageType};
 use std::collections::BTreeMap;
 
-use crate::log::size_of_entry;
+use crate::storage::size_of_entry;
 
 /// Merges consecutive messages to the same peer, preserving order.
 ///
@@ -87,7 +87,7 @@ mod tests {
         }
     }
 
-    fn answer(index: u64, reject: bool) -> Message {
+    fn ack(index: u64, reject: bool) -> Message {
         let kind = MessageType::MsgAppendResponse as i32;
         Message { msg_type: kind, to: 1, term: 2, index, reject, ..Message::default() }
     }
@@ -106,16 +106,16 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_continue_stays_apart() {
+    fn non_consecutive_messages_are_not_merged() {
         let apart = [
             vec![append_to(1, 5, 1, 4), append_to(1, 7, 1, 4)],
-            vec![append_to(1, 5, 1, 4), answer(9, false), append_to(1, 6, 1, 4)],
+            vec![append_to(1, 5, 1, 4), ack(9, false), append_to(1, 6, 1, 4)],
             vec![append_to(1, 5, 1, 4), Message { term: 3, ..append_to(1, 6, 1, 4) }],
             vec![append_to(1, 5, 1, 4), Message { log_term: 1, ..append_to(1, 6, 1, 4) }],
-            vec![answer(9, true), answer(10, false)],
-            vec![answer(9, false), answer(10, true)],
-            vec![answer(10, false), answer(9, false)],
-            vec![answer(9, false), Message { term: 3, ..answer(10, false) }],
+            vec![ack(9, true), ack(10, false)],
+            vec![ack(9, false), ack(10, true)],
+            vec![ack(10, false), ack(9, false)],
+            vec![ack(9, false), Message { term: 3, ..ack(10, false) }],
         ];
         for messages in apart {
             assert_eq!(coalesce(messages.clone(), 1_000), messages);
@@ -125,8 +125,8 @@ mod tests {
 
     #[test]
     fn the_last_acknowledgement_stands_for_all() {
-        let joined = coalesce(vec![answer(9, false), answer(10, false), answer(10, false)], 1);
-        assert_eq!(joined, [answer(10, false)]);
+        let joined = coalesce(vec![ack(9, false), ack(10, false), ack(10, false)], 1);
+        assert_eq!(joined, [ack(10, false)]);
     }
 
     proptest! {
@@ -149,7 +149,7 @@ mod tests {
             }
             let joined = coalesce(messages.clone(), max);
             for to in 1..4 {
-                let said = |messages: &[Message]| {
+                let summary = |messages: &[Message]| {
                     let of: Vec<Message> =
                         messages.iter().filter(|message| message.to == to).cloned().collect();
                     let entries: Vec<u64> =
@@ -157,7 +157,7 @@ mod tests {
                     let others = of.iter().filter(|message| !is_plain(message, MessageType::MsgAppend));
                     (entries, of.iter().map(|message| message.commit).max(), others.count())
                 };
-                prop_assert_eq!(said(&joined), said(&messages));
+                prop_assert_eq!(summary(&joined), summary(&messages));
             }
             prop_assert!(joined.len() <= messages.len());
         }

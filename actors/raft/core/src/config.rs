@@ -14,7 +14,7 @@ pub struct Config {
     pub limits: Limits,
     pub snapshots: SnapshotPolicy,
     #[cfg(feature = "seeded-bugs")]
-    pub seeded_bug: Option<crate::SeededBug>,
+    pub injected_bug: Option<crate::InjectedBug>,
 }
 
 impl Config {
@@ -27,7 +27,7 @@ impl Config {
             limits: Limits::default(),
             snapshots: SnapshotPolicy::default(),
             #[cfg(feature = "seeded-bugs")]
-            seeded_bug: None,
+            injected_bug: None,
         }
     }
 }

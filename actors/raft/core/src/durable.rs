@@ -76,8 +76,9 @@ impl DurableLog {
     /// Returns the index of the last non-empty entry after the snapshot, or 0. The snapshot's index
     /// is not a fallback, because that entry may be empty and never reach the state machine.
     pub fn last_command_index(&self) -> u64 {
-        let says = |entry: &&Entry| !entry.data.is_empty() && entry.index > self.snapshot.at.index;
-        self.entries.iter().rev().find(says).map_or(0, |entry| entry.index)
+        let is_command =
+            |entry: &&Entry| !entry.data.is_empty() && entry.index > self.snapshot.at.index;
+        self.entries.iter().rev().find(is_command).map_or(0, |entry| entry.index)
     }
 
     /// Returns true if `raft_id` is the only voter, so that this log holds every committed entry.

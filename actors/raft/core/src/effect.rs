@@ -37,10 +37,7 @@ pub enum Effect {
     /// Read the latest snapshot file for a peer; reply with `SnapshotLoaded`.
     LoadSnapshot(Position),
     /// A proposal or read failed, or its outcome is unknown.
-    Failed {
-        op: OpId,
-        why: Refusal,
-    },
+    Failed { op: OpId, why: Rejection },
     /// Reply to `ReadIndex`. Leadership was confirmed after the request, and earlier effects have
     /// advanced the state machine to at least `index`.
     ReadReady {
@@ -82,7 +79,7 @@ pub enum Payload {
 
 /// Reason why a proposal or read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// This member is not the leader. Nothing was proposed.
     NotLeader {
         /// Raft id of the leader, if known.

@@ -5,11 +5,7 @@
 pub enum Error {
     /// The durable state is inconsistent. It is never repaired automatically.
     #[error("durable raft state is inconsistent: {what} is {found}, expected {expected}")]
-    StorageCorrupt {
-        what: &'static str,
-        found: String,
-        expected: String,
-    },
+    StorageCorrupt { what: &'static str, found: String, expected: String },
     #[error("invalid raft settings: {0}")]
     Config(String),
     #[error("writing the raft log failed: {0}")]
@@ -27,8 +23,5 @@ pub enum Error {
     },
     /// A committed configuration change cannot be applied.
     #[error("cannot apply the committed membership change at index {index}: {reason}")]
-    MembershipChange {
-        index: u64,
-        reason: String,
-    },
+    MembershipChange { index: u64, reason: String },
 }

@@ -18,10 +18,7 @@ pub enum Input {
         data: Vec<u8>,
     },
     /// Propose a single-step membership change. Replies as for `Propose`.
-    ChangeMembers {
-        op: OpId,
-        change: MemberChange,
-    },
+    ChangeMembers { op: OpId, change: MemberChange },
     /// Result of writing the batch `seq`. A failure halts the core.
     Persisted {
         /// [`crate::Batch::seq`].
@@ -105,12 +102,12 @@ pub struct RosterMember {
     pub name: String,
     /// Voters are spread over zones. The empty string counts as one zone.
     pub zone: String,
-    pub standing: Standing,
+    pub status: MemberStatus,
 }
 
 /// Lifecycle status of a member in the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum MemberStatus {
     /// Receives the log but may not vote yet.
     Joining,
     /// May vote.

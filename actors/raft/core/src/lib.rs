@@ -21,32 +21,32 @@ mod coalesce;
 mod config;
 mod convert;
 mod effect;
-mod election;
+mod election_timeout;
 mod error;
 mod input;
 
 mod batch;
 mod durable;
-mod log;
+mod storage;
 
-mod filter;
+#[cfg(feature = "seeded-bugs")]
+mod injected_bugs;
+mod input_queue;
 mod membership;
 mod node;
 mod proposals;
-mod queue;
 mod reads;
-#[cfg(feature = "seeded-bugs")]
-mod seeded;
-mod snapshots;
+mod snapshot_policy;
+mod validate_message;
 
 pub use batch::{Batch, SnapshotFile, Trim};
 pub use config::{Config, Limits, SnapshotPolicy};
 pub use convert::{decode_message, encode_message};
 pub use durable::{DurableLog, Members, Position, SnapshotMeta};
-pub use effect::{Committed, Effect, MemberProgress, Payload, Refusal, Role, Status};
+pub use effect::{Committed, Effect, MemberProgress, Payload, Rejection, Role, Status};
 pub use error::Error;
-pub use input::{Input, MemberChange, Roster, RosterMember, Standing};
+#[cfg(feature = "seeded-bugs")]
+pub use injected_bugs::InjectedBug;
+pub use input::{Input, MemberChange, MemberStatus, Roster, RosterMember};
 pub use node::RaftCore;
 pub use raft::eraftpb;
-#[cfg(feature = "seeded-bugs")]
-pub use seeded::SeededBug;

@@ -18,15 +18,15 @@
 //! | demote a voter | the number has long been even and no learner is promotable |
 //! | remove a learner | it is not in the roster, or is leaving and no voter is left to drop |
 
-mod council;
-pub(crate) mod watch;
+pub(crate) mod tracker;
+mod voter_planner;
 
 #[cfg(test)]
 mod tests;
 
-use council::Council;
+use voter_planner::VoterPlanner;
 
-use crate::input::{MemberChange, Standing};
+use crate::input::{MemberChange, MemberStatus};
 
 /// The cluster as the leader sees it.
 #[derive(Clone, Debug)]
@@ -34,39 +34,39 @@ pub(crate) struct View {
     /// Raft id of the leader, which is a voter.
     pub(crate) leader: u64,
     /// The union of the roster and the member list.
-    pub(crate) seats: Vec<Seat>,
+    pub(crate) members: Vec<MemberView>,
     /// The number of voters has been even for longer than a change takes.
     pub(crate) is_even_for_long: bool,
     /// No leadership transfer was attempted recently.
-    pub(crate) may_hand_over: bool,
+    pub(crate) may_transfer: bool,
 }
 
 /// An actual or desired member, as the planner sees it.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct MemberView {
     pub(crate) raft_id: u64,
     pub(crate) name: String,
     pub(crate) zone: String,
     /// `None`: not in the roster.
-    pub(crate) standing: Option<Standing>,
-    pub(crate) part: Part,
+    pub(crate) status: Option<MemberStatus>,
+    pub(crate) role: RaftRole,
     /// Sent a message within the last election timeout.
-    pub(crate) is_heard: bool,
+    pub(crate) is_active: bool,
     /// Active, and its log is close to the leader's.
-    pub(crate) is_close: bool,
+    pub(crate) is_caught_up: bool,
     /// Ready and caught up for long enough to become a voter.
-    pub(crate) is_fit: bool,
+    pub(crate) is_promotable: bool,
     /// Down for long enough to be replaced as a voter.
-    pub(crate) is_lost: bool,
+    pub(crate) is_replaceable: bool,
     /// The last index that it is known to hold.
     pub(crate) matched: u64,
 }
 
 /// The role of a member in the current member list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum RaftRole {
     /// Not in the list.
-    Outside,
+    Absent,
     Learner,
     Voter,
 }
@@ -79,47 +79,47 @@ pub(crate) enum Plan {
     /// List and roster differ, but no step is possible yet.
     Wait,
     Change(MemberChange),
-    HandOver(u64),
+    TransferLeadership(u64),
 }
 
 /// Returns the next step.
 pub(crate) fn plan(view: &View) -> Plan {
-    let council = Council::new(view);
+    let planner = VoterPlanner::new(view);
     // An empty roster must not dissolve the cluster.
-    if council.target == 0 {
+    if planner.target == 0 {
         return Plan::Settled;
     }
-    let step = (council.hand_over())
-        .or_else(|| council.add_learner())
-        .or_else(|| council.drop_silent_leaver())
-        .or_else(|| council.demote_lost())
-        .or_else(|| council.promote())
-        .or_else(|| council.drop_leaver())
-        .or_else(|| council.demote_surplus())
-        .or_else(|| council.demote_to_odd())
-        .or_else(|| council.remove_learner());
+    let step = (planner.transfer_leadership())
+        .or_else(|| planner.add_learner())
+        .or_else(|| planner.drop_inactive_leaver())
+        .or_else(|| planner.demote_replaceable())
+        .or_else(|| planner.promote())
+        .or_else(|| planner.drop_leaver())
+        .or_else(|| planner.demote_surplus())
+        .or_else(|| planner.demote_to_odd())
+        .or_else(|| planner.remove_learner());
     match step {
         Some(step) => step,
-        None if council.is_settled() => Plan::Settled,
+        None if planner.is_settled() => Plan::Settled,
         None => Plan::Wait,
     }
 }
 
 /// The voter that can take over from the leader with the least delay.
 pub(crate) fn successor(view: &View) -> Option<u64> {
-    let can = |seat: &&Seat| {
-        seat.part == Part::Voter
-            && seat.raft_id != view.leader
-            && seat.standing == Some(Standing::Ready)
-            && seat.is_close
+    let can = |member: &&MemberView| {
+        member.role == RaftRole::Voter
+            && member.raft_id != view.leader
+            && member.status == Some(MemberStatus::Ready)
+            && member.is_caught_up
     };
-    let fitness = |seat: &&Seat| (seat.matched, std::cmp::Reverse(seat.name.clone()));
-    view.seats.iter().filter(can).max_by_key(fitness).map(|seat| seat.raft_id)
+    let fitness = |member: &&MemberView| (member.matched, std::cmp::Reverse(member.name.clone()));
+    view.members.iter().filter(can).max_by_key(fitness).map(|member| member.raft_id)
 }
 
 /// Returns the target number of voters, at most seven. It is odd, because one more voter would add
 /// no fault tolerance.
-pub(crate) fn voters_for(members: usize) -> usize {
+pub(crate) fn target_voters(members: usize) -> usize {
     match members {
         0 => 0,
         1 | 2 => 1,

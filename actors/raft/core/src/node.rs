@@ -3,10 +3,10 @@
 //! ```text
 //!  inputs ─▶ queue ─▶ raft node ─▶ ready ─▶ Persist ──(Persisted)──▶ advance ─▶ Send, Apply ─┐
 //!               ▲                                                                            │
-//!               └─────────── the node rests while a batch is in flight ◀─────────────────────┘
+//!               └─────────── the node is paused while a batch is in flight ◀─────────────────┘
 //! ```
 
-mod intake;
+mod handle_input;
 mod members;
 mod reads;
 mod ready;
@@ -23,16 +23,16 @@ use status::status_of;
 use crate::batch::Batch;
 use crate::config::Config;
 use crate::durable::{DurableLog, Members, Position, SnapshotMeta};
-use crate::effect::{Effect, Refusal, Role, Status};
-use crate::election::{ELECTION_TICKS, ElectionTimeouts};
+use crate::effect::{Effect, Rejection, Role, Status};
+use crate::election_timeout::{ELECTION_TICKS, ElectionTimeouts};
 use crate::error::Error;
 use crate::input::Input;
-use crate::log::Log;
-use crate::membership::watch::Watch;
+use crate::input_queue::Queue;
+use crate::membership::tracker::MemberTracker;
 use crate::proposals::Proposals;
-use crate::queue::Queue;
 use crate::reads::Reads;
-use crate::snapshots::Snapshots;
+use crate::snapshot_policy::Snapshots;
+use crate::storage::Log;
 
 /// One member of the raft group.
 ///
@@ -52,7 +52,7 @@ pub struct RaftCore {
     applied: Position,
     proposals: Proposals,
     reads: Reads,
-    watch: Watch,
+    tracker: MemberTracker,
     snapshots: Snapshots,
     queue: Queue,
     in_flight: Option<InFlight>,
@@ -82,7 +82,7 @@ impl RaftCore {
     /// the settings.
     pub fn new(config: Config, durable: DurableLog) -> Result<RaftCore, Error> {
         if config.raft_id == 0 {
-            return Err(Error::Config("a raft id of zero".into()));
+            return Err(Error::Config("the raft id must not be zero".into()));
         }
         durable.validate()?;
         let settings = raft::Config {
@@ -109,7 +109,7 @@ impl RaftCore {
         let election_timeout = timeouts.draw();
         // The nonce keeps read contexts distinct across restarts.
         let reads = Reads::new(ElectionTimeouts::new(!config.seed).random());
-        let watch = Watch::new(
+        let tracker = MemberTracker::new(
             config.tick.saturating_mul(u32::try_from(ELECTION_TICKS).unwrap_or(u32::MAX)),
         );
         let status = status_of(&node);
@@ -126,7 +126,7 @@ impl RaftCore {
             applied,
             proposals: Proposals::default(),
             reads,
-            watch,
+            tracker,
             snapshots,
             queue: Queue::default(),
             in_flight: None,
@@ -144,7 +144,7 @@ impl RaftCore {
     /// Common prologue of `step_all` and `wake`.
     fn begin(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.now = now;
-        self.watch.pass(now.mono);
+        self.tracker.pass(now.mono);
         self.expire_reads(out);
         self.start(out);
     }
@@ -161,7 +161,7 @@ impl RaftCore {
         if self.is_sole_voter() && self.in_flight.is_none() && !self.is_halted {
             // On failure the election timeout triggers another attempt.
             drop(self.node.campaign());
-            self.observe(out);
+            self.sync_status(out);
         }
     }
 
@@ -183,7 +183,7 @@ impl RaftCore {
     fn admit(&mut self, input: Input, out: &mut Vec<Effect>) {
         let Err(refused) = self.queue.push(input, &self.config.limits) else { return };
         if let Some(op) = refused.op() {
-            out.push(Effect::Failed { op, why: Refusal::Overloaded });
+            out.push(Effect::Failed { op, why: Rejection::Overloaded });
         }
     }
 
@@ -192,7 +192,7 @@ impl RaftCore {
         while self.in_flight.is_none() && !self.is_halted {
             if mem::take(&mut self.tick_due) {
                 self.node.tick();
-                self.observe(out);
+                self.sync_status(out);
                 self.sample_members();
             }
             while let Some(input) = self.queue.pop() {
@@ -200,14 +200,14 @@ impl RaftCore {
                 if self.is_halted {
                     return;
                 }
-                self.observe(out);
+                self.sync_status(out);
             }
-            self.steer_members();
-            self.ask_reads();
+            self.reconcile_members();
+            self.submit_reads();
             // Without this an idle member would never reply, which is not the bug to inject.
             #[cfg(feature = "seeded-bugs")]
-            if self.has_bug(crate::seeded::SeededBug::LeaseReads) {
-                self.answer_reads(out);
+            if self.has_bug(crate::injected_bugs::InjectedBug::LeaseReads) {
+                self.complete_reads(out);
             }
             if self.node.has_ready() {
                 self.begin_ready(out);
@@ -225,18 +225,20 @@ impl RaftCore {
     }
 
     /// Handles changes of role, term and leader. Call it after each mutation of the raft node.
-    fn observe(&mut self, out: &mut Vec<Effect>) {
+    fn sync_status(&mut self, out: &mut Vec<Effect>) {
         let status = status_of(&self.node);
         if (status.role, status.term) != (self.status.role, self.status.term) {
             self.election_timeout = self.timeouts.draw();
             for op in self.proposals.drain() {
-                out.push(Effect::Failed { op, why: Refusal::Unknown });
+                out.push(Effect::Failed { op, why: Rejection::Unknown });
             }
             // Reads have no side effects, so they can safely be retried on the new leader.
-            let why = Refusal::NotLeader { leader: status.leader };
-            out.extend(self.reads.lose().into_iter().map(|op| Effect::Failed { op, why }));
+            let why = Rejection::NotLeader { leader: status.leader };
+            out.extend(
+                self.reads.take_unconfirmed().into_iter().map(|op| Effect::Failed { op, why }),
+            );
             if status.role == Role::Leader || self.status.role == Role::Leader {
-                self.watch.restart(self.now.mono, status.role == Role::Leader);
+                self.tracker.restart(self.now.mono, status.role == Role::Leader);
             }
         }
         // raft-rs picks a timeout from a global RNG on every reset; override it for determinism.
@@ -252,7 +254,7 @@ impl RaftCore {
         if self.is_halted {
             return;
         }
-        if self.node.mut_store().take_image_wanted() {
+        if self.node.mut_store().take_snapshot_wanted() {
             if !self.node.store().is_snapshot_recent() {
                 self.snapshots.demand();
             } else if self.snapshots.loading.is_none() {
@@ -273,14 +275,14 @@ impl RaftCore {
     fn halt(&mut self, error: Error, out: &mut Vec<Effect>) {
         self.is_halted = true;
         for op in self.proposals.drain() {
-            out.push(Effect::Failed { op, why: Refusal::Unknown });
+            out.push(Effect::Failed { op, why: Rejection::Unknown });
         }
         for op in self.reads.drain() {
-            out.push(Effect::Failed { op, why: Refusal::NotLeader { leader: None } });
+            out.push(Effect::Failed { op, why: Rejection::NotLeader { leader: None } });
         }
         while let Some(input) = self.queue.pop() {
             if let Some(op) = input.op() {
-                out.push(Effect::Failed { op, why: Refusal::NotLeader { leader: None } });
+                out.push(Effect::Failed { op, why: Rejection::NotLeader { leader: None } });
             }
         }
         // The rest of the daemon may keep running and must not act as leader.
@@ -307,7 +309,7 @@ impl Core for RaftCore {
         for input in inputs {
             match input {
                 _ if self.is_halted => {
-                    let why = Refusal::NotLeader { leader: None };
+                    let why = Rejection::NotLeader { leader: None };
                     out.extend(input.op().map(|op| Effect::Failed { op, why }));
                 }
                 Input::Persisted { seq, result } => self.persisted(seq, result, &mut out),
@@ -344,7 +346,7 @@ impl Core for RaftCore {
             return Some(Mono(0));
         }
         let tick = self.needs_ticks().then_some(self.next_tick);
-        let others = [self.snapshots.deadline(), self.reads.deadline(), self.watch.deadline()];
+        let others = [self.snapshots.deadline(), self.reads.deadline(), self.tracker.deadline()];
         tick.into_iter().chain(others.into_iter().flatten()).min()
     }
 

@@ -2,13 +2,13 @@
 
 #[path = "cluster/hostile.rs"]
 mod hostile;
+#[cfg(feature = "seeded-bugs")]
+#[path = "cluster/injected_bugs.rs"]
+mod injected_bugs;
 #[path = "cluster/membership.rs"]
 mod membership;
 #[path = "cluster/reads.rs"]
 mod reads;
-#[cfg(feature = "seeded-bugs")]
-#[path = "cluster/seeded.rs"]
-mod seeded;
 mod support;
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use jaco_kit_core::{Core, Mono, OpId};
 use jaco_raft_core::eraftpb::{Entry, Message};
 use jaco_raft_core::{
-    Config, DurableLog, Effect, Error, Input, MemberChange, Members, RaftCore, Refusal,
+    Config, DurableLog, Effect, Error, Input, MemberChange, Members, RaftCore, Rejection,
 };
 use proptest::prelude::*;
 use support::{Cluster, Node, first_disk, many_snapshots};
@@ -67,29 +67,29 @@ fn proposals_that_meet_a_busy_disk_share_the_next_batch() {
 #[test]
 fn a_member_on_an_older_copy_of_its_disk_stops_before_it_votes() {
     let mut cluster = Cluster::new(&[1, 2, 3], 1, |_| {});
-    cluster.pass(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(5));
     let leader = cluster.leader().expect("a leader");
     let restored = leader % 3 + 1;
     let copy = cluster.node(restored).disk.clone();
     let last = copy.last_index();
     cluster.propose(leader, "a");
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.node(restored).applied, ["a"]);
 
     let node = cluster.node(restored);
     *node = Node::new(node.config.clone(), copy, node.image.clone());
     // Otherwise the harness panics on a fatal error.
-    node.is_lied_to = true;
-    cluster.pass(Duration::from_secs(1));
+    node.allows_fatal = true;
+    cluster.advance(Duration::from_secs(1));
     let node = cluster.node(restored);
     assert_eq!(node.fatal, Some(Error::Forgotten { last, acknowledged: last + 1 }));
     assert_eq!(node.violations, [""; 0], "the leader is right");
     // It must not help elect a leader that lacks the acknowledged entry.
     cluster.cut.insert(leader);
-    cluster.pass(Duration::from_secs(20));
+    cluster.advance(Duration::from_secs(20));
     assert_eq!(cluster.leader(), None);
     cluster.cut.clear();
-    cluster.pass(Duration::from_secs(20));
+    cluster.advance(Duration::from_secs(20));
     let leader = cluster.leader().expect("a majority");
     cluster.propose(leader, "b");
     cluster.settle();
@@ -104,33 +104,33 @@ fn a_full_queue_refuses_and_keeps_its_promises() {
         cluster.propose(1, &format!("{n}"));
     }
     let node = cluster.node(1);
-    assert_eq!(node.failed, [(OpId(5), Refusal::Overloaded), (OpId(6), Refusal::Overloaded)]);
+    assert_eq!(node.failed, [(OpId(5), Rejection::Overloaded), (OpId(6), Rejection::Overloaded)]);
     cluster.settle();
     assert_eq!(cluster.node(1).done.len(), 4);
 }
 
 #[test]
-fn unfit_proposals_are_refused_by_reason() {
+fn unfit_proposals_are_rejected_by_reason() {
     let mut cluster = Cluster::new(&[1, 2, 3], 1, |config| config.limits.command_max = 4);
     cluster.settle();
     cluster.propose(1, "a");
-    cluster.pass(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(5));
     let leader = cluster.leader().unwrap();
     cluster.propose(leader, "");
     cluster.propose(leader, "12345");
-    assert_eq!(cluster.node(1).failed[0], (OpId(1), Refusal::NotLeader { leader: None }));
+    assert_eq!(cluster.node(1).failed[0], (OpId(1), Rejection::NotLeader { leader: None }));
     let failed = cluster.node(leader).failed.clone();
-    assert!(failed.ends_with(&[(OpId(2), Refusal::Size), (OpId(3), Refusal::Size)]));
+    assert!(failed.ends_with(&[(OpId(2), Rejection::Size), (OpId(3), Rejection::Size)]));
     let follower = if leader == 1 { 2 } else { 1 };
     let op = cluster.propose(follower, "b");
-    let expected = (op, Refusal::NotLeader { leader: Some(leader) });
+    let expected = (op, Rejection::NotLeader { leader: Some(leader) });
     assert_eq!(cluster.node(follower).failed.last(), Some(&expected));
 }
 
 #[test]
 fn proposals_that_come_together_share_a_batch_and_a_message() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let (now, node) = (cluster.now(), cluster.node(leader));
     let proposal = |op| Input::Propose { op: OpId(op), data: vec![b'a'] };
@@ -152,35 +152,35 @@ fn a_failed_write_ends_participation() {
     let node = cluster.node(1);
     let seq = node.writing.take().unwrap().seq;
     let effects = node.core.step(now, Input::Persisted { seq, result: Err("no space".into()) });
-    assert!(matches!(effects[0], Effect::Failed { op: it, why: Refusal::Unknown } if it == op));
+    assert!(matches!(effects[0], Effect::Failed { op: it, why: Rejection::Unknown } if it == op));
     // The rest of the daemon may keep running and must not act as leader.
     assert!(matches!(effects[1], Effect::RoleChanged(status) if status.leader.is_none()));
     assert!(matches!(effects[2], Effect::Fatal(_)));
     assert_eq!(node.core.deadline(), None);
     let refused = node.core.step(now, Input::Propose { op: OpId(9), data: vec![1] });
-    assert!(matches!(refused[..], [Effect::Failed { why: Refusal::NotLeader { .. }, .. }]));
+    assert!(matches!(refused[..], [Effect::Failed { why: Rejection::NotLeader { .. }, .. }]));
 }
 
 #[test]
 fn three_members_elect_replicate_and_survive_the_leader() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let first = cluster.leader().expect("a leader within four seconds");
     cluster.propose(first, "a");
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     assert!(cluster.nodes.values().all(|node| node.applied == ["a"]));
 
     // This command is never replicated, so its outcome is unknown to the client.
     cluster.cut.insert(first);
     let lost = cluster.propose(first, "lost");
-    cluster.pass(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(5));
     let second = cluster.leader().expect("a new leader");
     assert_ne!(first, second);
-    assert!(cluster.node(first).failed.contains(&(lost, Refusal::Unknown)), "check quorum");
+    assert!(cluster.node(first).failed.contains(&(lost, Rejection::Unknown)), "check quorum");
     cluster.propose(second, "b");
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     cluster.cut.clear();
-    cluster.pass(Duration::from_secs(3));
+    cluster.advance(Duration::from_secs(3));
     assert!(cluster.nodes.values().all(|node| node.applied == ["a", "b"]));
 }
 
@@ -190,14 +190,14 @@ fn a_learner_far_behind_is_caught_up_by_a_snapshot() {
     cluster.settle();
     for n in 0..50 {
         cluster.propose(1, &format!("{n}"));
-        cluster.pass(Duration::from_millis(50));
+        cluster.advance(Duration::from_millis(50));
     }
     assert!(cluster.node(1).disk.truncated.index > 20, "the log was compacted");
     let joiner = Node::new(Config::new(2, 99), DurableLog::default(), Arc::default());
     cluster.nodes.insert(2, joiner);
     let change = MemberChange::AddLearner(2);
     cluster.step(1, Input::ChangeMembers { op: OpId(1_000), change });
-    cluster.pass(Duration::from_secs(3));
+    cluster.advance(Duration::from_secs(3));
     assert_eq!(cluster.node(1).failed, []);
     let applied = cluster.node(1).applied.clone();
     assert_eq!(cluster.node(2).applied, applied);
@@ -206,18 +206,18 @@ fn a_learner_far_behind_is_caught_up_by_a_snapshot() {
 
     let promote = MemberChange::AddVoter(2);
     cluster.step(1, Input::ChangeMembers { op: OpId(1_002), change: promote });
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.node(2).core.members().voters, [1, 2]);
     // Replaying the changes after a restart leads to the same members.
     cluster.node(1).restart(true);
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     assert_eq!(cluster.node(1).core.members().voters, [1, 2]);
 }
 
 #[test]
 fn members_change_one_at_a_time_and_never_to_nobody() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let other = if leader == 1 { 2 } else { 1 };
     for (op, change) in [
@@ -230,11 +230,11 @@ fn members_change_one_at_a_time_and_never_to_nobody() {
     }
     let op = OpId(5);
     cluster.step(other, Input::ChangeMembers { op, change: MemberChange::Remove(leader) });
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.node(leader).done, [OpId(1)]);
-    let refused = [OpId(2), OpId(3), OpId(4)].map(|op| (op, Refusal::Membership));
+    let refused = [OpId(2), OpId(3), OpId(4)].map(|op| (op, Rejection::Membership));
     assert_eq!(cluster.node(leader).failed, refused);
-    let not_leader = Refusal::NotLeader { leader: Some(leader) };
+    let not_leader = Rejection::NotLeader { leader: Some(leader) };
     assert_eq!(cluster.node(other).failed, [(op, not_leader)]);
 }
 
@@ -244,7 +244,7 @@ fn snapshots_compact_and_a_restart_goes_on_from_them() {
     cluster.settle();
     for n in 0..100 {
         cluster.propose(1, &format!("{n}"));
-        cluster.pass(Duration::from_millis(50));
+        cluster.advance(Duration::from_millis(50));
     }
     let before = cluster.node(1).applied.clone();
     let disk = &cluster.node(1).disk;
@@ -283,7 +283,7 @@ fn a_seed_replays_exactly() {
         let mut cluster = Cluster::new(&[1, 2, 3], 11, many_snapshots);
         let mut trace = Vec::new();
         for _ in 0..3_000 {
-            cluster.shake();
+            cluster.random_step();
             let status = cluster.nodes.values().map(|n| (n.core.status(), n.applied.len()));
             trace.push(status.collect::<Vec<_>>());
         }
@@ -302,17 +302,17 @@ proptest! {
         let mut cluster = Cluster::new(&[1, 2, 3], seed, many_snapshots);
         let mut acknowledged = BTreeSet::new();
         for _ in 0..2_000 {
-            cluster.shake();
+            cluster.random_step();
             cluster.check_agreement();
             for node in cluster.nodes.values() {
                 acknowledged.extend(node.done.iter().copied());
             }
         }
         cluster.cut.clear();
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance(Duration::from_secs(10));
         let leader = cluster.leader().expect("a healed cluster has a leader");
         cluster.propose(leader, "last");
-        cluster.pass(Duration::from_secs(2));
+        cluster.advance(Duration::from_secs(2));
         cluster.check_agreement();
         for node in cluster.nodes.values() {
             prop_assert_eq!(node.applied.last().map(String::as_str), Some("last"));
@@ -335,7 +335,7 @@ proptest! {
     ) {
         for id in 1..=3 {
             let mut cluster = Cluster::new(&[1, 2, 3], 5, |_| {});
-            cluster.pass(Duration::from_secs(4));
+            cluster.advance(Duration::from_secs(4));
             let leader = cluster.leader().expect("a leader");
             cluster.propose(leader, "a");
             cluster.settle();
@@ -346,7 +346,7 @@ proptest! {
                 (metadata.index, metadata.term) = (index, term);
                 metadata.mut_conf_state().voters = vec![1, 2, 3];
             }
-            cluster.node(id).is_lied_to = true;
+            cluster.node(id).allows_fatal = true;
             cluster.step(id, Input::PeerMessage(Box::new(message)));
             let written = cluster.node(id).finish_write();
             written.into_iter().for_each(|input| cluster.step(id, input));

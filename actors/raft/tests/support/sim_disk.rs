@@ -236,7 +236,7 @@ impl Random {
 
 /// An injected I/O error.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Fault {
+pub(crate) enum InjectedError {
     /// The sync with this zero-based number fails. The data stays in the cache, as on Linux.
     Sync(usize),
     /// The disk is full after this many bytes.
@@ -248,7 +248,7 @@ struct Inner {
     image: Image,
     ops: Vec<Op>,
     next_inode: usize,
-    fault: Option<Fault>,
+    fault: Option<InjectedError>,
     syncs: usize,
     written: usize,
     locked: bool,
@@ -259,11 +259,11 @@ impl Inner {
         match (&op, self.fault) {
             (Op::SyncFile { .. } | Op::SyncDir { .. }, fault) => {
                 self.syncs += 1;
-                if matches!(fault, Some(Fault::Sync(at)) if at + 1 == self.syncs) {
+                if matches!(fault, Some(InjectedError::Sync(at)) if at + 1 == self.syncs) {
                     return Err(io::Error::other("injected sync failure"));
                 }
             }
-            (Op::Write { data, .. }, Some(Fault::Full(room))) => {
+            (Op::Write { data, .. }, Some(InjectedError::Full(room))) => {
                 self.written += data.len();
                 if self.written > room {
                     return Err(io::ErrorKind::StorageFull.into());
@@ -317,7 +317,7 @@ impl SimDisk {
         self.inner().image.clone()
     }
 
-    pub(crate) fn set_fault(&self, fault: Fault) {
+    pub(crate) fn set_fault(&self, fault: InjectedError) {
         self.inner().fault = Some(fault);
     }
 

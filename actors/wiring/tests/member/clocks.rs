@@ -14,11 +14,11 @@ fn a_forwarded_command_gets_the_time_of_the_leader() {
         command: unknown_delete(),
     };
     let data = jaco_wiring::encode(&envelope, 1).unwrap();
-    let steps = world.member.forwarded(world.now(), &NodeId::from("n2"), Ticket(5), &data);
+    let steps = world.router.forwarded(world.now(), &NodeId::from("n2"), Ticket(5), &data);
     world.steps.extend(steps);
     world.drain();
-    assert_eq!(world.answers.last().map(|(ticket, ..)| *ticket), Some(Ticket(5)));
-    let cluster_time = world.member.state().cluster.as_ref().unwrap().cluster_time;
+    assert_eq!(world.replies.last().map(|(ticket, ..)| *ticket), Some(Ticket(5)));
+    let cluster_time = world.router.state().cluster.as_ref().unwrap().cluster_time;
     assert!(cluster_time <= WallMs(world.now().wall.0), "{cluster_time}");
 }
 
@@ -26,20 +26,20 @@ fn a_forwarded_command_gets_the_time_of_the_leader() {
 fn cluster_time_that_ran_ahead_is_set_back_once_all_members_know_how() {
     for level in [1, 2] {
         let mut world = World::at_level(level);
-        world.off = YEAR;
+        world.wall_offset = YEAR;
         world.run(50);
         world.submit(1, 11, unknown_delete());
-        let ahead = |world: &World| world.member.state().cluster_time().0 > YEAR;
+        let ahead = |world: &World| world.router.state().cluster_time().0 > YEAR;
         assert!(ahead(&world), "a node alone has nothing but its clock");
-        world.off = 0;
-        world.member.tell_clock(world.now(), true);
+        world.wall_offset = 0;
+        world.router.tell_clock(world.now(), true);
         world.run(9 * MINUTE);
         assert!(ahead(&world), "the clock may not stay as it is");
         world.run(2 * MINUTE);
-        let state = world.member.state();
+        let state = world.router.state();
         let is_set_back = state.audit().any(|line| line.kind == "clock_set_back");
         assert_eq!((ahead(&world), is_set_back), (level == 1, level == 2), "level {level}");
-        let seen = world.member.cluster_now(world.now()).wall.0;
+        let seen = world.router.cluster_now(world.now()).wall.0;
         assert_eq!(seen.abs_diff(world.now().wall.0) < MINUTE, level == 2, "level {level}");
     }
 }

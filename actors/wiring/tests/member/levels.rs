@@ -44,10 +44,10 @@ fn nothing_is_written_that_an_older_member_would_not_understand() {
     }));
     let mut world = World::new();
     world.run(50);
-    let index = world.member.state().applied_index;
+    let index = world.router.state().applied_index;
     world.submit(1, 11, apply);
-    let fault = world.answers[0].1.as_ref().unwrap_err();
+    let fault = world.replies[0].1.as_ref().unwrap_err();
     assert_eq!(fault.code, ErrorCode::VersionSkew);
     assert!(fault.message.contains("timeouts.min_rate"), "{fault}");
-    assert_eq!(world.member.state().applied_index, index);
+    assert_eq!(world.router.state().applied_index, index);
 }

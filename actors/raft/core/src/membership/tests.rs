@@ -10,7 +10,7 @@
 //! run             applies planned steps until there are none
 //! ```
 //!
-//! A line that starts with a name sets the listed attributes of that member. `fit` implies `close`.
+//! A line with a name sets the listed attributes of that member. `fit` implies `close`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
-use super::{Part, Plan, Seat, View, plan, voters_for};
-use crate::input::{MemberChange, Standing};
+use super::{MemberView, Plan, RaftRole, View, plan, target_voters};
+use crate::input::{MemberChange, MemberStatus};
 
 #[test]
 fn plans_are_as_recorded() {
@@ -47,12 +47,12 @@ fn run_script(script: &str) -> String {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["#", ..] => {}
-            ["leader", name] => view.leader = seat(&mut view, name).raft_id,
+            ["leader", name] => view.leader = member(&mut view, name).raft_id,
             ["even"] => view.is_even_for_long = true,
             ["run"] => run(&mut view, &mut out),
             [name, ..] => {
-                let seat = seat(&mut view, name);
-                words[1..].iter().for_each(|word| describe(seat, word));
+                let member = member(&mut view, name);
+                words[1..].iter().for_each(|word| describe(member, word));
             }
             [] => {}
         }
@@ -63,15 +63,16 @@ fn run_script(script: &str) -> String {
 fn run(view: &mut View, out: &mut String) {
     for _ in 0..40 {
         let step = plan(view);
-        let name = |id| view.seats.iter().find(|s| s.raft_id == id).unwrap().name.clone();
+        let name = |id| view.members.iter().find(|s| s.raft_id == id).unwrap().name.clone();
         let text = match step {
             Plan::Settled => "settled".to_owned(),
             Plan::Wait => "wait".to_owned(),
-            Plan::HandOver(to) => format!("hand over to {}", name(to)),
+            Plan::TransferLeadership(to) => format!("hand over to {}", name(to)),
             Plan::Change(MemberChange::AddVoter(id)) => format!("promote {}", name(id)),
             Plan::Change(MemberChange::Remove(id)) => format!("remove {}", name(id)),
             Plan::Change(MemberChange::AddLearner(id)) => {
-                let is_new = view.seats.iter().any(|s| s.raft_id == id && s.part == Part::Outside);
+                let is_new =
+                    view.members.iter().any(|s| s.raft_id == id && s.role == RaftRole::Absent);
                 format!("{} {}", if is_new { "add" } else { "demote" }, name(id))
             }
         };
@@ -85,120 +86,131 @@ fn run(view: &mut View, out: &mut String) {
 }
 
 fn empty() -> View {
-    View { leader: 0, seats: Vec::new(), is_even_for_long: false, may_hand_over: true }
+    View { leader: 0, members: Vec::new(), is_even_for_long: false, may_transfer: true }
 }
 
-fn seat<'a>(view: &'a mut View, name: &str) -> &'a mut Seat {
-    let found = view.seats.iter().position(|seat| seat.name == name);
+fn member<'a>(view: &'a mut View, name: &str) -> &'a mut MemberView {
+    let found = view.members.iter().position(|member| member.name == name);
     let at = found.unwrap_or_else(|| {
-        let raft_id = view.seats.len() as u64 + 1;
-        view.seats.push(Seat {
+        let raft_id = view.members.len() as u64 + 1;
+        view.members.push(MemberView {
             raft_id,
             name: name.to_owned(),
             zone: String::new(),
-            standing: Some(Standing::Ready),
-            part: Part::Outside,
-            is_heard: true,
-            is_close: false,
-            is_fit: false,
-            is_lost: false,
+            status: Some(MemberStatus::Ready),
+            role: RaftRole::Absent,
+            is_active: true,
+            is_caught_up: false,
+            is_promotable: false,
+            is_replaceable: false,
             matched: raft_id,
         });
-        view.seats.len() - 1
+        view.members.len() - 1
     });
-    &mut view.seats[at]
+    &mut view.members[at]
 }
 
-fn describe(seat: &mut Seat, word: &str) {
+fn describe(member: &mut MemberView, word: &str) {
     match word {
-        "voter" => seat.part = Part::Voter,
-        "learner" => seat.part = Part::Learner,
-        "ready" => (seat.standing, seat.is_heard) = (Some(Standing::Ready), true),
-        "joining" => seat.standing = Some(Standing::Joining),
-        "leaving" => seat.standing = Some(Standing::Leaving),
-        "stranger" => seat.standing = None,
+        "voter" => member.role = RaftRole::Voter,
+        "learner" => member.role = RaftRole::Learner,
+        "ready" => (member.status, member.is_active) = (Some(MemberStatus::Ready), true),
+        "joining" => member.status = Some(MemberStatus::Joining),
+        "leaving" => member.status = Some(MemberStatus::Leaving),
+        "stranger" => member.status = None,
         "down" => {
-            (seat.standing, seat.is_heard) = (Some(Standing::Down), false);
-            (seat.is_close, seat.is_fit) = (false, false);
+            (member.status, member.is_active) = (Some(MemberStatus::Down), false);
+            (member.is_caught_up, member.is_promotable) = (false, false);
         }
-        "silent" => (seat.is_heard, seat.is_close, seat.is_fit) = (false, false, false),
-        "close" => seat.is_close = true,
-        "fit" => (seat.is_close, seat.is_fit) = (true, true),
-        "lost" => seat.is_lost = true,
+        "silent" => {
+            (member.is_active, member.is_caught_up, member.is_promotable) = (false, false, false)
+        }
+        "close" => member.is_caught_up = true,
+        "fit" => (member.is_caught_up, member.is_promotable) = (true, true),
+        "lost" => member.is_replaceable = true,
         zone => {
-            zone.strip_prefix("zone=").expect("a word of the script").clone_into(&mut seat.zone)
+            zone.strip_prefix("zone=").expect("a word of the script").clone_into(&mut member.zone)
         }
     }
 }
 
 fn perform(view: &mut View, step: Plan) {
-    let (id, part) = match step {
+    let (id, role) = match step {
         Plan::Settled | Plan::Wait => return,
-        Plan::HandOver(to) => {
+        Plan::TransferLeadership(to) => {
             view.leader = to;
             return;
         }
-        Plan::Change(MemberChange::AddVoter(id)) => (id, Part::Voter),
-        Plan::Change(MemberChange::AddLearner(id)) => (id, Part::Learner),
-        Plan::Change(MemberChange::Remove(id)) => (id, Part::Outside),
+        Plan::Change(MemberChange::AddVoter(id)) => (id, RaftRole::Voter),
+        Plan::Change(MemberChange::AddLearner(id)) => (id, RaftRole::Learner),
+        Plan::Change(MemberChange::Remove(id)) => (id, RaftRole::Absent),
     };
-    view.seats.iter_mut().find(|seat| seat.raft_id == id).unwrap().part = part;
+    view.members.iter_mut().find(|member| member.raft_id == id).unwrap().role = role;
     // A view has only members of the roster or the list.
-    view.seats.retain(|seat| seat.standing.is_some() || seat.part != Part::Outside);
+    view.members.retain(|member| member.status.is_some() || member.role != RaftRole::Absent);
 }
 
 fn voters(view: &View) -> Vec<&str> {
-    let voters = view.seats.iter().filter(|seat| seat.part == Part::Voter);
-    let mut names: Vec<&str> = voters.map(|seat| seat.name.as_str()).collect();
+    let voters = view.members.iter().filter(|member| member.role == RaftRole::Voter);
+    let mut names: Vec<&str> = voters.map(|member| member.name.as_str()).collect();
     names.sort_unstable();
     names
 }
 
 fn has_live_majority(view: &View) -> bool {
-    let voters = || view.seats.iter().filter(|seat| seat.part == Part::Voter);
-    let is_live = |seat: &&Seat| {
-        seat.raft_id == view.leader || (seat.is_heard && seat.standing != Some(Standing::Down))
+    let voters = || view.members.iter().filter(|member| member.role == RaftRole::Voter);
+    let is_live = |member: &&MemberView| {
+        member.raft_id == view.leader
+            || (member.is_active && member.status != Some(MemberStatus::Down))
     };
     voters().filter(is_live).count() > voters().count() / 2
 }
 
-fn any_seat() -> impl Strategy<Value = (Option<Standing>, Part, bool, bool, u8)> {
-    let standing = prop::sample::select(vec![
-        Some(Standing::Ready),
-        Some(Standing::Ready),
-        Some(Standing::Ready),
-        Some(Standing::Joining),
-        Some(Standing::Down),
-        Some(Standing::Leaving),
+fn any_member() -> impl Strategy<Value = (Option<MemberStatus>, RaftRole, bool, bool, u8)> {
+    let status = prop::sample::select(vec![
+        Some(MemberStatus::Ready),
+        Some(MemberStatus::Ready),
+        Some(MemberStatus::Ready),
+        Some(MemberStatus::Joining),
+        Some(MemberStatus::Down),
+        Some(MemberStatus::Leaving),
         None,
     ]);
-    let part = prop::sample::select(vec![Part::Outside, Part::Learner, Part::Voter, Part::Voter]);
-    (standing, part, any::<bool>(), any::<bool>(), 0..3_u8)
+    let role = prop::sample::select(vec![
+        RaftRole::Absent,
+        RaftRole::Learner,
+        RaftRole::Voter,
+        RaftRole::Voter,
+    ]);
+    (status, role, any::<bool>(), any::<bool>(), 0..3_u8)
 }
 
 fn any_view() -> impl Strategy<Value = View> {
-    (prop::collection::vec(any_seat(), 1..10), 0..3_u8, any::<bool>()).prop_map(
-        |(seats, leader_leaves, can_grow)| {
+    (prop::collection::vec(any_member(), 1..10), 0..3_u8, any::<bool>()).prop_map(
+        |(members, leader_leaves, can_grow)| {
             let mut view = empty();
-            for (n, (standing, part, flag, is_lost, zone)) in seats.into_iter().enumerate() {
-                let seat = seat(&mut view, &format!("n{n}"));
-                (seat.standing, seat.part) = (standing, part);
-                seat.zone = zone.to_string();
-                seat.is_heard = match standing {
-                    Some(Standing::Down) => false,
-                    Some(Standing::Ready) => true,
+            for (n, (status, role, flag, is_replaceable, zone)) in members.into_iter().enumerate() {
+                let member = member(&mut view, &format!("n{n}"));
+                (member.status, member.role) = (status, role);
+                member.zone = zone.to_string();
+                member.is_active = match status {
+                    Some(MemberStatus::Down) => false,
+                    Some(MemberStatus::Ready) => true,
                     _ => flag,
                 };
-                seat.is_lost = standing == Some(Standing::Down) && is_lost;
-                seat.is_fit = standing == Some(Standing::Ready) && can_grow;
-                seat.is_close = seat.is_fit || (seat.is_heard && part == Part::Voter);
+                member.is_replaceable = status == Some(MemberStatus::Down) && is_replaceable;
+                member.is_promotable = status == Some(MemberStatus::Ready) && can_grow;
+                member.is_caught_up =
+                    member.is_promotable || (member.is_active && role == RaftRole::Voter);
             }
             view.leader = 1;
-            view.seats[0].part = Part::Voter;
-            view.seats[0].is_heard = true;
+            view.members[0].role = RaftRole::Voter;
+            view.members[0].is_active = true;
             let leaves = leader_leaves == 0;
-            view.seats[0].standing = Some(if leaves { Standing::Leaving } else { Standing::Ready });
-            view.seats.retain(|seat| seat.standing.is_some() || seat.part != Part::Outside);
+            view.members[0].status =
+                Some(if leaves { MemberStatus::Leaving } else { MemberStatus::Ready });
+            view.members
+                .retain(|member| member.status.is_some() || member.role != RaftRole::Absent);
             view
         },
     )
@@ -240,10 +252,10 @@ proptest! {
     fn a_healthy_cluster_gets_its_voters(members in 1..10_usize, voters in 1..10_usize, zones in 1..4_usize) {
         let mut view = empty();
         for n in 0..members {
-            let seat = seat(&mut view, &format!("n{n}"));
-            seat.part = if n < voters { Part::Voter } else { Part::Outside };
-            seat.zone = (n % zones).to_string();
-            (seat.is_fit, seat.is_close) = (true, true);
+            let member = member(&mut view, &format!("n{n}"));
+            member.role = if n < voters { RaftRole::Voter } else { RaftRole::Absent };
+            member.zone = (n % zones).to_string();
+            (member.is_promotable, member.is_caught_up) = (true, true);
         }
         view.leader = 1;
         let mut evens = 0;
@@ -258,34 +270,37 @@ proptest! {
                 prop_assert!(evens < 2, "even once at a time");
             }
         }
-        prop_assert_eq!(self::voters(&view).len(), voters_for(members));
-        prop_assert!(view.seats.iter().all(|seat| seat.part != Part::Outside));
+        prop_assert_eq!(self::voters(&view).len(), target_voters(members));
+        prop_assert!(view.members.iter().all(|member| member.role != RaftRole::Absent));
         let mut by_zone = BTreeMap::<&str, usize>::new();
-        for seat in view.seats.iter().filter(|seat| seat.part == Part::Voter) {
-            *by_zone.entry(&seat.zone).or_default() += 1;
+        for member in view.members.iter().filter(|member| member.role == RaftRole::Voter) {
+            *by_zone.entry(&member.zone).or_default() += 1;
         }
         let most = by_zone.values().max().copied().unwrap_or(0);
-        let fair = voters_for(members).div_ceil(zones.min(members)) + 1;
+        let fair = target_voters(members).div_ceil(zones.min(members)) + 1;
         prop_assert!(voters > 1 || most <= fair, "spread over zones: {by_zone:?}");
     }
 }
 
 /// Returns true if each remaining leaving, surplus or even-making voter is needed for the majority.
 fn is_sound(view: &View) -> bool {
-    let target = voters_for(view.seats.iter().filter(|seat| !must_go(seat)).count());
-    let voters = view.seats.iter().filter(|seat| seat.part == Part::Voter);
-    let (leavers, keepers): (Vec<&Seat>, Vec<&Seat>) = voters.partition(|seat| must_go(seat));
-    let is_needed = |seat: &&Seat| seat.raft_id == view.leader || !can_spare(view, seat);
-    let is_right = keepers.len() <= target && (!leavers.is_empty() || keepers.len() % 2 == 1);
-    target == 0 || (leavers.iter().all(is_needed) && (is_right || keepers.iter().all(is_needed)))
+    let target = target_voters(view.members.iter().filter(|member| !is_leaving(member)).count());
+    let voters = view.members.iter().filter(|member| member.role == RaftRole::Voter);
+    let (leaving, staying): (Vec<&MemberView>, Vec<&MemberView>) =
+        voters.partition(|member| is_leaving(member));
+    let is_needed =
+        |member: &&MemberView| member.raft_id == view.leader || !can_spare(view, member);
+    let is_right = staying.len() <= target && (!leaving.is_empty() || staying.len() % 2 == 1);
+    target == 0 || (leaving.iter().all(is_needed) && (is_right || staying.iter().all(is_needed)))
 }
 
-fn must_go(seat: &Seat) -> bool {
-    matches!(seat.standing, None | Some(Standing::Leaving))
+fn is_leaving(member: &MemberView) -> bool {
+    matches!(member.status, None | Some(MemberStatus::Leaving))
 }
 
-fn can_spare(view: &View, seat: &Seat) -> bool {
+fn can_spare(view: &View, member: &MemberView) -> bool {
     let mut without = view.clone();
-    without.seats.iter_mut().find(|it| it.raft_id == seat.raft_id).unwrap().part = Part::Learner;
+    without.members.iter_mut().find(|it| it.raft_id == member.raft_id).unwrap().role =
+        RaftRole::Learner;
     has_live_majority(&without)
 }

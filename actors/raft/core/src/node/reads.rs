@@ -5,16 +5,16 @@ use jaco_kit_core::OpId;
 use raft::{ReadState, StateRole};
 
 use super::RaftCore;
-use crate::effect::{Effect, Refusal};
+use crate::effect::{Effect, Rejection};
 #[cfg(feature = "seeded-bugs")]
-use crate::seeded::SeededBug;
+use crate::injected_bugs::InjectedBug;
 
 impl RaftCore {
     pub(super) fn read_index(&mut self, op: OpId, out: &mut Vec<Effect>) {
         let why = if self.node.raft.state != StateRole::Leader {
-            Refusal::NotLeader { leader: self.status.leader }
+            Rejection::NotLeader { leader: self.status.leader }
         } else if self.reads.len() >= self.config.limits.queue_len_max {
-            Refusal::Overloaded
+            Rejection::Overloaded
         } else {
             return self.reads.insert(self.now.mono, op);
         };
@@ -23,18 +23,18 @@ impl RaftCore {
 
     /// Submits queued reads to raft-rs. It drops ReadIndex requests until the leader has committed
     /// an entry of its own term, so reads stay queued until then.
-    pub(super) fn ask_reads(&mut self) {
+    pub(super) fn submit_reads(&mut self) {
         #[cfg(feature = "seeded-bugs")]
-        if self.has_bug(SeededBug::LeaseReads) && self.node.raft.in_lease() {
+        if self.has_bug(InjectedBug::LeaseReads) && self.node.raft.in_lease() {
             let committed = self.node.raft.raft_log.committed;
-            for context in self.reads.ask(self.node.raft.term) {
+            for context in self.reads.start_requests(self.node.raft.term) {
                 self.reads.confirm(&context, committed);
             }
             return;
         }
         let raft = &self.node.raft;
         if raft.state == StateRole::Leader && raft.commit_to_current_term() {
-            for context in self.reads.ask(raft.term) {
+            for context in self.reads.start_requests(raft.term) {
                 self.node.read_index(context);
             }
         }
@@ -47,14 +47,14 @@ impl RaftCore {
     }
 
     /// Completes the reads whose index is applied by the effects emitted so far.
-    pub(super) fn answer_reads(&mut self, out: &mut Vec<Effect>) {
-        let answered = self.reads.answer(self.applied.index);
-        out.extend(answered.into_iter().map(|(op, index)| Effect::ReadReady { op, index }));
+    pub(super) fn complete_reads(&mut self, out: &mut Vec<Effect>) {
+        let completed = self.reads.answer(self.applied.index);
+        out.extend(completed.into_iter().map(|(op, index)| Effect::ReadReady { op, index }));
     }
 
     /// Fails the reads that have timed out.
     pub(super) fn expire_reads(&mut self, out: &mut Vec<Effect>) {
-        let why = Refusal::Unknown;
+        let why = Rejection::Unknown;
         out.extend(self.reads.pass(self.now.mono).into_iter().map(|op| Effect::Failed { op, why }));
     }
 }

@@ -11,11 +11,11 @@ use crate::batch::{Batch, SnapshotFile, Trim};
 use crate::coalesce::coalesce;
 use crate::convert::{decode_change_v1, decode_change_v2, members_from_pb};
 use crate::durable::{Members, Position, SnapshotMeta};
-use crate::effect::{Committed, Effect, Payload, Refusal, Role};
+use crate::effect::{Committed, Effect, Payload, Rejection, Role};
 use crate::error::Error;
-use crate::log::size_of_entry;
 #[cfg(feature = "seeded-bugs")]
-use crate::seeded::{self, SeededBug};
+use crate::injected_bugs::{self, InjectedBug};
+use crate::storage::size_of_entry;
 
 impl RaftCore {
     pub(super) fn begin_ready(&mut self, out: &mut Vec<Effect>) {
@@ -30,12 +30,12 @@ impl RaftCore {
         if ready.must_sync() || is_due {
             let batch = Arc::new(self.batch(Some(&ready)));
             #[cfg(feature = "seeded-bugs")]
-            if self.has_bug(SeededBug::PersistedMessagesEarly) {
+            if self.has_bug(InjectedBug::PersistedMessagesEarly) {
                 self.send(ready.take_persisted_messages(), out);
             }
             out.push(Effect::Persist(batch.clone()));
             #[cfg(feature = "seeded-bugs")]
-            if self.has_bug(SeededBug::AckBeforeFsync) {
+            if self.has_bug(InjectedBug::AckBeforeFsync) {
                 self.finish(InFlight { batch: batch.clone(), ready: Some(ready) }, out);
                 // `Persisted` writes the same batch into the mirror again, which changes nothing.
                 self.in_flight = Some(InFlight { batch, ready: None });
@@ -71,7 +71,7 @@ impl RaftCore {
         if !ready.snapshot().is_empty() {
             install(ready.snapshot(), &mut batch);
             #[cfg(feature = "seeded-bugs")]
-            if self.has_bug(SeededBug::CommitNotRaisedWithSnapshot) {
+            if self.has_bug(InjectedBug::CommitNotRaisedWithSnapshot) {
                 batch.hard_state.commit = self.durable().hard_state.commit;
             }
         }
@@ -111,9 +111,9 @@ impl RaftCore {
         self.apply(committed, out);
         if !self.is_halted {
             self.node.advance_apply();
-            self.answer_reads(out);
+            self.complete_reads(out);
         }
-        self.observe(out);
+        self.sync_status(out);
     }
 
     fn send(&self, messages: Vec<Message>, out: &mut Vec<Effect>) {
@@ -139,20 +139,20 @@ impl RaftCore {
             let op = self.proposals.take(self.applied);
             let (index, term) = (entry.index, entry.term);
             #[cfg(feature = "seeded-bugs")]
-            if self.has_bug(SeededBug::SkipEmptyConfEntry) && seeded::says_nothing(&entry) {
+            if self.has_bug(InjectedBug::SkipEmptyConfEntry) && injected_bugs::looks_empty(&entry) {
                 continue;
             }
             // Match on the type first, because an empty configuration change is valid.
             let payload = match entry.get_entry_type() {
                 EntryType::EntryNormal if entry.data.is_empty() => {
                     // If this was our proposal, raft-rs replaced a concurrent membership change.
-                    let why = Refusal::Membership;
+                    let why = Rejection::Membership;
                     out.extend(op.map(|op| Effect::Failed { op, why }));
                     continue;
                 }
                 EntryType::EntryNormal => {
                     if self.is_alone() {
-                        self.snapshots.change_alone(self.now);
+                        self.snapshots.record_lone_change(self.now);
                     }
                     Payload::Command(entry.data)
                 }
@@ -181,12 +181,12 @@ impl RaftCore {
         let members = members_from_pb(&conf).ok_or("a joint configuration")?;
         let is_newcomer = |id: &u64| !self.members.contains(*id);
         if members.voters.iter().chain(&members.learners).any(is_newcomer) {
-            self.node.mut_store().require_image_from(entry.index);
+            self.node.mut_store().require_snapshot_from(entry.index);
         }
         self.check_replayed(entry.index, &members)?;
         self.members = members.clone();
         self.step_down_without_vote();
-        self.watch.call();
+        self.tracker.request_plan();
         // A replay must not overwrite a newer durable list.
         if entry.index > self.durable().members.0 {
             self.members_unsaved = Some(entry.index);

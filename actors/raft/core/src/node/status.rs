@@ -7,9 +7,9 @@ use raft::{RawNode, StateRole};
 use super::RaftCore;
 use crate::durable::{DurableLog, Members, Position};
 use crate::effect::{MemberProgress, Role, Status};
-use crate::log::Log;
 #[cfg(feature = "seeded-bugs")]
-use crate::seeded::SeededBug;
+use crate::injected_bugs::InjectedBug;
+use crate::storage::Log;
 
 impl RaftCore {
     /// Role, term and leader as last reported.
@@ -42,12 +42,13 @@ impl RaftCore {
         if self.status.role != Role::Leader {
             return Vec::new();
         }
-        let (reach, now) = (self.reach(), self.now.mono);
+        let (peer_progress, now) = (self.peer_progress(), self.now.mono);
         let of = |raft_id: u64, is_voter: bool| {
             let is_self = raft_id == self.config.raft_id;
             let own = self.node.raft.raft_log.persisted;
-            let matched = if is_self { own } else { reach.get(&raft_id).map_or(0, |r| r.matched) };
-            let is_active = is_self || self.watch.is_heard(now, raft_id);
+            let matched =
+                if is_self { own } else { peer_progress.get(&raft_id).map_or(0, |r| r.matched) };
+            let is_active = is_self || self.tracker.is_active(now, raft_id);
             MemberProgress { raft_id, matched, is_active, is_voter }
         };
         let voters = self.members.voters.iter().map(|id| of(*id, true));
@@ -55,8 +56,8 @@ impl RaftCore {
     }
 
     #[cfg(feature = "seeded-bugs")]
-    pub(super) fn has_bug(&self, bug: SeededBug) -> bool {
-        self.config.seeded_bug == Some(bug)
+    pub(super) fn has_bug(&self, bug: InjectedBug) -> bool {
+        self.config.injected_bug == Some(bug)
     }
 }
 

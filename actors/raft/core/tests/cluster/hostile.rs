@@ -63,7 +63,7 @@ impl Near {
 
 /// Template of a forged message, resolved against the victim's state.
 #[derive(Clone, Debug)]
-struct Lie {
+struct Forgery {
     kind: i32,
     from: u64,
     term: i64,
@@ -81,13 +81,13 @@ struct Lie {
 
 /// An event between two forged messages.
 #[derive(Clone, Copy, Debug)]
-enum Between {
+enum Event {
     Nothing,
     Write,
     Time(u16),
     Propose,
     Read,
-    HandOver,
+    TransferLeadership,
     Report(u64, bool),
     Crash,
 }
@@ -119,7 +119,7 @@ fn change_bytes() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn lie() -> impl Strategy<Value = Lie> {
+fn forgery() -> impl Strategy<Value = Forgery> {
     let entry = (-1..4_i32, -3..2_i64, prop::bool::weighted(0.1), any::<u8>(), change_bytes());
     let ids = || prop::collection::vec(0..8_u64, 0..4);
     let snapshot = (near(), -3..2_i64, ids(), ids());
@@ -135,7 +135,7 @@ fn lie() -> impl Strategy<Value = Lie> {
         let (kind, from, term, index, log_term, commit) = head;
         let (hint, request_snapshot, reject) = tail;
         let (entries, snapshot, context, priority) = body;
-        Lie {
+        Forgery {
             kind,
             from,
             term,
@@ -153,21 +153,21 @@ fn lie() -> impl Strategy<Value = Lie> {
     })
 }
 
-fn between() -> impl Strategy<Value = Between> {
+fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        6 => Just(Between::Nothing),
-        6 => Just(Between::Write),
-        2 => (50..3_000_u16).prop_map(Between::Time),
-        1 => Just(Between::Propose),
-        1 => Just(Between::Read),
-        1 => Just(Between::HandOver),
-        1 => (0..6_u64, any::<bool>()).prop_map(|(peer, installed)| Between::Report(peer, installed)),
-        1 => Just(Between::Crash),
+        6 => Just(Event::Nothing),
+        6 => Just(Event::Write),
+        2 => (50..3_000_u16).prop_map(Event::Time),
+        1 => Just(Event::Propose),
+        1 => Just(Event::Read),
+        1 => Just(Event::TransferLeadership),
+        1 => (0..6_u64, any::<bool>()).prop_map(|(peer, installed)| Event::Report(peer, installed)),
+        1 => Just(Event::Crash),
     ]
 }
 
-impl Lie {
-    fn tell(&self, node: &Node) -> Message {
+impl Forgery {
+    fn to_message(&self, node: &Node) -> Message {
         let term = |by: i64| node.core.status().term.saturating_add_signed(by);
         let index = self.index.of(node);
         let entry =
@@ -212,16 +212,16 @@ impl Lie {
 }
 
 /// Builds a cluster in which the returned member has the victim's role.
-fn raise(victim: Victim) -> (Cluster, u64) {
+fn cluster_with(victim: Victim) -> (Cluster, u64) {
     let mut cluster = Cluster::new(&[1, 2, 3], 5, many_snapshots);
     if matches!(victim, Victim::SoleVoter) {
         cluster = Cluster::new(&[1], 5, many_snapshots);
     }
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().expect("a leader");
     for n in 0..25 {
         cluster.propose(leader, &format!("{n}"));
-        cluster.pass(Duration::from_millis(50));
+        cluster.advance(Duration::from_millis(50));
     }
     let other = if leader == 1 { 2 } else { 1 };
     let id = match victim {
@@ -240,7 +240,7 @@ fn raise(victim: Victim) -> (Cluster, u64) {
             let joiner = Node::new(Config::new(4, 99), DurableLog::default(), Arc::default());
             cluster.nodes.insert(4, joiner);
             cluster.step(leader, Input::ChangeMembers { op: OpId(1_000), change });
-            cluster.pass(Duration::from_secs(3));
+            cluster.advance(Duration::from_secs(3));
             assert_eq!(cluster.node(4).core.members().learners, [4]);
             4
         }
@@ -280,31 +280,31 @@ fn campaign(cluster: &mut Cluster, id: u64, wanted: Role) {
     panic!("never a {wanted:?}");
 }
 
-fn happen(node: &mut Node, now: &mut Mono, what: Between, n: u64) {
+fn apply_event(node: &mut Node, now: &mut Mono, what: Event, n: u64) {
     let op = OpId(5_000 + n);
     let input = match what {
-        Between::Nothing => return,
-        Between::Write => {
+        Event::Nothing => return,
+        Event::Write => {
             let written = node.finish_write();
-            let answer = node.answers.pop_front();
-            let mut inputs = written.into_iter().chain(answer);
+            let reply = node.replies.pop_front();
+            let mut inputs = written.into_iter().chain(reply);
             return inputs.by_ref().for_each(|input| step(node, *now, input));
         }
-        Between::Time(ms) => {
+        Event::Time(ms) => {
             *now = now.plus(Duration::from_millis(u64::from(ms)));
             let effects = node.core.wake(Now { mono: *now, ..Now::default() });
             node.run(effects);
             return;
         }
-        Between::Propose => Input::Propose { op, data: vec![1] },
-        Between::Read => Input::ReadIndex { op },
-        Between::HandOver => Input::TransferLeadership,
-        Between::Report(peer, installed) => Input::SnapshotReported { peer, installed },
-        Between::Crash => {
+        Event::Propose => Input::Propose { op, data: vec![1] },
+        Event::Read => Input::ReadIndex { op },
+        Event::TransferLeadership => Input::TransferLeadership,
+        Event::Report(peer, installed) => Input::SnapshotReported { peer, installed },
+        Event::Crash => {
             // The member must be able to restart from its disk.
             node.finish_write();
             node.restart(false);
-            node.is_lied_to = true;
+            node.allows_fatal = true;
             return;
         }
     };
@@ -317,9 +317,9 @@ fn step(node: &mut Node, now: Mono, input: Input) {
 }
 
 #[test]
-fn victims_have_the_part_they_are_named_for() {
+fn victims_have_the_expected_role() {
     for victim in VICTIMS {
-        let (mut cluster, id) = raise(victim);
+        let (mut cluster, id) = cluster_with(victim);
         let node = cluster.node(id);
         let role = match victim {
             Victim::Leader | Victim::SoleVoter => Role::Leader,
@@ -337,18 +337,18 @@ proptest! {
 
     /// The member either continues or halts with an error, and its disk stays valid.
     #[test]
-    fn no_lie_makes_a_member_panic(
+    fn no_forged_message_makes_a_member_panic(
         victim in prop::sample::select(VICTIMS.to_vec()),
-        story in prop::collection::vec((lie(), between()), 1..30),
+        steps in prop::collection::vec((forgery(), event()), 1..30),
     ) {
-        let (mut cluster, id) = raise(victim);
+        let (mut cluster, id) = cluster_with(victim);
         let mut now = cluster.now;
         let node = cluster.node(id);
-        node.is_lied_to = true;
-        for (n, (lie, between)) in story.into_iter().enumerate() {
-            let message = lie.tell(node);
+        node.allows_fatal = true;
+        for (n, (forgery, event)) in steps.into_iter().enumerate() {
+            let message = forgery.to_message(node);
             step(node, now, Input::PeerMessage(Box::new(message)));
-            happen(node, &mut now, between, n as u64);
+            apply_event(node, &mut now, event, n as u64);
         }
         node.finish_write();
         prop_assert_eq!(node.disk.validate(), Ok(()));
@@ -357,7 +357,7 @@ proptest! {
 }
 
 /// Delivers the messages during a disk write, so that they are processed as one batch.
-fn at_once(cluster: &mut Cluster, id: u64, messages: Vec<Message>) -> Vec<&'static str> {
+fn deliver_as_batch(cluster: &mut Cluster, id: u64, messages: Vec<Message>) -> Vec<&'static str> {
     for message in messages {
         cluster.step(id, Input::PeerMessage(Box::new(message)));
     }
@@ -365,7 +365,7 @@ fn at_once(cluster: &mut Cluster, id: u64, messages: Vec<Message>) -> Vec<&'stat
     assert!(node.writing.is_some(), "the disk is busy");
     let now = cluster.now;
     let node = cluster.node(id);
-    node.is_lied_to = true;
+    node.allows_fatal = true;
     let written = node.finish_write();
     written.into_iter().for_each(|input| step(node, now, input));
     node.violations.clone()
@@ -385,8 +385,8 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 #[test]
-fn a_vote_before_the_question_does_not_count() {
-    let (mut cluster, id) = raise(Victim::Follower);
+fn an_unsolicited_vote_does_not_count() {
+    let (mut cluster, id) = cluster_with(Victim::Follower);
     let leader = cluster.leader().unwrap();
     let (node, third) = (cluster.node(id), 6 - leader - id);
     let term = node.core.status().term;
@@ -394,22 +394,22 @@ fn a_vote_before_the_question_does_not_count() {
     one.entries = vec![entry(one.index + 1, term)];
     let mut two = Message { index: one.index + 1, log_term: term, ..one.clone() };
     two.entries = vec![entry(one.index + 2, term)];
-    let hand_over = message(MessageType::MsgTimeoutNow, leader, node, term);
+    let transfer_leadership = message(MessageType::MsgTimeoutNow, leader, node, term);
     let vote = message(MessageType::MsgRequestVoteResponse, third, node, term + 1);
-    let found = at_once(&mut cluster, id, vec![one, two, hand_over, vote]);
-    assert_eq!(found, ["answers a question that was not asked"]);
+    let found = deliver_as_batch(&mut cluster, id, vec![one, two, transfer_leadership, vote]);
+    assert_eq!(found, ["an unsolicited vote"]);
     assert_eq!(cluster.node(id).core.status().role, Role::Candidate);
 }
 
 #[test]
-fn who_does_not_know_the_leader_does_not_accuse_it_of_a_hand_over() {
-    let (mut cluster, id) = raise(Victim::PreCandidate);
+fn a_transfer_is_no_violation_while_the_leader_is_unknown() {
+    let (mut cluster, id) = cluster_with(Victim::PreCandidate);
     let leader = cluster.leader().expect("a leader that goes on");
     let node = cluster.node(id);
     let status = node.core.status();
     assert_eq!((status.role, status.leader), (Role::PreCandidate, None));
-    let hand_over = message(MessageType::MsgTimeoutNow, leader, node, status.term);
-    cluster.step(id, Input::PeerMessage(Box::new(hand_over.clone())));
+    let transfer_leadership = message(MessageType::MsgTimeoutNow, leader, node, status.term);
+    cluster.step(id, Input::PeerMessage(Box::new(transfer_leadership.clone())));
     assert_eq!(cluster.node(id).violations, [""; 0]);
     assert_eq!(cluster.node(id).core.status().role, Role::PreCandidate, "it has begun already");
 
@@ -417,23 +417,23 @@ fn who_does_not_know_the_leader_does_not_accuse_it_of_a_hand_over() {
     cluster.restart(id, true);
     let status = cluster.node(id).core.status();
     assert_eq!((status.role, status.leader), (Role::Follower, None));
-    cluster.step(id, Input::PeerMessage(Box::new(hand_over)));
+    cluster.step(id, Input::PeerMessage(Box::new(transfer_leadership)));
     assert_eq!(cluster.node(id).violations, [""; 0]);
     assert_eq!(cluster.node(id).core.status().role, Role::Candidate);
 }
 
 #[test]
 fn only_the_leader_of_the_term_hands_over_leadership() {
-    let (mut cluster, id) = raise(Victim::Follower);
+    let (mut cluster, id) = cluster_with(Victim::Follower);
     let leader = cluster.leader().expect("a leader");
     let node = cluster.node(id);
     let term = node.core.status().term;
     for (from, term) in [(6 - leader - id, term), (leader, term + 1)] {
-        let hand_over = message(MessageType::MsgTimeoutNow, from, cluster.node(id), term);
-        cluster.step(id, Input::PeerMessage(Box::new(hand_over)));
+        let transfer_leadership = message(MessageType::MsgTimeoutNow, from, cluster.node(id), term);
+        cluster.step(id, Input::PeerMessage(Box::new(transfer_leadership)));
         assert_eq!(
             cluster.node(id).violations.pop(),
-            Some("hands over leadership without having it")
+            Some("a leadership transfer from a non-leader")
         );
         assert_eq!(cluster.node(id).core.status().role, Role::Follower);
     }
@@ -441,30 +441,30 @@ fn only_the_leader_of_the_term_hands_over_leadership() {
 
 #[test]
 fn the_only_voter_is_not_handed_a_leadership_that_it_would_win_at_once() {
-    let (mut cluster, id) = raise(Victim::SoleVoter);
+    let (mut cluster, id) = cluster_with(Victim::SoleVoter);
     let node = cluster.node(id);
     let term = node.core.status().term + 1;
     let hello = message(MessageType::MsgHeartbeat, 2, node, term);
     let mut append = message(MessageType::MsgAppend, 2, node, term);
     append.entries = vec![entry(append.index + 1, term)];
-    let hand_over = message(MessageType::MsgTimeoutNow, 2, node, term);
-    let found = at_once(&mut cluster, id, vec![hello, append, hand_over]);
-    assert_eq!(found, ["hands over leadership to the only voter"]);
+    let transfer_leadership = message(MessageType::MsgTimeoutNow, 2, node, term);
+    let found = deliver_as_batch(&mut cluster, id, vec![hello, append, transfer_leadership]);
+    assert_eq!(found, ["a leadership transfer to the only voter"]);
 }
 
 #[test]
 fn acknowledgements_stay_within_what_was_sent() {
-    let (mut cluster, id) = raise(Victim::Leader);
+    let (mut cluster, id) = cluster_with(Victim::Leader);
     let peer = if id == 1 { 2 } else { 1 };
     cluster.step(id, Input::PeerUnreachable { peer });
     let node = cluster.node(id);
-    let mut answer = message(MessageType::MsgAppendResponse, peer, node, node.core.status().term);
-    answer.reject = true;
+    let mut reply = message(MessageType::MsgAppendResponse, peer, node, node.core.status().term);
+    reply.reject = true;
     for (hint, snapshot, what) in
-        [(u64::MAX, 0, "acknowledges more than was sent"), (0, u64::MAX, "asks for a snapshot")]
+        [(u64::MAX, 0, "acknowledges more than was sent"), (0, u64::MAX, "a snapshot request")]
     {
-        (answer.reject_hint, answer.request_snapshot) = (hint, snapshot);
-        cluster.step(id, Input::PeerMessage(Box::new(answer.clone())));
+        (reply.reject_hint, reply.request_snapshot) = (hint, snapshot);
+        cluster.step(id, Input::PeerMessage(Box::new(reply.clone())));
         assert_eq!(cluster.node(id).violations.last(), Some(&what));
     }
 }

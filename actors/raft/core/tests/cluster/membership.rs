@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use jaco_kit_core::{Core, OpId};
 use jaco_raft_core::eraftpb::{Message, MessageType};
-use jaco_raft_core::{Input, MemberChange, Role, Standing};
+use jaco_raft_core::{Input, MemberChange, MemberStatus, Role};
 use proptest::prelude::*;
 
 use crate::support::{Cluster, many_snapshots};
 
 fn grown(ids: &[u64]) -> Cluster {
     let mut cluster = Cluster::new(&[1], 3, |_| {});
-    cluster.stand(1, Standing::Ready);
+    cluster.set_status(1, MemberStatus::Ready);
     ids.iter().for_each(|id| cluster.join(*id));
-    cluster.pass(Duration::from_secs(15));
+    cluster.advance(Duration::from_secs(15));
     cluster
 }
 
@@ -30,7 +30,7 @@ fn a_roster_of_one_costs_nothing() {
     let mut cluster = grown(&[]);
     assert_eq!(cluster.node(1).core.deadline(), None);
     let before = cluster.node(1).persists;
-    cluster.pass(Duration::from_secs(60));
+    cluster.advance(Duration::from_secs(60));
     assert_eq!(cluster.node(1).persists, before);
 }
 
@@ -40,34 +40,34 @@ fn joiners_get_in_and_vote_without_any_write_to_wait_for() {
     assert_eq!(list(&cluster), (vec![1], vec![2]), "two members, one voter");
     cluster.join(3);
     // A broken connection moves the peer to `Probe`, where it stays while the log is idle.
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     cluster.step(1, Input::PeerUnreachable { peer: 2 });
     cluster.step(1, Input::PeerUnreachable { peer: 3 });
-    cluster.pass(Duration::from_secs(10));
+    cluster.advance(Duration::from_secs(10));
     assert_eq!(list(&cluster), (vec![1, 2, 3], vec![]));
     let progress = cluster.node(1).core.progress();
     let commit = cluster.node(1).core.commit_index();
     assert!(progress.iter().all(|it| it.is_active && it.is_voter && it.matched == commit));
     assert_eq!(cluster.node(2).core.progress(), []);
     let before: usize = cluster.nodes.values().map(|node| node.persists).sum();
-    cluster.pass(Duration::from_secs(60));
+    cluster.advance(Duration::from_secs(60));
     let after: usize = cluster.nodes.values().map(|node| node.persists).sum();
     assert_eq!(before, after, "at rest nothing is written");
 }
 
 /// A rejection from when the member's log was empty arrives after it has caught up.
 #[test]
-fn a_late_refusal_cuts_nobody_off() {
+fn a_late_rejection_does_not_stall_replication() {
     let mut cluster = Cluster::new(&[1], 3, many_snapshots);
-    cluster.stand(1, Standing::Ready);
+    cluster.set_status(1, MemberStatus::Ready);
     cluster.join(2);
-    cluster.pass(Duration::from_secs(15));
+    cluster.advance(Duration::from_secs(15));
     for _ in 0..20 {
         cluster.propose(1, "x");
         cluster.settle();
     }
     let last = cluster.node(1).core.commit_index();
-    let refusal = Message {
+    let rejection = Message {
         msg_type: MessageType::MsgAppendResponse as i32,
         from: 2,
         to: 1,
@@ -77,10 +77,10 @@ fn a_late_refusal_cuts_nobody_off() {
         ..Message::default()
     };
     cluster.step(1, Input::PeerUnreachable { peer: 2 });
-    cluster.step(1, Input::PeerMessage(Box::new(refusal)));
-    cluster.pass(Duration::from_secs(5));
+    cluster.step(1, Input::PeerMessage(Box::new(rejection)));
+    cluster.advance(Duration::from_secs(5));
     cluster.propose(1, "after");
-    cluster.pass(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(5));
     assert_eq!(cluster.node(2).applied.last().map(String::as_str), Some("after"));
 }
 
@@ -89,11 +89,11 @@ fn a_member_that_may_not_vote_yet_does_not() {
     let mut cluster = grown(&[2, 3]);
     cluster.join(4);
     cluster.join(5);
-    cluster.stand(5, Standing::Joining);
-    cluster.pass(Duration::from_secs(30));
+    cluster.set_status(5, MemberStatus::Joining);
+    cluster.advance(Duration::from_secs(30));
     assert_eq!(list(&cluster), (vec![1, 2, 3], vec![4, 5]), "never an even number");
-    cluster.stand(5, Standing::Ready);
-    cluster.pass(Duration::from_secs(10));
+    cluster.set_status(5, MemberStatus::Ready);
+    cluster.advance(Duration::from_secs(10));
     assert_eq!(list(&cluster), (vec![1, 2, 3, 4, 5], vec![]));
 }
 
@@ -102,7 +102,7 @@ fn a_joiner_with_an_empty_log_waits_and_remembers_its_term() {
     let mut cluster = grown(&[2, 3]);
     cluster.cut.insert(4);
     cluster.join(4);
-    cluster.pass(Duration::from_secs(20));
+    cluster.advance(Duration::from_secs(20));
     let node = cluster.node(4);
     assert_eq!((node.core.status().role, node.core.deadline()), (Role::Follower, None));
     cluster.cut.clear();
@@ -117,7 +117,7 @@ fn a_joiner_with_an_empty_log_waits_and_remembers_its_term() {
     cluster.restart(4, true);
     assert_eq!(cluster.node(4).core.status().term, cluster.node(1).core.status().term);
     assert_eq!(cluster.node(4).disk.last_index(), 0);
-    cluster.pass(Duration::from_secs(10));
+    cluster.advance(Duration::from_secs(10));
     assert_eq!(list(&cluster), (vec![1, 2, 3], vec![4]));
     assert_eq!(cluster.node(4).violations, Vec::<&str>::new());
 }
@@ -126,8 +126,8 @@ fn a_joiner_with_an_empty_log_waits_and_remembers_its_term() {
 fn a_leader_that_is_to_leave_hands_over_first() {
     let mut cluster = grown(&[2, 3]);
     let leader = cluster.leader().unwrap();
-    cluster.stand(leader, Standing::Leaving);
-    cluster.pass(Duration::from_secs(15));
+    cluster.set_status(leader, MemberStatus::Leaving);
+    cluster.advance(Duration::from_secs(15));
     let next = cluster.leader().expect("a leader");
     assert_ne!(next, leader);
     let rest: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -139,13 +139,13 @@ fn a_leader_that_is_to_leave_hands_over_first() {
 #[test]
 fn a_sole_voter_that_is_to_leave_makes_another_one_first() {
     let mut cluster = grown(&[2]);
-    cluster.stand(1, Standing::Leaving);
-    cluster.pass(Duration::from_secs(15));
+    cluster.set_status(1, MemberStatus::Leaving);
+    cluster.advance(Duration::from_secs(15));
     assert_eq!(cluster.leader(), Some(2));
     assert_eq!(cluster.node(2).core.members().voters, [2]);
     assert!(!cluster.node(2).core.members().contains(1));
     cluster.destroy(1);
-    cluster.pass(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(5));
     let op = cluster.propose(2, "alone");
     cluster.settle();
     assert_eq!(cluster.node(2).done, [op]);
@@ -175,11 +175,11 @@ fn a_dead_voter_is_replaced_after_its_time_only() {
     let dead = if cluster.leader() == Some(2) { 3 } else { 2 };
     cluster.roster.voter_replace_after = Duration::from_secs(60);
     cluster.cut.insert(dead);
-    cluster.stand(dead, Standing::Down);
-    cluster.pass(Duration::from_secs(55));
+    cluster.set_status(dead, MemberStatus::Down);
+    cluster.advance(Duration::from_secs(55));
     let leader = cluster.leader().unwrap();
     assert!(cluster.node(leader).core.members().voters.contains(&dead));
-    cluster.pass(Duration::from_secs(10));
+    cluster.advance(Duration::from_secs(10));
     let members = cluster.node(leader).core.members().clone();
     assert_eq!(members.learners, [dead]);
     assert!(members.voters.contains(&4) && members.voters.len() == 3);
@@ -190,7 +190,7 @@ fn a_dead_voter_is_replaced_after_its_time_only() {
 fn a_leader_that_commits_its_own_removal_steps_down() {
     for change in [MemberChange::Remove as fn(u64) -> MemberChange, MemberChange::AddLearner] {
         let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-        cluster.pass(Duration::from_secs(4));
+        cluster.advance(Duration::from_secs(4));
         let old = cluster.leader().unwrap();
         let next = if old == 1 { 2 } else { 1 };
         let third = 6 - old - next;
@@ -204,7 +204,7 @@ fn a_leader_that_commits_its_own_removal_steps_down() {
         cluster.cut.remove(&third);
         let mut has_led = false;
         for _ in 0..200 {
-            cluster.pass(Duration::from_millis(50));
+            cluster.advance(Duration::from_millis(50));
             let node = cluster.node(next);
             let leads = node.core.status().role == Role::Leader;
             assert!(!leads || node.core.members().voters.contains(&next), "leads without a vote");
@@ -217,28 +217,28 @@ fn a_leader_that_commits_its_own_removal_steps_down() {
         assert!(has_led, "the one with the longer log wins");
         assert!(!cluster.node(next).core.members().voters.contains(&next));
         cluster.cut.clear();
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance(Duration::from_secs(10));
         let leader = cluster.leader().expect("a leader among the rest");
         assert_ne!(leader, next);
         let op = cluster.propose(leader, "after");
-        cluster.pass(Duration::from_secs(1));
+        cluster.advance(Duration::from_secs(1));
         assert!(cluster.node(leader).done.contains(&op));
     }
 }
 
 /// Injects random faults, heals the cluster, and waits for the expected number of voters.
-fn phase(cluster: &mut Cluster, calm: usize, voters: usize) {
+fn phase(cluster: &mut Cluster, fault_rarity: usize, voters: usize) {
     for _ in 0..1_200 {
-        cluster.stir(calm);
+        cluster.random_step_with(fault_rarity);
         cluster.check_agreement();
     }
     cluster.cut.clear();
     for _ in 0..60 {
-        cluster.pass(Duration::from_secs(1));
+        cluster.advance(Duration::from_secs(1));
         let leader = cluster.leader();
         let members = leader.map(|id| cluster.node(id).core.members().clone());
         let roster = cluster.roster.members.iter();
-        let mut staying = roster.filter(|it| it.standing != Standing::Leaving);
+        let mut staying = roster.filter(|it| it.status != MemberStatus::Leaving);
         let is_right = members.is_some_and(|members| {
             members.voters.len() == voters && staying.all(|it| members.contains(it.raft_id))
         });
@@ -251,16 +251,16 @@ fn phase(cluster: &mut Cluster, calm: usize, voters: usize) {
 }
 
 /// Removes members gracefully.
-fn retire(cluster: &mut Cluster, ids: &[u64], calm: usize, voters: usize) {
-    ids.iter().for_each(|id| cluster.stand(*id, Standing::Leaving));
-    phase(cluster, calm, voters);
+fn retire(cluster: &mut Cluster, ids: &[u64], fault_rarity: usize, voters: usize) {
+    ids.iter().for_each(|id| cluster.set_status(*id, MemberStatus::Leaving));
+    phase(cluster, fault_rarity, voters);
     for _ in 0..30 {
         let leader = cluster.leader().expect("a healed cluster has a leader");
         let members = cluster.node(leader).core.members();
         if ids.iter().all(|id| !members.contains(*id)) {
             return ids.iter().for_each(|id| cluster.destroy(*id));
         }
-        cluster.pass(Duration::from_secs(1));
+        cluster.advance(Duration::from_secs(1));
     }
     panic!("{ids:?} are still members");
 }
@@ -271,26 +271,26 @@ proptest! {
     /// One, three, five, three members; one of them loses its disk and comes back under a new id.
     /// All of it with loss, reordering, cuts and crashes.
     #[test]
-    fn members_come_and_go_through_chaos(seed: u64, calm in prop::sample::select(vec![2, 10, 40])) {
+    fn members_come_and_go_through_chaos(seed: u64, fault_rarity in prop::sample::select(vec![2, 10, 40])) {
         let mut cluster = Cluster::new(&[1], seed, many_snapshots);
-        cluster.stand(1, Standing::Ready);
-        phase(&mut cluster, calm, 1);
+        cluster.set_status(1, MemberStatus::Ready);
+        phase(&mut cluster, fault_rarity, 1);
         [2, 3].into_iter().for_each(|id| cluster.join(id));
-        phase(&mut cluster, calm, 3);
+        phase(&mut cluster, fault_rarity, 3);
         [4, 5].into_iter().for_each(|id| cluster.join(id));
-        phase(&mut cluster, calm, 5);
+        phase(&mut cluster, fault_rarity, 5);
         // A member that lost its disk must use a new raft id.
         let wiped = 1 + seed % 5;
         cluster.destroy(wiped);
         cluster.join(6);
-        phase(&mut cluster, calm, 5);
+        phase(&mut cluster, fault_rarity, 5);
         let leave: Vec<u64> = cluster.nodes.keys().copied().filter(|id| *id % 2 == 0).take(2).collect();
-        retire(&mut cluster, &leave, calm, 3);
-        phase(&mut cluster, calm, 3);
+        retire(&mut cluster, &leave, fault_rarity, 3);
+        phase(&mut cluster, fault_rarity, 3);
 
         let leader = cluster.leader().expect("a healed cluster has a leader");
         cluster.propose(leader, "last");
-        cluster.pass(Duration::from_secs(2));
+        cluster.advance(Duration::from_secs(2));
         let (voters, learners) = list(&cluster);
         prop_assert_eq!((voters.len(), learners.len()), (3, 0));
         for node in cluster.nodes.values() {
@@ -310,11 +310,11 @@ fn a_vote_given_last_counts_after_everybody_was_restarted_and_one_disk_was_lost(
     for lost in [1, 2, 3] {
         let mut cluster = grown(&[2, 3]);
         assert_eq!(list(&cluster), (vec![1, 2, 3], vec![]));
-        cluster.pass(Duration::from_secs(60));
+        cluster.advance(Duration::from_secs(60));
         cluster.destroy(lost);
         let left: Vec<u64> = cluster.nodes.keys().copied().collect();
         left.iter().for_each(|id| cluster.restart(*id, true));
-        cluster.pass(Duration::from_secs(20));
+        cluster.advance(Duration::from_secs(20));
         assert!(cluster.leader().is_some(), "nobody leads without {lost}");
     }
 }

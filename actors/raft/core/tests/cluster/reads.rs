@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jaco_kit_core::{Core, Mono, OpId};
 use jaco_raft_core::eraftpb::MessageType;
-use jaco_raft_core::{Effect, Input, Refusal};
+use jaco_raft_core::{Effect, Input, Rejection};
 
 use crate::support::Cluster;
 
@@ -31,11 +31,11 @@ fn a_sole_voter_answers_after_the_write_before_it() {
 #[test]
 fn only_a_leader_answers_and_not_before_a_majority_does() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let follower = if leader == 1 { 2 } else { 1 };
     let refused = cluster.read(follower);
-    let why = Refusal::NotLeader { leader: Some(leader) };
+    let why = Rejection::NotLeader { leader: Some(leader) };
     assert_eq!(cluster.node(follower).failed, [(refused, why)]);
 
     let reads: Vec<OpId> = (0..5).map(|_| cluster.read(leader)).collect();
@@ -70,14 +70,14 @@ fn a_leader_without_a_commit_of_its_term_answers_once_it_has_one() {
     }
     let (leader, read) = read.expect("a leader");
     assert!(!cluster.node(leader).reads.contains_key(&read));
-    cluster.pass(Duration::from_millis(500));
+    cluster.advance(Duration::from_millis(500));
     assert!(cluster.node(leader).reads.contains_key(&read), "{:?}", cluster.node(leader).failed);
 }
 
 #[test]
 fn a_read_that_nobody_confirms_ends_after_three_tries() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let read = cluster.read(leader);
     let mut contexts = Vec::new();
@@ -96,16 +96,16 @@ fn a_read_that_nobody_confirms_ends_after_three_tries() {
         }
     }
     assert_eq!(cluster.leader(), Some(leader), "it led all the time");
-    assert_eq!(cluster.node(leader).failed, [(read, Refusal::Unknown)]);
+    assert_eq!(cluster.node(leader).failed, [(read, Rejection::Unknown)]);
     contexts.sort();
     contexts.dedup();
-    assert_eq!(contexts.len(), 3, "three questions, none twice");
+    assert_eq!(contexts.len(), 3, "three distinct requests");
 }
 
 #[test]
-fn a_leader_that_was_cut_off_does_not_answer_from_the_past() {
+fn a_partitioned_leader_serves_no_stale_read() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let old = cluster.leader().unwrap();
     cluster.cut.insert(old);
     // The old leader is paused while the others elect a new one.
@@ -135,18 +135,18 @@ fn a_leader_that_was_cut_off_does_not_answer_from_the_past() {
     assert_eq!(cluster.acknowledged, ["news"]);
     let read = cluster.read(old);
     assert!(cluster.node(old).reads.is_empty());
-    cluster.pass(Duration::from_secs(3));
-    let why = Refusal::NotLeader { leader: None };
+    cluster.advance(Duration::from_secs(3));
+    let why = Rejection::NotLeader { leader: None };
     assert_eq!(cluster.node(old).failed, [(read, why)]);
 }
 
 #[test]
 fn reads_wait_within_bounds() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |config| config.limits.queue_len_max = 3);
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let reads: Vec<OpId> = (0..5).map(|_| cluster.read(leader)).collect();
-    let refused = [reads[3], reads[4]].map(|op| (op, Refusal::Overloaded));
+    let refused = [reads[3], reads[4]].map(|op| (op, Rejection::Overloaded));
     assert_eq!(cluster.node(leader).failed, refused);
     cluster.settle();
     assert_eq!(cluster.node(leader).reads.len(), 3);
@@ -155,7 +155,7 @@ fn reads_wait_within_bounds() {
     let open = cluster.read(leader);
     let now = cluster.now();
     let node = cluster.node(leader);
-    node.is_lied_to = true;
+    node.allows_fatal = true;
     let seq = node.writing.take().unwrap().seq;
     let effects = node.core.step(now, Input::Persisted { seq, result: Err("gone".into()) });
     node.run(effects);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use jaco_kit_core::{Core, Mono, Now, OpId};
 use jaco_raft_core::eraftpb::{HardState, Message, MessageType};
 use jaco_raft_core::{
-    Batch, Config, DurableLog, Effect, Error, Input, Members, Payload, Position, RaftCore, Refusal,
-    Role, Roster, RosterMember, SnapshotMeta, Standing, decode_message, encode_message,
+    Batch, Config, DurableLog, Effect, Error, Input, MemberStatus, Members, Payload, Position,
+    RaftCore, Rejection, Role, Roster, RosterMember, SnapshotMeta, decode_message, encode_message,
 };
 
 /// SplitMix64.
@@ -28,16 +28,16 @@ pub(crate) struct Node {
     pub(crate) disk: DurableLog,
     pub(crate) image: Arc<Vec<u8>>,
     pub(crate) writing: Option<Arc<Batch>>,
-    pub(crate) answers: VecDeque<Input>,
+    pub(crate) replies: VecDeque<Input>,
     pub(crate) applied: Vec<String>,
     pub(crate) done: Vec<OpId>,
-    pub(crate) failed: Vec<(OpId, Refusal)>,
+    pub(crate) failed: Vec<(OpId, Rejection)>,
     /// Completed reads: the read index and the number of commands applied at that time.
     pub(crate) reads: BTreeMap<OpId, (u64, usize)>,
     pub(crate) persists: usize,
     pub(crate) violations: Vec<&'static str>,
     /// Record a fatal error instead of panicking.
-    pub(crate) is_lied_to: bool,
+    pub(crate) allows_fatal: bool,
     pub(crate) fatal: Option<Error>,
 }
 
@@ -52,14 +52,14 @@ impl Node {
             disk,
             image,
             writing: None,
-            answers: VecDeque::new(),
+            replies: VecDeque::new(),
             applied,
             done: Vec::new(),
             failed: Vec::new(),
             reads: BTreeMap::new(),
             persists: 0,
             violations: Vec::new(),
-            is_lied_to: false,
+            allows_fatal: false,
             fatal: None,
         }
     }
@@ -85,11 +85,11 @@ impl Node {
                 }
                 Effect::TakeSnapshot { at, .. } => {
                     let data = Arc::new(self.applied.join("\n").into_bytes());
-                    self.answers.push_back(Input::SnapshotTaken { at, data });
+                    self.replies.push_back(Input::SnapshotTaken { at, data });
                 }
                 Effect::LoadSnapshot(at) => {
                     let data = Some(self.image.clone());
-                    self.answers.push_back(Input::SnapshotLoaded { at, data });
+                    self.replies.push_back(Input::SnapshotLoaded { at, data });
                 }
                 Effect::Failed { op, why } => self.failed.push((op, why)),
                 Effect::PeerViolation { what, .. } => self.violations.push(what),
@@ -99,7 +99,7 @@ impl Node {
                     let old = self.reads.insert(op, (index, self.applied.len()));
                     assert_eq!(old, None, "one answer per read");
                 }
-                Effect::Fatal(error) if self.is_lied_to => self.fatal = Some(error),
+                Effect::Fatal(error) if self.allows_fatal => self.fatal = Some(error),
                 Effect::Fatal(error) => panic!("{error}"),
             }
         }
@@ -151,7 +151,7 @@ pub(crate) struct Cluster {
     acknowledged_ops: BTreeSet<OpId>,
     texts: BTreeMap<OpId, String>,
     /// Pending reads, with the number of commands acknowledged when each started.
-    asked: BTreeMap<OpId, usize>,
+    pending_reads: BTreeMap<OpId, usize>,
 }
 
 impl Cluster {
@@ -175,7 +175,7 @@ impl Cluster {
             acknowledged: Vec::new(),
             acknowledged_ops: BTreeSet::new(),
             texts: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            pending_reads: BTreeMap::new(),
         }
     }
 
@@ -184,7 +184,7 @@ impl Cluster {
         let mut config = Config::new(id, self.random.0.wrapping_add(id));
         (self.change)(&mut config);
         self.nodes.insert(id, Node::new(config, DurableLog::default(), Arc::default()));
-        self.stand(id, Standing::Ready);
+        self.set_status(id, MemberStatus::Ready);
     }
 
     /// Destroys a member's disk and process, and removes it from the roster.
@@ -192,18 +192,18 @@ impl Cluster {
         self.nodes.remove(&id);
         self.cut.remove(&id);
         self.roster.members.retain(|member| member.raft_id != id);
-        self.tell_roster();
+        self.send_roster();
     }
 
     /// Sets a member's status and sends the roster to all members.
-    pub(crate) fn stand(&mut self, raft_id: u64, standing: Standing) {
+    pub(crate) fn set_status(&mut self, raft_id: u64, status: MemberStatus) {
         self.roster.members.retain(|member| member.raft_id != raft_id);
         let (name, zone) = (format!("n{raft_id}"), format!("z{}", raft_id % 2));
-        self.roster.members.push(RosterMember { raft_id, name, zone, standing });
-        self.tell_roster();
+        self.roster.members.push(RosterMember { raft_id, name, zone, status });
+        self.send_roster();
     }
 
-    fn tell_roster(&mut self) {
+    fn send_roster(&mut self) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         ids.into_iter().for_each(|id| self.step(id, Input::Roster(self.roster.clone())));
     }
@@ -227,7 +227,7 @@ impl Cluster {
         let sent = node.run(effects);
         self.network.extend(sent);
         self.check_leader(id);
-        self.check_answers(id);
+        self.check_reads(id);
     }
 
     pub(crate) fn wake(&mut self, id: u64) {
@@ -241,11 +241,11 @@ impl Cluster {
             self.network.extend(sent);
         }
         self.check_leader(id);
-        self.check_answers(id);
+        self.check_reads(id);
     }
 
     /// Invariant 10: a read sees every write that was acknowledged before it started.
-    fn check_answers(&mut self, id: u64) {
+    fn check_reads(&mut self, id: u64) {
         let node = self.nodes.get(&id).expect("a member");
         for op in &node.done {
             if self.acknowledged_ops.insert(*op) {
@@ -253,7 +253,7 @@ impl Cluster {
             }
         }
         for (op, (_, seen)) in &node.reads {
-            let Some(count) = self.asked.remove(op) else { continue };
+            let Some(count) = self.pending_reads.remove(op) else { continue };
             for text in &self.acknowledged[..count] {
                 assert!(node.applied[..*seen].contains(text), "a stale read of {text}");
             }
@@ -312,8 +312,8 @@ impl Cluster {
             for id in &ids {
                 self.wake(*id);
                 let written = self.node(*id).finish_write();
-                let answer = self.node(*id).answers.pop_front();
-                for input in written.into_iter().chain(answer) {
+                let reply = self.node(*id).replies.pop_front();
+                for input in written.into_iter().chain(reply) {
                     self.step(*id, input);
                     is_quiet = false;
                 }
@@ -328,7 +328,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn pass(&mut self, time: Duration) {
+    pub(crate) fn advance(&mut self, time: Duration) {
         let end = self.now.plus(time);
         while self.now < end {
             self.now = self.now.plus(Duration::from_millis(50));
@@ -353,22 +353,22 @@ impl Cluster {
     pub(crate) fn read(&mut self, id: u64) -> OpId {
         self.last_op += 1;
         let op = OpId(self.last_op);
-        self.asked.insert(op, self.acknowledged.len());
+        self.pending_reads.insert(op, self.acknowledged.len());
         self.step(id, Input::ReadIndex { op });
         op
     }
 
     /// One random event.
-    pub(crate) fn shake(&mut self) {
-        self.stir(1);
+    pub(crate) fn random_step(&mut self) {
+        self.random_step_with(1);
     }
 
-    /// Runs one random event, with crashes and partitions `calm` times rarer.
-    pub(crate) fn stir(&mut self, calm: usize) {
+    /// Runs one random event, with crashes and partitions `fault_rarity` times rarer.
+    pub(crate) fn random_step_with(&mut self, fault_rarity: usize) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         let id = ids[self.random.below(ids.len())];
         match self.random.below(40) {
-            0 | 1 if calm > 1 && self.random.below(calm) > 0 => {}
+            0 | 1 if fault_rarity > 1 && self.random.below(fault_rarity) > 0 => {}
             0 => {
                 let is_written = self.random.below(2) == 0;
                 self.restart(id, is_written);
@@ -390,19 +390,19 @@ impl Cluster {
             }
             15..=22 => {
                 let written = self.node(id).finish_write();
-                let answer = self.node(id).answers.pop_front();
+                let reply = self.node(id).replies.pop_front();
                 // Batch the inputs, as the shell does.
-                self.step_all(id, written.into_iter().chain(answer).collect());
+                self.step_all(id, written.into_iter().chain(reply).collect());
             }
             // Deliver messages out of order, and sometimes duplicate or drop one.
             _ if self.network.is_empty() => {}
-            way => {
+            roll => {
                 let at = self.random.below(self.network.len());
                 let message = self.network.remove(at).expect("within");
-                if way == 23 {
+                if roll == 23 {
                     self.network.push_back(message.clone());
                 }
-                if way == 24 {
+                if roll == 24 {
                     self.report_loss(&message);
                 } else {
                     self.deliver(message);

@@ -1,7 +1,7 @@
 //! Routes inputs and effects of the ACME core.
 
-use crate::member::{Member, deliver};
 use crate::propose::Origin;
+use crate::router::{Member, deliver};
 use crate::step::{Delivery, Io, Step};
 use jaco_ingress_core::acme::{Effect, Input, PeerProgress};
 use jaco_kit_core::Now;
@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 /// Routing state for the ACME core.
 #[derive(Debug, Default)]
-pub(crate) struct Certificates {
+pub(crate) struct AcmeState {
     /// The state last sent to the core.
-    shown: Option<Arc<State>>,
+    last_sent: Option<Arc<State>>,
     /// The raft term in which this member leads.
     term: Option<u64>,
     /// The applied index from each peer's last heartbeat.
@@ -35,33 +35,33 @@ impl Member {
     }
 
     /// Sends the current leadership term to the ACME core.
-    pub(crate) fn show_term(&self) -> Step {
+    pub(crate) fn send_acme_leadership(&self) -> Step {
         deliver(Delivery::Acme(Input::Leadership(self.certificates.term)))
     }
 
     /// Records the term in which this member leads, and notifies the core of a change.
-    pub(crate) fn led_in(&mut self, term: Option<u64>) -> Option<Step> {
+    pub(crate) fn set_leader_term(&mut self, term: Option<u64>) -> Option<Step> {
         if self.certificates.term == term {
             return None;
         }
         self.certificates.term = term;
-        Some(self.show_term())
+        Some(self.send_acme_leadership())
     }
 
-    /// Sends the state to the core if certificate data may have changed, or if `anew` is set.
-    pub(crate) fn show_certificates(&mut self, state: &Arc<State>, anew: bool) -> Option<Step> {
-        let shown = self.certificates.shown.as_ref();
-        if !anew && shown.is_some_and(|shown| shown.has_same_certificates(state)) {
+    /// Sends the state to the core if certificate data may have changed, or if `force` is set.
+    pub(crate) fn send_acme_state(&mut self, state: &Arc<State>, force: bool) -> Option<Step> {
+        let last_sent = self.certificates.last_sent.as_ref();
+        if !force && last_sent.is_some_and(|last_sent| last_sent.has_same_certificates(state)) {
             return None;
         }
-        self.certificates.shown = Some(state.clone());
+        self.certificates.last_sent = Some(state.clone());
         Some(deliver(Delivery::Acme(Input::StateChanged(state.clone()))))
     }
 
     /// Records a peer's applied index. The core needs it during an order, because the CA may
     /// validate a challenge only after every node has the token.
-    pub(crate) fn heard_progress(&mut self, from: &NodeId, word: &Word) -> Option<Step> {
-        self.certificates.applied.insert(from.clone(), word.applied_index);
+    pub(crate) fn record_peer_progress(&mut self, from: &NodeId, heartbeat: &Word) -> Option<Step> {
+        self.certificates.applied.insert(from.clone(), heartbeat.applied_index);
         self.certificates.applied.retain(|node, _| self.state.nodes.contains_key(node));
         if self.certificates.term.is_none() || self.state.acme_orders.is_empty() {
             return None;

@@ -5,7 +5,7 @@ use jaco_kit_core::{Mono, Now};
 use crate::batch::{SnapshotFile, Trim};
 use crate::config::SnapshotPolicy;
 use crate::durable::{DurableLog, Position, SnapshotMeta};
-use crate::log::size_of_entry;
+use crate::storage::size_of_entry;
 
 /// Tracks log growth since the last snapshot, and the snapshot in progress.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(crate) struct Snapshots {
     /// A peer needs a newer snapshot.
     is_demanded: bool,
     /// The last attempt failed to encode.
-    is_owed: bool,
+    needs_retry: bool,
     /// Single-node cluster only: time of the first command since the last snapshot.
     changed: Option<Mono>,
     /// Start time of the last snapshot.
@@ -35,7 +35,7 @@ impl Snapshots {
             entries: 0,
             bytes: 0,
             is_demanded: false,
-            is_owed: false,
+            needs_retry: false,
             changed: None,
             begun: None,
             taking: None,
@@ -50,7 +50,7 @@ impl Snapshots {
     }
 
     /// Records that a single-node cluster applied a command.
-    pub(crate) fn change_alone(&mut self, now: Now) {
+    pub(crate) fn record_lone_change(&mut self, now: Now) {
         self.changed.get_or_insert(now.mono);
     }
 
@@ -83,14 +83,14 @@ impl Snapshots {
 
     /// Schedules another attempt after the minimum interval.
     pub(crate) fn retry(&mut self) {
-        self.is_owed = true;
+        self.needs_retry = true;
     }
 
     /// Clears all triggers, because a snapshot covers every applied entry.
     //~ clear_triggers
     pub(crate) fn rest(&mut self) {
         self.changed = None;
-        (self.entries, self.bytes, self.is_demanded, self.is_owed) = (0, 0, false, false);
+        (self.entries, self.bytes, self.is_demanded, self.needs_retry) = (0, 0, false, false);
     }
 
     /// Discards all pending work after a snapshot from the leader was installed.
@@ -131,7 +131,7 @@ impl Snapshots {
     fn is_due(&self) -> bool {
         let is_long =
             self.entries >= self.policy.every_entries || self.bytes >= self.policy.every_bytes;
-        (is_long || self.is_demanded || self.is_owed) && self.is_idle()
+        (is_long || self.is_demanded || self.needs_retry) && self.is_idle()
     }
 
     fn is_idle(&self) -> bool {

@@ -14,8 +14,8 @@
 //! startup, clocks without a vote may also move time forward, because nothing else shows how long
 //! the cluster was off.
 
-use crate::member::Member;
 use crate::propose::Origin;
+use crate::router::Member;
 use crate::step::Step;
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_liveness_core::ClockReading;
@@ -25,16 +25,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Larger offsets are stepped and smaller ones slewed; in milliseconds.
-const JUMP: i64 = 600_000;
+const STEP_THRESHOLD_MS: i64 = 600_000;
 
 /// Slewing changes the rate of cluster time by at most one part in this many.
-const SLEW: i64 = 10;
+const SLEW_DIVISOR: i64 = 10;
 
 /// Minimum interval between slew adjustments.
 const CORRECT_EVERY: Duration = Duration::from_secs(1);
 
 /// Older readings of a peer's clock are ignored.
-const HEARD_FOR: Duration = Duration::from_secs(5);
+const READING_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// The time for which a wall clock must run without a jump before it has a vote.
 #[derive(Clone, Copy, Debug)]
@@ -63,13 +63,13 @@ pub(crate) struct ClusterClock {
     at: Mono,
     time: i64,
     /// Offset to slew away since `at`; negative if cluster time is ahead.
-    lacks: i64,
+    slew_remaining: i64,
     /// Cluster time in the replicated state.
     stamp: i64,
     /// More than half of the voters' clocks agree with this one.
     is_agreed: bool,
     /// This host's wall clock minus its monotonic clock; a change reveals a jump.
-    lead: i64,
+    wall_offset: i64,
     is_synchronised: bool,
     votes_from: Mono,
     /// Forces a correction at the time when the local clock starts to vote.
@@ -85,10 +85,10 @@ impl ClusterClock {
             started: now.mono,
             at: now.mono,
             time: signed(stamp.0),
-            lacks: 0,
+            slew_remaining: 0,
             stamp: signed(stamp.0),
             is_agreed: false,
-            lead: lead(now),
+            wall_offset: wall_offset(now),
             is_synchronised: false,
             votes_from,
             wake_at: Some(votes_from),
@@ -104,22 +104,24 @@ impl ClusterClock {
 
     fn time_at(&self, at: Mono) -> i64 {
         let elapsed = signed(at.0.saturating_sub(self.at.0));
-        let most = elapsed / SLEW;
-        self.time.saturating_add(elapsed).saturating_add(self.lacks.clamp(-most, most))
+        let most = elapsed / SLEW_DIVISOR;
+        self.time.saturating_add(elapsed).saturating_add(self.slew_remaining.clamp(-most, most))
     }
 
     /// Restarts the local clock's probation if it jumped or its synchronisation status changed.
-    fn look(&mut self, now: Now, is_synchronised: bool) {
-        let lead = lead(now);
-        if is_synchronised == self.is_synchronised && (lead - self.lead).abs() <= JUMP {
+    fn observe_local(&mut self, now: Now, is_synchronised: bool) {
+        let wall_offset = wall_offset(now);
+        if is_synchronised == self.is_synchronised
+            && (wall_offset - self.wall_offset).abs() <= STEP_THRESHOLD_MS
+        {
             return;
         }
-        (self.is_synchronised, self.lead) = (is_synchronised, lead);
-        let trial = match is_synchronised {
+        (self.is_synchronised, self.wall_offset) = (is_synchronised, wall_offset);
+        let probation = match is_synchronised {
             true => self.settings.synchronised,
             false => self.settings.other,
         };
-        self.votes_from = now.mono.plus(trial);
+        self.votes_from = now.mono.plus(probation);
         self.wake_at = Some(self.votes_from);
     }
 
@@ -128,7 +130,7 @@ impl ClusterClock {
         ClockReading { wall_ms: now.wall.0, votes: self.votes_from <= now.mono }
     }
 
-    fn hear(&mut self, now: Now, from: &NodeId, reading: Option<ClockReading>) {
+    fn observe_peer(&mut self, now: Now, from: &NodeId, reading: Option<ClockReading>) {
         match reading {
             Some(reading) => self.others.insert(from.clone(), (now.mono, reading)),
             None => self.others.remove(from),
@@ -141,8 +143,8 @@ impl ClusterClock {
         let went_back = stamp < std::mem::replace(&mut self.stamp, stamp);
         let ahead = stamp - self.time_at(now.mono);
         // Ignore a timestamp far ahead of the agreed time; the leader will set it back.
-        let is_wrong = may_go_back && self.is_agreed && ahead > JUMP;
-        if (ahead > 0 && !is_wrong) || (went_back && ahead < -JUMP) {
+        let is_wrong = may_go_back && self.is_agreed && ahead > STEP_THRESHOLD_MS;
+        if (ahead > 0 && !is_wrong) || (went_back && ahead < -STEP_THRESHOLD_MS) {
             self.time += ahead;
         }
     }
@@ -157,37 +159,42 @@ impl ClusterClock {
             };
             let age = now.mono.since(at);
             let wall = reading.wall_ms.saturating_add(now.mono.0.saturating_sub(at.0));
-            (age <= HEARD_FOR).then(|| (reading.votes, signed(wall) - time))
+            (age <= READING_MAX_AGE).then(|| (reading.votes, signed(wall) - time))
         };
         let clocks: Vec<Option<(bool, i64)>> = voters.iter().map(difference).collect();
         let votes: Vec<_> = clocks.iter().map(|clock| clock.filter(|(votes, _)| *votes)).collect();
         let has_majority = votes.iter().flatten().count() * 2 > votes.len();
-        let (any, off) = (agreed(&clocks), agreed(&votes));
+        let (any, offset) = (majority_offset(&clocks), majority_offset(&votes));
 
         let is_new = now.mono.since(self.started) < self.settings.synchronised;
-        let step = match off {
+        let step = match offset {
             // Just after startup, skip the downtime without waiting for clocks to gain a vote.
             _ if is_new && any > 0 => any,
-            off if off > JUMP || (off < -JUMP && may_go_back) => off,
+            offset
+                if offset > STEP_THRESHOLD_MS || (offset < -STEP_THRESHOLD_MS && may_go_back) =>
+            {
+                offset
+            }
             _ => 0,
         };
         if step != 0 || now.mono.since(self.at) >= CORRECT_EVERY {
             (self.at, self.time) = (now.mono, time + step);
-            self.lacks = if step == 0 { off } else { 0 };
+            self.slew_remaining = if step == 0 { offset } else { 0 };
         }
-        self.is_agreed = has_majority && (off - step).abs() <= JUMP;
+        self.is_agreed = has_majority && (offset - step).abs() <= STEP_THRESHOLD_MS;
         self.wake_at = self.wake_at.filter(|at| *at > now.mono);
     }
 }
 
 /// Returns the largest offset that a majority of clocks reaches, or 0 if no majority agrees on a
 /// direction. An unknown clock counts as offset 0.
-fn agreed(clocks: &[Option<(bool, i64)>]) -> i64 {
-    let mut off: Vec<i64> = clocks.iter().map(|clock| clock.map_or(0, |(_, off)| off)).collect();
-    off.sort_unstable();
-    let needed = off.len() / 2 + 1;
-    let forward = off.len().checked_sub(needed).map_or(0, |at| off[at]);
-    let back = off.get(needed - 1).copied().unwrap_or(0);
+fn majority_offset(clocks: &[Option<(bool, i64)>]) -> i64 {
+    let mut offset: Vec<i64> =
+        clocks.iter().map(|clock| clock.map_or(0, |(_, offset)| offset)).collect();
+    offset.sort_unstable();
+    let needed = offset.len() / 2 + 1;
+    let forward = offset.len().checked_sub(needed).map_or(0, |at| offset[at]);
+    let back = offset.get(needed - 1).copied().unwrap_or(0);
     forward.max(0) + back.min(0)
 }
 
@@ -196,7 +203,7 @@ fn signed(ms: u64) -> i64 {
     i64::try_from(ms).unwrap_or(i64::MAX).min(i64::MAX / 8)
 }
 
-fn lead(now: Now) -> i64 {
+fn wall_offset(now: Now) -> i64 {
     signed(now.wall.0) - signed(now.mono.0)
 }
 
@@ -205,7 +212,7 @@ impl Member {
     /// that depends on the time.
     //~ observe_local_clock
     pub fn tell_clock(&mut self, now: Now, is_synchronised: bool) {
-        self.clock.look(now, is_synchronised);
+        self.clock.observe_local(now, is_synchronised);
     }
 
     /// Returns `now` with cluster time as the wall clock, for cores that make cluster-wide
@@ -215,8 +222,13 @@ impl Member {
         Now { mono: now.mono, wall: Wall(time.0) }
     }
 
-    pub(crate) fn hear_clock(&mut self, now: Now, from: &NodeId, reading: Option<ClockReading>) {
-        self.clock.hear(now, from, reading);
+    pub(crate) fn observe_peer_clock(
+        &mut self,
+        now: Now,
+        from: &NodeId,
+        reading: Option<ClockReading>,
+    ) {
+        self.clock.observe_peer(now, from, reading);
         self.clock.others.retain(|node, _| self.state.nodes.contains_key(node));
     }
 
@@ -230,13 +242,13 @@ impl Member {
     }
 
     /// Corrects cluster time. The leader proposes `SetClockBack` if the state's time is far ahead.
-    pub(crate) fn keep_time(&mut self, now: Now) -> Vec<Step> {
+    pub(crate) fn correct_clock(&mut self, now: Now) -> Vec<Step> {
         let voters = self.state.nodes.values().filter(|node| node.voter).map(|node| &node.id);
         let voters: Vec<&NodeId> = voters.collect();
         let may_set_back = self.may_set_back();
         self.clock.correct(now, &self.me.node, &voters, may_set_back);
         let to = self.clock.read(now.mono);
-        let is_ahead = signed(self.state.cluster_time().0) - signed(to.0) > JUMP;
+        let is_ahead = signed(self.state.cluster_time().0) - signed(to.0) > STEP_THRESHOLD_MS;
         let is_wrong = may_set_back && self.clock.is_agreed && is_ahead;
         if !is_wrong || !self.leads || !self.has_caught_up() || self.is_setting_back {
             return Vec::new();

@@ -1,8 +1,8 @@
 //! Routes inputs and effects of the mesh, firewall, DNS and ingress cores, and decides whether the
 //! cluster network is ready for containers.
 
-use crate::member::{Member, deliver, set_condition};
 use crate::propose::Origin;
+use crate::router::{Member, deliver, set_condition};
 use crate::step::{Delivery, Io, Step};
 use jaco_firewall_core::{Isolation, Reason, Report};
 use jaco_kit_core::Now;
@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 /// Routing state for the network cores.
 #[derive(Debug, Default)]
-pub(crate) struct Overlay {
+pub(crate) struct NetworkState {
     /// The state last sent to the network cores.
-    shown: Option<Arc<State>>,
+    last_sent: Option<Arc<State>>,
     /// Firewall status; `None` until the first report.
     //~ firewall
     filter: Option<Result<(), Fault>>,
@@ -28,9 +28,9 @@ pub(crate) struct Overlay {
     /// Mesh status; `None` until the first report.
     mesh: Option<Arc<MeshView>>,
     /// The isolation status last sent to the runtime.
-    told: Option<Result<(), Fault>>,
+    sent_isolation: Option<Result<(), Fault>>,
     /// The addresses of this node's containers by network key.
-    seats: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
 impl Member {
@@ -39,22 +39,22 @@ impl Member {
         let mut steps = Vec::new();
         if let jaco_firewall_core::Effect::Report(report) = &effect {
             if let Report::Isolation(isolation) = report {
-                self.overlay.filter = Some(match isolation {
+                self.network.filter = Some(match isolation {
                     Isolation::Available => Ok(()),
                     Isolation::Unavailable { reason, .. } => {
                         Err(unavailable("nftables", reason.to_string()))
                     }
                 });
-                steps.extend(self.tell_isolation());
+                steps.extend(self.update_isolation());
             }
-            steps.extend(self.witness(now, report));
+            steps.extend(self.audit_report(now, report));
         }
         steps.push(Step::Io(Io::Firewall(effect)));
         steps
     }
 
     /// Proposes an audit log entry for a firewall report.
-    fn witness(&mut self, now: Now, report: &Report) -> Vec<Step> {
+    fn audit_report(&mut self, now: Now, report: &Report) -> Vec<Step> {
         let (sight, facts) = match report {
             // Startup and a repair in progress are not failures.
             Report::Isolation(
@@ -88,17 +88,17 @@ impl Member {
     /// report.
     //~ firewall_status
     pub fn filter(&self) -> Option<&Result<(), Fault>> {
-        self.overlay.filter.as_ref()
+        self.network.filter.as_ref()
     }
 
     /// Routes an effect of the mesh core.
     pub fn from_netmesh(&mut self, effect: jaco_netmesh_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_netmesh_core::Effect::Show(view) = &effect {
-            self.overlay.mesh = Some(view.clone());
+            self.network.mesh = Some(view.clone());
             // The runtime needs the MTU before it is allowed to start containers.
-            steps.extend(self.show_mesh());
-            steps.extend(self.tell_isolation());
+            steps.extend(self.send_mesh_status());
+            steps.extend(self.update_isolation());
         }
         steps.push(Step::Io(Io::Netmesh(effect)));
         steps
@@ -106,13 +106,13 @@ impl Member {
 
     /// Makes containers wait for the mesh, which determines the MTU of their networks.
     pub fn expect_mesh(&mut self) {
-        self.overlay.expects_mesh = true;
+        self.network.expects_mesh = true;
     }
 
     /// Records that no mesh can be set up on this host.
     pub fn mesh_failed(&mut self, why: String) -> Vec<Step> {
-        self.overlay.mesh = Some(Arc::new(MeshView { fault: Some(why), ..MeshView::default() }));
-        self.tell_isolation().into_iter().collect()
+        self.network.mesh = Some(Arc::new(MeshView { fault: Some(why), ..MeshView::default() }));
+        self.update_isolation().into_iter().collect()
     }
 
     /// Routes an effect of the DNS core.
@@ -132,48 +132,49 @@ impl Member {
     }
 
     /// Handles a change of the container addresses that the runtime core has assigned.
-    pub(crate) fn seated(
+    pub(crate) fn addresses_changed(
         &mut self,
-        seats: BTreeMap<InstanceId, BTreeMap<String, String>>,
+        addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
     ) -> Vec<Step> {
-        self.overlay.seats = seats;
-        self.show_seats().into()
+        self.network.addresses = addresses;
+        self.send_addresses().into()
     }
 
     /// Sends the addresses of this node's containers to the firewall, DNS and ingress cores.
-    pub(crate) fn show_seats(&self) -> [Step; 3] {
-        let seats = &self.overlay.seats;
+    pub(crate) fn send_addresses(&self) -> [Step; 3] {
+        let addresses = &self.network.addresses;
         [
-            Delivery::Firewall(jaco_firewall_core::Input::Seated(seats.clone())),
-            Delivery::Dns(jaco_dns_core::Input::Seated(seats.clone())),
-            Delivery::Ingress(jaco_ingress_core::Input::Seated(seats.clone())),
+            Delivery::Firewall(jaco_firewall_core::Input::Seated(addresses.clone())),
+            Delivery::Dns(jaco_dns_core::Input::Seated(addresses.clone())),
+            Delivery::Ingress(jaco_ingress_core::Input::Seated(addresses.clone())),
         ]
         .map(deliver)
     }
 
     /// Sends the state to the network cores that it affects. The others are skipped, because each
     /// recomputes its whole desired configuration.
-    pub(crate) fn show_network(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
+    pub(crate) fn send_network_state(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
         let is_new = |event: &Event| matches!(event, Event::ClusterChanged);
-        let shown = self.overlay.shown.as_ref();
-        let anew = events.iter().any(is_new);
-        let is_same = shown.is_some_and(|shown| shown.has_same_network(state)) && !anew;
-        let certificates = self.show_certificates(state, anew);
+        let last_sent = self.network.last_sent.as_ref();
+        let force = events.iter().any(is_new);
+        let is_same =
+            last_sent.is_some_and(|last_sent| last_sent.has_same_network(state)) && !force;
+        let certificates = self.send_acme_state(state, force);
         if is_same && certificates.is_none() {
             return Vec::new();
         }
-        let before = self.overlay.shown.replace(state.clone());
+        let before = self.network.last_sent.replace(state.clone());
         let mut steps: Vec<Step> = certificates.into_iter().collect();
-        let door = Delivery::Ingress(jaco_ingress_core::Input::StateChanged(state.clone()));
-        steps.push(deliver(door));
+        let ingress = Delivery::Ingress(jaco_ingress_core::Input::StateChanged(state.clone()));
+        steps.push(deliver(ingress));
         if is_same {
             return steps;
         }
         steps.push(deliver(Delivery::Netmesh(jaco_netmesh_core::Input::StateChanged(
             state.clone(),
         ))));
-        let is_remote =
-            !anew && before.is_some_and(|before| state.has_same_neighbours(&before, &self.me.node));
+        let is_remote = !force
+            && before.is_some_and(|before| state.has_same_neighbours(&before, &self.me.node));
         if !is_remote {
             steps.push(deliver(Delivery::Firewall(jaco_firewall_core::Input::StateChanged(
                 state.clone(),
@@ -181,39 +182,39 @@ impl Member {
             steps.push(deliver(Delivery::Dns(jaco_dns_core::Input::StateChanged(state.clone()))));
         }
         // The number of nodes may have changed, and with it the need for a mesh.
-        steps.extend(self.tell_isolation());
+        steps.extend(self.update_isolation());
         steps
     }
 
     /// Notifies the runtime when the permission to start containers changes. Sends nothing until
     /// both firewall and mesh have reported.
-    fn tell_isolation(&mut self) -> Option<Step> {
-        let filter = self.overlay.filter.clone()?;
+    fn update_isolation(&mut self) -> Option<Step> {
+        let firewall = self.network.filter.clone()?;
         let is_known = |view: &Arc<MeshView>| view.fault.is_some() || view.mtu.is_some();
-        if self.awaits_mesh() && !self.overlay.mesh.as_ref().is_some_and(is_known) {
+        if self.awaits_mesh() && !self.network.mesh.as_ref().is_some_and(is_known) {
             return None;
         }
         // A single node can run containers without a working mesh.
         let alone = self.state.nodes.len() < 2;
-        let broken = self.overlay.mesh.as_ref().and_then(|view| view.fault.clone());
+        let broken = self.network.mesh.as_ref().and_then(|view| view.fault.clone());
         let mesh = broken.filter(|_| !alone).map(|why| unavailable("mesh", why));
-        let told = filter.and(mesh.map_or(Ok(()), Err));
-        if self.overlay.told.as_ref() == Some(&told) {
+        let status = firewall.and(mesh.map_or(Ok(()), Err));
+        if self.network.sent_isolation.as_ref() == Some(&status) {
             return None;
         }
-        self.overlay.told = Some(told.clone());
-        Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(told))))
+        self.network.sent_isolation = Some(status.clone());
+        Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(status))))
     }
 
     /// Returns true if a mesh is expected. A node without a mesh address gets none.
     fn awaits_mesh(&self) -> bool {
         let me = self.state.nodes.get(&self.me.node);
-        self.overlay.expects_mesh && me.is_some_and(|me| me.mesh_address.is_some())
+        self.network.expects_mesh && me.is_some_and(|me| me.mesh_address.is_some())
     }
 
     /// Sends the mesh's MTU and pool conflict condition to the runtime.
-    pub(crate) fn show_mesh(&self) -> Vec<Step> {
-        let Some(view) = &self.overlay.mesh else { return Vec::new() };
+    pub(crate) fn send_mesh_status(&self) -> Vec<Step> {
+        let Some(view) = &self.network.mesh else { return Vec::new() };
         let mtu =
             view.mtu.map(|mtu| deliver(Delivery::Runtime(jaco_runtime_core::Input::Mtu(mtu))));
         let conflict = set_condition(Condition::PoolConflict, view.conflict.is_some());
@@ -221,9 +222,9 @@ impl Member {
     }
 
     /// Resends the last isolation status, for a rebuilt runtime core.
-    pub(crate) fn show_isolation(&self) -> Option<Step> {
-        let told = self.overlay.told.clone()?;
-        Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(told))))
+    pub(crate) fn resend_isolation(&self) -> Option<Step> {
+        let status = self.network.sent_isolation.clone()?;
+        Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(status))))
     }
 }
 
@@ -234,7 +235,7 @@ fn unavailable(reason: &str, why: String) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::{Me, Start};
+    use crate::router::{Me, Start};
     use jaco_model::entity::{Node, NodeStatus};
     use jaco_model::{NodeId, NodeName};
     use jaco_netmesh_core::InUse;
@@ -242,7 +243,7 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
-    fn member() -> Member {
+    fn router() -> Member {
         let start = Start {
             state: State::default(),
             members: Members::default(),
@@ -257,7 +258,7 @@ mod tests {
     fn isolation(steps: &[Step]) -> Option<&Result<(), Fault>> {
         steps.iter().find_map(|step| match step {
             Step::Deliver(delivery) => match delivery.as_ref() {
-                Delivery::Runtime(jaco_runtime_core::Input::Isolation(told)) => Some(told),
+                Delivery::Runtime(jaco_runtime_core::Input::Isolation(status)) => Some(status),
                 _ => None,
             },
             Step::Io(_) => None,
@@ -284,62 +285,62 @@ mod tests {
     }
 
     #[test]
-    fn the_runtime_hears_of_isolation_once() {
-        let mut member = member();
+    fn the_isolation_status_is_sent_once() {
+        let mut router = router();
         let now = Now::default();
-        assert!(member.show_isolation().is_none(), "nothing is known yet");
-        let well = || report(Report::Isolation(Isolation::Available));
-        assert_eq!(isolation(&member.from_firewall(now, well())), Some(&Ok(())));
-        assert_eq!(isolation(&member.from_firewall(now, well())), None);
+        assert!(router.resend_isolation().is_none(), "nothing is known yet");
+        let available = || report(Report::Isolation(Isolation::Available));
+        assert_eq!(isolation(&router.from_firewall(now, available())), Some(&Ok(())));
+        assert_eq!(isolation(&router.from_firewall(now, available())), None);
         let reason = Reason::Refused("no".to_owned());
-        let ill = report(Report::Isolation(Isolation::Unavailable { reason, exposed: false }));
-        let steps = member.from_firewall(now, ill);
+        let failing = report(Report::Isolation(Isolation::Unavailable { reason, exposed: false }));
+        let steps = router.from_firewall(now, failing);
         let Some(Err(fault)) = isolation(&steps) else { panic!("{steps:?}") };
         assert_eq!(fault.code, ErrorCode::IsolationUnavailable);
-        assert!(member.show_isolation().is_some(), "a runtime that is built anew hears it too");
+        assert!(router.resend_isolation().is_some(), "a rebuilt runtime receives it too");
     }
 
     #[test]
     fn a_node_alone_needs_no_mesh() {
-        let mut member = member();
+        let mut router = router();
         let view = MeshView { fault: Some("no tunnel".to_owned()), ..MeshView::default() };
-        member.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));
-        let well = report(Report::Isolation(Isolation::Available));
-        assert_eq!(isolation(&member.from_firewall(Now::default(), well)), Some(&Ok(())));
+        router.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));
+        let available = report(Report::Isolation(Isolation::Available));
+        assert_eq!(isolation(&router.from_firewall(Now::default(), available)), Some(&Ok(())));
     }
 
     #[test]
-    fn containers_wait_for_the_size_of_packets() {
-        let mut member = member();
-        member.expect_mesh();
-        member.state.nodes.insert(NodeId::from("n1"), Arc::new(node("n1")));
+    fn containers_wait_for_the_mtu() {
+        let mut router = router();
+        router.expect_mesh();
+        router.state.nodes.insert(NodeId::from("n1"), Arc::new(node("n1")));
         let show = |view| jaco_netmesh_core::Effect::Show(Arc::new(view));
-        let well = report(Report::Isolation(Isolation::Available));
-        assert_eq!(isolation(&member.from_firewall(Now::default(), well)), None);
-        assert_eq!(isolation(&member.from_netmesh(show(MeshView::default()))), None);
-        let steps = member.from_netmesh(show(MeshView { mtu: Some(1380), ..MeshView::default() }));
+        let available = report(Report::Isolation(Isolation::Available));
+        assert_eq!(isolation(&router.from_firewall(Now::default(), available)), None);
+        assert_eq!(isolation(&router.from_netmesh(show(MeshView::default()))), None);
+        let steps = router.from_netmesh(show(MeshView { mtu: Some(1380), ..MeshView::default() }));
         let first = steps.iter().position(is_mtu).expect("the size");
         assert_eq!(isolation(&steps[..first]), None, "the size comes first");
         assert_eq!(isolation(&steps), Some(&Ok(())));
     }
 
     #[test]
-    fn a_mesh_that_can_never_be_stops_the_containers_of_members_with_others() {
-        let mut member = member();
-        member.expect_mesh();
+    fn a_failed_mesh_stops_containers_in_a_multi_node_cluster() {
+        let mut router = router();
+        router.expect_mesh();
         for id in ["n1", "n2"] {
-            member.state.nodes.insert(NodeId::from(id), Arc::new(node(id)));
+            router.state.nodes.insert(NodeId::from(id), Arc::new(node(id)));
         }
-        let well = report(Report::Isolation(Isolation::Available));
-        assert_eq!(isolation(&member.from_firewall(Now::default(), well)), None);
-        let steps = member.mesh_failed("no /dev/net/tun".to_owned());
+        let available = report(Report::Isolation(Isolation::Available));
+        assert_eq!(isolation(&router.from_firewall(Now::default(), available)), None);
+        let steps = router.mesh_failed("no /dev/net/tun".to_owned());
         let Some(Err(fault)) = isolation(&steps) else { panic!("{steps:?}") };
         assert_eq!(fault.code, ErrorCode::IsolationUnavailable);
     }
 
     #[test]
-    fn a_runtime_that_is_built_anew_hears_of_the_mesh() {
-        let mut member = member();
+    fn a_rebuilt_runtime_receives_the_mesh_status() {
+        let mut router = router();
         let other = InUse { net: "10.83.0.0/16".parse().unwrap(), interface: "eth1".to_owned() };
         let view = MeshView { mtu: Some(1380), conflict: Some(other), ..MeshView::default() };
         let is_conflict = |step: &Step| {
@@ -352,62 +353,62 @@ mod tests {
                 ))
             )
         };
-        let first = member.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));
-        for steps in [first, member.show()] {
+        let first = router.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));
+        for steps in [first, router.show()] {
             assert!(steps.iter().any(is_mtu), "{steps:?}");
             assert!(steps.iter().any(is_conflict), "{steps:?}");
         }
     }
 
     #[test]
-    fn seats_are_handed_on_and_shown_to_a_core_that_is_built_anew() {
-        let mut member = member();
-        let seats: BTreeMap<_, _> = [(
+    fn addresses_are_forwarded_and_resent_to_a_rebuilt_core() {
+        let mut router = router();
+        let addresses: BTreeMap<_, _> = [(
             "shop-web-0.g1".parse().unwrap(),
             [("_default".to_owned(), "10.80.32.2".to_owned())].into(),
         )]
         .into();
-        let seated = |steps: &[Step]| {
+        let addresses_changed = |steps: &[Step]| {
             let is_it = |step: &Step| {
                 let Step::Deliver(delivery) = step else { return false };
-                let Delivery::Dns(jaco_dns_core::Input::Seated(told)) = delivery.as_ref() else {
+                let Delivery::Dns(jaco_dns_core::Input::Seated(status)) = delivery.as_ref() else {
                     return false;
                 };
-                *told == seats
+                *status == addresses
             };
             steps.iter().any(is_it)
         };
-        let effect = jaco_runtime_core::Effect::Seated(seats.clone());
-        assert!(seated(&member.from_runtime(Now::default(), effect)));
-        assert!(seated(&member.show()));
+        let effect = jaco_runtime_core::Effect::Seated(addresses.clone());
+        assert!(addresses_changed(&router.from_runtime(Now::default(), effect)));
+        assert!(addresses_changed(&router.show()));
     }
 
     #[test]
-    fn a_state_without_news_for_the_network_is_not_shown_to_it() {
-        let mut member = member();
+    fn unrelated_state_changes_skip_the_network_cores() {
+        let mut router = router();
         let state = Arc::new(State::default());
         assert_eq!(
-            member.show_network(&state, &[]).len(),
+            router.send_network_state(&state, &[]).len(),
             5,
-            "mesh, filter, names, door, certificates"
+            "mesh, firewall, DNS, ingress, ACME"
         );
         let mut next = State::default();
         next.applied_index = 7;
         let next = Arc::new(next);
         let mut later = state.as_ref().clone();
         later.applied_index = 5;
-        assert!(member.show_network(&Arc::new(later), &[]).is_empty());
-        assert_eq!(member.show_network(&next, &[Event::ClusterChanged]).len(), 5);
+        assert!(router.send_network_state(&Arc::new(later), &[]).is_empty());
+        assert_eq!(router.send_network_state(&next, &[Event::ClusterChanged]).len(), 5);
         let mut issued = next.as_ref().clone();
         issued.certificates.insert("shop.test".to_owned(), Arc::default());
-        let steps = member.show_network(&Arc::new(issued), &[]);
-        assert_eq!(steps.len(), 2, "the door and the core of certificates alone");
+        let steps = router.send_network_state(&Arc::new(issued), &[]);
+        assert_eq!(steps.len(), 2, "only the ingress and ACME cores");
     }
 
     #[test]
-    fn repairs_are_witnessed_and_starts_are_not() {
-        let mut member = member();
-        member.leads = true;
+    fn repairs_are_audited_and_starts_are_not() {
+        let mut router = router();
+        router.leads = true;
         let repaired = Report::Reconciled {
             difference: "no table".to_owned(),
             by: Some("nft".to_owned()),
@@ -418,9 +419,9 @@ mod tests {
             let raft = |step: &&Step| matches!(step, Step::Deliver(to) if matches!(**to, Delivery::Raft(_)));
             steps.iter().filter(raft).count()
         };
-        assert_eq!(proposes(&member.from_firewall(Now::default(), report(repaired))), 1);
+        assert_eq!(proposes(&router.from_firewall(Now::default(), report(repaired))), 1);
         let starting = Isolation::Unavailable { reason: Reason::Starting, exposed: false };
-        let steps = member.from_firewall(Now::default(), report(Report::Isolation(starting)));
+        let steps = router.from_firewall(Now::default(), report(Report::Isolation(starting)));
         assert_eq!(proposes(&steps), 0);
     }
 }

@@ -1,13 +1,13 @@
 //! Publishes the member list and drives the removal of nodes.
 
-use crate::member::{Member, deliver};
 use crate::propose::Origin;
+use crate::router::{Member, deliver};
 use crate::step::{Delivery, Io, Peer, Step};
 use jaco_kit_core::Now;
 use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_model::entity::{Leaving, Node, NodeStatus, Slot};
-use jaco_raft_core::{Roster, RosterMember, Standing};
+use jaco_raft_core::{MemberStatus, Roster, RosterMember};
 use std::time::Duration;
 
 /// Label of a node's zone; voters are spread over zones.
@@ -18,11 +18,11 @@ const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// A node that has not reported this long after its join, in cluster time, is removed. A join can
 /// be retried for the same period.
-const GHOST_AFTER_MS: u64 = 15 * 60 * 1_000;
+const ABANDONED_JOIN_AFTER_MS: u64 = 15 * 60 * 1_000;
 
 impl Member {
     /// Sends the member list to the transport, raft and liveness.
-    pub(crate) fn show_members(&self) -> Vec<Step> {
+    pub(crate) fn publish_members(&self) -> Vec<Step> {
         let roster = Roster {
             members: self.state.nodes.values().map(|node| self.roster_member(node)).collect(),
             voter_replace_after: VOTER_REPLACE_AFTER,
@@ -49,21 +49,21 @@ impl Member {
     }
 
     fn roster_member(&self, node: &Node) -> RosterMember {
-        let standing = if self.has_moved_out(node) {
-            Standing::Leaving
+        let status = if self.is_drained(node) {
+            MemberStatus::Leaving
         } else {
             match node.status {
-                NodeStatus::Joining => Standing::Joining,
-                NodeStatus::Ready => Standing::Ready,
-                NodeStatus::Down => Standing::Down,
+                NodeStatus::Joining => MemberStatus::Joining,
+                NodeStatus::Ready => MemberStatus::Ready,
+                NodeStatus::Down => MemberStatus::Down,
             }
         };
         let (name, zone) = (node.name.to_string(), node.label(ZONE).to_owned());
-        RosterMember { raft_id: node.raft_id, name, zone, standing }
+        RosterMember { raft_id: node.raft_id, name, zone, status }
     }
 
     /// Returns true if a leaving node has no instances to wait for.
-    fn has_moved_out(&self, node: &Node) -> bool {
+    fn is_drained(&self, node: &Node) -> bool {
         match node.leaving {
             None => false,
             Some(Leaving::Force) => true,
@@ -77,35 +77,35 @@ impl Member {
 
     /// On the leader, starts removing abandoned joins and finishes removing nodes that have left
     /// the raft group.
-    pub(crate) fn forget_removed(&mut self, now: Now) -> Vec<Step> {
+    pub(crate) fn advance_removals(&mut self, now: Now) -> Vec<Step> {
         if !self.leads || !self.has_caught_up() {
             return Vec::new();
         }
-        let mut steps = self.remove_ghosts(now);
+        let mut steps = self.remove_abandoned_joins(now);
         steps.extend(self.finish_removals());
         steps
     }
 
     /// Removes nodes that joined but never reported, because the response was lost or the node
     /// failed to start. Their names would otherwise stay taken.
-    fn remove_ghosts(&mut self, now: Now) -> Vec<Step> {
+    fn remove_abandoned_joins(&mut self, now: Now) -> Vec<Step> {
         let clock = self.state.cluster.as_ref().map_or(0, |cluster| cluster.cluster_time.0);
-        let is_ghost = |node: &Node| {
+        let is_abandoned = |node: &Node| {
             let facts = &node.facts;
             let is_silent = facts.platform.os.is_empty() && facts.conditions.is_empty();
             let since = clock.saturating_sub(node.joined_at.0);
-            is_silent && !node.voter && node.leaving.is_none() && since > GHOST_AFTER_MS
+            is_silent && !node.voter && node.leaving.is_none() && since > ABANDONED_JOIN_AFTER_MS
         };
-        let ghosts: Vec<NodeId> = self
+        let abandoned: Vec<NodeId> = self
             .state
             .nodes
             .values()
-            .filter(|node| is_ghost(node) && !self.forgetting.contains(&node.id))
+            .filter(|node| is_abandoned(node) && !self.removing.contains(&node.id))
             .map(|node| node.id.clone())
             .collect();
         let mut steps = Vec::new();
-        for node in ghosts {
-            self.forgetting.insert(node.clone());
+        for node in abandoned {
+            self.removing.insert(node.clone());
             let command = Command::RemoveNode { node: node.clone(), leaving: Leaving::Force };
             steps.extend(self.propose_own(now, Origin::Forget(node), command));
         }
@@ -113,8 +113,8 @@ impl Member {
     }
 
     /// Returns true if a leaving node is drained and has left the raft group.
-    fn is_out(&self, node: &Node) -> bool {
-        self.has_moved_out(node) && !self.members.contains(node.raft_id) && !node.voter
+    fn has_left_raft(&self, node: &Node) -> bool {
+        self.is_drained(node) && !self.members.contains(node.raft_id) && !node.voter
     }
 
     /// Notifies removed nodes. This must precede `ForgetNode`, after which they cannot be
@@ -124,19 +124,20 @@ impl Member {
             .state
             .nodes
             .values()
-            .filter(|node| self.is_out(node) && !self.forgetting.contains(&node.id))
+            .filter(|node| self.has_left_raft(node) && !self.removing.contains(&node.id))
             .map(|node| node.id.clone())
             .collect();
-        self.forgetting.extend(over.iter().cloned());
+        self.removing.extend(over.iter().cloned());
         over.into_iter().map(|node| Step::Io(Io::TellRemoved(node))).collect()
     }
 
     /// Proposes `ForgetNode` once a removed node was notified or found unreachable.
     //~ removal_notified
     pub fn told_removed(&mut self, now: Now, node: NodeId) -> Vec<Step> {
-        let is_out = self.state.nodes.get(&node).is_some_and(|node| self.is_out(node));
-        if !self.leads || !is_out {
-            self.forgetting.remove(&node);
+        let has_left_raft =
+            self.state.nodes.get(&node).is_some_and(|node| self.has_left_raft(node));
+        if !self.leads || !has_left_raft {
+            self.removing.remove(&node);
             return Vec::new();
         }
         let command = Command::ForgetNode { node: node.clone() };

@@ -66,15 +66,15 @@ fn a_power_cut_on_the_way_leaves_the_old_files_or_the_new_ones() {
     let mut seen = BTreeSet::new();
     for (at, op) in disk.ops().iter().enumerate() {
         replay.push(op);
-        for way in [Survival::Nothing, Survival::Everything, Survival::Subset(at as u64)] {
-            let disk = SimDisk::from_image(replay.crash(way));
+        for survival in [Survival::Nothing, Survival::Everything, Survival::Subset(at as u64)] {
+            let disk = SimDisk::from_image(replay.crash(survival));
             let is_new = match Store::open(Arc::new(disk.clone()), &data_dir()) {
                 Ok(found) => found.is_some(),
                 Err(Error::StorageCorrupt { .. }) => {
                     Store::revive(Arc::new(disk), &data_dir()).expect("it may be repeated");
                     false
                 }
-                Err(error) => panic!("operation {at}, {way:?}: {error}"),
+                Err(error) => panic!("operation {at}, {survival:?}: {error}"),
             };
             seen.insert(is_new);
         }

@@ -49,7 +49,7 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
         return Ok(());
     }
     let name = envelope.command.name();
-    let message = format!("node {from} may not ask for {name} as {}", envelope.identity);
+    let message = format!("node {from} may not request {name} as {}", envelope.identity);
     Err(Fault::new(ErrorCode::Forbidden, message).with("identity", from))
 }
 
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_speaks_for_its_users_and_itself_alone() {
+    fn a_peer_may_forward_only_user_commands_and_its_own_reports() {
         let from = NodeId::from("n1");
         let remove = Command::RemoveNode { node: NodeId::from("n2"), leaving: Leaving::Force };
         let decide = Command::Schedule { based_on: 0, steps: Vec::new() };

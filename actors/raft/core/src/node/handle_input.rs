@@ -9,10 +9,10 @@ use raft::{SnapshotStatus, StateRole};
 use super::RaftCore;
 use crate::batch::SnapshotFile;
 use crate::durable::Position;
-use crate::effect::{Effect, Refusal};
+use crate::effect::{Effect, Rejection};
 use crate::error::Error;
-use crate::filter;
 use crate::input::{Input, MemberChange};
+use crate::validate_message;
 
 impl RaftCore {
     /// Feeds one input to the raft node.
@@ -21,15 +21,15 @@ impl RaftCore {
         match input {
             Input::Propose { op, data } => self.propose(op, data, out),
             Input::ChangeMembers { op, change } => self.change_members(op, change, out),
-            Input::PeerMessage(message) => self.take_message(*message, out),
+            Input::PeerMessage(message) => self.handle_message(*message, out),
             Input::PeerUnreachable { peer } => self.node.report_unreachable(peer),
             Input::SnapshotReported { peer, installed } => {
                 let status =
                     if installed { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
                 self.node.report_snapshot(peer, status);
-                self.node.mut_store().set_image(None);
+                self.node.mut_store().set_snapshot_data(None);
             }
-            Input::SnapshotTaken { at, data } => self.take_snapshot(at, data),
+            Input::SnapshotTaken { at, data } => self.snapshot_taken(at, data),
             Input::SnapshotFailed { at } => {
                 if self.snapshots.end(at).is_some() {
                     self.snapshots.retry();
@@ -39,45 +39,45 @@ impl RaftCore {
                 if self.snapshots.loading == Some(at) {
                     self.snapshots.loading = None;
                     let is_newest = self.durable().snapshot.at == at;
-                    self.node.mut_store().set_image(data.filter(|_| is_newest));
+                    self.node.mut_store().set_snapshot_data(data.filter(|_| is_newest));
                 }
             }
-            Input::Roster(roster) => self.watch.set_roster(self.now.mono, roster),
+            Input::Roster(roster) => self.tracker.set_roster(self.now.mono, roster),
             Input::ReadIndex { op } => self.read_index(op, out),
-            Input::TransferLeadership => self.hand_over(),
+            Input::TransferLeadership => self.transfer_leadership(),
             // Never queued: `step_all` handles it directly, because the queue waits for it.
             Input::Persisted { .. } => {}
         }
     }
 
     fn propose(&mut self, op: OpId, data: Vec<u8>, out: &mut Vec<Effect>) {
-        let refusal = if data.is_empty() || data.len() > self.config.limits.command_max {
-            Refusal::Size
+        let rejection = if data.is_empty() || data.len() > self.config.limits.command_max {
+            Rejection::Size
         } else if self.node.raft.state != StateRole::Leader {
             // raft-rs would forward the proposal without reporting its outcome.
-            Refusal::NotLeader { leader: self.status.leader }
+            Rejection::NotLeader { leader: self.status.leader }
         } else if self.node.raft.lead_transferee.is_some() {
             // A leadership transfer is in progress.
-            Refusal::NotLeader { leader: None }
+            Rejection::NotLeader { leader: None }
         } else if self.node.propose(Vec::new(), data).is_ok() {
             return self.track(op);
         } else {
-            Refusal::Overloaded
+            Rejection::Overloaded
         };
-        out.push(Effect::Failed { op, why: refusal });
+        out.push(Effect::Failed { op, why: rejection });
     }
 
     fn change_members(&mut self, op: OpId, change: MemberChange, out: &mut Vec<Effect>) {
-        let refusal = if self.node.raft.state != StateRole::Leader {
-            Refusal::NotLeader { leader: self.status.leader }
-        } else if !self.is_possible(change) {
-            Refusal::Membership
+        let rejection = if self.node.raft.state != StateRole::Leader {
+            Rejection::NotLeader { leader: self.status.leader }
+        } else if !self.is_safe_change(change) {
+            Rejection::Membership
         } else if self.propose_members(change) {
             return self.track(op);
         } else {
-            Refusal::Overloaded
+            Rejection::Overloaded
         };
-        out.push(Effect::Failed { op, why: refusal });
+        out.push(Effect::Failed { op, why: rejection });
     }
 
     /// Associates `op` with the entry that was just appended.
@@ -87,34 +87,34 @@ impl RaftCore {
         self.proposals.insert(at, op);
     }
 
-    fn take_message(&mut self, message: Message, out: &mut Vec<Effect>) {
+    fn handle_message(&mut self, message: Message, out: &mut Vec<Effect>) {
         let from = message.from;
-        if let Err(what) = filter::check(&message, &self.node.raft) {
+        if let Err(what) = validate_message::check(&message, &self.node.raft) {
             out.push(Effect::PeerViolation { from, what });
             return;
         }
-        if let Some(acknowledged) = filter::forgotten(&message, &self.node.raft) {
+        if let Some(acknowledged) = validate_message::detect_rollback(&message, &self.node.raft) {
             let last = self.node.raft.raft_log.last_index();
             return self.halt(Error::Forgotten { last, acknowledged }, out);
         }
         if self.node.raft.state == StateRole::Leader && self.node.raft.prs().get(from).is_some() {
-            self.watch.hear(self.now.mono, from);
+            self.tracker.record_contact(self.now.mono, from);
         }
         // The only remaining error is a response from a removed member.
         drop(self.node.step(message));
-        self.end_needless_snapshot(from);
+        self.finish_redundant_snapshot(from);
     }
 
     /// Resumes replication after a redundant snapshot. A delayed rejection can make raft-rs send a
     /// snapshot to an up-to-date member, and then ignore its acknowledgement as stale.
-    fn end_needless_snapshot(&mut self, peer: u64) {
+    fn finish_redundant_snapshot(&mut self, peer: u64) {
         let progress = self.node.raft.prs().get(peer);
         if progress.is_some_and(|progress| progress.is_snapshot_caught_up()) {
             self.node.report_snapshot(peer, SnapshotStatus::Finish);
         }
     }
 
-    fn take_snapshot(&mut self, at: Position, data: Arc<Vec<u8>>) {
+    fn snapshot_taken(&mut self, at: Position, data: Arc<Vec<u8>>) {
         if let Some(meta) = self.snapshots.end(at) {
             self.snapshots.taken = Some(SnapshotFile { meta, data });
         }

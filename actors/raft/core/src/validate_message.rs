@@ -16,7 +16,7 @@ pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(),
         return Err("addressed to another member");
     }
     if message.from == raft::INVALID_ID || message.from == raft.id {
-        return Err("sent by nobody or by this member");
+        return Err("an invalid sender id");
     }
     // raft-rs treats term 0 as a local message, and would overflow on a huge term.
     if message.term == 0 || message.term > COUNT_MAX {
@@ -38,16 +38,18 @@ pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(),
         // Only a leader counts acknowledgements, and within its term its log only grows.
         MessageType::MsgAppendResponse if is_stale || raft.state != StateRole::Leader => Ok(()),
         MessageType::MsgAppendResponse => check_acknowledgement(message, raft),
-        MessageType::MsgTimeoutNow => check_hand_over(message, raft),
+        MessageType::MsgTimeoutNow => check_leader_transfer(message, raft),
         // Vote requests are sent only after the log is durable, so this vote is unsolicited.
         // raft-rs would become leader and panic on the unpersisted entries.
         MessageType::MsgRequestVoteResponse
-            if raft.state == StateRole::Candidate && !is_written(raft) =>
+            if raft.state == StateRole::Candidate && !is_log_persisted(raft) =>
         {
-            Err("answers a question that was not asked")
+            Err("an unsolicited vote")
         }
         // raft-rs cannot send a rejection in term 0, and such a new member's vote is not counted.
-        MessageType::MsgRequestPreVote if raft.term == 0 => Err("asks a member without a term"),
+        MessageType::MsgRequestPreVote if raft.term == 0 => {
+            Err("a pre-vote request to a member in term 0")
+        }
         MessageType::MsgRequestVote
         | MessageType::MsgRequestPreVote
         | MessageType::MsgRequestVoteResponse
@@ -69,7 +71,7 @@ pub(crate) fn check<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(),
 ///
 /// The commit index in a raft heartbeat never exceeds what the follower acknowledged in that term,
 /// so it can be past the end of the log only if entries were lost.
-pub(crate) fn forgotten<S: Storage>(message: &Message, raft: &Raft<S>) -> Option<u64> {
+pub(crate) fn detect_rollback<S: Storage>(message: &Message, raft: &Raft<S>) -> Option<u64> {
     let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
     let is_beyond = message.commit > raft.raft_log.last_index();
     (is_heartbeat && message.term >= raft.term && is_beyond).then_some(message.commit)
@@ -110,28 +112,31 @@ fn check_acknowledgement<S: Storage>(
     }
     // Followers never request snapshots; the leader decides when to send one.
     if message.request_snapshot != raft::INVALID_INDEX {
-        return Err("asks for a snapshot");
+        return Err("a snapshot request");
     }
     Ok(())
 }
 
-fn check_hand_over<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), &'static str> {
+fn check_leader_transfer<S: Storage>(
+    message: &Message,
+    raft: &Raft<S>,
+) -> Result<(), &'static str> {
     if message.term < raft.term {
         return Ok(());
     }
     // After a pre-vote or a restart, a member has the term but not the leader's id.
     let may_lead = raft.leader_id == raft::INVALID_ID || raft.leader_id == message.from;
     if !may_lead || message.term != raft.term {
-        return Err("hands over leadership without having it");
+        return Err("a leadership transfer from a non-leader");
     }
     // A sole voter would win immediately, with entries that are not yet durable.
-    if raft.prs().is_singleton() && !is_written(raft) {
-        return Err("hands over leadership to the only voter");
+    if raft.prs().is_singleton() && !is_log_persisted(raft) {
+        return Err("a leadership transfer to the only voter");
     }
     Ok(())
 }
 
-fn is_written<S: Storage>(raft: &Raft<S>) -> bool {
+fn is_log_persisted<S: Storage>(raft: &Raft<S>) -> bool {
     raft.raft_log.persisted == raft.raft_log.last_index()
 }
 

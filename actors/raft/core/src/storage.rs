@@ -15,16 +15,21 @@ use crate::durable::DurableLog;
 pub(crate) struct Log {
     durable: DurableLog,
     /// The bytes of the newest snapshot while a peer needs them.
-    image: Option<Arc<Vec<u8>>>,
+    snapshot_data: Option<Arc<Vec<u8>>>,
     /// An older snapshot is useless to a new member, because its member list lacks that member.
-    image_index_min: u64,
+    snapshot_index_min: u64,
     /// A `Cell`, because `Storage::snapshot` takes `&self`.
-    image_wanted: Cell<bool>,
+    snapshot_wanted: Cell<bool>,
 }
 
 impl Log {
     pub(crate) fn new(durable: DurableLog) -> Log {
-        Log { durable, image: None, image_index_min: 0, image_wanted: Cell::new(false) }
+        Log {
+            durable,
+            snapshot_data: None,
+            snapshot_index_min: 0,
+            snapshot_wanted: Cell::new(false),
+        }
     }
 
     pub(crate) fn durable(&self) -> &DurableLog {
@@ -33,30 +38,30 @@ impl Log {
 
     pub(crate) fn apply(&mut self, batch: &Batch) {
         if batch.snapshot.is_some() {
-            self.image = None;
+            self.snapshot_data = None;
         }
         self.durable.apply(batch);
     }
 
     /// Requires snapshots for peers to include the entry at `index`, which added a member.
-    pub(crate) fn require_image_from(&mut self, index: u64) {
-        self.image_index_min = self.image_index_min.max(index);
+    pub(crate) fn require_snapshot_from(&mut self, index: u64) {
+        self.snapshot_index_min = self.snapshot_index_min.max(index);
     }
 
     /// Caches or releases the content of the latest snapshot.
-    pub(crate) fn set_image(&mut self, image: Option<Arc<Vec<u8>>>) {
-        self.image = image;
+    pub(crate) fn set_snapshot_data(&mut self, snapshot_data: Option<Arc<Vec<u8>>>) {
+        self.snapshot_data = snapshot_data;
     }
 
     /// Returns true if raft-rs requested an unavailable snapshot since the last call.
-    pub(crate) fn take_image_wanted(&mut self) -> bool {
-        self.image_wanted.take()
+    pub(crate) fn take_snapshot_wanted(&mut self) -> bool {
+        self.snapshot_wanted.take()
     }
 
     /// Returns true if the latest snapshot is recent enough for every peer.
     pub(crate) fn is_snapshot_recent(&self) -> bool {
         let index = self.durable.snapshot.at.index;
-        index > 0 && index >= self.image_index_min
+        index > 0 && index >= self.snapshot_index_min
     }
 }
 
@@ -77,17 +82,17 @@ impl Storage for Log {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
         let mut entries = Vec::new();
-        let mut room = max_size.into().unwrap_or(u64::MAX);
+        let mut budget = max_size.into().unwrap_or(u64::MAX);
         for index in low..high {
             let Some(entry) = self.durable.entry(index) else {
                 return Err(raft::Error::Store(StorageError::Unavailable));
             };
             let size = size_of_entry(entry);
             // Always return at least one entry, even if it exceeds the limit.
-            if size > room && !entries.is_empty() {
+            if size > budget && !entries.is_empty() {
                 break;
             }
-            room = room.saturating_sub(size);
+            budget = budget.saturating_sub(size);
             entries.push(entry.clone());
         }
         Ok(entries)
@@ -114,11 +119,11 @@ impl Storage for Log {
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         let meta = &self.durable.snapshot;
         let fits = self.is_snapshot_recent() && meta.at.index >= request_index;
-        let Some(image) = self.image.as_ref().filter(|_| fits) else {
-            self.image_wanted.set(true);
+        let Some(snapshot_data) = self.snapshot_data.as_ref().filter(|_| fits) else {
+            self.snapshot_wanted.set(true);
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };
-        let mut snapshot = Snapshot { data: image.to_vec(), ..Snapshot::default() };
+        let mut snapshot = Snapshot { data: snapshot_data.to_vec(), ..Snapshot::default() };
         let metadata = snapshot.mut_metadata();
         metadata.index = meta.at.index;
         metadata.term = meta.at.term;

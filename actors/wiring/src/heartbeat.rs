@@ -1,7 +1,7 @@
 //! Fills in outgoing heartbeats and distributes the data of incoming ones: state hash, clock
 //! reading, applied index and load sample.
 
-use crate::member::{Member, deliver};
+use crate::router::{Member, deliver};
 use crate::step::{Delivery, Step};
 use jaco_kit_core::Now;
 use jaco_liveness_core::Word;
@@ -10,35 +10,35 @@ use jaco_model::load::NodeLoad;
 use std::time::Duration;
 
 /// A load sample is sent for two probe rounds only, which keeps the other heartbeats small.
-const CARRIED_FOR: Duration = Duration::from_secs(1);
+const LOAD_SAMPLE_TTL: Duration = Duration::from_secs(1);
 
 impl Member {
     /// Adds this member's state hash, clock reading and load to an outgoing heartbeat.
     //~ complete_heartbeat
-    pub fn complete(&self, now: Now, word: Word) -> Word {
-        let checkpoint = self.checkpoints.mine.clone();
+    pub fn complete(&self, now: Now, heartbeat: Word) -> Word {
+        let checkpoint = self.checkpoints.local.clone();
         Word {
             checkpoint,
             clock: Some(self.clock.reading(now)),
             load: self.fresh_load(now),
-            ..word
+            ..heartbeat
         }
     }
 
     /// Handles a heartbeat from a peer.
     //~ heartbeat_received
-    pub fn heard(&mut self, now: Now, from: &NodeId, word: &Word) -> Vec<Step> {
-        self.hear_clock(now, from, word.clock);
-        let mut steps = self.keep_time(now);
-        steps.extend(self.heard_progress(from, word));
-        steps.extend(self.compare(from, word));
-        steps.extend(word.load.as_deref().map(|load| tell_load(from, load)));
+    pub fn heard(&mut self, now: Now, from: &NodeId, heartbeat: &Word) -> Vec<Step> {
+        self.observe_peer_clock(now, from, heartbeat.clock);
+        let mut steps = self.correct_clock(now);
+        steps.extend(self.record_peer_progress(from, heartbeat));
+        steps.extend(self.compare_checkpoint(from, heartbeat));
+        steps.extend(heartbeat.load.as_deref().map(|load| send_load(from, load)));
         steps
     }
 
     /// Passes a local load sample to the scheduler and stores it for heartbeats.
     pub fn load_sampled(&mut self, now: Now, load: NodeLoad) -> Vec<Step> {
-        let step = tell_load(&self.me.node, &load);
+        let step = send_load(&self.me.node, &load);
         self.load = Some((load, now.mono));
         vec![step]
     }
@@ -46,10 +46,10 @@ impl Member {
     /// Returns the last load sample if it is recent enough to send.
     fn fresh_load(&self, now: Now) -> Option<Box<NodeLoad>> {
         let (load, at) = self.load.as_ref()?;
-        (now.mono.since(*at) < CARRIED_FOR).then(|| Box::new(load.clone()))
+        (now.mono.since(*at) < LOAD_SAMPLE_TTL).then(|| Box::new(load.clone()))
     }
 }
 
-fn tell_load(node: &NodeId, load: &NodeLoad) -> Step {
+fn send_load(node: &NodeId, load: &NodeLoad) -> Step {
     deliver(Delivery::Scheduler(jaco_scheduler::Input::LoadSampled(node.clone(), load.clone())))
 }

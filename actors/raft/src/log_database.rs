@@ -29,15 +29,15 @@ const KEY_TRUNCATED: &str = "truncated";
 
 /// The open database of one node.
 #[derive(Debug)]
-pub(crate) struct Tables {
+pub(crate) struct LogDatabase {
     path: PathBuf,
     database: Database,
 }
 
-impl Tables {
+impl LogDatabase {
     /// Opens or creates the database in the raft directory `dir`.
-    pub(crate) fn open(disk: &dyn Disk, dir: &Path) -> Result<Tables, Error> {
-        let path = Tables::path(dir);
+    pub(crate) fn open(disk: &dyn Disk, dir: &Path) -> Result<LogDatabase, Error> {
+        let path = LogDatabase::path(dir);
         let backend = disk.database(&path).map_err(Error::io("open", &path))?;
         let database = Database::builder()
             .set_cache_size(CACHE_BYTES)
@@ -45,7 +45,7 @@ impl Tables {
             .set_check_integrity_on_open(true)
             .create_with_backend(backend::Boxed(backend))
             .map_err(|error| database_error("open", &path, error))?;
-        Ok(Tables { path, database })
+        Ok(LogDatabase { path, database })
     }
 
     pub(crate) fn path(dir: &Path) -> PathBuf {
@@ -115,7 +115,7 @@ impl Tables {
         for row in entries.iter().map_err(|error| fail(error.into()))? {
             let (index, stored) = row.map_err(|error| fail(error.into()))?;
             let index = index.value();
-            let entry = codec::open(&index.to_le_bytes(), stored.value())
+            let entry = codec::verify_checksum(&index.to_le_bytes(), stored.value())
                 .and_then(|body| Entry::decode(body).ok())
                 .filter(|entry| entry.index == index)
                 .ok_or_else(|| self.corrupt(format!("entry {index}"), "a matching checksum"))?;
@@ -131,7 +131,7 @@ impl Tables {
     ) -> Result<V, Error> {
         let stored = table.get(key).map_err(|error| database_error("read", &self.path, error))?;
         let stored = stored.ok_or_else(|| self.corrupt(format!("no value {key}"), "one"))?;
-        codec::open(key.as_bytes(), stored.value())
+        codec::verify_checksum(key.as_bytes(), stored.value())
             .and_then(V::decode)
             .ok_or_else(|| self.corrupt(format!("value {key}"), "a matching checksum"))
     }
@@ -183,14 +183,14 @@ fn write_entries(entries: &mut EntryTable<'_>, batch: &Batch) -> Result<(), redb
         entries.retain_in(first.index.., |_, _| false)?;
     }
     for entry in &batch.entries {
-        let stored = codec::seal(&entry.index.to_le_bytes(), &entry.encode_to_vec());
+        let stored = codec::add_checksum(&entry.index.to_le_bytes(), &entry.encode_to_vec());
         entries.insert(entry.index, stored.as_slice())?;
     }
     Ok(())
 }
 
 fn put(values: &mut ValueTable<'_>, key: &str, value: &impl Value) -> Result<(), redb::Error> {
-    let stored = codec::seal(key.as_bytes(), &value.encode());
+    let stored = codec::add_checksum(key.as_bytes(), &value.encode());
     values.insert(key, stored.as_slice())?;
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! [`EffectRouter`]: applies committed entries, publishes the state, and routes the effects of the
 //! raft, scheduler, runtime and liveness cores.
 
-use crate::certificates::Certificates;
-use crate::clock::{ClockSettings, ClusterClock};
-use crate::diverge::Checkpoints;
+use crate::acme::AcmeState;
+use crate::cluster_time::{ClockSettings, ClusterClock};
+use crate::divergence::Checkpoints;
 use crate::entry::decode;
-use crate::overlay::Overlay;
+use crate::network::NetworkState;
 use crate::propose::Origin;
 use crate::reads::{CatchUp, LEADER_WAIT, Reader};
 use crate::snapshot::decode_state;
@@ -62,10 +62,10 @@ pub struct Member {
     pub(crate) ops: OpIds,
     pub(crate) pending: BTreeMap<OpId, Origin>,
     /// Replies from the leader, by log index, held until that index is applied locally.
-    pub(crate) behind: BTreeMap<u64, Vec<(Origin, Answer)>>,
+    pub(crate) held_replies: BTreeMap<u64, Vec<(Origin, Answer)>>,
     pub(crate) reads: BTreeMap<OpId, Reader>,
     /// Reads, by read index, held until that index is applied locally.
-    pub(crate) late_reads: BTreeMap<u64, Vec<Reader>>,
+    pub(crate) held_reads: BTreeMap<u64, Vec<Reader>>,
     /// Upper half of the request ids of this process's own commands.
     pub(crate) session: u64,
     pub(crate) leads: bool,
@@ -76,14 +76,14 @@ pub struct Member {
     /// treat newer containers as orphans.
     pub(crate) catch_up: CatchUp,
     /// The state is published although it may lack acknowledged writes.
-    pub(crate) is_doubted: bool,
+    pub(crate) is_stale: bool,
     pub(crate) started: Mono,
     pub(crate) suspects: BTreeSet<NodeId>,
     /// Nodes with a removal step in flight.
-    pub(crate) forgetting: BTreeSet<NodeId>,
+    pub(crate) removing: BTreeSet<NodeId>,
     pub(crate) checkpoints: Checkpoints,
-    pub(crate) certificates: Certificates,
-    pub(crate) overlay: Overlay,
+    pub(crate) certificates: AcmeState,
+    pub(crate) network: NetworkState,
     pub(crate) clock: ClusterClock,
     /// A `SetClockBack` proposal is in flight.
     pub(crate) is_setting_back: bool,
@@ -102,7 +102,7 @@ impl Member {
         let catch_up = if is_only_voter {
             CatchUp::Until(last_index)
         } else {
-            CatchUp::Asking { asked: false, at: now.mono.plus(LEADER_WAIT) }
+            CatchUp::Requesting { in_flight: false, at: now.mono.plus(LEADER_WAIT) }
         };
         Member {
             me,
@@ -110,21 +110,21 @@ impl Member {
             members,
             ops: OpIds::default(),
             pending: BTreeMap::new(),
-            behind: BTreeMap::new(),
+            held_replies: BTreeMap::new(),
             reads: BTreeMap::new(),
-            late_reads: BTreeMap::new(),
+            held_reads: BTreeMap::new(),
             session,
             leads: false,
             leader: None,
             leaderless_since: Some(now.mono),
             catch_up,
-            is_doubted: false,
+            is_stale: false,
             started: now.mono,
             suspects: BTreeSet::new(),
-            forgetting: BTreeSet::new(),
+            removing: BTreeSet::new(),
             checkpoints: Checkpoints::default(),
-            certificates: Certificates::default(),
-            overlay: Overlay::default(),
+            certificates: AcmeState::default(),
+            network: NetworkState::default(),
             clock,
             is_setting_back: false,
             load: None,
@@ -134,12 +134,12 @@ impl Member {
     /// Returns true if the state may be published: it has all writes acknowledged before startup,
     /// or the wait for a leader timed out.
     pub fn has_caught_up(&self) -> bool {
-        if self.is_doubted {
+        if self.is_stale {
             return true;
         }
         match self.catch_up {
             CatchUp::Until(index) => self.state.applied_index >= index,
-            CatchUp::Asking { .. } => false,
+            CatchUp::Requesting { .. } => false,
             CatchUp::Done => true,
         }
     }
@@ -165,13 +165,13 @@ impl Member {
                 self.state.applied_index,
             ))),
         ];
-        steps.extend(self.show_mesh());
-        steps.extend(self.show_isolation());
-        steps.extend(self.show_seats());
-        steps.push(self.show_term());
+        steps.extend(self.send_mesh_status());
+        steps.extend(self.resend_isolation());
+        steps.extend(self.send_addresses());
+        steps.push(self.send_acme_leadership());
         steps.extend(self.publish(vec![Event::ClusterChanged]));
         if !self.state.nodes.is_empty() {
-            steps.extend(self.show_members());
+            steps.extend(self.publish_members());
         }
         steps
     }
@@ -193,8 +193,10 @@ impl Member {
             jaco_runtime_core::Effect::Propose { op, command } => {
                 self.propose_own(now, Origin::Runtime(op), command)
             }
-            jaco_runtime_core::Effect::Seated(seats) => self.seated(seats),
-            jaco_runtime_core::Effect::RenewLease { op } => self.ask(now, Reader::Lease(op)),
+            jaco_runtime_core::Effect::Seated(addresses) => self.addresses_changed(addresses),
+            jaco_runtime_core::Effect::RenewLease { op } => {
+                self.request_read_index(now, Reader::Lease(op))
+            }
             jaco_runtime_core::Effect::SetKillList(list) => vec![Step::Io(Io::SetKillList(list))],
             other => vec![Step::Io(Io::Runtime(other))],
         }
@@ -243,9 +245,9 @@ impl Member {
             Effect::LoadSnapshot(at) => vec![Step::Io(Io::LoadSnapshot(at))],
             Effect::Failed { op, why } => self.failed(now, op, why),
             Effect::ReadReady { op, .. } => {
-                let mut steps = self.read_led(op);
+                let mut steps = self.read_confirmed(op);
                 // This read may have completed the leader's catch-up, which removals wait for.
-                steps.extend(self.forget_removed(now));
+                steps.extend(self.advance_removals(now));
                 steps
             }
             Effect::RoleChanged(status) => self.role_changed(now, status),
@@ -268,13 +270,13 @@ impl Member {
             let input = jaco_liveness_core::Input::Leadership(leads);
             steps.push(deliver(Delivery::Liveness(input)));
         }
-        steps.extend(self.led_in(leads.then_some(status.term)));
+        steps.extend(self.set_leader_term(leads.then_some(status.term)));
         if status.leader != self.leader {
             self.leader = status.leader;
             self.leaderless_since = status.leader.is_none().then_some(now.mono);
         }
-        steps.extend(self.ask_to_catch_up(now));
-        steps.extend(self.forget_removed(now));
+        steps.extend(self.request_catch_up(now));
+        steps.extend(self.advance_removals(now));
         steps.push(self.publish_leader());
         steps
     }
@@ -295,14 +297,14 @@ impl Member {
                 self.state = state;
                 self.members = members;
                 self.follow_clock(now);
-                let mut steps = self.settle_catch_up();
+                let mut steps = self.try_finish_catch_up();
                 // Completing the catch-up already publishes everything.
                 if steps.is_empty() {
                     steps = self.show();
                 }
                 // The previous state may not have had a node for the leader's raft id.
                 steps.push(self.publish_leader());
-                steps.extend(self.settle_waiting());
+                steps.extend(self.release_waiters());
                 steps
             }
             Err(error) => vec![Step::Io(Io::Fatal(error))],
@@ -311,9 +313,9 @@ impl Member {
 
     /// Applies committed entries, publishes the new state and replies to waiting callers.
     fn apply(&mut self, now: Now, entries: Vec<Committed>) -> Vec<Step> {
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         let mut events = Vec::new();
-        let was_shown = self.has_caught_up();
+        let was_caught_up = self.has_caught_up();
         for Committed { index, op, payload, .. } in entries {
             self.checkpoint_before(index);
             let data = match payload {
@@ -341,51 +343,51 @@ impl Member {
             events.extend(changed);
             self.checkpoint_after(index);
             if let Some(origin) = op.and_then(|op| self.pending.remove(&op)) {
-                answers.extend(self.answer(origin, index, result));
+                replies.extend(self.reply(origin, index, result));
             }
         }
         self.follow_clock(now);
-        let mut steps = self.show_members_after(&events);
+        let mut steps = self.publish_members_after(&events);
         // Events of replayed entries are not published again; the state is published once after the
         // catch-up.
-        if was_shown {
+        if was_caught_up {
             steps.extend(self.publish(events));
         }
-        steps.extend(self.settle_catch_up());
+        steps.extend(self.try_finish_catch_up());
         if self.state.nodes.len() > 1 {
             let index = self.state.applied_index;
             steps.push(deliver(Delivery::Liveness(jaco_liveness_core::Input::Applied(index))));
         }
         // Reply after publishing, so that callers can read their own writes.
-        steps.append(&mut answers);
-        steps.extend(self.settle_waiting());
-        steps.extend(self.forget_removed(now));
+        steps.append(&mut replies);
+        steps.extend(self.release_waiters());
+        steps.extend(self.advance_removals(now));
         steps
     }
 
     /// Releases the replies and reads whose index has been applied.
-    fn settle_waiting(&mut self) -> Vec<Step> {
-        let later = self.behind.split_off(&self.state.applied_index.saturating_add(1));
-        let due = std::mem::replace(&mut self.behind, later);
+    fn release_waiters(&mut self) -> Vec<Step> {
+        let later = self.held_replies.split_off(&self.state.applied_index.saturating_add(1));
+        let due = std::mem::replace(&mut self.held_replies, later);
         let mut steps = Vec::new();
-        for (index, answers) in due {
-            for (origin, result) in answers {
-                steps.extend(self.answer(origin, index, result));
+        for (index, replies) in due {
+            for (origin, result) in replies {
+                steps.extend(self.reply(origin, index, result));
             }
         }
-        steps.extend(self.settle_reads());
+        steps.extend(self.release_reads());
         steps
     }
 
     /// Publishes the member list if `events` may affect it. This also happens while the state is
     /// stale, because catching up needs the peers.
-    fn show_members_after(&self, events: &[Event]) -> Vec<Step> {
+    fn publish_members_after(&self, events: &[Event]) -> Vec<Step> {
         let concerned = events
             .iter()
             .any(|event| matches!(event, Event::ClusterChanged | Event::NodeChanged(_)));
         // A draining node's status also depends on its remaining instances.
         let drains = self.state.nodes.values().any(|node| node.leaving.is_some());
-        if concerned || drains { self.show_members() } else { Vec::new() }
+        if concerned || drains { self.publish_members() } else { Vec::new() }
     }
 
     fn publish(&mut self, events: Vec<Event>) -> Vec<Step> {
@@ -394,7 +396,7 @@ impl Member {
         }
         let state = Arc::new(self.state.clone());
         let dirty = dirty(&events);
-        let network = self.show_network(&state, &events);
+        let network = self.send_network_state(&state, &events);
         let mut steps = vec![
             Step::Io(Io::Publish { state: state.clone(), events }),
             deliver(Delivery::Scheduler(jaco_scheduler::Input::StateChanged {

@@ -6,7 +6,7 @@ use crate::convert::decode_change_v1;
 
 /// A well-known bug of raft integrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SeededBug {
+pub enum InjectedBug {
     /// Applies and replies before the batch is durable. Symptom: an acknowledged write is lost in a
     /// crash, or a term has two leaders.
     AckBeforeFsync,
@@ -26,8 +26,8 @@ pub enum SeededBug {
     LeaseReads,
 }
 
-/// Returns true for the entries that [`SeededBug::SkipEmptyConfEntry`] skips.
-pub(crate) fn says_nothing(entry: &Entry) -> bool {
+/// Returns true for the entries that [`InjectedBug::SkipEmptyConfEntry`] skips.
+pub(crate) fn looks_empty(entry: &Entry) -> bool {
     let is_change = entry.get_entry_type() == EntryType::EntryConfChange;
     let kind_is_default = || decode_change_v1(&entry.data).is_ok_and(|it| it.change_type == 0);
     entry.data.is_empty() || (is_change && kind_is_default())

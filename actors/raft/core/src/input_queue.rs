@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::config::Limits;
 use crate::input::Input;
-use crate::log::size_of_entry;
+use crate::storage::size_of_entry;
 
 /// A queue bounded in number and bytes.
 ///

@@ -15,7 +15,7 @@ struct Host {
     node: NodeId,
     clock: ClusterClock,
     /// Offset of its wall clock from the true time.
-    off: i64,
+    offset: i64,
     is_synchronised: bool,
     /// Runs the first release, which sends no clock readings.
     is_old: bool,
@@ -37,7 +37,7 @@ impl Hosts {
             let stamp = WallMs(u64::try_from(START - age).unwrap());
             let clock = ClusterClock::new(hosts.now(0), ClockSettings::default(), stamp);
             let node = NodeId::new(format!("n{number}"));
-            let host = Host { node, clock, off: 0, is_synchronised: true, is_old: false };
+            let host = Host { node, clock, offset: 0, is_synchronised: true, is_old: false };
             hosts.hosts.push(host);
         }
         hosts
@@ -47,12 +47,12 @@ impl Hosts {
     fn settled(count: usize) -> Hosts {
         let mut hosts = Hosts::new(count, 0);
         hosts.run(HOUR);
-        assert_eq!(hosts.off(), vec![0; count]);
+        assert_eq!(hosts.offset(), vec![0; count]);
         hosts
     }
 
-    fn now(&self, off: i64) -> Now {
-        let wall = u64::try_from(START + self.time + off).unwrap_or(0);
+    fn now(&self, offset: i64) -> Now {
+        let wall = u64::try_from(START + self.time + offset).unwrap_or(0);
         Now { mono: Mono(u64::try_from(self.time + 5_000).unwrap()), wall: Wall(wall) }
     }
 
@@ -62,32 +62,32 @@ impl Hosts {
         let pause = if time > HOUR { 4 * SECOND } else { SECOND / 2 };
         while self.time < end {
             self.time += pause;
-            self.speak();
+            self.exchange_readings();
         }
     }
 
-    fn speak(&mut self) {
+    fn exchange_readings(&mut self) {
         let mut readings = Vec::new();
         for at in 0..self.hosts.len() {
-            let now = self.now(self.hosts[at].off);
+            let now = self.now(self.hosts[at].offset);
             let host = &mut self.hosts[at];
-            host.clock.look(now, host.is_synchronised);
+            host.clock.observe_local(now, host.is_synchronised);
             let reading = (!host.is_old).then(|| host.clock.reading(now));
             readings.push((host.node.clone(), reading));
         }
         let voters: Vec<&NodeId> = readings.iter().map(|(node, _)| node).collect();
         for at in 0..self.hosts.len() {
-            let now = self.now(self.hosts[at].off);
+            let now = self.now(self.hosts[at].offset);
             let host = &mut self.hosts[at];
             for (node, reading) in readings.iter().filter(|(node, _)| *node != host.node) {
-                host.clock.hear(now, node, *reading);
+                host.clock.observe_peer(now, node, *reading);
             }
             host.clock.correct(now, &host.node, &voters, self.may_go_back);
         }
     }
 
     /// Returns each member's offset of cluster time from the true time.
-    fn off(&self) -> Vec<i64> {
+    fn offset(&self) -> Vec<i64> {
         let mono = self.now(0).mono;
         self.hosts.iter().map(|host| host.clock.time_at(mono) - START - self.time).collect()
     }
@@ -95,28 +95,28 @@ impl Hosts {
 
 #[test]
 fn one_wrong_clock_of_three_moves_nothing() {
-    for off in [HOUR, -HOUR, 10 * YEAR, -10 * YEAR, -60 * YEAR] {
+    for offset in [HOUR, -HOUR, 10 * YEAR, -10 * YEAR, -60 * YEAR] {
         let mut hosts = Hosts::settled(3);
-        hosts.hosts[0].off = off;
+        hosts.hosts[0].offset = offset;
         hosts.run(HOUR);
-        assert_eq!(hosts.off(), [0, 0, 0], "{off}");
+        assert_eq!(hosts.offset(), [0, 0, 0], "{offset}");
     }
 }
 
 #[test]
-fn a_majority_is_believed_once_its_clocks_ran_steadily() {
-    for off in [HOUR, -HOUR, 10 * YEAR, -10 * YEAR] {
+fn a_majority_of_stable_clocks_is_followed() {
+    for offset in [HOUR, -HOUR, 10 * YEAR, -10 * YEAR] {
         let mut hosts = Hosts::settled(3);
-        hosts.hosts[0].off = off;
-        hosts.hosts[1].off = off;
+        hosts.hosts[0].offset = offset;
+        hosts.hosts[1].offset = offset;
         hosts.run(9 * 60 * SECOND);
-        assert_eq!(hosts.off(), [0, 0, 0], "{off} after nine minutes");
+        assert_eq!(hosts.offset(), [0, 0, 0], "{offset} after nine minutes");
         hosts.run(2 * 60 * SECOND);
-        assert_eq!(hosts.off(), [off, off, off], "{off} after eleven minutes");
-        hosts.hosts[0].off = 0;
-        hosts.hosts[1].off = 0;
+        assert_eq!(hosts.offset(), [offset, offset, offset], "{offset} after eleven minutes");
+        hosts.hosts[0].offset = 0;
+        hosts.hosts[1].offset = 0;
         hosts.run(11 * 60 * SECOND);
-        assert_eq!(hosts.off(), [0, 0, 0], "{off}, put right");
+        assert_eq!(hosts.offset(), [0, 0, 0], "{offset}, put right");
     }
 }
 
@@ -124,66 +124,69 @@ fn a_majority_is_believed_once_its_clocks_ran_steadily() {
 fn without_steps_back_time_runs_slower_instead() {
     let mut hosts = Hosts::settled(3);
     hosts.may_go_back = false;
-    hosts.hosts.iter_mut().for_each(|host| host.off = -HOUR);
+    hosts.hosts.iter_mut().for_each(|host| host.offset = -HOUR);
     hosts.run(10 * 60 * SECOND);
-    assert_eq!(hosts.off(), [0, 0, 0]);
+    assert_eq!(hosts.offset(), [0, 0, 0]);
     hosts.run(1_000 * SECOND);
-    let off = hosts.off();
-    assert!(off.iter().all(|off| (-100 * SECOND..-99 * SECOND).contains(off)), "{off:?}");
+    let offset = hosts.offset();
+    assert!(
+        offset.iter().all(|offset| (-100 * SECOND..-99 * SECOND).contains(offset)),
+        "{offset:?}"
+    );
 }
 
 #[test]
-fn a_small_difference_is_made_up_for_little_by_little() {
-    for off in [60 * SECOND, -60 * SECOND] {
+fn a_small_offset_is_slewed() {
+    for offset in [60 * SECOND, -60 * SECOND] {
         let mut hosts = Hosts::settled(3);
-        hosts.hosts[1].off = off;
-        hosts.hosts[2].off = off;
+        hosts.hosts[1].offset = offset;
+        hosts.hosts[2].offset = offset;
         hosts.run(100 * SECOND);
-        let share = hosts.off()[0] * 100 / off;
+        let share = hosts.offset()[0] * 100 / offset;
         assert!((14..=17).contains(&share), "{share} % after 100 s");
         hosts.run(HOUR);
-        assert_eq!(hosts.off(), [off, off, off]);
+        assert_eq!(hosts.offset(), [offset, offset, offset]);
     }
 }
 
 #[test]
-fn a_node_alone_believes_a_jump_after_ten_minutes() {
+fn a_single_node_follows_a_jump_after_ten_minutes() {
     let mut hosts = Hosts::settled(1);
-    hosts.hosts[0].off = HOUR;
+    hosts.hosts[0].offset = HOUR;
     hosts.run(9 * 60 * SECOND);
-    hosts.hosts[0].off = 0;
+    hosts.hosts[0].offset = 0;
     hosts.run(9 * 60 * SECOND);
-    assert_eq!(hosts.off(), [0], "put right in time");
-    hosts.hosts[0].off = HOUR;
+    assert_eq!(hosts.offset(), [0], "put right in time");
+    hosts.hosts[0].offset = HOUR;
     hosts.run(11 * 60 * SECOND);
-    assert_eq!(hosts.off(), [HOUR]);
+    assert_eq!(hosts.offset(), [HOUR]);
 }
 
 #[test]
 fn a_date_set_by_hand_counts_after_a_day() {
     let mut hosts = Hosts::settled(1);
     // Setting the clock manually clears its synchronised status.
-    (hosts.hosts[0].off, hosts.hosts[0].is_synchronised) = (-10 * YEAR, false);
+    (hosts.hosts[0].offset, hosts.hosts[0].is_synchronised) = (-10 * YEAR, false);
     hosts.run(23 * HOUR);
-    assert_eq!(hosts.off(), [0]);
+    assert_eq!(hosts.offset(), [0]);
     hosts.run(2 * HOUR);
-    assert_eq!(hosts.off(), [-10 * YEAR], "nobody is going to put it right");
+    assert_eq!(hosts.offset(), [-10 * YEAR], "nobody is going to put it right");
 }
 
 #[test]
 fn hosts_that_boot_in_1970_go_on_from_the_last_stamp() {
     let mut hosts = Hosts::new(3, 8 * HOUR);
     for host in &mut hosts.hosts {
-        (host.off, host.is_synchronised) = (-START, false);
+        (host.offset, host.is_synchronised) = (-START, false);
     }
     hosts.run(2 * 60 * SECOND);
-    assert_eq!(hosts.off(), [-8 * HOUR; 3]);
+    assert_eq!(hosts.offset(), [-8 * HOUR; 3]);
     for synchronised in 0..3 {
         let host = &mut hosts.hosts[synchronised];
-        (host.off, host.is_synchronised) = (0, true);
+        (host.offset, host.is_synchronised) = (0, true);
         hosts.run(SECOND);
         let expected = if synchronised == 0 { -8 * HOUR } else { 0 };
-        assert_eq!(hosts.off(), [expected; 3], "{} know the time", synchronised + 1);
+        assert_eq!(hosts.offset(), [expected; 3], "{} know the time", synchronised + 1);
     }
 }
 
@@ -194,7 +197,7 @@ fn after_a_start_clocks_tell_how_long_it_was_away() {
             let mut hosts = Hosts::new(count, away);
             hosts.hosts.iter_mut().for_each(|host| host.is_synchronised = is_synchronised);
             hosts.run(SECOND);
-            assert_eq!(hosts.off(), vec![0; count], "{count} hosts, away for {away}");
+            assert_eq!(hosts.offset(), vec![0; count], "{count} hosts, away for {away}");
         }
     }
 }
@@ -204,37 +207,39 @@ fn members_of_the_first_release_say_nothing_and_move_nothing() {
     let mut hosts = Hosts::settled(3);
     hosts.hosts[1].is_old = true;
     hosts.hosts[2].is_old = true;
-    hosts.hosts[0].off = -HOUR;
+    hosts.hosts[0].offset = -HOUR;
     hosts.run(HOUR);
-    assert_eq!(hosts.off(), [0, 0, 0]);
+    assert_eq!(hosts.offset(), [0, 0, 0]);
     // Old leaders stamp with their own clocks, and cluster time follows.
     let (now, stamp) = (hosts.now(0), hosts.hosts[0].clock.read(hosts.now(0).mono).0 + 90_000);
     hosts.hosts[0].clock.follow(now, WallMs(stamp), true);
-    assert_eq!(hosts.off()[0], 90 * SECOND);
+    assert_eq!(hosts.offset()[0], 90 * SECOND);
 }
 
 #[test]
-fn a_wrong_stamp_moves_nobody_who_knows_better() {
+fn a_timestamp_far_ahead_of_the_agreed_time_is_ignored() {
     let mut hosts = Hosts::settled(3);
     let now = hosts.now(0);
     let wrong = WallMs(u64::try_from(START + YEAR).unwrap());
     let clock = &mut hosts.hosts[0].clock;
     clock.follow(now, wrong, true);
-    assert_eq!(hosts.off()[0], 0);
+    assert_eq!(hosts.offset()[0], 0);
     // Old members cannot decode `SetClockBack`, so the timestamp must be followed.
     hosts.hosts[0].clock.follow(now, wrong, false);
-    assert!(hosts.off()[0] > 364 * DAY);
+    assert!(hosts.offset()[0] > 364 * DAY);
 }
 
 #[test]
 fn two_voters_must_agree() {
-    let known = |off: &[i64]| agreed(&off.iter().map(|off| Some((true, *off))).collect::<Vec<_>>());
+    let known = |offset: &[i64]| {
+        majority_offset(&offset.iter().map(|offset| Some((true, *offset))).collect::<Vec<_>>())
+    };
     assert_eq!(known(&[5, 9]), 5);
     assert_eq!(known(&[-5, -9]), -5);
     assert_eq!(known(&[-5, 9]), 0);
     assert_eq!(known(&[7]), 7);
     assert_eq!(known(&[1, 2, 3, 4]), 2);
     assert_eq!(known(&[-1, -2, -3, 4, 5]), -1);
-    assert_eq!(agreed(&[Some((true, 7)), None, None]), 0);
-    assert_eq!(agreed(&[]), 0);
+    assert_eq!(majority_offset(&[Some((true, 7)), None, None]), 0);
+    assert_eq!(majority_offset(&[]), 0);
 }
