@@ -82,12 +82,12 @@ fn commands_survive_a_restart() {
     let (store, loaded) = Store::open(disk, &data_dir).unwrap().unwrap();
     assert!(store.space().unwrap().total > 0);
     let core = RaftCore::new(Config::new(5, 2), loaded.durable).unwrap();
-    // The old commands come again from the log, before anything new.
+    // The old commands are replayed before the new one.
     assert_eq!(run(store, core, &[b"four"], 4), [&b"one"[..], b"two", b"three", b"four"]);
 }
 
 #[test]
-fn nothing_begins_by_itself() {
+fn an_empty_directory_is_not_initialised() {
     let dir = tempfile::tempdir().unwrap();
     assert!(Store::open(Arc::new(HostDisk), dir.path()).unwrap().is_none());
 }

@@ -1,9 +1,10 @@
-//! Which effect of which core becomes which input of which other.
+//! Routes the effects of each core to other cores and to drivers.
 //!
-//! [`Member`] is the pure middle of one daemon: it owns the state machine and the proposals in
-//! flight, and turns every effect of a core into [`Step`]s: messages to other cores, or I/O that
-//! only a driver can do. The daemon and the simulator run the same table; neither has a second
-//! copy of who talks to whom.
+//! [`EffectRouter`] is pure. It owns the state machine and the pending proposals and reads, and
+//! turns each effect into [`Step`]s: inputs for other cores, or I/O for a driver. The daemon and
+//! the simulator both use it, so routing is defined only here.
+//!
+//! Tested by `tests/member.rs` and by the simulator.
 
 #![forbid(unsafe_code)]
 
@@ -11,19 +12,19 @@ mod entry;
 mod snapshot;
 mod step;
 
-mod certificates;
-mod clock;
-mod diverge;
-mod load;
-mod member;
-mod members;
-mod overlay;
-mod permit;
+mod acme;
+mod authorize;
+mod cluster_time;
+mod divergence;
+mod heartbeat;
+mod membership;
+mod network;
 mod propose;
 mod reads;
+mod router;
 
-pub use clock::ClockSettings;
+pub use cluster_time::ClockSettings;
 pub use entry::{decode, encode};
-pub use member::{Me, Member, Start};
+pub use router::{Me, Member, Start};
 pub use snapshot::{decode_state, encode_state};
 pub use step::{Answer, Delivery, Error, Io, Peer, Step, Ticket};

@@ -1,55 +1,57 @@
-//! Commands on their way into the log: here, or through the leader.
+//! Proposes commands, locally or by forwarding to the leader, and delivers their results.
 
+use crate::authorize;
 use crate::entry::{decode, encode_at};
-use crate::member::{Member, deliver};
-use crate::permit;
+use crate::router::{Member, deliver};
 use crate::step::{Answer, Delivery, Io, Step, Ticket};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs, level};
-use jaco_raft_core::Refusal;
+use jaco_raft_core::Rejection;
 
-/// Who waits for a proposal.
+/// The recipient of a proposal's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Scheduler(OpId),
     Runtime(OpId),
     Liveness(OpId),
     Acme(OpId),
-    /// The end of a removal, which is looked at again with every change.
+    /// A node removal step; after a failure it is retried on the next state change.
     Forget(NodeId),
-    /// Cluster time that is set back.
+    /// A `SetClockBack` command.
     Clock,
-    /// A line of the audit log: nobody waits, and one that is lost stands in the log of the host.
-    Witness,
-    /// A call, of the API or of a peer.
+    /// An audit log entry. The result is ignored, because the event is also in the daemon's log.
+    Audit,
+    /// An API request or a peer's call.
     Call(Ticket),
 }
 
 impl Member {
-    /// A command of the API.
-    pub fn submit(&mut self, now: Now, ticket: Ticket, envelope: &Envelope) -> Vec<Step> {
-        self.propose(now, Origin::Call(ticket), envelope)
+    /// Proposes a command from the API.
+    pub fn submit(&mut self, now: Now, call: Ticket, envelope: &Envelope) -> Vec<Step> {
+        self.propose(now, Origin::Call(call), envelope)
     }
 
-    /// A command that another member hands over because it does not lead.
-    pub fn forwarded(&mut self, now: Now, from: &NodeId, ticket: Ticket, data: &[u8]) -> Vec<Step> {
+    /// Proposes a command that a follower forwarded.
+    pub fn forwarded(&mut self, now: Now, from: &NodeId, call: Ticket, data: &[u8]) -> Vec<Step> {
         match self.check_forwarded(from, data) {
-            Ok(envelope) => self.propose(now, Origin::Call(ticket), &envelope),
-            Err(fault) => self.answer(Origin::Call(ticket), 0, Err(fault)),
+            Ok(envelope) => self.propose(now, Origin::Call(call), &envelope),
+            Err(fault) => self.reply(Origin::Call(call), 0, Err(fault)),
         }
     }
 
     fn check_forwarded(&self, from: &NodeId, data: &[u8]) -> Result<Envelope, Fault> {
         let envelope = decode(data).map_err(|error| {
-            let message = format!("a forwarded command does not decode: {error}");
+            let message = format!("cannot decode a forwarded command: {error}");
             Fault::new(ErrorCode::VersionSkew, message)
         })?;
-        permit::check(from, &envelope)?;
+        authorize::check(from, &envelope)?;
+        // Never forward twice, so that a command cannot loop between members.
         if self.leads { Ok(envelope) } else { Err(self.no_leader()) }
     }
 
-    /// How a command ended that was handed to the leader.
+    /// Handles the leader's reply to a forwarded command.
+    //~ forward_completed
     pub fn forward_answered(
         &mut self,
         op: OpId,
@@ -57,33 +59,35 @@ impl Member {
     ) -> Vec<Step> {
         let Some(origin) = self.pending.remove(&op) else { return Vec::new() };
         match outcome {
-            // Whoever asked here must be able to read here what was written there.
+            // Hold the reply until the entry is applied here, so that the caller can read its
+            // write.
             Ok((index, result)) if index > self.state.applied_index => {
-                self.behind.entry(index).or_default().push((origin, result));
+                self.held_replies.entry(index).or_default().push((origin, result));
                 Vec::new()
             }
-            Ok((index, result)) => self.answer(origin, index, result),
-            Err(fault) => self.answer(origin, 0, Err(fault)),
+            Ok((index, result)) => self.reply(origin, index, result),
+            Err(fault) => self.reply(origin, 0, Err(fault)),
         }
     }
 
-    /// A command of this process: named here.
+    /// Proposes a command of the daemon itself, with a new request id.
     pub(crate) fn propose_own(&mut self, now: Now, origin: Origin, command: Command) -> Vec<Step> {
         let serial = self.ops.next_id().0;
         let envelope = Envelope {
             request_id: RequestId(u128::from(self.session) << 64 | u128::from(serial)),
+            // `send_proposal` sets the timestamp.
             at: WallMs(0),
-            identity: Identity::from(permit::SYSTEM),
+            identity: Identity::from(authorize::SYSTEM),
             os_user: None,
             command,
         };
         self.propose(now, origin, &envelope)
     }
 
-    /// Every command is stamped with cluster time, by the leader in the end: no clock of a single
-    /// node may move that of the cluster, and what expires with it.
+    /// Stamps a command with cluster time and proposes it. The leader restamps forwarded commands,
+    /// so that one node's wrong clock cannot advance cluster time and expire things early.
     fn propose(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
-        let mut steps = self.keep_time(now);
+        let mut steps = self.correct_clock(now);
         steps.extend(self.send_proposal(now, origin, envelope));
         steps
     }
@@ -98,19 +102,19 @@ impl Member {
             );
             let hint = format!("when all members run {version}: jaco cluster feature raise");
             let fault = Fault::new(ErrorCode::VersionSkew, message).with("hint", hint);
-            return self.answer(origin, 0, Err(fault));
+            return self.reply(origin, 0, Err(fault));
         }
         let data = match encode_at(envelope, self.clock.read(now.mono), level) {
             Ok(data) => data,
             Err(error) => {
-                let message = format!("the command does not encode: {error}");
-                return self.answer(origin, 0, Err(Fault::new(ErrorCode::Internal, message)));
+                let message = format!("cannot encode the command: {error}");
+                return self.reply(origin, 0, Err(Fault::new(ErrorCode::Internal, message)));
             }
         };
         if self.leads {
             return self.deliver_proposal(origin, data);
         }
-        match self.leader_elsewhere() {
+        match self.remote_leader() {
             Some(to) => {
                 let op = self.ops.next_id();
                 self.pending.insert(op, origin);
@@ -118,7 +122,7 @@ impl Member {
             }
             None => {
                 let fault = self.leaderless(now);
-                self.answer(origin, 0, Err(fault))
+                self.reply(origin, 0, Err(fault))
             }
         }
     }
@@ -129,32 +133,32 @@ impl Member {
         vec![deliver(Delivery::Raft(jaco_raft_core::Input::Propose { op, data }))]
     }
 
-    /// A proposal that was not committed, or of which nobody knows.
-    pub(crate) fn failed(&mut self, now: Now, op: OpId, why: Refusal) -> Vec<Step> {
+    /// Handles a proposal or read that failed or has an unknown outcome.
+    pub(crate) fn failed(&mut self, now: Now, op: OpId, why: Rejection) -> Vec<Step> {
         if self.reads.contains_key(&op) {
-            let fault = self.refusal(why);
+            let fault = self.rejection(why);
             return self.read_failed(now, op, fault);
         }
         let Some(origin) = self.pending.remove(&op) else { return Vec::new() };
-        let fault = self.refusal(why);
-        self.answer(origin, 0, Err(fault))
+        let fault = self.rejection(why);
+        self.reply(origin, 0, Err(fault))
     }
 
-    fn refusal(&self, why: Refusal) -> Fault {
+    fn rejection(&self, why: Rejection) -> Fault {
         match why {
-            Refusal::NotLeader { .. } => self.no_leader(),
-            Refusal::Overloaded => {
-                Fault::new(ErrorCode::TooManyRequests, "too many changes wait to be written")
+            Rejection::NotLeader { .. } => self.no_leader(),
+            Rejection::Overloaded => {
+                Fault::new(ErrorCode::TooManyRequests, "too many changes are waiting to be written")
                     .with("retry_after", 1)
             }
-            Refusal::Size => {
+            Rejection::Size => {
                 Fault::new(ErrorCode::LimitExceeded, "the change is larger than one log entry")
             }
-            Refusal::Membership => {
-                Fault::new(ErrorCode::Conflict, "another change of the members is under way")
+            Rejection::Membership => {
+                Fault::new(ErrorCode::Conflict, "another membership change is in progress")
                     .with("operation", "membership")
             }
-            Refusal::Unknown => {
+            Rejection::Unknown => {
                 Fault::new(ErrorCode::NoLeader, "it is not known whether the change was written")
                     .with("outcome", "unknown")
                     .with("retry_after", 1)
@@ -162,7 +166,7 @@ impl Member {
         }
     }
 
-    /// This member does not lead; it says who does, if it knows.
+    /// Builds the `NoLeader` error, with the leader's id if it is known.
     pub(crate) fn no_leader(&self) -> Fault {
         let fault =
             Fault::new(ErrorCode::NoLeader, "an election is under way").with("retry_after", 1);
@@ -172,7 +176,7 @@ impl Member {
         }
     }
 
-    /// Nobody leads: an election, or after a while a majority that cannot be reached.
+    /// Builds the error for a cluster without a leader: `NoLeader` at first, later `QuorumLost`.
     pub(crate) fn leaderless(&self, now: Now) -> Fault {
         let since = self.leaderless_since.unwrap_or(now.mono);
         if now.mono.since(since) < QUORUM_LOST_AFTER {
@@ -187,46 +191,46 @@ impl Member {
             .count();
         let needed = voters / 2 + 1;
         let message =
-            format!("this side reaches {reachable} of {voters} voters; {needed} are needed");
+            format!("this node reaches {reachable} of {voters} voters; {needed} are needed");
         Fault::new(ErrorCode::QuorumLost, message)
             .with("reachable", reachable)
             .with("needed", needed)
             .with("hint", "bring the missing nodes back; if hosts have new addresses, enter these under their hostnames in DNS or /etc/hosts. Running containers are not affected")
     }
 
-    /// Hands the outcome of a command to whoever waits for it.
-    pub(crate) fn answer(&mut self, origin: Origin, index: u64, answer: Answer) -> Vec<Step> {
-        let result = |answer: Answer| answer.map(|_| ());
+    /// Delivers the result of a command to its origin.
+    pub(crate) fn reply(&mut self, origin: Origin, index: u64, outcome: Answer) -> Vec<Step> {
+        let result = |outcome: Answer| outcome.map(|_| ());
         vec![match origin {
             Origin::Scheduler(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Scheduler(jaco_scheduler::Input::Proposed { op, result }))
             }
             Origin::Runtime(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Runtime(jaco_runtime_core::Input::Proposed { op, result }))
             }
             Origin::Liveness(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Liveness(jaco_liveness_core::Input::Proposed { op, result }))
             }
             Origin::Acme(op) => {
-                let result = result(answer);
+                let result = result(outcome);
                 deliver(Delivery::Acme(jaco_ingress_core::acme::Input::Proposed { op, result }))
             }
             Origin::Forget(node) => {
-                self.forgetting.remove(&node);
+                self.removing.remove(&node);
                 return Vec::new();
             }
             Origin::Clock => {
                 self.is_setting_back = false;
                 return Vec::new();
             }
-            Origin::Witness => return Vec::new(),
-            Origin::Call(ticket) => Step::Io(Io::Answer { ticket, index, answer }),
+            Origin::Audit => return Vec::new(),
+            Origin::Call(call) => Step::Io(Io::Answer { ticket: call, index, answer: outcome }),
         }]
     }
 }
 
-/// How long nobody leads until it is no election any more.
+/// After this long without a leader, the error is a lost quorum instead of an election.
 const QUORUM_LOST_AFTER: std::time::Duration = std::time::Duration::from_secs(10);

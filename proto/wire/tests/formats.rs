@@ -1,4 +1,4 @@
-//! Golden bytes per version, and hostile bytes against the readers.
+//! Golden files of each entry and snapshot format, and decoding of corrupt input.
 
 use jaco_wire::{
     EntryHeader, Error, Section, Snapshot, SnapshotHeader, decode_entry, decode_snapshot,
@@ -46,8 +46,8 @@ fn check_golden(name: &str, bytes: &[u8]) {
     assert_eq!(stored, bytes, "{name} changed: that needs a new version");
 }
 
-/// Puts a right digest behind changed bytes, to reach the checks beneath it.
-fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
+/// Recomputes the file digest, so that corruption reaches the inner checks.
+fn repair_digest(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.truncate(bytes.len().saturating_sub(32));
     let digest = Sha256::digest(&bytes);
     bytes.extend_from_slice(&digest);
@@ -74,7 +74,7 @@ fn snapshot_format_1_is_what_it_was() {
     assert_eq!(decode_snapshot(&stored.unwrap()).unwrap(), expected);
 }
 
-/// Format 2 adds only who can read it.
+/// Formats from 2 on add only the `needs` field.
 #[test]
 fn formats_2_to_4_are_what_they_were() {
     for level in [2, 3, 4] {
@@ -95,7 +95,7 @@ fn formats_2_to_4_are_what_they_were() {
 }
 
 #[test]
-fn unknown_versions_are_refused_by_name() {
+fn unknown_versions_are_rejected_by_name() {
     let mut entry = encode_entry(&header(), &json!(null), 1).unwrap();
     assert_eq!(entry[..2], [8, 1], "the format is the first field");
     entry[1] = 9;
@@ -132,7 +132,10 @@ fn a_claimed_length_does_not_allocate() {
     for claim in [u64::MAX, 1 << 40, 101, 99] {
         let mut bad = good.clone();
         bad[at..at + 8].copy_from_slice(&claim.to_le_bytes());
-        assert!(matches!(decode_snapshot(&seal(bad)), Err(Error::Malformed { .. })), "{claim}");
+        assert!(
+            matches!(decode_snapshot(&repair_digest(bad)), Err(Error::Malformed { .. })),
+            "{claim}"
+        );
     }
 }
 
@@ -164,7 +167,7 @@ proptest! {
         prop_assert_eq!(decode_snapshot(&bytes).unwrap(), Snapshot { header, sections });
     }
 
-    /// With the digest repaired, the inner checks stand alone against the damage.
+    /// The digest is repaired, so only the inner checks see the corruption.
     #[test]
     fn hostile_snapshots_never_panic(at: usize, bytes: [u8; 8], cut: usize) {
         let s = snapshot();
@@ -172,7 +175,7 @@ proptest! {
         let at = at % (bad.len() - 8);
         bad[at..at + 8].copy_from_slice(&bytes);
         bad.truncate(bad.len() - cut % 200);
-        drop(decode_snapshot(&seal(bad)));
+        drop(decode_snapshot(&repair_digest(bad)));
     }
 
     #[test]
@@ -180,7 +183,7 @@ proptest! {
         let mut bytes = b"JACOSNP1\x01\0\0\0".to_vec();
         bytes.extend_from_slice(&noise);
         drop(decode_snapshot(&bytes));
-        drop(decode_snapshot(&seal(bytes)));
+        drop(decode_snapshot(&repair_digest(bytes)));
         drop(decode_entry::<Value>(&noise));
     }
 }

@@ -14,17 +14,17 @@ use rustls::{CertificateError, RootCertStore, SignatureScheme};
 use crate::error::Error;
 use crate::pki::{PeerId, Validity, certificates_from_pem, key_from_pem, validity};
 
-/// Who this node is towards others. Copies share one value; new connections use the newest.
+/// The TLS identity of this node. Clones share it, and new connections use the latest certificate.
 #[derive(Clone)]
 pub struct Identity(Arc<RwLock<Arc<Loaded>>>);
 
-/// One certificate with all that follows from it.
+/// A parsed certificate with its key and the chain verifiers for its roots.
 pub(super) struct Loaded {
     id: PeerId,
     validity: Validity,
-    /// The certificate alone, for those who have the root.
+    /// Presented to peers, which have the root.
     leaf: Arc<CertifiedKey>,
-    /// The certificate and the root, for those who know only the root's digest.
+    /// Leaf and root, presented to joining nodes.
     chain: Arc<CertifiedKey>,
     pub(super) servers: Arc<WebPkiServerVerifier>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
@@ -34,33 +34,31 @@ impl Identity {
     /// Loads roots, certificate and private key, all in PEM.
     ///
     /// # Errors
-    /// If one is unreadable, the key is not the certificate's, or the certificate not a node's.
+    /// If one is malformed, the key does not match, or the certificate is not a node certificate.
     pub fn from_pem(roots: &str, certificate: &str, key: &str) -> Result<Identity, Error> {
         Ok(Identity(Arc::new(RwLock::new(Arc::new(Loaded::new(roots, certificate, key)?)))))
     }
 
-    /// Uses another certificate of the same node from now on; open connections stay.
+    /// Installs a renewed certificate. Open connections are not affected.
     ///
     /// # Errors
-    /// As [`Identity::from_pem`], or if it is a certificate of another node.
+    /// As [`Identity::from_pem`], or if the certificate belongs to another node.
     pub fn replace(&self, roots: &str, certificate: &str, key: &str) -> Result<(), Error> {
         let new = Loaded::new(roots, certificate, key)?;
         let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let same =
             (&new.id.cluster_id, &new.id.node_id) == (&current.id.cluster_id, &current.id.node_id);
         if !same {
-            return Err(Error::Certificate { reason: "it is one of another node" });
+            return Err(Error::Certificate { reason: "it belongs to another node" });
         }
         *current = Arc::new(new);
         Ok(())
     }
 
-    /// The names in the certificate.
     pub fn id(&self) -> PeerId {
         self.loaded().id.clone()
     }
 
-    /// How long the certificate holds.
     pub fn validity(&self) -> Validity {
         self.loaded().validity
     }
@@ -69,14 +67,16 @@ impl Identity {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Presents the certificate alone.
-    pub(super) fn alone(&self) -> Arc<Present> {
-        Arc::new(Present { identity: self.clone(), with_root: false })
+    /// Returns a resolver that presents only the leaf.
+    //~ leaf_resolver
+    pub(super) fn alone(&self) -> Arc<NodeCertResolver> {
+        Arc::new(NodeCertResolver { identity: self.clone(), with_root: false })
     }
 
-    /// Presents the certificate and the root.
-    pub(super) fn with_root(&self) -> Arc<Present> {
-        Arc::new(Present { identity: self.clone(), with_root: true })
+    /// Returns a resolver that presents the leaf and the root.
+    //~ chain_resolver
+    pub(super) fn with_root(&self) -> Arc<NodeCertResolver> {
+        Arc::new(NodeCertResolver { identity: self.clone(), with_root: true })
     }
 }
 
@@ -86,27 +86,27 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Hands the newest certificate to each new connection.
+/// Resolves the node's current certificate for each new connection.
 #[derive(Debug)]
-pub(super) struct Present {
+pub(super) struct NodeCertResolver {
     identity: Identity,
     with_root: bool,
 }
 
-impl Present {
+impl NodeCertResolver {
     fn current(&self) -> Arc<CertifiedKey> {
         let loaded = self.identity.loaded();
         if self.with_root { loaded.chain.clone() } else { loaded.leaf.clone() }
     }
 }
 
-impl ResolvesServerCert for Present {
+impl ResolvesServerCert for NodeCertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.current())
     }
 }
 
-impl ResolvesClientCert for Present {
+impl ResolvesClientCert for NodeCertResolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.current())
     }
@@ -131,7 +131,9 @@ impl Loaded {
             .map_err(|_| Error::Key { reason: "TLS cannot use it" })?;
         let with = |chain: Vec<CertificateDer<'static>>| CertifiedKey::new(chain, signing.clone());
         let alone = with(vec![leaf.clone()]);
-        alone.keys_match().map_err(|_| Error::Key { reason: "it is not the certificate's" })?;
+        alone
+            .keys_match()
+            .map_err(|_| Error::Key { reason: "it does not match the certificate" })?;
         let mut chain = vec![leaf];
         chain.extend(roots);
         let store = Arc::new(store);
@@ -148,7 +150,7 @@ impl Loaded {
     }
 }
 
-/// Decides by these roots alone.
+/// Returns a chain verifier that trusts only `roots`.
 pub(super) fn server_verifier(
     roots: Arc<RootCertStore>,
 ) -> Result<Arc<WebPkiServerVerifier>, Error> {
@@ -159,7 +161,7 @@ fn no_root() -> Error {
     Error::Tls(CertificateError::UnknownIssuer.into())
 }
 
-/// The one cryptography of this crate.
+/// Returns the crypto provider for all TLS in this crate.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -1,4 +1,4 @@
-//! Frames on a byte stream.
+//! Reads and writes length-prefixed frames on a byte stream.
 
 use std::io;
 
@@ -6,37 +6,33 @@ use bytes::{Buf, BytesMut};
 use jaco_wire::peer::{FRAME_HEADER, Frame, decode_frame, encode_frame, frame_length};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Room that is made for reading at a time, so that a claimed length allocates nothing.
-const READ: usize = 64 << 10;
+/// The read buffer grows by this much at a time, never by the untrusted frame length.
+const READ_CHUNK: usize = 64 << 10;
 
-/// Small frames share a write until they are this long together: a record of TLS.
-const GATHERED: usize = 16 << 10;
+/// Small frames are combined into one write up to the size of a TLS record.
+const WRITE_BATCH: usize = 16 << 10;
 
-/// Why no more frames can be exchanged.
+/// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Broken {
-    /// The connection ended.
+pub(super) enum ConnectionError {
     #[error("the connection was closed")]
     Closed,
-    /// The connection failed.
     #[error("the connection failed")]
     Io(#[source] io::Error),
-    /// The bytes are not frames.
     #[error("a malformed frame")]
     Malformed(#[source] jaco_wire::Error),
-    /// A frame that has no place here.
-    #[error("a frame out of place: {0}")]
-    OutOfPlace(&'static str),
+    /// A well-formed frame that the protocol does not allow at this point.
+    #[error("unexpected frame: {0}")]
+    UnexpectedFrame(&'static str),
 }
 
-impl Broken {
-    /// Whether the other side is to blame, and not the network.
+impl ConnectionError {
+    /// Returns true for a protocol violation by the peer, as opposed to a network failure.
     pub(super) fn is_violation(&self) -> bool {
-        matches!(self, Broken::Malformed(_) | Broken::OutOfPlace(_))
+        matches!(self, ConnectionError::Malformed(_) | ConnectionError::UnexpectedFrame(_))
     }
 }
 
-/// Reads frames.
 #[derive(Debug)]
 pub(super) struct FrameReader<R> {
     stream: R,
@@ -48,38 +44,38 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         FrameReader { stream, buffer: BytesMut::new() }
     }
 
-    /// The next frame. A call that is dropped loses nothing.
-    pub(super) async fn next(&mut self) -> Result<Frame, Broken> {
+    /// Reads the next frame. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Frame, ConnectionError> {
         loop {
             if let Some(frame) = self.buffered()? {
                 return Ok(frame);
             }
-            self.buffer.reserve(READ);
+            self.buffer.reserve(READ_CHUNK);
             match self.stream.read_buf(&mut self.buffer).await {
-                Ok(0) if self.buffer.is_empty() => return Err(Broken::Closed),
-                Ok(0) => return Err(Broken::Io(io::ErrorKind::UnexpectedEof.into())),
+                Ok(0) if self.buffer.is_empty() => return Err(ConnectionError::Closed),
+                Ok(0) => return Err(ConnectionError::Io(io::ErrorKind::UnexpectedEof.into())),
                 Ok(_) => {}
-                Err(error) => return Err(Broken::Io(error)),
+                Err(error) => return Err(ConnectionError::Io(error)),
             }
         }
     }
 
-    fn buffered(&mut self) -> Result<Option<Frame>, Broken> {
+    fn buffered(&mut self) -> Result<Option<Frame>, ConnectionError> {
         let Some(header) = self.buffer.first_chunk::<FRAME_HEADER>() else { return Ok(None) };
-        let length = frame_length(*header).map_err(Broken::Malformed)?;
+        let length = frame_length(*header).map_err(ConnectionError::Malformed)?;
         let Some(body) = self.buffer.get(FRAME_HEADER..FRAME_HEADER + length) else {
             return Ok(None);
         };
-        let frame = decode_frame(body).map_err(Broken::Malformed)?;
+        let frame = decode_frame(body).map_err(ConnectionError::Malformed)?;
         self.buffer.advance(FRAME_HEADER + length);
-        if self.buffer.is_empty() && self.buffer.capacity() > 4 * READ {
+        // Release the memory of a large frame.
+        if self.buffer.is_empty() && self.buffer.capacity() > 4 * READ_CHUNK {
             self.buffer = BytesMut::new();
         }
         Ok(Some(frame))
     }
 }
 
-/// Writes frames.
 #[derive(Debug)]
 pub(super) struct FrameWriter<W> {
     stream: W,
@@ -90,31 +86,30 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         FrameWriter { stream }
     }
 
-    /// Hands a frame to the kernel.
-    pub(super) async fn write(&mut self, frame: Frame) -> Result<(), Broken> {
+    /// Writes and flushes a frame.
+    pub(super) async fn write(&mut self, frame: Frame) -> Result<(), ConnectionError> {
         self.write_with(frame, || None).await
     }
 
-    /// Hands a frame to the kernel, together with those that are waiting already: `next` gives them
-    /// one by one. It is asked until so much is gathered that a write of its own costs nothing.
+    /// Writes a frame together with queued ones, which `next` yields until the batch is full.
     pub(super) async fn write_with(
         &mut self,
         frame: Frame,
         mut next: impl FnMut() -> Option<Frame>,
-    ) -> Result<(), Broken> {
-        let mut bytes = encode_frame(frame).map_err(Broken::Malformed)?;
-        while bytes.len() < GATHERED
+    ) -> Result<(), ConnectionError> {
+        let mut bytes = encode_frame(frame).map_err(ConnectionError::Malformed)?;
+        while bytes.len() < WRITE_BATCH
             && let Some(frame) = next()
         {
-            bytes.extend(encode_frame(frame).map_err(Broken::Malformed)?);
+            bytes.extend(encode_frame(frame).map_err(ConnectionError::Malformed)?);
         }
-        self.stream.write_all(&bytes).await.map_err(Broken::Io)?;
-        self.stream.flush().await.map_err(Broken::Io)
+        self.stream.write_all(&bytes).await.map_err(ConnectionError::Io)?;
+        self.stream.flush().await.map_err(ConnectionError::Io)
     }
 
-    /// Says that nothing more comes.
+    /// Shuts down the write half.
     pub(super) async fn finish(&mut self) {
-        // The other side may have gone already; there is nothing left to lose.
+        // The peer may already have closed the connection.
         let _ = self.stream.shutdown().await;
     }
 }
@@ -123,14 +118,14 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 mod tests {
     use super::*;
 
-    /// Reads everything from bytes that are already there.
-    async fn read_all(bytes: &[u8]) -> (Vec<Frame>, Broken) {
+    /// Reads frames until the first error.
+    async fn read_all(bytes: &[u8]) -> (Vec<Frame>, ConnectionError) {
         let mut reader = FrameReader::new(bytes);
         let mut frames = Vec::new();
         loop {
             match reader.next().await {
                 Ok(frame) => frames.push(frame),
-                Err(broken) => return (frames, broken),
+                Err(error) => return (frames, error),
             }
         }
     }
@@ -141,11 +136,11 @@ mod tests {
         bytes.extend(encode_frame(Frame::Cancel { id: 2 }).unwrap());
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames, [Frame::Cancel { id: 1 }, Frame::Cancel { id: 2 }]);
-        assert!(matches!(end, Broken::Closed));
+        assert!(matches!(end, ConnectionError::Closed));
         bytes.pop();
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames.len(), 1);
-        assert!(matches!(end, Broken::Io(_)));
+        assert!(matches!(end, ConnectionError::Io(_)));
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! The handle by which the daemon uses the transport.
+//! [`Peers`], the public handle of the transport.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -17,17 +17,17 @@ use tokio::task::AbortHandle;
 use crate::error::Error;
 use crate::tls::{Identity, RosterEntry, peer_server_config};
 use crate::transport::accept;
-use crate::transport::calls::{self, CallError};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{Counters, count};
-use crate::transport::replies::Replies;
+use crate::transport::rpc_client::{self, CallError};
+use crate::transport::rpc_stream::ResponseStream;
 use crate::transport::shared::{Shared, lock};
-use crate::transport::snapshot_out;
+use crate::transport::snapshot_send;
 
-/// What fits into a frame beside its envelope; the raft core makes messages far smaller than this.
+/// Largest message that fits into a frame. The raft core's messages are far smaller.
 const MESSAGE_MAX: usize = FRAME_MAX - 64;
 
-/// The transport of this member. Copies are cheap; the last one that is dropped ends it.
+/// Handle of the peer transport. Cheap to clone; dropping the last clone stops the transport.
 #[derive(Clone, Debug)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -35,7 +35,7 @@ pub struct Peers {
     address: SocketAddr,
 }
 
-/// The thread on which everything runs.
+/// The thread that runs all tasks of the transport.
 #[derive(Debug)]
 struct Thread {
     stop: Mutex<Option<oneshot::Sender<()>>>,
@@ -48,10 +48,10 @@ impl Drop for Thread {
     }
 }
 
-/// Ends the task of a call with the future that waits for it.
-struct EndTask(AbortHandle);
+/// Aborts the task of a call when the caller's future is dropped.
+struct AbortOnDrop(AbortHandle);
 
-impl Drop for EndTask {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -76,6 +76,7 @@ impl Peers {
             runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Thread)?;
         let handle = runtime.handle().clone();
         let (listener, address) = {
+            // `from_std` registers the socket with the current runtime.
             let _inside = handle.enter();
             tokio::net::TcpListener::from_std(listener)
                 .and_then(|listener| listener.local_addr().map(|address| (listener, address)))
@@ -95,44 +96,44 @@ impl Peers {
         Ok(Peers { shared, thread: Arc::new(thread), address })
     }
 
-    /// Where the peer port is.
+    /// Returns the bound address of the peer port.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// Makes these the members. Connections with all others end at once, changed addresses are
-    /// used from now on. This node's own entry is ignored.
+    /// Replaces the roster. Closes connections to removed members and reconnects to changed
+    /// addresses. This node's own entry is ignored.
     pub fn set_roster(&self, roster: Vec<RosterEntry>) {
         self.shared.set_roster(roster);
     }
 
-    /// Sends raft messages to the members in their `to`. Never waits; what cannot be sent is
-    /// reported to the handler. Each snapshot is reported exactly once.
+    /// Queues raft messages without blocking. Losses are reported to the handler, and the result of
+    /// each snapshot is reported exactly once.
     pub fn send(&self, messages: Vec<Message>) {
         for message in messages {
             if message.msg_type == MessageType::MsgSnapshot as i32 {
-                snapshot_out::send(&self.shared, message);
+                snapshot_send::send(&self.shared, message);
                 continue;
             }
             let Some(peer) = self.shared.peer_by_raft_id(message.to) else {
-                count(&self.shared.tally.dropped_messages);
+                count(&self.shared.counters.dropped_messages);
                 continue;
             };
             let bytes = encode_message(&message);
             if bytes.len() > MESSAGE_MAX {
                 tracing::error!(raft_id = message.to, size = bytes.len(), "raft message too large");
-                count(&self.shared.tally.dropped_messages);
+                count(&self.shared.counters.dropped_messages);
                 continue;
             }
             if !peer.queue.push(bytes) {
-                count(&self.shared.tally.dropped_messages);
+                count(&self.shared.counters.dropped_messages);
                 self.shared.report_unreachable(&peer);
             }
         }
     }
 
-    /// Calls a member. The call begins at once and ends when the future is dropped, which may be
-    /// polled anywhere.
+    /// Calls a peer. The call starts immediately, and dropping the future cancels it. The future
+    /// may be polled on any runtime.
     pub fn call(
         &self,
         node: &NodeId,
@@ -141,24 +142,24 @@ impl Peers {
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<u8>, CallError>> + Send + 'static + use<> {
         let peer = self.shared.peer(node);
-        let (answered, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let task = self.shared.runtime.spawn(async move {
             let result = match peer {
-                Some(peer) => calls::call(peer, method, payload, timeout).await,
+                Some(peer) => rpc_client::call(peer, method, payload, timeout).await,
                 None => Err(CallError::Unreachable),
             };
-            // A caller that has gone does not need it.
-            let _ = answered.send(result);
+            // The caller may be gone.
+            let _ = sender.send(result);
         });
-        let end = EndTask(task.abort_handle());
+        let end = AbortOnDrop(task.abort_handle());
         async move {
             let _end = end;
-            answer.await.unwrap_or(Err(CallError::Closed))
+            response.await.unwrap_or(Err(CallError::Closed))
         }
     }
 
-    /// Reads a stream of a member. An item that is an error is the last; dropping the stream ends
-    /// it there.
+    /// Opens a stream from a peer. No item follows an error. Dropping the stream cancels it on the
+    /// peer.
     pub fn stream(
         &self,
         node: &NodeId,
@@ -166,37 +167,37 @@ impl Peers {
         payload: Vec<u8>,
     ) -> impl Stream<Item = Result<Vec<u8>, CallError>> + Send + Unpin + 'static + use<> {
         let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
-        Replies::new(peer.and_then(|peer| calls::open_stream(peer, method, payload)))
+        ResponseStream::new(peer.and_then(|peer| rpc_client::open_stream(peer, method, payload)))
     }
 
-    /// How long ago a member was last heard; `None` if never since the start.
+    /// Returns the time since the last contact with a peer, or `None` if there was none.
+    //~ since_last_contact
     pub fn silence(&self, node: &NodeId) -> Option<Duration> {
         self.shared.peer(node)?.silence(self.shared.clock.mono())
     }
 
-    /// What happened since the start.
     pub fn counters(&self) -> Counters {
-        self.shared.tally.snapshot()
+        self.shared.counters.snapshot()
     }
 
-    /// Ends all connections and calls, and the thread. Waits for it, except on the thread itself.
+    /// Closes all connections and stops the thread. Joins the thread unless called from it.
     pub fn shutdown(&self) {
         drop(lock(&self.thread.stop).take());
         let running = lock(&self.thread.running).take();
         if let Some(running) = running
             && running.thread().id() != thread::current().id()
         {
-            // A panic there has already ended the process, or is a test's to report.
+            // In the daemon a panic on that thread has already ended the process.
             let _ = running.join();
         }
     }
 }
 
-/// The life of the thread.
+/// Main function of the transport's thread.
 fn run(runtime: Runtime, shared: &Shared, stopped: oneshot::Receiver<()>) {
-    // Nothing is ever sent: the sender is dropped.
+    // Dropping the sender is the stop signal.
     let _ = runtime.block_on(stopped);
     shared.retire_all();
-    // Does not wait for a name that is being looked up.
+    // Do not wait for blocking DNS lookups.
     runtime.shutdown_background();
 }

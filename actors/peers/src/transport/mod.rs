@@ -1,36 +1,35 @@
 //! The transport between members: raft messages, snapshots, calls and streams.
 //!
-//! It runs on one thread of its own, so that a busy member can neither starve it nor be starved.
-//! Towards each peer there are up to three connections, opened when there is something to say: one
-//! for raft messages, one for calls and streams, and one for each snapshot. Queues are bounded;
-//! what does not fit is lost, as on a network, and said so.
+//! It runs on a dedicated thread, so that it and the rest of the daemon cannot starve each other.
+//! Up to three connections per peer are opened on demand: one for raft messages, one for RPC (calls
+//! and streams), and one for a snapshot. Queues are bounded; overflow is dropped and reported.
 
 mod accept;
-mod calls;
-mod calls_link;
 mod config;
 mod counters;
 mod dial;
-mod filter;
 mod frames;
-mod gate;
+mod handshake_limit;
 mod hello;
 mod outbox;
 mod peer;
-mod queue;
-mod raft_in;
-mod raft_link;
-mod replies;
-mod serve_calls;
+mod raft_filter;
+mod raft_queue;
+mod raft_receive;
+mod raft_send;
+mod rpc_client;
+mod rpc_connection;
+mod rpc_server;
+mod rpc_stream;
 mod shared;
-mod snapshot_in;
-mod snapshot_out;
+mod snapshot_receive;
+mod snapshot_send;
 mod socket;
 
 mod handle;
 
-pub use calls::CallError;
 pub use config::{Config, Handler, Limits};
 pub use counters::Counters;
-pub use gate::{Gate, Ticket};
 pub use handle::Peers;
+pub use handshake_limit::{HandshakeLimiter, HandshakePermit};
+pub use rpc_client::CallError;

@@ -1,57 +1,57 @@
-//! Frames that wait to be written on a connection for calls, bounded by bytes.
+//! Send queue of an RPC connection, bounded by bytes.
 
 use std::sync::Arc;
 
 use jaco_wire::peer::{Frame, Outcome};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// What a frame takes beside its payload, so that many small ones are bounded too.
-const FRAME_WEIGHT: usize = 1_024;
+/// Bytes charged per frame on top of its payload, which also bounds the number of small frames.
+const FRAME_OVERHEAD: usize = 1_024;
 
-/// A frame, and the room it takes until it is written.
+/// A queued frame. It holds its share of the capacity until dropped.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) frame: Frame,
-    _room: Option<OwnedSemaphorePermit>,
+    _permits: Option<OwnedSemaphorePermit>,
 }
 
-/// The sending side; copies share the room.
+/// The sending half of the queue. Clones share the capacity.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     capacity: u32,
     frames: mpsc::UnboundedSender<Outgoing>,
 }
 
 impl Outbox {
-    /// An outbox with room for `capacity` bytes, and the frames that come out of it.
+    /// Creates a queue of `capacity` bytes and returns both halves.
     pub(super) fn new(capacity: u32) -> (Outbox, mpsc::UnboundedReceiver<Outgoing>) {
         let (frames, outgoing) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(capacity.try_into().unwrap_or(usize::MAX)));
-        (Outbox { room, capacity, frames }, outgoing)
+        let permits = Arc::new(Semaphore::new(capacity.try_into().unwrap_or(usize::MAX)));
+        (Outbox { permits, capacity, frames }, outgoing)
     }
 
-    /// Adds a frame if there is room.
+    /// Queues a frame. Returns false if the queue is full or closed.
     pub(super) fn try_push(&self, frame: Frame) -> bool {
-        let room = self.room.clone().try_acquire_many_owned(self.weight(&frame));
-        room.is_ok_and(|room| self.put(frame, Some(room)))
+        let permits = self.permits.clone().try_acquire_many_owned(self.weight(&frame));
+        permits.is_ok_and(|permits| self.put(frame, Some(permits)))
     }
 
-    /// Adds a frame as soon as there is room. `false` if nobody writes any more.
+    /// Waits for capacity and queues a frame. Returns false if the writer task has ended.
     pub(super) async fn push(&self, frame: Frame) -> bool {
-        match self.room.clone().acquire_many_owned(self.weight(&frame)).await {
-            Ok(room) => self.put(frame, Some(room)),
+        match self.permits.clone().acquire_many_owned(self.weight(&frame)).await {
+            Ok(permits) => self.put(frame, Some(permits)),
             Err(_) => false,
         }
     }
 
-    /// Adds a frame without payload of which there are few: a cancellation, a credit.
+    /// Queues a cancellation or credit regardless of capacity; such frames are few and small.
     pub(super) fn push_small(&self, frame: Frame) {
         self.put(frame, None);
     }
 
-    fn put(&self, frame: Frame, room: Option<OwnedSemaphorePermit>) -> bool {
-        self.frames.send(Outgoing { frame, _room: room }).is_ok()
+    fn put(&self, frame: Frame, permits: Option<OwnedSemaphorePermit>) -> bool {
+        self.frames.send(Outgoing { frame, _permits: permits }).is_ok()
     }
 
     fn weight(&self, frame: &Frame) -> u32 {
@@ -63,7 +63,8 @@ impl Outbox {
             Frame::Answer { outcome: Outcome::Refused(reason), .. } => reason.len(),
             _ => 0,
         };
-        u32::try_from(payload + FRAME_WEIGHT).unwrap_or(u32::MAX).min(self.capacity)
+        // Cap the weight, so that any frame fits into an empty queue.
+        u32::try_from(payload + FRAME_OVERHEAD).unwrap_or(u32::MAX).min(self.capacity)
     }
 }
 
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_is_taken_and_given_back() {
+    async fn capacity_is_acquired_and_released() {
         let (outbox, mut written) = Outbox::new(10_000);
         assert!(outbox.try_push(item(7_000)));
         assert!(!outbox.try_push(item(7_000)));

@@ -17,7 +17,7 @@ use jaco_raft_core::eraftpb::{Message, MessageType, Snapshot};
 use jaco_wire::peer::{Method, Refusal};
 
 /// Far longer than anything here takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn cluster_id() -> ClusterId {
     ClusterId::from("3f2b8a52-8c0e-4f27-9d0c-1f2e3d4c5b6a")
@@ -27,10 +27,10 @@ pub(crate) fn node_id(number: u64) -> NodeId {
     NodeId::new(format!("{number:032x}"))
 }
 
-/// Waits until `check` gives something.
+/// Polls `check` until it returns a value.
 pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let clock = Clock::new();
-    while clock.mono().0 < u64::try_from(PATIENCE.as_millis()).unwrap() {
+    while clock.mono().0 < u64::try_from(TIMEOUT.as_millis()).unwrap() {
         if let Some(found) = check() {
             return found;
         }
@@ -39,7 +39,7 @@ pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<
     panic!("{what} did not happen");
 }
 
-/// What a node has in its files.
+/// The identity files of a node.
 #[derive(Clone)]
 pub(crate) struct Files {
     pub(crate) root: String,
@@ -54,7 +54,7 @@ impl Files {
     }
 }
 
-/// A root and what it signs.
+/// A cluster CA that issues test certificates.
 pub(crate) struct Ca(pub(crate) Authority);
 
 impl Ca {
@@ -94,9 +94,9 @@ impl IntoMs for jaco_kit_core::Wall {
     }
 }
 
-/// Notes everything and answers calls.
+/// A handler that records every callback.
 #[derive(Default)]
-pub(crate) struct Notes {
+pub(crate) struct RecordingHandler {
     pub(crate) messages: Mutex<Vec<Message>>,
     pub(crate) snapshots: Mutex<Vec<Message>>,
     pub(crate) unreachable: Mutex<BTreeMap<u64, usize>>,
@@ -104,7 +104,7 @@ pub(crate) struct Notes {
     pub(crate) violations: Mutex<Vec<(u64, &'static str)>>,
     pub(crate) refusals: Mutex<Vec<(Refusal, u64)>>,
     pub(crate) calls: Mutex<Vec<(NodeId, Method)>>,
-    /// Items of streams that were asked for.
+    /// Number of stream items produced.
     pub(crate) produced: Arc<Mutex<u64>>,
     /// Streams and calls that were dropped before their end.
     pub(crate) dropped: Arc<Mutex<u64>>,
@@ -119,7 +119,7 @@ impl Drop for OnDrop {
     }
 }
 
-impl Handler for Notes {
+impl Handler for RecordingHandler {
     fn raft_message(&self, message: Message) {
         self.messages.lock().unwrap().push(message);
     }
@@ -146,7 +146,7 @@ impl Handler for Notes {
         self.refusals.lock().unwrap().push((why, epoch));
     }
 
-    /// `Ping` echoes, `Status` never answers, everything else is refused.
+    /// `Ping` echoes, `Status` never responds, and other methods are rejected.
     fn call(
         &self,
         from: NodeId,
@@ -168,7 +168,7 @@ impl Handler for Notes {
         }
     }
 
-    /// As many items as the payload says in text, endless for `Status`, then an error for `Pull`.
+    /// Yields the number of items given in the payload. Then `Status` hangs and `Pull` fails.
     fn stream(
         &self,
         _: NodeId,
@@ -196,7 +196,7 @@ pub(crate) struct Node {
     pub(crate) number: u64,
     pub(crate) files: Files,
     pub(crate) identity: Identity,
-    pub(crate) notes: Arc<Notes>,
+    pub(crate) handler: Arc<RecordingHandler>,
     pub(crate) peers: Peers,
 }
 
@@ -215,10 +215,13 @@ impl Node {
             limits: Limits::default(),
         };
         change(&mut config);
-        let notes = Arc::new(Notes { installs: Mutex::new(true), ..Notes::default() });
+        let handler = Arc::new(RecordingHandler {
+            installs: Mutex::new(true),
+            ..RecordingHandler::default()
+        });
         let identity = files.identity();
-        let peers = Peers::start(config, identity.clone(), Vec::new(), notes.clone()).unwrap();
-        Node { number, files, identity, notes, peers }
+        let peers = Peers::start(config, identity.clone(), Vec::new(), handler.clone()).unwrap();
+        Node { number, files, identity, handler, peers }
     }
 
     pub(crate) fn entry(&self) -> RosterEntry {
@@ -235,13 +238,13 @@ impl Node {
         &self,
         other: u64,
     ) -> Result<Vec<u8>, jaco_peers::transport::CallError> {
-        self.peers.call(&node_id(other), Method::Ping, b"hello".to_vec(), PATIENCE).await
+        self.peers.call(&node_id(other), Method::Ping, b"hello".to_vec(), TIMEOUT).await
     }
 
-    /// Pings until it works, for whoever was started after the first attempt.
-    pub(crate) async fn ping_until_answered(&self, other: u64) {
+    /// Retries until a ping succeeds, since the connection may be in back-off.
+    pub(crate) async fn ping_until_ok(&self, other: u64) {
         let clock = Clock::new();
-        while clock.mono().0 < u64::try_from(PATIENCE.as_millis()).unwrap() {
+        while clock.mono().0 < u64::try_from(TIMEOUT.as_millis()).unwrap() {
             if self.ping(other).await.is_ok() {
                 return;
             }
@@ -251,17 +254,17 @@ impl Node {
     }
 }
 
-/// `count` nodes that know each other, numbered from 1.
+/// Starts `count` nodes, numbered from 1, with a common roster.
 pub(crate) fn cluster(count: u64) -> (Ca, Vec<Node>) {
     let ca = Ca::new();
     let nodes: Vec<Node> =
         (1..=count).map(|number| Node::start(number, ca.issue(number))).collect();
-    introduce(&nodes);
+    share_roster(&nodes);
     (ca, nodes)
 }
 
 /// Makes all nodes members of each other's rosters.
-pub(crate) fn introduce(nodes: &[Node]) {
+pub(crate) fn share_roster(nodes: &[Node]) {
     let roster: Vec<RosterEntry> = nodes.iter().map(Node::entry).collect();
     for node in nodes {
         node.peers.set_roster(roster.clone());

@@ -1,23 +1,23 @@
-//! Fewer messages that say the same.
+//! Merges outgoing raft messages.
 //!
-//! The library makes one message per peer for each proposal, and one acknowledgement for each
-//! message. Proposals that shared a batch go out together, so their entries can share a message;
-//! an acknowledgement covers every earlier one (Raft §5.3: entries up to its index match).
+//! raft-rs emits one append per peer and proposal, and one acknowledgement per append. Appends of
+//! one batch are sent together, so they can be merged. An acknowledgement implies all earlier ones
+//! (Raft §5.3, log matching).
 
 use raft::eraftpb::{Message, MessageType};
 use std::collections::BTreeMap;
 
-use crate::log::size_of_entry;
+use crate::storage::size_of_entry;
 
-/// Joins messages to the same peer that continue one another; the order of the rest stays.
+/// Merges consecutive messages to the same peer, preserving order.
 ///
-/// A message of entries grows to at most `max` bytes of them, unless it was larger already.
+/// Merging stops at `max` bytes of entries; larger messages pass unchanged.
 pub(crate) fn coalesce(messages: Vec<Message>, max: u64) -> Vec<Message> {
     let mut joined: Vec<(Message, u64)> = Vec::with_capacity(messages.len());
     let mut newest_by_peer: BTreeMap<u64, usize> = BTreeMap::new();
     for message in messages {
         let bytes = message.entries.iter().map(size_of_entry).sum();
-        // Only the newest to that peer: what stands between two must stay between them.
+        // Merging into an older message would reorder the messages to this peer.
         let newest = newest_by_peer.get(&message.to).and_then(|index| joined.get_mut(*index));
         match newest {
             Some((earlier, size)) if *size + bytes <= max && continues(earlier, &message) => {
@@ -38,7 +38,7 @@ fn is_plain(message: &Message, kind: MessageType) -> bool {
     message.msg_type == kind as i32 && !message.reject && message.context.is_empty()
 }
 
-/// Whether the entries of `next` follow those of `earlier`.
+/// Returns true if the entries of `next` directly follow those of `earlier`.
 fn continues(earlier: &Message, next: &Message) -> bool {
     let kind = MessageType::MsgAppend;
     let (index, term) = match earlier.entries.last() {
@@ -56,7 +56,7 @@ fn append(earlier: &mut Message, next: Message) {
     earlier.commit = earlier.commit.max(next.commit);
 }
 
-/// Whether `next` acknowledges all that `earlier` does.
+/// Returns true if `next` acknowledges everything that `earlier` does.
 fn covers(earlier: &Message, next: &Message) -> bool {
     let kind = MessageType::MsgAppendResponse;
     is_plain(earlier, kind)
@@ -87,7 +87,7 @@ mod tests {
         }
     }
 
-    fn answer(index: u64, reject: bool) -> Message {
+    fn ack(index: u64, reject: bool) -> Message {
         let kind = MessageType::MsgAppendResponse as i32;
         Message { msg_type: kind, to: 1, term: 2, index, reject, ..Message::default() }
     }
@@ -106,16 +106,16 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_continue_stays_apart() {
+    fn non_consecutive_messages_are_not_merged() {
         let apart = [
             vec![append_to(1, 5, 1, 4), append_to(1, 7, 1, 4)],
-            vec![append_to(1, 5, 1, 4), answer(9, false), append_to(1, 6, 1, 4)],
+            vec![append_to(1, 5, 1, 4), ack(9, false), append_to(1, 6, 1, 4)],
             vec![append_to(1, 5, 1, 4), Message { term: 3, ..append_to(1, 6, 1, 4) }],
             vec![append_to(1, 5, 1, 4), Message { log_term: 1, ..append_to(1, 6, 1, 4) }],
-            vec![answer(9, true), answer(10, false)],
-            vec![answer(9, false), answer(10, true)],
-            vec![answer(10, false), answer(9, false)],
-            vec![answer(9, false), Message { term: 3, ..answer(10, false) }],
+            vec![ack(9, true), ack(10, false)],
+            vec![ack(9, false), ack(10, true)],
+            vec![ack(10, false), ack(9, false)],
+            vec![ack(9, false), Message { term: 3, ..ack(10, false) }],
         ];
         for messages in apart {
             assert_eq!(coalesce(messages.clone(), 1_000), messages);
@@ -125,12 +125,12 @@ mod tests {
 
     #[test]
     fn the_last_acknowledgement_stands_for_all() {
-        let joined = coalesce(vec![answer(9, false), answer(10, false), answer(10, false)], 1);
-        assert_eq!(joined, [answer(10, false)]);
+        let joined = coalesce(vec![ack(9, false), ack(10, false), ack(10, false)], 1);
+        assert_eq!(joined, [ack(10, false)]);
     }
 
     proptest! {
-        /// Every entry and the highest commit index arrive, in order, at whom they were meant for.
+        /// Each peer still receives all its entries in order, and the highest commit index.
         #[test]
         fn nothing_is_lost(
             steps in prop::collection::vec((1_u64..4, 0_u64..4, any::<bool>()), 0..40),
@@ -149,7 +149,7 @@ mod tests {
             }
             let joined = coalesce(messages.clone(), max);
             for to in 1..4 {
-                let said = |messages: &[Message]| {
+                let summary = |messages: &[Message]| {
                     let of: Vec<Message> =
                         messages.iter().filter(|message| message.to == to).cloned().collect();
                     let entries: Vec<u64> =
@@ -157,7 +157,7 @@ mod tests {
                     let others = of.iter().filter(|message| !is_plain(message, MessageType::MsgAppend));
                     (entries, of.iter().map(|message| message.commit).max(), others.count())
                 };
-                prop_assert_eq!(said(&joined), said(&messages));
+                prop_assert_eq!(summary(&joined), summary(&messages));
             }
             prop_assert!(joined.len() <= messages.len());
         }

@@ -5,14 +5,15 @@
 //! clock and the state machine stay outside: they are effects ([`Effect`]) and come back as inputs
 //! ([`Input`]).
 //!
-//! One batch at a time: while a [`Batch`] is being made durable the raft node is not touched and
-//! inputs wait in a bounded queue. So nothing leaves before what it depends on is on disk, and all
-//! proposals that arrive meanwhile share the next fsync.
+//! Only one [`Batch`] is written at a time. Meanwhile the raft node is paused and inputs wait in a
+//! bounded queue. So no message is sent before the state it depends on is durable, and the queued
+//! proposals share the next fsync (group commit).
 //!
-//! The member list is not changed by hand: every member is told who belongs to the cluster
-//! ([`Input::Roster`]), and the leader makes the list follow, one single-step change at a time
-//! (`membership`). Reads are confirmed by a majority, never by a lease (`reads`). What peers say is
-//! checked before the library sees it, because it panics where a lie would lead on (`filter`).
+//! The leader reconciles the member list with [`Input::Roster`] by single-step changes
+//! (`membership`). Reads use ReadIndex, never a leader lease (`reads`). Incoming messages are
+//! validated before raft-rs sees them (`validate_message`).
+//!
+//! Tested by `tests/cluster.rs` and the modules in `tests/cluster/`.
 
 #![forbid(unsafe_code)]
 
@@ -20,32 +21,32 @@ mod coalesce;
 mod config;
 mod convert;
 mod effect;
-mod election;
+mod election_timeout;
 mod error;
 mod input;
 
 mod batch;
 mod durable;
-mod log;
+mod storage;
 
-mod filter;
+#[cfg(feature = "seeded-bugs")]
+mod injected_bugs;
+mod input_queue;
 mod membership;
 mod node;
 mod proposals;
-mod queue;
 mod reads;
-#[cfg(feature = "seeded-bugs")]
-mod seeded;
-mod snapshots;
+mod snapshot_policy;
+mod validate_message;
 
 pub use batch::{Batch, SnapshotFile, Trim};
 pub use config::{Config, Limits, SnapshotPolicy};
 pub use convert::{decode_message, encode_message};
 pub use durable::{DurableLog, Members, Position, SnapshotMeta};
-pub use effect::{Committed, Effect, MemberProgress, Payload, Refusal, Role, Status};
+pub use effect::{Committed, Effect, MemberProgress, Payload, Rejection, Role, Status};
 pub use error::Error;
-pub use input::{Input, MemberChange, Roster, RosterMember, Standing};
+#[cfg(feature = "seeded-bugs")]
+pub use injected_bugs::InjectedBug;
+pub use input::{Input, MemberChange, MemberStatus, Roster, RosterMember};
 pub use node::RaftCore;
 pub use raft::eraftpb;
-#[cfg(feature = "seeded-bugs")]
-pub use seeded::SeededBug;

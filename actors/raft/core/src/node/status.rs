@@ -1,4 +1,4 @@
-//! What a member tells about itself.
+//! Read-only accessors of the raft core.
 
 use std::fmt;
 
@@ -7,9 +7,9 @@ use raft::{RawNode, StateRole};
 use super::RaftCore;
 use crate::durable::{DurableLog, Members, Position};
 use crate::effect::{MemberProgress, Role, Status};
-use crate::log::Log;
 #[cfg(feature = "seeded-bugs")]
-use crate::seeded::SeededBug;
+use crate::injected_bugs::InjectedBug;
+use crate::storage::Log;
 
 impl RaftCore {
     /// Role, term and leader as last reported.
@@ -17,7 +17,7 @@ impl RaftCore {
         self.status
     }
 
-    /// The member list in force: that of the last applied entry.
+    /// The member list as of the last applied entry.
     pub fn members(&self) -> &Members {
         &self.members
     }
@@ -32,23 +32,23 @@ impl RaftCore {
         self.node.raft.raft_log.committed
     }
 
-    /// What this member knows to be durable.
+    /// The in-memory mirror of the durable state.
     pub fn durable(&self) -> &DurableLog {
         self.node.raft.raft_log.store().durable()
     }
 
-    /// How far everybody in the list is, voters first; empty unless this member leads, since only
-    /// a leader knows.
+    /// Returns the replication progress of all members, voters first. Empty on a non-leader.
     pub fn progress(&self) -> Vec<MemberProgress> {
         if self.status.role != Role::Leader {
             return Vec::new();
         }
-        let (reach, now) = (self.reach(), self.now.mono);
+        let (peer_progress, now) = (self.peer_progress(), self.now.mono);
         let of = |raft_id: u64, is_voter: bool| {
             let is_self = raft_id == self.config.raft_id;
             let own = self.node.raft.raft_log.persisted;
-            let matched = if is_self { own } else { reach.get(&raft_id).map_or(0, |r| r.matched) };
-            let is_active = is_self || self.watch.is_heard(now, raft_id);
+            let matched =
+                if is_self { own } else { peer_progress.get(&raft_id).map_or(0, |r| r.matched) };
+            let is_active = is_self || self.tracker.is_active(now, raft_id);
             MemberProgress { raft_id, matched, is_active, is_voter }
         };
         let voters = self.members.voters.iter().map(|id| of(*id, true));
@@ -56,8 +56,8 @@ impl RaftCore {
     }
 
     #[cfg(feature = "seeded-bugs")]
-    pub(super) fn has_bug(&self, bug: SeededBug) -> bool {
-        self.config.seeded_bug == Some(bug)
+    pub(super) fn has_bug(&self, bug: InjectedBug) -> bool {
+        self.config.injected_bug == Some(bug)
     }
 }
 

@@ -1,10 +1,10 @@
-//! Linearizable reads. The support cluster compares every answer with the acknowledged writes.
+//! Tests of linearizable reads. The harness checks each reply against the acknowledged writes.
 
 use std::time::Duration;
 
 use jaco_kit_core::{Core, Mono, OpId};
 use jaco_raft_core::eraftpb::MessageType;
-use jaco_raft_core::{Effect, Input, Refusal};
+use jaco_raft_core::{Effect, Input, Rejection};
 
 use crate::support::Cluster;
 
@@ -31,11 +31,11 @@ fn a_sole_voter_answers_after_the_write_before_it() {
 #[test]
 fn only_a_leader_answers_and_not_before_a_majority_does() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let follower = if leader == 1 { 2 } else { 1 };
     let refused = cluster.read(follower);
-    let why = Refusal::NotLeader { leader: Some(leader) };
+    let why = Rejection::NotLeader { leader: Some(leader) };
     assert_eq!(cluster.node(follower).failed, [(refused, why)]);
 
     let reads: Vec<OpId> = (0..5).map(|_| cluster.read(leader)).collect();
@@ -48,7 +48,7 @@ fn only_a_leader_answers_and_not_before_a_majority_does() {
 #[test]
 fn a_leader_without_a_commit_of_its_term_answers_once_it_has_one() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    // Its first entry reaches nobody, everything else does.
+    // Drop all appends, so that the leader cannot commit its first entry.
     let mut read = None;
     for _ in 0..200 {
         cluster.now = cluster.now.plus(Duration::from_millis(50));
@@ -70,14 +70,14 @@ fn a_leader_without_a_commit_of_its_term_answers_once_it_has_one() {
     }
     let (leader, read) = read.expect("a leader");
     assert!(!cluster.node(leader).reads.contains_key(&read));
-    cluster.pass(Duration::from_millis(500));
+    cluster.advance(Duration::from_millis(500));
     assert!(cluster.node(leader).reads.contains_key(&read), "{:?}", cluster.node(leader).failed);
 }
 
 #[test]
 fn a_read_that_nobody_confirms_ends_after_three_tries() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let read = cluster.read(leader);
     let mut contexts = Vec::new();
@@ -85,7 +85,7 @@ fn a_read_that_nobody_confirms_ends_after_three_tries() {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
         [1, 2, 3].into_iter().for_each(|id| cluster.wake(id));
         while let Some(mut message) = cluster.network.pop_front() {
-            // The answers come, but without what they answer.
+            // Strip the context, so that responses keep the leader alive but confirm no read.
             if message.get_msg_type() == MessageType::MsgHeartbeatResponse {
                 message.context.clear();
             }
@@ -96,19 +96,19 @@ fn a_read_that_nobody_confirms_ends_after_three_tries() {
         }
     }
     assert_eq!(cluster.leader(), Some(leader), "it led all the time");
-    assert_eq!(cluster.node(leader).failed, [(read, Refusal::Unknown)]);
+    assert_eq!(cluster.node(leader).failed, [(read, Rejection::Unknown)]);
     contexts.sort();
     contexts.dedup();
-    assert_eq!(contexts.len(), 3, "three questions, none twice");
+    assert_eq!(contexts.len(), 3, "three distinct requests");
 }
 
 #[test]
-fn a_leader_that_was_cut_off_does_not_answer_from_the_past() {
+fn a_partitioned_leader_serves_no_stale_read() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let old = cluster.leader().unwrap();
     cluster.cut.insert(old);
-    // It stops for a while and does not notice that the others go on without it.
+    // The old leader is paused while the others elect a new one.
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != old).collect();
     for _ in 0..60 {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
@@ -135,27 +135,27 @@ fn a_leader_that_was_cut_off_does_not_answer_from_the_past() {
     assert_eq!(cluster.acknowledged, ["news"]);
     let read = cluster.read(old);
     assert!(cluster.node(old).reads.is_empty());
-    cluster.pass(Duration::from_secs(3));
-    let why = Refusal::NotLeader { leader: None };
+    cluster.advance(Duration::from_secs(3));
+    let why = Rejection::NotLeader { leader: None };
     assert_eq!(cluster.node(old).failed, [(read, why)]);
 }
 
 #[test]
 fn reads_wait_within_bounds() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |config| config.limits.queue_len_max = 3);
-    cluster.pass(Duration::from_secs(4));
+    cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
     let reads: Vec<OpId> = (0..5).map(|_| cluster.read(leader)).collect();
-    let refused = [reads[3], reads[4]].map(|op| (op, Refusal::Overloaded));
+    let refused = [reads[3], reads[4]].map(|op| (op, Rejection::Overloaded));
     assert_eq!(cluster.node(leader).failed, refused);
     cluster.settle();
     assert_eq!(cluster.node(leader).reads.len(), 3);
-    // A failed disk ends what waits.
+    // A disk failure fails pending reads.
     cluster.propose(leader, "a");
     let open = cluster.read(leader);
     let now = cluster.now();
     let node = cluster.node(leader);
-    node.is_lied_to = true;
+    node.allows_fatal = true;
     let seq = node.writing.take().unwrap().seq;
     let effects = node.core.step(now, Input::Persisted { seq, result: Err("gone".into()) });
     node.run(effects);

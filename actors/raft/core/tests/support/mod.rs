@@ -1,4 +1,4 @@
-//! A cluster of cores in memory: a disk that takes its time, a network that loses, crashes.
+//! In-memory cluster of raft cores with slow disks, a lossy network and crashes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use jaco_kit_core::{Core, Mono, Now, OpId};
 use jaco_raft_core::eraftpb::{HardState, Message, MessageType};
 use jaco_raft_core::{
-    Batch, Config, DurableLog, Effect, Error, Input, Members, Payload, Position, RaftCore, Refusal,
-    Role, Roster, RosterMember, SnapshotMeta, Standing, decode_message, encode_message,
+    Batch, Config, DurableLog, Effect, Error, Input, MemberStatus, Members, Payload, Position,
+    RaftCore, Rejection, Role, Roster, RosterMember, SnapshotMeta, decode_message, encode_message,
 };
 
 /// SplitMix64.
@@ -16,11 +16,7 @@ pub(crate) struct Random(u64);
 
 impl Random {
     pub(crate) fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % n as u64).expect("below a usize")
+        usize::try_from(jaco_kit_core::mix::draw(&mut self.0) % n as u64).expect("below a usize")
     }
 }
 
@@ -32,16 +28,16 @@ pub(crate) struct Node {
     pub(crate) disk: DurableLog,
     pub(crate) image: Arc<Vec<u8>>,
     pub(crate) writing: Option<Arc<Batch>>,
-    pub(crate) answers: VecDeque<Input>,
+    pub(crate) replies: VecDeque<Input>,
     pub(crate) applied: Vec<String>,
     pub(crate) done: Vec<OpId>,
-    pub(crate) failed: Vec<(OpId, Refusal)>,
-    /// Answered reads: the index, and how many commands were applied then.
+    pub(crate) failed: Vec<(OpId, Rejection)>,
+    /// Completed reads: the read index and the number of commands applied at that time.
     pub(crate) reads: BTreeMap<OpId, (u64, usize)>,
     pub(crate) persists: usize,
     pub(crate) violations: Vec<&'static str>,
-    /// Its peers lie, so it may have to stop.
-    pub(crate) is_lied_to: bool,
+    /// Record a fatal error instead of panicking.
+    pub(crate) allows_fatal: bool,
     pub(crate) fatal: Option<Error>,
 }
 
@@ -56,14 +52,14 @@ impl Node {
             disk,
             image,
             writing: None,
-            answers: VecDeque::new(),
+            replies: VecDeque::new(),
             applied,
             done: Vec::new(),
             failed: Vec::new(),
             reads: BTreeMap::new(),
             persists: 0,
             violations: Vec::new(),
-            is_lied_to: false,
+            allows_fatal: false,
             fatal: None,
         }
     }
@@ -89,11 +85,11 @@ impl Node {
                 }
                 Effect::TakeSnapshot { at, .. } => {
                     let data = Arc::new(self.applied.join("\n").into_bytes());
-                    self.answers.push_back(Input::SnapshotTaken { at, data });
+                    self.replies.push_back(Input::SnapshotTaken { at, data });
                 }
                 Effect::LoadSnapshot(at) => {
                     let data = Some(self.image.clone());
-                    self.answers.push_back(Input::SnapshotLoaded { at, data });
+                    self.replies.push_back(Input::SnapshotLoaded { at, data });
                 }
                 Effect::Failed { op, why } => self.failed.push((op, why)),
                 Effect::PeerViolation { what, .. } => self.violations.push(what),
@@ -103,7 +99,7 @@ impl Node {
                     let old = self.reads.insert(op, (index, self.applied.len()));
                     assert_eq!(old, None, "one answer per read");
                 }
-                Effect::Fatal(error) if self.is_lied_to => self.fatal = Some(error),
+                Effect::Fatal(error) if self.allows_fatal => self.fatal = Some(error),
                 Effect::Fatal(error) => panic!("{error}"),
             }
         }
@@ -121,7 +117,7 @@ impl Node {
         Some(Input::Persisted { seq: batch.seq, result: Ok(()) })
     }
 
-    /// Power fails: the batch being written may have become durable or not.
+    /// Simulates a power failure. `is_written` decides if the in-flight batch survives.
     pub(crate) fn restart(&mut self, is_written: bool) {
         if is_written {
             self.finish_write();
@@ -154,8 +150,8 @@ pub(crate) struct Cluster {
     pub(crate) acknowledged: Vec<String>,
     acknowledged_ops: BTreeSet<OpId>,
     texts: BTreeMap<OpId, String>,
-    /// Open reads: how many commands were acknowledged when each was asked.
-    asked: BTreeMap<OpId, usize>,
+    /// Pending reads, with the number of commands acknowledged when each started.
+    pending_reads: BTreeMap<OpId, usize>,
 }
 
 impl Cluster {
@@ -179,35 +175,35 @@ impl Cluster {
             acknowledged: Vec::new(),
             acknowledged_ops: BTreeSet::new(),
             texts: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            pending_reads: BTreeMap::new(),
         }
     }
 
-    /// A new member with an empty disk; the roster names it.
+    /// Adds a member with an empty disk to the roster.
     pub(crate) fn join(&mut self, id: u64) {
         let mut config = Config::new(id, self.random.0.wrapping_add(id));
         (self.change)(&mut config);
         self.nodes.insert(id, Node::new(config, DurableLog::default(), Arc::default()));
-        self.stand(id, Standing::Ready);
+        self.set_status(id, MemberStatus::Ready);
     }
 
-    /// Disk and process of a member are gone for ever; the roster forgets it.
+    /// Destroys a member's disk and process, and removes it from the roster.
     pub(crate) fn destroy(&mut self, id: u64) {
         self.nodes.remove(&id);
         self.cut.remove(&id);
         self.roster.members.retain(|member| member.raft_id != id);
-        self.tell_roster();
+        self.send_roster();
     }
 
-    /// Changes the roster's word on one member, and tells everybody.
-    pub(crate) fn stand(&mut self, raft_id: u64, standing: Standing) {
+    /// Sets a member's status and sends the roster to all members.
+    pub(crate) fn set_status(&mut self, raft_id: u64, status: MemberStatus) {
         self.roster.members.retain(|member| member.raft_id != raft_id);
         let (name, zone) = (format!("n{raft_id}"), format!("z{}", raft_id % 2));
-        self.roster.members.push(RosterMember { raft_id, name, zone, standing });
-        self.tell_roster();
+        self.roster.members.push(RosterMember { raft_id, name, zone, status });
+        self.send_roster();
     }
 
-    fn tell_roster(&mut self) {
+    fn send_roster(&mut self) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         ids.into_iter().for_each(|id| self.step(id, Input::Roster(self.roster.clone())));
     }
@@ -231,7 +227,7 @@ impl Cluster {
         let sent = node.run(effects);
         self.network.extend(sent);
         self.check_leader(id);
-        self.check_answers(id);
+        self.check_reads(id);
     }
 
     pub(crate) fn wake(&mut self, id: u64) {
@@ -245,11 +241,11 @@ impl Cluster {
             self.network.extend(sent);
         }
         self.check_leader(id);
-        self.check_answers(id);
+        self.check_reads(id);
     }
 
-    /// Invariant 10: a read sees every write that was acknowledged before it was asked.
-    fn check_answers(&mut self, id: u64) {
+    /// Invariant 10: a read sees every write that was acknowledged before it started.
+    fn check_reads(&mut self, id: u64) {
         let node = self.nodes.get(&id).expect("a member");
         for op in &node.done {
             if self.acknowledged_ops.insert(*op) {
@@ -257,7 +253,7 @@ impl Cluster {
             }
         }
         for (op, (_, seen)) in &node.reads {
-            let Some(count) = self.asked.remove(op) else { continue };
+            let Some(count) = self.pending_reads.remove(op) else { continue };
             for text in &self.acknowledged[..count] {
                 assert!(node.applied[..*seen].contains(text), "a stale read of {text}");
             }
@@ -283,8 +279,8 @@ impl Cluster {
         }
     }
 
-    /// A transport ends a snapshot when its connection breaks, with the message or with the
-    /// acknowledgement on it; without that the peer stays in limbo.
+    /// Like the transport, reports a snapshot as failed if it or its acknowledgement is lost.
+    /// Replication to the peer would otherwise stay paused.
     pub(crate) fn report_loss(&mut self, message: &Message) {
         let (leader, peer) = match message.get_msg_type() {
             MessageType::MsgSnapshot => (message.from, message.to),
@@ -308,7 +304,7 @@ impl Cluster {
         }
     }
 
-    /// Lets everything happen that needs no time.
+    /// Runs until idle without advancing time.
     pub(crate) fn settle(&mut self) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         loop {
@@ -316,8 +312,8 @@ impl Cluster {
             for id in &ids {
                 self.wake(*id);
                 let written = self.node(*id).finish_write();
-                let answer = self.node(*id).answers.pop_front();
-                for input in written.into_iter().chain(answer) {
+                let reply = self.node(*id).replies.pop_front();
+                for input in written.into_iter().chain(reply) {
                     self.step(*id, input);
                     is_quiet = false;
                 }
@@ -332,7 +328,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn pass(&mut self, time: Duration) {
+    pub(crate) fn advance(&mut self, time: Duration) {
         let end = self.now.plus(time);
         while self.now < end {
             self.now = self.now.plus(Duration::from_millis(50));
@@ -357,22 +353,22 @@ impl Cluster {
     pub(crate) fn read(&mut self, id: u64) -> OpId {
         self.last_op += 1;
         let op = OpId(self.last_op);
-        self.asked.insert(op, self.acknowledged.len());
+        self.pending_reads.insert(op, self.acknowledged.len());
         self.step(id, Input::ReadIndex { op });
         op
     }
 
     /// One random event.
-    pub(crate) fn shake(&mut self) {
-        self.stir(1);
+    pub(crate) fn random_step(&mut self) {
+        self.random_step_with(1);
     }
 
-    /// One random event; crashes and cuts are so many times rarer.
-    pub(crate) fn stir(&mut self, calm: usize) {
+    /// Runs one random event, with crashes and partitions `fault_rarity` times rarer.
+    pub(crate) fn random_step_with(&mut self, fault_rarity: usize) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         let id = ids[self.random.below(ids.len())];
         match self.random.below(40) {
-            0 | 1 if calm > 1 && self.random.below(calm) > 0 => {}
+            0 | 1 if fault_rarity > 1 && self.random.below(fault_rarity) > 0 => {}
             0 => {
                 let is_written = self.random.below(2) == 0;
                 self.restart(id, is_written);
@@ -394,19 +390,19 @@ impl Cluster {
             }
             15..=22 => {
                 let written = self.node(id).finish_write();
-                let answer = self.node(id).answers.pop_front();
-                // What a shell finds in its mailbox together comes together.
-                self.step_all(id, written.into_iter().chain(answer).collect());
+                let reply = self.node(id).replies.pop_front();
+                // Batch the inputs, as the shell does.
+                self.step_all(id, written.into_iter().chain(reply).collect());
             }
-            // Reordered, sometimes twice, sometimes never.
+            // Deliver messages out of order, and sometimes duplicate or drop one.
             _ if self.network.is_empty() => {}
-            way => {
+            roll => {
                 let at = self.random.below(self.network.len());
                 let message = self.network.remove(at).expect("within");
-                if way == 23 {
+                if roll == 23 {
                     self.network.push_back(message.clone());
                 }
-                if way == 24 {
+                if roll == 24 {
                     self.report_loss(&message);
                 } else {
                     self.deliver(message);
@@ -415,7 +411,7 @@ impl Cluster {
         }
     }
 
-    /// State machines are prefixes of one another, whatever happens.
+    /// Asserts that every member's applied commands are a prefix of the longest list.
     pub(crate) fn check_agreement(&self) {
         let longest = self.nodes.values().map(|n| &n.applied).max_by_key(|a| a.len());
         for node in self.nodes.values() {

@@ -1,0 +1,235 @@
+//! The identity of this node on disk: `node/{ca.crt,node.crt,node.key}` in the data directory.
+//!
+//! Each file is replaced atomically. To replace certificate and key together, the new key is first
+//! written to `node.key.next` and renamed after the new certificate is in place. A reader uses the
+//! key that matches the certificate.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::error::Error;
+use crate::tls::Identity;
+
+const DIRECTORY: &str = "node";
+const ROOTS: &str = "ca.crt";
+const CERTIFICATE: &str = "node.crt";
+const KEY: &str = "node.key";
+/// Holds the new key until its certificate is in place.
+const NEXT_KEY: &str = "node.key.next";
+
+/// The three files of a node's identity, in PEM.
+#[derive(Clone, PartialEq, Eq)]
+pub struct NodeFiles {
+    /// Root certificates of the cluster CA.
+    pub roots: String,
+    pub certificate: String,
+    pub key: String,
+}
+
+impl std::fmt::Debug for NodeFiles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeFiles").field("certificate", &self.certificate).finish_non_exhaustive()
+    }
+}
+
+impl NodeFiles {
+    /// Parses the files.
+    ///
+    /// # Errors
+    /// As [`Identity::from_pem`].
+    pub fn identity(&self) -> Result<Identity, Error> {
+        Identity::from_pem(&self.roots, &self.certificate, &self.key)
+    }
+
+    /// Writes the three files durably, replacing any existing ones. A crash leaves either the old
+    /// or the new identity.
+    ///
+    /// # Errors
+    /// If key and certificate do not match, or on an I/O error.
+    pub fn write(&self, data_dir: &Path) -> Result<(), Error> {
+        self.identity()?;
+        let directory = data_dir.join(DIRECTORY);
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        created.map_err(file_error("create", &directory))?;
+        sync_directory(data_dir)?;
+        for step in Self::steps() {
+            step(self, &directory)?;
+        }
+        Ok(())
+    }
+
+    /// The steps of [`NodeFiles::write`], separate so that tests can simulate a crash between them.
+    fn steps() -> [Step; 4] {
+        [
+            |files, directory| write_atomic(directory, ROOTS, &files.roots),
+            |files, directory| write_atomic(directory, NEXT_KEY, &files.key),
+            |files, directory| write_atomic(directory, CERTIFICATE, &files.certificate),
+            |_, directory| promote_key(directory),
+        ]
+    }
+
+    /// Reads the three files, or `None` if this node has no certificate.
+    ///
+    /// # Errors
+    /// If a file is unreadable, or the certificate exists but another file is missing.
+    pub fn read(data_dir: &Path) -> Result<Option<NodeFiles>, Error> {
+        let directory = data_dir.join(DIRECTORY);
+        let Some(certificate) = read_optional(&directory, CERTIFICATE)? else { return Ok(None) };
+        let roots = read_optional(&directory, ROOTS)?.ok_or_else(|| missing(&directory, ROOTS))?;
+        let mut files = NodeFiles { roots, certificate, key: String::new() };
+        // A write was interrupted. Complete it if the new certificate is already in place.
+        if let Some(next) = read_optional(&directory, NEXT_KEY)? {
+            files.key = next;
+            if files.identity().is_ok() {
+                promote_key(&directory)?;
+                return Ok(Some(files));
+            }
+        }
+        files.key = read_optional(&directory, KEY)?.ok_or_else(|| missing(&directory, KEY))?;
+        Ok(Some(files))
+    }
+}
+
+/// One atomic step of a write.
+type Step = fn(&NodeFiles, &Path) -> Result<(), Error>;
+
+/// Writes a file atomically and durably, with mode 0600.
+fn write_atomic(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let temp = directory.join(format!("{name}.tmp"));
+    remove(&temp)?;
+    let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp);
+    let mut written = opened.map_err(file_error("create", &temp))?;
+    written.write_all(text.as_bytes()).map_err(file_error("write", &temp))?;
+    written.sync_all().map_err(file_error("sync", &temp))?;
+    rename(&temp, &directory.join(name))?;
+    sync_directory(directory)
+}
+
+/// Replaces the key by the next key, whose certificate must be in place.
+fn promote_key(directory: &Path) -> Result<(), Error> {
+    rename(&directory.join(NEXT_KEY), &directory.join(KEY))?;
+    sync_directory(directory)
+}
+
+fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    fs::rename(from, to).map_err(file_error("rename to", to))
+}
+
+fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(file_error("remove", path)(error))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn read_optional(directory: &Path, name: &str) -> Result<Option<String>, Error> {
+    let path = directory.join(name);
+    match fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(file_error("read", &path)(error)),
+    }
+}
+
+fn sync_directory(directory: &Path) -> Result<(), Error> {
+    File::open(directory)
+        .and_then(|opened| opened.sync_all())
+        .map_err(file_error("sync", directory))
+}
+
+fn missing(directory: &Path, name: &str) -> Error {
+    file_error("read", &directory.join(name))(io::ErrorKind::NotFound.into())
+}
+
+fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+    let path: PathBuf = path.to_owned();
+    move |source| Error::File { action, path, source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    use jaco_model::{ClusterId, NodeId, WallMs};
+
+    use crate::pki::{Authority, NODE_LIFETIME, NodeKey};
+
+    fn issue(ca: &Authority) -> NodeFiles {
+        let (cluster, node) = (ClusterId::from("c"), NodeId::from("n"));
+        let key = NodeKey::create().unwrap();
+        let now = WallMs(1_790_000_000_000);
+        let signed = ca.sign_node(&key.csr_der, &cluster, &node, now, NODE_LIFETIME);
+        let certificate = signed.unwrap().cert_pem;
+        NodeFiles { roots: ca.cert_pem.clone(), certificate, key: key.key_pem }
+    }
+
+    fn ca() -> Authority {
+        Authority::create(&ClusterId::from("c"), WallMs(1_790_000_000_000)).unwrap()
+    }
+
+    #[test]
+    fn files_come_back_and_are_closed_to_others() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(NodeFiles::read(dir.path()).unwrap(), None);
+        let files = issue(&ca());
+        files.write(dir.path()).unwrap();
+        assert_eq!(NodeFiles::read(dir.path()).unwrap(), Some(files));
+        let node = dir.path().join(DIRECTORY);
+        assert_eq!(node.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        let mut names = Vec::new();
+        for entry in fs::read_dir(node).unwrap() {
+            let entry = entry.unwrap();
+            assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+            names.push(entry.file_name().into_string().unwrap());
+        }
+        names.sort();
+        assert_eq!(names, [ROOTS, CERTIFICATE, KEY]);
+    }
+
+    #[test]
+    fn a_crash_between_any_two_steps_leaves_one_whole_identity() {
+        let ca = ca();
+        let (old, new) = (issue(&ca), issue(&ca));
+        for crash in 0..=NodeFiles::steps().len() {
+            let dir = tempfile::tempdir().unwrap();
+            old.write(dir.path()).unwrap();
+            for step in &NodeFiles::steps()[..crash] {
+                step(&new, &dir.path().join(DIRECTORY)).unwrap();
+            }
+            let expected = if crash < 3 { &old } else { &new };
+            for _ in 0..2 {
+                assert_eq!(
+                    NodeFiles::read(dir.path()).unwrap().as_ref(),
+                    Some(expected),
+                    "{crash}"
+                );
+            }
+            new.write(dir.path()).unwrap();
+            assert_eq!(NodeFiles::read(dir.path()).unwrap().as_ref(), Some(&new), "{crash}");
+        }
+    }
+
+    #[test]
+    fn a_mismatched_key_is_not_written() {
+        let ca = ca();
+        let (one, other) = (issue(&ca), issue(&ca));
+        let dir = tempfile::tempdir().unwrap();
+        let mixed = NodeFiles { key: other.key, ..one };
+        assert!(matches!(mixed.write(dir.path()), Err(Error::Key { .. })));
+        assert_eq!(NodeFiles::read(dir.path()).unwrap(), None);
+    }
+
+    #[test]
+    fn a_missing_file_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        issue(&ca()).write(dir.path()).unwrap();
+        fs::remove_file(dir.path().join(DIRECTORY).join(KEY)).unwrap();
+        let error = NodeFiles::read(dir.path()).unwrap_err();
+        assert!(error.to_string().ends_with("node/node.key"), "{error}");
+    }
+}

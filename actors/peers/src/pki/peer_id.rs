@@ -1,0 +1,119 @@
+//! Reads the node identity and the validity period from a certificate.
+
+use jaco_model::{ClusterId, NodeId, WallMs};
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::X509Certificate;
+use x509_parser::x509::AttributeTypeAndValue;
+
+use crate::error::Error;
+use crate::pki::encoding::{certificates_from_pem, hex, parse};
+
+/// Organisational unit (OU) of node certificates.
+pub(super) const NODE_UNIT: &str = "node";
+
+/// The identity in a node certificate. Trust it only after the chain has been verified.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PeerId {
+    pub cluster_id: ClusterId,
+    pub node_id: NodeId,
+    /// The serial number as 32 lowercase hex digits.
+    pub serial: String,
+}
+
+impl PeerId {
+    /// Reads the identity from a DER certificate.
+    ///
+    /// # Errors
+    /// If the certificate does not have the node profile.
+    pub fn from_der(der: &[u8]) -> Result<PeerId, Error> {
+        let certificate = parse(der)?;
+        let subject = certificate.subject();
+        let cluster = only(subject.iter_organization())
+            .ok_or(Error::Certificate { reason: "it must have exactly one organisation" })?;
+        if only(subject.iter_organizational_unit()) != Some(NODE_UNIT) {
+            return Err(Error::Certificate { reason: "its organisational unit is not node" });
+        }
+        let uri = only_uri(&certificate)
+            .ok_or(Error::Certificate { reason: "it must have exactly one URI name" })?;
+        let (in_uri, node) = split_uri(uri)
+            .ok_or(Error::Certificate { reason: "its URI is not jaco://<cluster>/node/<id>" })?;
+        if in_uri != cluster {
+            return Err(Error::Certificate { reason: "its URI and organisation differ" });
+        }
+        Ok(PeerId {
+            cluster_id: ClusterId::new(cluster),
+            node_id: NodeId::new(node),
+            serial: serial_text(certificate.raw_serial())
+                .ok_or(Error::Certificate { reason: "its serial has more than 128 bits" })?,
+        })
+    }
+
+    /// Returns the URI subject alternative name of a node.
+    pub(super) fn uri(cluster: &ClusterId, node: &NodeId) -> String {
+        format!("jaco://{cluster}/node/{node}")
+    }
+}
+
+/// Returns the server name that all node certificates of a cluster share.
+pub fn dns_name(cluster: &ClusterId) -> String {
+    format!("node.{cluster}.jaco.internal")
+}
+
+/// Validity period of a certificate, inclusive, with a resolution of one second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub not_before: WallMs,
+    pub not_after: WallMs,
+}
+
+/// Returns the validity period of the first certificate in a PEM text.
+///
+/// # Errors
+/// If there is no certificate.
+pub fn validity(pem: &str) -> Result<Validity, Error> {
+    let first = certificates_from_pem(pem)?.swap_remove(0);
+    let certificate = parse(&first)?;
+    let ms = |secs: i64| WallMs(u64::try_from(secs).unwrap_or(0).saturating_mul(1_000));
+    let validity = certificate.validity();
+    Ok(Validity {
+        not_before: ms(validity.not_before.timestamp()),
+        not_after: ms(validity.not_after.timestamp()),
+    })
+}
+
+/// Formats a serial number of up to 128 bits as 32 hex digits.
+pub(super) fn serial_text(bytes: &[u8]) -> Option<String> {
+    // DER strips leading zeros and may add one for the sign, so the length varies.
+    let significant = bytes.iter().position(|byte| *byte != 0).map_or(&[][..], |at| &bytes[at..]);
+    let missing = 16_usize.checked_sub(significant.len())?;
+    Some("00".repeat(missing) + &hex(significant))
+}
+
+fn only<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {
+    let value = values.next()?.as_str().ok()?;
+    values.next().is_none().then_some(value)
+}
+
+fn only_uri<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
+    let names = certificate.subject_alternative_name().ok()??.value;
+    let mut uris = names.general_names.iter().filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    });
+    let uri = uris.next()?;
+    uris.next().is_none().then_some(uri)
+}
+
+fn split_uri(uri: &str) -> Option<(&str, &str)> {
+    let (cluster, node) = uri.strip_prefix("jaco://")?.split_once("/node/")?;
+    (is_dns_label(cluster) && is_dns_label(node)).then_some((cluster, node))
+}
+
+/// Returns true if `name` is a lowercase DNS label, which is valid in every certificate field.
+pub(super) fn is_dns_label(name: &str) -> bool {
+    let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    (1..=63).contains(&name.len())
+        && name.bytes().all(legal)
+        && !name.starts_with('-')
+        && !name.ends_with('-')
+}

@@ -1,0 +1,147 @@
+//! Decides when to take a snapshot and how far to compact the log.
+
+use jaco_kit_core::{Mono, Now};
+
+use crate::batch::{SnapshotFile, Trim};
+use crate::config::SnapshotPolicy;
+use crate::durable::{DurableLog, Position, SnapshotMeta};
+use crate::storage::size_of_entry;
+
+/// Tracks log growth since the last snapshot, and the snapshot in progress.
+#[derive(Debug)]
+pub(crate) struct Snapshots {
+    policy: SnapshotPolicy,
+    entries: u64,
+    bytes: u64,
+    /// A peer needs a newer snapshot.
+    is_demanded: bool,
+    /// The last attempt failed to encode.
+    needs_retry: bool,
+    /// Single-node cluster only: time of the first command since the last snapshot.
+    changed: Option<Mono>,
+    /// Start time of the last snapshot.
+    begun: Option<Mono>,
+    taking: Option<SnapshotMeta>,
+    /// Taken, waiting for a batch.
+    pub(crate) taken: Option<SnapshotFile>,
+    /// Being read from disk for a peer.
+    pub(crate) loading: Option<Position>,
+}
+
+impl Snapshots {
+    pub(crate) fn new(policy: SnapshotPolicy) -> Snapshots {
+        Snapshots {
+            policy,
+            entries: 0,
+            bytes: 0,
+            is_demanded: false,
+            needs_retry: false,
+            changed: None,
+            begun: None,
+            taking: None,
+            taken: None,
+            loading: None,
+        }
+    }
+
+    pub(crate) fn count_applied(&mut self, bytes: u64) {
+        self.entries += 1;
+        self.bytes = self.bytes.saturating_add(bytes);
+    }
+
+    /// Records that a single-node cluster applied a command.
+    pub(crate) fn record_lone_change(&mut self, now: Now) {
+        self.changed.get_or_insert(now.mono);
+    }
+
+    /// Requests a snapshot, because the latest one is too old for a peer.
+    pub(crate) fn demand(&mut self) {
+        self.is_demanded = true;
+    }
+
+    /// Returns the earliest start of the next snapshot, if one is needed.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let due = self.is_due().then(|| self.not_before());
+        due.into_iter().chain(self.lone_deadline()).min()
+    }
+
+    /// Returns true if a snapshot should start.
+    pub(crate) fn is_allowed(&self, now: Now) -> bool {
+        self.deadline().is_some_and(|at| now.mono >= at)
+    }
+
+    pub(crate) fn begin(&mut self, now: Now, meta: SnapshotMeta) {
+        self.taking = Some(meta);
+        self.begun = Some(now.mono);
+        self.rest();
+    }
+
+    /// Ends the snapshot in progress. Returns `None` if it is not the one at `at`.
+    pub(crate) fn end(&mut self, at: Position) -> Option<SnapshotMeta> {
+        self.taking.take_if(|meta| meta.at == at)
+    }
+
+    /// Schedules another attempt after the minimum interval.
+    pub(crate) fn retry(&mut self) {
+        self.needs_retry = true;
+    }
+
+    /// Clears all triggers, because a snapshot covers every applied entry.
+    //~ clear_triggers
+    pub(crate) fn rest(&mut self) {
+        self.changed = None;
+        (self.entries, self.bytes, self.is_demanded, self.needs_retry) = (0, 0, false, false);
+    }
+
+    /// Discards all pending work after a snapshot from the leader was installed.
+    //~ reset
+    pub(crate) fn forget(&mut self) {
+        self.rest();
+        (self.taking, self.taken, self.loading) = (None, None, None);
+    }
+
+    /// Returns the entries to compact once the snapshot at `at` is durable.
+    pub(crate) fn trim(&self, log: &DurableLog, at: Position) -> Trim {
+        let by_count = at.index.saturating_sub(self.policy.trailing_entries);
+        let mut keep_from = at.index + 1;
+        let mut bytes = 0_u64;
+        // Keep a tail, so that slow followers can catch up without a snapshot.
+        while keep_from > by_count + 1 {
+            let Some(entry) = log.entry(keep_from - 1) else { break };
+            bytes = bytes.saturating_add(size_of_entry(entry));
+            if bytes > self.policy.trailing_bytes {
+                break;
+            }
+            keep_from -= 1;
+        }
+        let index = keep_from - 1;
+        match log.term(index) {
+            Some(term) if index > log.truncated.index => Trim::Prefix(Position { index, term }),
+            _ => Trim::Keep,
+        }
+    }
+
+    fn not_before(&self) -> Mono {
+        let SnapshotPolicy { interval_min, interval_min_for_peers, .. } = self.policy;
+        let interval =
+            if self.is_demanded { interval_min.min(interval_min_for_peers) } else { interval_min };
+        self.begun.map_or(Mono(0), |at| at.plus(interval))
+    }
+
+    fn is_due(&self) -> bool {
+        let is_long =
+            self.entries >= self.policy.every_entries || self.bytes >= self.policy.every_bytes;
+        (is_long || self.is_demanded || self.needs_retry) && self.is_idle()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.taking.is_none() && self.taken.is_none()
+    }
+
+    /// Returns the time of the next time-based snapshot of a single-node cluster.
+    fn lone_deadline(&self) -> Option<Mono> {
+        let changed = self.changed.filter(|_| self.is_idle())?;
+        let after = changed.plus(self.policy.lone_after);
+        Some(self.begun.map_or(after, |begun| after.max(begun.plus(self.policy.lone_every))))
+    }
+}

@@ -1,0 +1,75 @@
+//! Routes inputs and effects of the ACME core.
+
+use crate::propose::Origin;
+use crate::router::{Member, deliver};
+use crate::step::{Delivery, Io, Step};
+use jaco_ingress_core::acme::{Effect, Input, PeerProgress};
+use jaco_kit_core::Now;
+use jaco_liveness_core::Word;
+use jaco_model::NodeId;
+use jaco_model::command::Command;
+use jaco_state::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Routing state for the ACME core.
+#[derive(Debug, Default)]
+pub(crate) struct AcmeState {
+    /// The state last sent to the core.
+    last_sent: Option<Arc<State>>,
+    /// The raft term in which this member leads.
+    term: Option<u64>,
+    /// The applied index from each peer's last heartbeat.
+    applied: BTreeMap<NodeId, u64>,
+}
+
+impl Member {
+    /// Routes an effect of the ACME core.
+    pub fn from_acme(&mut self, now: Now, effect: Effect) -> Vec<Step> {
+        match effect {
+            Effect::Propose { op, step } => {
+                self.propose_own(now, Origin::Acme(op), Command::Acme(Box::new(step)))
+            }
+            Effect::Ask { op, at, call } => vec![Step::Io(Io::Acme { op, at, call })],
+        }
+    }
+
+    /// Sends the current leadership term to the ACME core.
+    pub(crate) fn send_acme_leadership(&self) -> Step {
+        deliver(Delivery::Acme(Input::Leadership(self.certificates.term)))
+    }
+
+    /// Records the term in which this member leads, and notifies the core of a change.
+    pub(crate) fn set_leader_term(&mut self, term: Option<u64>) -> Option<Step> {
+        if self.certificates.term == term {
+            return None;
+        }
+        self.certificates.term = term;
+        Some(self.send_acme_leadership())
+    }
+
+    /// Sends the state to the core if certificate data may have changed, or if `force` is set.
+    pub(crate) fn send_acme_state(&mut self, state: &Arc<State>, force: bool) -> Option<Step> {
+        let last_sent = self.certificates.last_sent.as_ref();
+        if !force && last_sent.is_some_and(|last_sent| last_sent.has_same_certificates(state)) {
+            return None;
+        }
+        self.certificates.last_sent = Some(state.clone());
+        Some(deliver(Delivery::Acme(Input::StateChanged(state.clone()))))
+    }
+
+    /// Records a peer's applied index. The core needs it during an order, because the CA may
+    /// validate a challenge only after every node has the token.
+    pub(crate) fn record_peer_progress(&mut self, from: &NodeId, heartbeat: &Word) -> Option<Step> {
+        self.certificates.applied.insert(from.clone(), heartbeat.applied_index);
+        self.certificates.applied.retain(|node, _| self.state.nodes.contains_key(node));
+        if self.certificates.term.is_none() || self.state.acme_orders.is_empty() {
+            return None;
+        }
+        let progress = self.certificates.applied.iter().map(|(node, applied)| {
+            let up = !self.suspects.contains(node);
+            (node.clone(), PeerProgress { applied: *applied, up })
+        });
+        Some(deliver(Delivery::Acme(Input::Progress(progress.collect()))))
+    }
+}

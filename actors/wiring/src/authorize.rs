@@ -1,0 +1,96 @@
+//! Authorises commands that peers forward to the leader.
+//!
+//! The transport has authenticated the sender. A peer may forward its users' commands and reports
+//! about itself. Reports about other nodes and leader-only commands are rejected.
+
+use jaco_model::command::{Command, Envelope};
+use jaco_model::{ErrorCode, Fault, NodeId};
+
+/// The identity of a daemon's own commands.
+pub(crate) const SYSTEM: &str = "system";
+
+/// The identity of users on a node's unix socket, the only kind of user.
+const LOCAL: &str = "local";
+
+/// Checks that `from` may forward this command.
+pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
+    let is_system = envelope.identity.as_str() == SYSTEM;
+    let allowed = match &envelope.command {
+        Command::Report { node, .. }
+        | Command::ReportNode { node, .. }
+        | Command::ChangeKeyring { node, .. }
+        | Command::Witness { node, .. } => is_system && node == from,
+        Command::Apply(_)
+        | Command::Rollback(_)
+        | Command::Delete { .. }
+        | Command::Scale { .. }
+        | Command::Restart { .. }
+        | Command::IssueJoinToken { .. }
+        | Command::RemoveNode { .. }
+        | Command::ManageNode { .. }
+        | Command::RemoveVolume { .. }
+        | Command::ChangeSettings { .. }
+        | Command::ChangeResource { .. }
+        | Command::RaiseFeatureLevel { .. } => envelope.identity.as_str() == LOCAL,
+        // Only the leader itself proposes these.
+        Command::InitCluster(_)
+        | Command::JoinNode(_)
+        | Command::RejoinNode { .. }
+        | Command::RecordCertificate { .. }
+        | Command::EstablishTrust(_)
+        | Command::EstablishAddresses(_)
+        | Command::ForgetNode { .. }
+        | Command::SetLiveness { .. }
+        | Command::Schedule { .. }
+        | Command::Acme(_)
+        | Command::SetClockBack { .. } => false,
+    };
+    if allowed {
+        return Ok(());
+    }
+    let name = envelope.command.name();
+    let message = format!("node {from} may not request {name} as {}", envelope.identity);
+    Err(Fault::new(ErrorCode::Forbidden, message).with("identity", from))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::entity::{Leaving, NodeFacts, NodeStatus};
+    use jaco_model::{Identity, RequestId, WallMs};
+
+    fn envelope(identity: &str, command: Command) -> Envelope {
+        let (request_id, at) = (RequestId(1), WallMs(1));
+        Envelope { request_id, at, identity: Identity::from(identity), os_user: None, command }
+    }
+
+    fn report(node: &str) -> Command {
+        Command::ReportNode {
+            node: NodeId::from(node),
+            status: NodeStatus::Ready,
+            facts: Box::new(NodeFacts::default()),
+        }
+    }
+
+    #[test]
+    fn a_peer_may_forward_only_user_commands_and_its_own_reports() {
+        let from = NodeId::from("n1");
+        let remove = Command::RemoveNode { node: NodeId::from("n2"), leaving: Leaving::Force };
+        let decide = Command::Schedule { based_on: 0, steps: Vec::new() };
+        for (allowed, identity, command) in [
+            (true, "system", report("n1")),
+            (false, "system", report("n2")),
+            (false, "local", report("n1")),
+            (true, "local", remove.clone()),
+            (false, "bootstrap", remove.clone()),
+            (false, "system", remove),
+            (false, "system", decide.clone()),
+            (false, "local", decide),
+            (false, "local", Command::ForgetNode { node: NodeId::from("n1") }),
+        ] {
+            let name = command.name();
+            let checked = check(&from, &envelope(identity, command));
+            assert_eq!(checked.is_ok(), allowed, "{name} as {identity}");
+        }
+    }
+}

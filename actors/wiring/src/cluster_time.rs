@@ -1,0 +1,267 @@
+//! Cluster time, with which the leader stamps commands.
+//!
+//! It advances from the last timestamp in the log by the monotonic clock, and is corrected by the
+//! voters' wall clocks, which arrive in heartbeats. Every member tracks it, so that it is
+//! continuous across leader changes.
+//!
+//! | offset of a majority of the voters' clocks | correction |
+//! |---|---|
+//! | at most ten minutes | slew by 10 % until the offset is gone |
+//! | further ahead | step forward |
+//! | further behind | step back with `SetClockBack`; slew if the feature level lacks that command |
+//!
+//! A clock votes only after it has been stable for a while (see [`ClockSettings`]). Shortly after
+//! startup, clocks without a vote may also move time forward, because nothing else shows how long
+//! the cluster was off.
+
+use crate::propose::Origin;
+use crate::router::Member;
+use crate::step::Step;
+use jaco_kit_core::{Mono, Now, Wall};
+use jaco_liveness_core::ClockReading;
+use jaco_model::command::Command;
+use jaco_model::{NodeId, WallMs, level};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Larger offsets are stepped and smaller ones slewed; in milliseconds.
+const STEP_THRESHOLD_MS: i64 = 600_000;
+
+/// Slewing changes the rate of cluster time by at most one part in this many.
+const SLEW_DIVISOR: i64 = 10;
+
+/// Minimum interval between slew adjustments.
+const CORRECT_EVERY: Duration = Duration::from_secs(1);
+
+/// Older readings of a peer's clock are ignored.
+const READING_MAX_AGE: Duration = Duration::from_secs(5);
+
+/// The time for which a wall clock must run without a jump before it has a vote.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockSettings {
+    /// Applies if the kernel reports the clock as synchronised.
+    pub synchronised: Duration,
+    /// Applies otherwise. After this long the clock is unlikely to be synchronised later.
+    pub other: Duration,
+}
+
+impl Default for ClockSettings {
+    fn default() -> ClockSettings {
+        ClockSettings {
+            synchronised: Duration::from_secs(10 * 60),
+            other: Duration::from_secs(24 * 60 * 60),
+        }
+    }
+}
+
+/// Cluster time, and the clocks that correct it. Times are in milliseconds since 1970.
+#[derive(Debug)]
+pub(crate) struct ClusterClock {
+    settings: ClockSettings,
+    started: Mono,
+    /// The monotonic time at which cluster time was `time`.
+    at: Mono,
+    time: i64,
+    /// Offset to slew away since `at`; negative if cluster time is ahead.
+    slew_remaining: i64,
+    /// Cluster time in the replicated state.
+    stamp: i64,
+    /// More than half of the voters' clocks agree with this one.
+    is_agreed: bool,
+    /// This host's wall clock minus its monotonic clock; a change reveals a jump.
+    wall_offset: i64,
+    is_synchronised: bool,
+    votes_from: Mono,
+    /// Forces a correction at the time when the local clock starts to vote.
+    wake_at: Option<Mono>,
+    /// The peers' clock readings and their arrival times.
+    others: BTreeMap<NodeId, (Mono, ClockReading)>,
+}
+
+impl ClusterClock {
+    pub(crate) fn new(now: Now, settings: ClockSettings, stamp: WallMs) -> ClusterClock {
+        let votes_from = now.mono.plus(settings.other);
+        ClusterClock {
+            started: now.mono,
+            at: now.mono,
+            time: signed(stamp.0),
+            slew_remaining: 0,
+            stamp: signed(stamp.0),
+            is_agreed: false,
+            wall_offset: wall_offset(now),
+            is_synchronised: false,
+            votes_from,
+            wake_at: Some(votes_from),
+            others: BTreeMap::new(),
+            settings,
+        }
+    }
+
+    /// Cluster time at a moment since the last correction.
+    pub(crate) fn read(&self, at: Mono) -> WallMs {
+        WallMs(u64::try_from(self.time_at(at)).unwrap_or(0))
+    }
+
+    fn time_at(&self, at: Mono) -> i64 {
+        let elapsed = signed(at.0.saturating_sub(self.at.0));
+        let most = elapsed / SLEW_DIVISOR;
+        self.time.saturating_add(elapsed).saturating_add(self.slew_remaining.clamp(-most, most))
+    }
+
+    /// Restarts the local clock's probation if it jumped or its synchronisation status changed.
+    fn observe_local(&mut self, now: Now, is_synchronised: bool) {
+        let wall_offset = wall_offset(now);
+        if is_synchronised == self.is_synchronised
+            && (wall_offset - self.wall_offset).abs() <= STEP_THRESHOLD_MS
+        {
+            return;
+        }
+        (self.is_synchronised, self.wall_offset) = (is_synchronised, wall_offset);
+        let probation = match is_synchronised {
+            true => self.settings.synchronised,
+            false => self.settings.other,
+        };
+        self.votes_from = now.mono.plus(probation);
+        self.wake_at = Some(self.votes_from);
+    }
+
+    /// Returns this host's clock reading for a heartbeat.
+    pub(crate) fn reading(&self, now: Now) -> ClockReading {
+        ClockReading { wall_ms: now.wall.0, votes: self.votes_from <= now.mono }
+    }
+
+    fn observe_peer(&mut self, now: Now, from: &NodeId, reading: Option<ClockReading>) {
+        match reading {
+            Some(reading) => self.others.insert(from.clone(), (now.mono, reading)),
+            None => self.others.remove(from),
+        };
+    }
+
+    /// Follows the timestamp in the state, which another leader may have written.
+    pub(crate) fn follow(&mut self, now: Now, stamp: WallMs, may_go_back: bool) {
+        let stamp = signed(stamp.0);
+        let went_back = stamp < std::mem::replace(&mut self.stamp, stamp);
+        let ahead = stamp - self.time_at(now.mono);
+        // Ignore a timestamp far ahead of the agreed time; the leader will set it back.
+        let is_wrong = may_go_back && self.is_agreed && ahead > STEP_THRESHOLD_MS;
+        if (ahead > 0 && !is_wrong) || (went_back && ahead < -STEP_THRESHOLD_MS) {
+            self.time += ahead;
+        }
+    }
+
+    /// Steps or slews cluster time towards the voters' clocks.
+    fn correct(&mut self, now: Now, me: &NodeId, voters: &[&NodeId], may_go_back: bool) {
+        let time = self.time_at(now.mono);
+        let difference = |node: &&NodeId| {
+            let (at, reading) = match *node == me {
+                true => (now.mono, self.reading(now)),
+                false => *self.others.get(*node)?,
+            };
+            let age = now.mono.since(at);
+            let wall = reading.wall_ms.saturating_add(now.mono.0.saturating_sub(at.0));
+            (age <= READING_MAX_AGE).then(|| (reading.votes, signed(wall) - time))
+        };
+        let clocks: Vec<Option<(bool, i64)>> = voters.iter().map(difference).collect();
+        let votes: Vec<_> = clocks.iter().map(|clock| clock.filter(|(votes, _)| *votes)).collect();
+        let has_majority = votes.iter().flatten().count() * 2 > votes.len();
+        let (any, offset) = (majority_offset(&clocks), majority_offset(&votes));
+
+        let is_new = now.mono.since(self.started) < self.settings.synchronised;
+        let step = match offset {
+            // Just after startup, skip the downtime without waiting for clocks to gain a vote.
+            _ if is_new && any > 0 => any,
+            offset
+                if offset > STEP_THRESHOLD_MS || (offset < -STEP_THRESHOLD_MS && may_go_back) =>
+            {
+                offset
+            }
+            _ => 0,
+        };
+        if step != 0 || now.mono.since(self.at) >= CORRECT_EVERY {
+            (self.at, self.time) = (now.mono, time + step);
+            self.slew_remaining = if step == 0 { offset } else { 0 };
+        }
+        self.is_agreed = has_majority && (offset - step).abs() <= STEP_THRESHOLD_MS;
+        self.wake_at = self.wake_at.filter(|at| *at > now.mono);
+    }
+}
+
+/// Returns the largest offset that a majority of clocks reaches, or 0 if no majority agrees on a
+/// direction. An unknown clock counts as offset 0.
+fn majority_offset(clocks: &[Option<(bool, i64)>]) -> i64 {
+    let mut offset: Vec<i64> =
+        clocks.iter().map(|clock| clock.map_or(0, |(_, offset)| offset)).collect();
+    offset.sort_unstable();
+    let needed = offset.len() / 2 + 1;
+    let forward = offset.len().checked_sub(needed).map_or(0, |at| offset[at]);
+    let back = offset.get(needed - 1).copied().unwrap_or(0);
+    forward.max(0) + back.min(0)
+}
+
+fn signed(ms: u64) -> i64 {
+    // Leave headroom, so that sums of a few values cannot overflow.
+    i64::try_from(ms).unwrap_or(i64::MAX).min(i64::MAX / 8)
+}
+
+fn wall_offset(now: Now) -> i64 {
+    signed(now.wall.0) - signed(now.mono.0)
+}
+
+impl Member {
+    /// Records the host's clocks and the kernel's synchronisation status. Call it before any method
+    /// that depends on the time.
+    //~ observe_local_clock
+    pub fn tell_clock(&mut self, now: Now, is_synchronised: bool) {
+        self.clock.observe_local(now, is_synchronised);
+    }
+
+    /// Returns `now` with cluster time as the wall clock, for cores that make cluster-wide
+    /// decisions.
+    pub fn cluster_now(&self, now: Now) -> Now {
+        let time = self.clock.read(now.mono).max(self.state.cluster_time());
+        Now { mono: now.mono, wall: Wall(time.0) }
+    }
+
+    pub(crate) fn observe_peer_clock(
+        &mut self,
+        now: Now,
+        from: &NodeId,
+        reading: Option<ClockReading>,
+    ) {
+        self.clock.observe_peer(now, from, reading);
+        self.clock.others.retain(|node, _| self.state.nodes.contains_key(node));
+    }
+
+    /// Follows the state's timestamp after the state has changed.
+    pub(crate) fn follow_clock(&mut self, now: Now) {
+        self.clock.follow(now, self.state.cluster_time(), self.may_set_back());
+    }
+
+    fn may_set_back(&self) -> bool {
+        self.state.feature_level() >= level::CLOCK_STEPS_BACK
+    }
+
+    /// Corrects cluster time. The leader proposes `SetClockBack` if the state's time is far ahead.
+    pub(crate) fn correct_clock(&mut self, now: Now) -> Vec<Step> {
+        let voters = self.state.nodes.values().filter(|node| node.voter).map(|node| &node.id);
+        let voters: Vec<&NodeId> = voters.collect();
+        let may_set_back = self.may_set_back();
+        self.clock.correct(now, &self.me.node, &voters, may_set_back);
+        let to = self.clock.read(now.mono);
+        let is_ahead = signed(self.state.cluster_time().0) - signed(to.0) > STEP_THRESHOLD_MS;
+        let is_wrong = may_set_back && self.clock.is_agreed && is_ahead;
+        if !is_wrong || !self.leads || !self.has_caught_up() || self.is_setting_back {
+            return Vec::new();
+        }
+        self.is_setting_back = true;
+        self.propose_own(now, Origin::Clock, Command::SetClockBack { to })
+    }
+
+    /// Returns the time of the next forced correction.
+    pub(crate) fn clock_deadline(&self) -> Option<Mono> {
+        self.clock.wake_at
+    }
+}
+
+#[cfg(test)]
+mod tests;

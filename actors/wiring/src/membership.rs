@@ -1,0 +1,146 @@
+//! Publishes the member list and drives the removal of nodes.
+
+use crate::propose::Origin;
+use crate::router::{Member, deliver};
+use crate::step::{Delivery, Io, Peer, Step};
+use jaco_kit_core::Now;
+use jaco_model::NodeId;
+use jaco_model::command::Command;
+use jaco_model::entity::{Leaving, Node, NodeStatus, Slot};
+use jaco_raft_core::{MemberStatus, Roster, RosterMember};
+use std::time::Duration;
+
+/// Label of a node's zone; voters are spread over zones.
+const ZONE: &str = "jaco.io/zone";
+
+/// A voter that is down for this long is replaced.
+const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
+
+/// A node that has not reported this long after its join, in cluster time, is removed. A join can
+/// be retried for the same period.
+const ABANDONED_JOIN_AFTER_MS: u64 = 15 * 60 * 1_000;
+
+impl Member {
+    /// Sends the member list to the transport, raft and liveness.
+    pub(crate) fn publish_members(&self) -> Vec<Step> {
+        let roster = Roster {
+            members: self.state.nodes.values().map(|node| self.roster_member(node)).collect(),
+            voter_replace_after: VOTER_REPLACE_AFTER,
+        };
+        let watched = self.state.nodes.values().map(|node| jaco_liveness_core::Peer {
+            node: node.id.clone(),
+            name: node.name.clone(),
+            voter: node.voter,
+            is_down: node.status == NodeStatus::Down,
+            epoch: node.liveness_epoch,
+        });
+        let peers = self.state.nodes.values().map(|node| Peer {
+            node: node.id.clone(),
+            raft_id: node.raft_id,
+            address: node.facts.address.clone(),
+            serials: node.serials.clone(),
+            is_current: self.has_caught_up(),
+        });
+        vec![
+            Step::Io(Io::Peers(peers.collect())),
+            deliver(Delivery::Raft(jaco_raft_core::Input::Roster(roster))),
+            deliver(Delivery::Liveness(jaco_liveness_core::Input::Roster(watched.collect()))),
+        ]
+    }
+
+    fn roster_member(&self, node: &Node) -> RosterMember {
+        let status = if self.is_drained(node) {
+            MemberStatus::Leaving
+        } else {
+            match node.status {
+                NodeStatus::Joining => MemberStatus::Joining,
+                NodeStatus::Ready => MemberStatus::Ready,
+                NodeStatus::Down => MemberStatus::Down,
+            }
+        };
+        let (name, zone) = (node.name.to_string(), node.label(ZONE).to_owned());
+        RosterMember { raft_id: node.raft_id, name, zone, status }
+    }
+
+    /// Returns true if a leaving node has no instances to wait for.
+    fn is_drained(&self, node: &Node) -> bool {
+        match node.leaving {
+            None => false,
+            Some(Leaving::Force) => true,
+            Some(Leaving::Drain) if node.status == NodeStatus::Down => true,
+            // Per-node replicas do not move; they end with their node.
+            Some(Leaving::Drain) => {
+                self.state.instances_on(&node.id).all(|i| matches!(i.slot, Slot::Node(_)))
+            }
+        }
+    }
+
+    /// On the leader, starts removing abandoned joins and finishes removing nodes that have left
+    /// the raft group.
+    pub(crate) fn advance_removals(&mut self, now: Now) -> Vec<Step> {
+        if !self.leads || !self.has_caught_up() {
+            return Vec::new();
+        }
+        let mut steps = self.remove_abandoned_joins(now);
+        steps.extend(self.finish_removals());
+        steps
+    }
+
+    /// Removes nodes that joined but never reported, because the response was lost or the node
+    /// failed to start. Their names would otherwise stay taken.
+    fn remove_abandoned_joins(&mut self, now: Now) -> Vec<Step> {
+        let clock = self.state.cluster.as_ref().map_or(0, |cluster| cluster.cluster_time.0);
+        let is_abandoned = |node: &Node| {
+            let facts = &node.facts;
+            let is_silent = facts.platform.os.is_empty() && facts.conditions.is_empty();
+            let since = clock.saturating_sub(node.joined_at.0);
+            is_silent && !node.voter && node.leaving.is_none() && since > ABANDONED_JOIN_AFTER_MS
+        };
+        let abandoned: Vec<NodeId> = self
+            .state
+            .nodes
+            .values()
+            .filter(|node| is_abandoned(node) && !self.removing.contains(&node.id))
+            .map(|node| node.id.clone())
+            .collect();
+        let mut steps = Vec::new();
+        for node in abandoned {
+            self.removing.insert(node.clone());
+            let command = Command::RemoveNode { node: node.clone(), leaving: Leaving::Force };
+            steps.extend(self.propose_own(now, Origin::Forget(node), command));
+        }
+        steps
+    }
+
+    /// Returns true if a leaving node is drained and has left the raft group.
+    fn has_left_raft(&self, node: &Node) -> bool {
+        self.is_drained(node) && !self.members.contains(node.raft_id) && !node.voter
+    }
+
+    /// Notifies removed nodes. This must precede `ForgetNode`, after which they cannot be
+    /// contacted.
+    fn finish_removals(&mut self) -> Vec<Step> {
+        let over: Vec<NodeId> = self
+            .state
+            .nodes
+            .values()
+            .filter(|node| self.has_left_raft(node) && !self.removing.contains(&node.id))
+            .map(|node| node.id.clone())
+            .collect();
+        self.removing.extend(over.iter().cloned());
+        over.into_iter().map(|node| Step::Io(Io::TellRemoved(node))).collect()
+    }
+
+    /// Proposes `ForgetNode` once a removed node was notified or found unreachable.
+    //~ removal_notified
+    pub fn told_removed(&mut self, now: Now, node: NodeId) -> Vec<Step> {
+        let has_left_raft =
+            self.state.nodes.get(&node).is_some_and(|node| self.has_left_raft(node));
+        if !self.leads || !has_left_raft {
+            self.removing.remove(&node);
+            return Vec::new();
+        }
+        let command = Command::ForgetNode { node: node.clone() };
+        self.propose_own(now, Origin::Forget(node), command)
+    }
+}

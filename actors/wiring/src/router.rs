@@ -1,0 +1,439 @@
+//! [`EffectRouter`]: applies committed entries, publishes the state, and routes the effects of the
+//! raft, scheduler, runtime and liveness cores.
+
+use crate::acme::AcmeState;
+use crate::cluster_time::{ClockSettings, ClusterClock};
+use crate::divergence::Checkpoints;
+use crate::entry::decode;
+use crate::network::NetworkState;
+use crate::propose::Origin;
+use crate::reads::{CatchUp, LEADER_WAIT, Reader};
+use crate::snapshot::decode_state;
+use crate::step::{Answer, Delivery, Error, Io, Step};
+use jaco_kit_core::{Mono, Now, OpId, OpIds};
+use jaco_model::NodeId;
+use jaco_model::event::Event;
+use jaco_model::load::NodeLoad;
+use jaco_raft_core::{Committed, Members, Payload, Role, Status};
+use jaco_runtime_core::Condition;
+use jaco_scheduler::Dirty;
+use jaco_state::{Applied, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The ids of this node.
+#[derive(Clone, Debug)]
+//~ LocalMember
+pub struct Me {
+    /// Identity in the replicated state.
+    pub node: NodeId,
+    /// Identity in the raft group.
+    pub raft_id: u64,
+}
+
+/// Initial state of an [`EffectRouter`], loaded from disk.
+#[derive(Debug)]
+//~ RouterInit
+pub struct Start {
+    /// State from the latest snapshot; the default for a joining node.
+    pub state: State,
+    /// The member list of that snapshot.
+    pub members: Members,
+    /// Index of the last non-empty log entry.
+    pub last_index: u64,
+    /// True if this is the only voter according to the whole log, not just the snapshot.
+    pub is_only_voter: bool,
+    /// Random per start.
+    pub session: u64,
+    pub clock: ClockSettings,
+}
+
+/// Owns a daemon's state machine and routes effects between its cores.
+///
+/// The host passes each effect to the matching `from_*` method and runs the returned steps in
+/// order. It calls `wake` when `deadline` has passed.
+#[derive(Debug)]
+//~ EffectRouter
+pub struct Member {
+    pub(crate) me: Me,
+    pub(crate) state: State,
+    /// The member list of the raft group at the last applied entry.
+    pub(crate) members: Members,
+    pub(crate) ops: OpIds,
+    pub(crate) pending: BTreeMap<OpId, Origin>,
+    /// Replies from the leader, by log index, held until that index is applied locally.
+    pub(crate) held_replies: BTreeMap<u64, Vec<(Origin, Answer)>>,
+    pub(crate) reads: BTreeMap<OpId, Reader>,
+    /// Reads, by read index, held until that index is applied locally.
+    pub(crate) held_reads: BTreeMap<u64, Vec<Reader>>,
+    /// Upper half of the request ids of this process's own commands.
+    pub(crate) session: u64,
+    pub(crate) leads: bool,
+    /// The leader's raft id.
+    pub(crate) leader: Option<u64>,
+    pub(crate) leaderless_since: Option<Mono>,
+    /// Stale state is not published: readers would miss acknowledged writes, and the runtime would
+    /// treat newer containers as orphans.
+    pub(crate) catch_up: CatchUp,
+    /// The state is published although it may lack acknowledged writes.
+    pub(crate) is_stale: bool,
+    pub(crate) started: Mono,
+    pub(crate) suspects: BTreeSet<NodeId>,
+    /// Nodes with a removal step in flight.
+    pub(crate) removing: BTreeSet<NodeId>,
+    pub(crate) checkpoints: Checkpoints,
+    pub(crate) certificates: AcmeState,
+    pub(crate) network: NetworkState,
+    pub(crate) clock: ClusterClock,
+    /// A `SetClockBack` proposal is in flight.
+    pub(crate) is_setting_back: bool,
+    /// This node's last load sample, and its time.
+    pub(crate) load: Option<(NodeLoad, Mono)>,
+}
+
+impl Member {
+    /// Creates the router from durable state.
+    ///
+    /// A sole voter is caught up once it has replayed its log. Other members need the leader's read
+    /// index.
+    pub fn new(now: Now, me: Me, start: Start) -> Member {
+        let Start { state, members, last_index, is_only_voter, session, clock } = start;
+        let clock = ClusterClock::new(now, clock, state.cluster_time());
+        let catch_up = if is_only_voter {
+            CatchUp::Until(last_index)
+        } else {
+            CatchUp::Requesting { in_flight: false, at: now.mono.plus(LEADER_WAIT) }
+        };
+        Member {
+            me,
+            state,
+            members,
+            ops: OpIds::default(),
+            pending: BTreeMap::new(),
+            held_replies: BTreeMap::new(),
+            reads: BTreeMap::new(),
+            held_reads: BTreeMap::new(),
+            session,
+            leads: false,
+            leader: None,
+            leaderless_since: Some(now.mono),
+            catch_up,
+            is_stale: false,
+            started: now.mono,
+            suspects: BTreeSet::new(),
+            removing: BTreeSet::new(),
+            checkpoints: Checkpoints::default(),
+            certificates: AcmeState::default(),
+            network: NetworkState::default(),
+            clock,
+            is_setting_back: false,
+            load: None,
+        }
+    }
+
+    /// Returns true if the state may be published: it has all writes acknowledged before startup,
+    /// or the wait for a leader timed out.
+    pub fn has_caught_up(&self) -> bool {
+        if self.is_stale {
+            return true;
+        }
+        match self.catch_up {
+            CatchUp::Until(index) => self.state.applied_index >= index,
+            CatchUp::Requesting { .. } => false,
+            CatchUp::Done => true,
+        }
+    }
+
+    /// The state as of the last applied entry.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// The member list of the raft group as of the last applied entry.
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// Sends the current state and leadership to all cores, at startup or after a core was rebuilt.
+    /// The member list is sent even if the state is stale, because catching up needs the peers.
+    //~ publish_all
+    pub fn show(&mut self) -> Vec<Step> {
+        let mut steps = vec![
+            deliver(Delivery::Scheduler(jaco_scheduler::Input::Leadership(self.leads))),
+            deliver(Delivery::Liveness(jaco_liveness_core::Input::Leadership(self.leads))),
+            deliver(Delivery::Liveness(jaco_liveness_core::Input::Applied(
+                self.state.applied_index,
+            ))),
+        ];
+        steps.extend(self.send_mesh_status());
+        steps.extend(self.resend_isolation());
+        steps.extend(self.send_addresses());
+        steps.push(self.send_acme_leadership());
+        steps.extend(self.publish(vec![Event::ClusterChanged]));
+        if !self.state.nodes.is_empty() {
+            steps.extend(self.publish_members());
+        }
+        steps
+    }
+
+    /// Asserts the invariants of the state machine.
+    pub fn check_invariants(&self) {
+        debug_assert!(self.state.check().is_ok(), "{:?}", self.state.check());
+    }
+
+    /// Routes an effect of the scheduler.
+    pub fn from_scheduler(&mut self, now: Now, effect: jaco_scheduler::Effect) -> Vec<Step> {
+        let jaco_scheduler::Effect::Propose { op, command } = effect;
+        self.propose_own(now, Origin::Scheduler(op), command)
+    }
+
+    /// Routes an effect of the runtime core.
+    pub fn from_runtime(&mut self, now: Now, effect: jaco_runtime_core::Effect) -> Vec<Step> {
+        match effect {
+            jaco_runtime_core::Effect::Propose { op, command } => {
+                self.propose_own(now, Origin::Runtime(op), command)
+            }
+            jaco_runtime_core::Effect::Seated(addresses) => self.addresses_changed(addresses),
+            jaco_runtime_core::Effect::RenewLease { op } => {
+                self.request_read_index(now, Reader::Lease(op))
+            }
+            jaco_runtime_core::Effect::SetKillList(list) => vec![Step::Io(Io::SetKillList(list))],
+            other => vec![Step::Io(Io::Runtime(other))],
+        }
+    }
+
+    /// Routes an effect of the liveness core.
+    pub fn from_liveness(&mut self, now: Now, effect: jaco_liveness_core::Effect) -> Vec<Step> {
+        match effect {
+            jaco_liveness_core::Effect::Probe { op, peer, word } => {
+                vec![Step::Io(Io::Probe { op, to: peer, word: self.complete(now, word) })]
+            }
+            jaco_liveness_core::Effect::Suspects(suspects) => {
+                self.suspects.clone_from(&suspects);
+                let suspected = jaco_netmesh_core::Input::Suspected(suspects.clone());
+                let silent = jaco_dns_core::Input::Suspects(suspects.clone());
+                let avoided = jaco_ingress_core::Input::Suspects(suspects.clone());
+                vec![
+                    deliver(Delivery::Netmesh(suspected)),
+                    deliver(Delivery::Dns(silent)),
+                    deliver(Delivery::Ingress(avoided)),
+                    Step::Io(Io::PublishSuspects(suspects)),
+                ]
+            }
+            jaco_liveness_core::Effect::ProbeWitness => vec![Step::Io(Io::ProbeWitness)],
+            jaco_liveness_core::Effect::WitnessMissing(holds) => {
+                vec![set_condition(Condition::WitnessMissing, holds)]
+            }
+            jaco_liveness_core::Effect::Propose { op, command } => {
+                self.propose_own(now, Origin::Liveness(op), command)
+            }
+        }
+    }
+
+    /// Routes an effect of the raft core.
+    pub fn from_raft(&mut self, now: Now, effect: jaco_raft_core::Effect) -> Vec<Step> {
+        use jaco_raft_core::Effect;
+        match effect {
+            Effect::Persist(batch) => vec![Step::Io(Io::Persist(batch))],
+            Effect::Send(messages) => vec![Step::Io(Io::Send(messages))],
+            Effect::Restore { at, members, data } => self.restore(now, at.index, members, &data),
+            Effect::Apply(entries) => self.apply(now, entries),
+            Effect::TakeSnapshot { at, members } => {
+                let state = Arc::new(self.state.clone());
+                vec![Step::Io(Io::EncodeSnapshot { at, members, state })]
+            }
+            Effect::LoadSnapshot(at) => vec![Step::Io(Io::LoadSnapshot(at))],
+            Effect::Failed { op, why } => self.failed(now, op, why),
+            Effect::ReadReady { op, .. } => {
+                let mut steps = self.read_confirmed(op);
+                // This read may have completed the leader's catch-up, which removals wait for.
+                steps.extend(self.advance_removals(now));
+                steps
+            }
+            Effect::RoleChanged(status) => self.role_changed(now, status),
+            Effect::PeerViolation { from, what } => vec![Step::Io(Io::Violation { from, what })],
+            Effect::Fatal(error) => vec![Step::Io(Io::Fatal(Error::Raft(error)))],
+        }
+    }
+
+    pub(crate) fn node_of(&self, raft_id: u64) -> Option<&NodeId> {
+        self.state.nodes.values().find(|node| node.raft_id == raft_id).map(|node| &node.id)
+    }
+
+    fn role_changed(&mut self, now: Now, status: Status) -> Vec<Step> {
+        let mut steps = Vec::new();
+        let leads = status.role == Role::Leader;
+        if leads != self.leads {
+            self.leads = leads;
+            let input = jaco_scheduler::Input::Leadership(leads);
+            steps.push(deliver(Delivery::Scheduler(input)));
+            let input = jaco_liveness_core::Input::Leadership(leads);
+            steps.push(deliver(Delivery::Liveness(input)));
+        }
+        steps.extend(self.set_leader_term(leads.then_some(status.term)));
+        if status.leader != self.leader {
+            self.leader = status.leader;
+            self.leaderless_since = status.leader.is_none().then_some(now.mono);
+        }
+        steps.extend(self.request_catch_up(now));
+        steps.extend(self.advance_removals(now));
+        steps.push(self.publish_leader());
+        steps
+    }
+
+    fn publish_leader(&self) -> Step {
+        let leader = match self.leader {
+            Some(id) if id == self.me.raft_id => Some(self.me.node.clone()),
+            Some(id) => self.node_of(id).cloned(),
+            None => None,
+        };
+        Step::Io(Io::PublishLeader(leader))
+    }
+
+    /// Replaces the whole state by a snapshot of the leader.
+    fn restore(&mut self, now: Now, index: u64, members: Members, data: &[u8]) -> Vec<Step> {
+        match decode_state(index, data) {
+            Ok(state) => {
+                self.state = state;
+                self.members = members;
+                self.follow_clock(now);
+                let mut steps = self.try_finish_catch_up();
+                // Completing the catch-up already publishes everything.
+                if steps.is_empty() {
+                    steps = self.show();
+                }
+                // The previous state may not have had a node for the leader's raft id.
+                steps.push(self.publish_leader());
+                steps.extend(self.release_waiters());
+                steps
+            }
+            Err(error) => vec![Step::Io(Io::Fatal(error))],
+        }
+    }
+
+    /// Applies committed entries, publishes the new state and replies to waiting callers.
+    fn apply(&mut self, now: Now, entries: Vec<Committed>) -> Vec<Step> {
+        let mut replies = Vec::new();
+        let mut events = Vec::new();
+        let was_caught_up = self.has_caught_up();
+        for Committed { index, op, payload, .. } in entries {
+            self.checkpoint_before(index);
+            let data = match payload {
+                Payload::Command(data) => data,
+                Payload::Members(members) => {
+                    events.extend(jaco_state::apply_members(
+                        &mut self.state,
+                        index,
+                        &members.voters,
+                    ));
+                    self.members = members;
+                    self.checkpoint_after(index);
+                    continue;
+                }
+            };
+            let envelope = match decode(&data) {
+                Ok(envelope) => envelope,
+                // Skipping an entry would make this member diverge.
+                Err(source) => {
+                    return vec![Step::Io(Io::Fatal(Error::Decode { index, source }))];
+                }
+            };
+            let Applied { result, events: changed } =
+                jaco_state::apply(&mut self.state, index, &envelope);
+            events.extend(changed);
+            self.checkpoint_after(index);
+            if let Some(origin) = op.and_then(|op| self.pending.remove(&op)) {
+                replies.extend(self.reply(origin, index, result));
+            }
+        }
+        self.follow_clock(now);
+        let mut steps = self.publish_members_after(&events);
+        // Events of replayed entries are not published again; the state is published once after the
+        // catch-up.
+        if was_caught_up {
+            steps.extend(self.publish(events));
+        }
+        steps.extend(self.try_finish_catch_up());
+        if self.state.nodes.len() > 1 {
+            let index = self.state.applied_index;
+            steps.push(deliver(Delivery::Liveness(jaco_liveness_core::Input::Applied(index))));
+        }
+        // Reply after publishing, so that callers can read their own writes.
+        steps.append(&mut replies);
+        steps.extend(self.release_waiters());
+        steps.extend(self.advance_removals(now));
+        steps
+    }
+
+    /// Releases the replies and reads whose index has been applied.
+    fn release_waiters(&mut self) -> Vec<Step> {
+        let later = self.held_replies.split_off(&self.state.applied_index.saturating_add(1));
+        let due = std::mem::replace(&mut self.held_replies, later);
+        let mut steps = Vec::new();
+        for (index, replies) in due {
+            for (origin, result) in replies {
+                steps.extend(self.reply(origin, index, result));
+            }
+        }
+        steps.extend(self.release_reads());
+        steps
+    }
+
+    /// Publishes the member list if `events` may affect it. This also happens while the state is
+    /// stale, because catching up needs the peers.
+    fn publish_members_after(&self, events: &[Event]) -> Vec<Step> {
+        let concerned = events
+            .iter()
+            .any(|event| matches!(event, Event::ClusterChanged | Event::NodeChanged(_)));
+        // A draining node's status also depends on its remaining instances.
+        let drains = self.state.nodes.values().any(|node| node.leaving.is_some());
+        if concerned || drains { self.publish_members() } else { Vec::new() }
+    }
+
+    fn publish(&mut self, events: Vec<Event>) -> Vec<Step> {
+        if !self.has_caught_up() {
+            return Vec::new();
+        }
+        let state = Arc::new(self.state.clone());
+        let dirty = dirty(&events);
+        let network = self.send_network_state(&state, &events);
+        let mut steps = vec![
+            Step::Io(Io::Publish { state: state.clone(), events }),
+            deliver(Delivery::Scheduler(jaco_scheduler::Input::StateChanged {
+                state: state.clone(),
+                dirty,
+            })),
+            deliver(Delivery::Runtime(jaco_runtime_core::Input::StateChanged(state))),
+        ];
+        steps.extend(network);
+        steps
+    }
+}
+
+pub(crate) fn deliver(delivery: Delivery) -> Step {
+    Step::Deliver(Box::new(delivery))
+}
+
+/// Sets or clears a condition of this node through the runtime core.
+pub(crate) fn set_condition(condition: Condition, holds: bool) -> Step {
+    deliver(Delivery::Runtime(jaco_runtime_core::Input::Condition(condition, holds)))
+}
+
+/// Returns the deployments that the scheduler must reconcile.
+fn dirty(events: &[Event]) -> Dirty {
+    let mut deployments = BTreeSet::new();
+    for event in events {
+        match event {
+            Event::ClusterChanged | Event::NodeChanged(_) => return Dirty::All,
+            Event::DeploymentChanged(name) => {
+                deployments.insert(name.clone());
+            }
+            // The scheduler finds changed instances by diffing states.
+            Event::InstanceChanged { .. }
+            | Event::CertificateChanged { .. }
+            | Event::Audited(_)
+            | Event::Dropped { .. } => {}
+        }
+    }
+    Dirty::Deployments(deployments)
+}
