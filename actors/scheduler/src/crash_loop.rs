@@ -1,28 +1,28 @@
 //! Moves a stateless replica that keeps failing on one node: the node may be the cause.
 
-use crate::even::is_stateless;
-use crate::judge::stood_before;
+use crate::even_spread::is_stateless;
 use crate::pass::Pass;
-use crate::service::Service;
-use crate::slots::SlotView;
+use crate::reconcile_service::Service;
+use crate::rollout_health::was_ready_for;
+use crate::slot_view::SlotView;
 use jaco_model::entity::{Instance, InstanceState, RolloutState};
 use jaco_model::{Millis, NodeId};
 
-/// Restarts after which a replica moves.
+/// Number of restarts after which a replica is moved.
 const RESTARTS_MAX: u32 = 5;
 
-/// A replica that was ready for this long between its last restarts is not in a loop.
-const STEADY: Millis = Millis::secs(60);
+/// A replica that stayed ready this long between recent restarts is not crash-looping.
+const STABLE_AFTER: Millis = Millis::secs(60);
 
 /// A replica that has failed on this many nodes stays: the node is not the cause.
 const NODES_MAX: usize = 3;
 
 impl<'a> Pass<'a> {
-    /// Places a successor for each replica in a crash loop, on a node where the service has not failed.
+    /// Places a successor for each crash-looping replica on a node where the slot has not failed.
     pub(crate) fn move_crash_loops(&mut self, service: &mut Service<'a>) {
         let looping = |slot: &SlotView<'a>| slot.current.filter(|it| is_looping(it));
         let Some(first) = service.slots.iter().find_map(looping) else { return };
-        // During a rollout the new version is the suspect.
+        // During a rollout, the new revision is a likelier cause than the node.
         let is_rolled =
             self.rollout(&service.key).is_some_and(|it| it.state == RolloutState::Completed);
         if !is_rolled || !is_stateless(service) || fails_elsewhere(service, &first.node) {
@@ -43,28 +43,32 @@ impl<'a> Pass<'a> {
         let failed = past
             .filter(|it| it.spec_hash == instance.spec_hash && it.status.restarts >= RESTARTS_MAX);
         let tried: Vec<_> =
-            failed.chain([instance]).map(|it| self.board().index_of(&it.node)).collect();
+            failed.chain([instance]).map(|it| self.cluster().index_of(&it.node)).collect();
         if tried.len() >= NODES_MAX {
             return;
         }
         let others: Vec<_> =
-            self.board().emptiest_first().filter(|node| !tried.contains(&Some(*node))).collect();
-        if let Some(node) = others.into_iter().find(|node| self.fits_beside(service, slot, *node)) {
+            self.cluster().emptiest_first().filter(|node| !tried.contains(&Some(*node))).collect();
+        if let Some(node) =
+            others.into_iter().find(|node| self.fits_start_first(service, slot, *node))
+        {
             self.place(service, slot, node);
         }
     }
 }
 
-/// Returns whether an instance waits for yet another restart. One whose restart policy is spent does not.
+/// Returns true if the instance has restarted repeatedly and is in back-off. An instance that has
+/// exhausted its restart policy is not looping.
 fn is_looping(instance: &Instance) -> bool {
     let status = &instance.status;
     status.state == InstanceState::Pending
         && status.fault.is_some()
         && status.restarts >= RESTARTS_MAX
-        && !stood_before(status, STEADY)
+        && !was_ready_for(status, STABLE_AFTER)
 }
 
-/// Failures on several nodes have a common cause, such as a database that is down.
+/// Returns true if the service also fails on another node. That suggests a common cause, such as a
+/// database outage.
 fn fails_elsewhere(service: &Service<'_>, node: &NodeId) -> bool {
-    service.slots.iter().any(|slot| slot.is_failing() && slot.staying().any(|it| it.node != *node))
+    service.slots.iter().any(|slot| slot.is_failing() && slot.active().any(|it| it.node != *node))
 }

@@ -1,16 +1,11 @@
-//! Everything the scheduler may ask of the outside.
+//! Effects of the scheduler core.
 
 use jaco_kit_core::OpId;
 use jaco_model::command::Command;
 
-/// Orders to raft. Each is answered by one `Proposed` with its `op`.
+/// Operations for raft. Each one is completed by one `Input::Proposed` with the same `op`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Write a decision into the replicated state.
-    Propose {
-        /// Returns as `Proposed`.
-        op: OpId,
-        /// What to write.
-        command: Command,
-    },
+    /// Proposes a command to the replicated log.
+    Propose { op: OpId, command: Command },
 }

@@ -1,22 +1,34 @@
-//! The filters of placement, in their fixed order; the first that fails is the node's reason.
+//! Placement filters. They run in this order, and the first rejection is reported for the node:
 //!
-//! Those that look at the node alone are asked once per pass, those that look at the node and the
-//! service once per service, those that look at what a node carries once per slot.
+//! 1. node status and network conditions
+//! 2. drain and cordon
+//! 3. `placement.hosts`
+//! 4. platform
+//! 5. constraints
+//! 6. volume drivers and data location (`volume_affinity.rs`)
+//! 7. CPU, memory and generic resources
+//! 8. host ports
+//! 9. `max_replicas_per_node` (`select_node.rs`)
+//! 10. free addresses (`address_filter.rs`)
+//! 11. engine conditions
+//!
+//! A filter runs once per pass if it depends only on the node, once per service if it also depends
+//! on the spec, and once per slot if it depends on the node's allocations.
 
-use crate::board::{NodeIndex, Room};
-use crate::need::{Amounts, PortClaim};
+use crate::capacity::{NodeCapacity, NodeIndex};
+use crate::requirements::{PortClaim, Resources};
 use jaco_model::ReplicaId;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::image::docker_arch;
 use jaco_model::spec::{Constraint, ConstraintKey, PlacementPolicy, ServiceSpec};
 use std::collections::BTreeSet;
 
-/// Why a node does not fit: a code of the closed set, then an optional detail.
+/// The reason for rejecting a node: a code from a fixed set and an optional detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
     pub(crate) code: &'static str,
     pub(crate) detail: String,
-    /// The prefix of the block that is missing, where that is the reason.
+    /// Prefix length of the block that could not be allocated, if that is the reason.
     pub(crate) block: Option<u8>,
 }
 
@@ -29,7 +41,7 @@ impl Reason {
         Reason { code, detail: detail.into(), block: None }
     }
 
-    /// As it stands in explanations: `code` or `code: detail`.
+    /// Formats the reason as `code` or `code: detail`.
     pub(crate) fn text(&self) -> String {
         if self.detail.is_empty() {
             return self.code.to_owned();
@@ -38,28 +50,29 @@ impl Reason {
     }
 }
 
-/// Filters 1 to 5: all that looks at the node and the service alone, but for volume drivers.
-pub(crate) fn of_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
-    of_member(node).or_else(|| fits_for_good(node, spec))
+/// Filters 1 to 5, which depend only on the node and the spec.
+pub(crate) fn check_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
+    check_schedulable(node).or_else(|| check_constraints(node, spec))
 }
 
 /// Filters 1 and 2: the node's health, drain and cordon.
-pub(crate) fn of_member(node: &Node) -> Option<Reason> {
-    alive(node)
+pub(crate) fn check_schedulable(node: &Node) -> Option<Reason> {
+    check_status(node)
         .or_else(|| node.drain.map(|_| Reason::new("draining")))
         .or_else(|| (!node.schedulable).then(|| Reason::new("cordoned")))
 }
 
-/// Returns whether a service looks at nothing that the filters 3 to 6 could refuse.
-pub(crate) fn takes_any(spec: &ServiceSpec, drivers: &BTreeSet<&str>) -> bool {
+/// Returns true if filters 3 to 5 and the volume driver check pass on every node.
+pub(crate) fn accepts_any_node(spec: &ServiceSpec, drivers: &BTreeSet<&str>) -> bool {
     spec.placement.policy != PlacementPolicy::Hosts
         && spec.placement.constraints.is_empty()
         && spec.container.platform.is_none()
         && drivers.iter().all(|driver| *driver == "local")
 }
 
-/// Filters 3 to 5: what no wait can change. A node that fails them loses its global replica.
-pub(crate) fn fits_for_good(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
+/// Filters 3 to 5, whose result does not change by waiting. A node that fails them loses its
+/// replica of a global service.
+pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
     let placement = &spec.placement;
     if placement.policy == PlacementPolicy::Hosts && !placement.hosts.contains(&node.name) {
         return Some(Reason::new("not_in_hosts"));
@@ -69,30 +82,34 @@ pub(crate) fn fits_for_good(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
     {
         return Some(Reason::with("platform", format!("wants {wanted}")));
     }
-    let broken = placement.constraints.iter().find(|c| !node.satisfies(c));
-    broken.map(|constraint| Reason::with("constraint", constraint_text(constraint)))
+    let violated = placement.constraints.iter().find(|c| !node.satisfies(c));
+    violated.map(|constraint| Reason::with("constraint", constraint_text(constraint)))
 }
 
-/// The part of filter 6 that looks at the node alone: the volume drivers it must have.
-pub(crate) fn of_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Option<Reason> {
+/// Filter 6, first part: the node must have the required volume drivers.
+pub(crate) fn check_volume_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Option<Reason> {
     let known = |driver: &str| node.facts.volume_drivers.iter().any(|known| known == driver);
     let missing = drivers.iter().find(|driver| **driver != "local" && !known(driver));
     missing.map(|driver| Reason::with("volume_driver", *driver))
 }
 
 /// Filter 11: the state of the engine.
-pub(crate) fn of_engine(node: &Node) -> Option<Reason> {
-    let in_trouble = |word: &str| node.facts.conditions.iter().any(|known| known == word);
-    let word = ["engine_unavailable", "disk_pressure"].into_iter().find(|word| in_trouble(word));
-    word.map(Reason::new)
+pub(crate) fn check_engine(node: &Node) -> Option<Reason> {
+    let has_condition =
+        |condition: &str| node.facts.conditions.iter().any(|known| known == condition);
+    let condition = ["engine_unavailable", "disk_pressure"]
+        .into_iter()
+        .find(|condition| has_condition(condition));
+    condition.map(Reason::new)
 }
 
-fn alive(node: &Node) -> Option<Reason> {
+fn check_status(node: &Node) -> Option<Reason> {
     match node.status {
         NodeStatus::Down => Some(Reason::new("node_down")),
         NodeStatus::Joining => Some(Reason::new("node_not_ready")),
         NodeStatus::Ready => {
-            let has = |word: &&str| node.facts.conditions.iter().any(|known| known == word);
+            let has =
+                |condition: &&str| node.facts.conditions.iter().any(|known| known == condition);
             ["isolation_unavailable", "pool_conflict"].into_iter().find(has).map(Reason::new)
         }
     }
@@ -119,27 +136,36 @@ fn constraint_text(constraint: &Constraint) -> String {
     format!("{key}{operator}{}", constraint.value)
 }
 
-/// What a slot gives back on one node before its next instance starts there.
+/// Resources that a slot releases on a node before its next instance starts there.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Freed<'a> {
     pub(crate) node: Option<NodeIndex>,
-    pub(crate) amounts: Amounts,
+    pub(crate) resources: Resources,
     pub(crate) replica: Option<&'a ReplicaId>,
 }
 
 /// Filter 7: cpu, memory and generic resources.
-pub(crate) fn of_amounts(room: &Room<'_>, wanted: &Amounts, freed: &Amounts) -> Option<Reason> {
-    let (capacity, reserved) = (&room.node.facts.capacity, &room.node.facts.reserved);
+pub(crate) fn check_resources(
+    candidate: &NodeCapacity<'_>,
+    wanted: &Resources,
+    freed: &Resources,
+) -> Option<Reason> {
+    let (capacity, reserved) = (&candidate.node.facts.capacity, &candidate.node.facts.reserved);
     let left = |total: u64, kept: u64, used: u64, freed: u64| {
         total.saturating_sub(kept).saturating_sub(used.saturating_sub(freed))
     };
-    let cpu =
-        left(capacity.cpu_milli, reserved.cpu_milli, room.carried.used.cpu_milli, freed.cpu_milli);
+    let cpu = left(
+        capacity.cpu_milli,
+        reserved.cpu_milli,
+        candidate.allocated.used.cpu_milli,
+        freed.cpu_milli,
+    );
     if wanted.cpu_milli > cpu {
         let detail = format!("want {}m, free {cpu}m", wanted.cpu_milli);
         return Some(Reason::with("insufficient_cpu", detail));
     }
-    let memory = left(capacity.memory, reserved.memory, room.carried.used.memory, freed.memory);
+    let memory =
+        left(capacity.memory, reserved.memory, candidate.allocated.used.memory, freed.memory);
     if wanted.memory > memory {
         let detail = format!("want {}, free {}", mebibytes(wanted.memory), mebibytes(memory));
         return Some(Reason::with("insufficient_memory", detail));
@@ -147,7 +173,8 @@ pub(crate) fn of_amounts(room: &Room<'_>, wanted: &Amounts, freed: &Amounts) -> 
     for (kind, amount) in &wanted.generic {
         let total = capacity.generic.get(kind).copied().unwrap_or(0);
         let kept = reserved.generic.get(kind).copied().unwrap_or(0);
-        let free = left(total, kept, room.carried.used.generic_of(kind), freed.generic_of(kind));
+        let free =
+            left(total, kept, candidate.allocated.used.generic_of(kind), freed.generic_of(kind));
         if *amount > free {
             let detail = format!("want {amount} {kind}, free {free}");
             return Some(Reason::with("insufficient_generic", detail));
@@ -156,9 +183,9 @@ pub(crate) fn of_amounts(room: &Room<'_>, wanted: &Amounts, freed: &Amounts) -> 
     None
 }
 
-/// The part of filter 7 that goes by measurement. The free amount is left out: it changes with every
-/// sample, and each new reason is a log entry.
-pub(crate) fn too_heavy(footprint: u64) -> Reason {
+/// Builds the rejection of filter 7 for measured memory. It omits the free amount, which changes
+/// with every sample: each changed reason costs a log entry.
+pub(crate) fn insufficient_measured_memory(footprint: u64) -> Reason {
     Reason::with(
         "insufficient_memory",
         format!("it used {}, more than is free", mebibytes(footprint)),
@@ -173,11 +200,11 @@ fn mebibytes(bytes: u64) -> String {
 }
 
 /// Filter 8: ports that another instance of the node publishes through Docker.
-pub(crate) fn of_ports(
-    room: &Room<'_>,
+pub(crate) fn check_ports(
+    candidate: &NodeCapacity<'_>,
     wanted: &[PortClaim],
     own: Option<&ReplicaId>,
 ) -> Option<Reason> {
-    let taken = wanted.iter().find(|claim| room.carried.port_taken(claim, own));
+    let taken = wanted.iter().find(|claim| candidate.allocated.port_taken(claim, own));
     taken.map(|claim| Reason::with("port_in_use", claim.text()))
 }

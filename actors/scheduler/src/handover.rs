@@ -1,47 +1,48 @@
-//! The moment at which an old instance gives way, in a slot that has its successor too.
+//! Handover: decides when to retire the old instance of a slot that has a successor.
 //!
-//! Start-first: when the successor serves. Its `monitor` window and the old one's draining run beside
-//! the next steps. Stop-first: when the successor is staged, that is, its container is made and the
-//! node holds it back.
+//! - Start-first: when the successor is ready. Its `monitor` period and the draining of the old
+//!   instance overlap with the next steps.
+//! - Stop-first: when the successor is staged, which means that its container has been created but
+//!   not started.
 
-use crate::judge::{Verdict, may_be_migrating};
 use crate::pass::Pass;
-use crate::replace::max_unavailable;
-use crate::service::Service;
-use crate::slots::SlotView;
+use crate::reconcile_service::Service;
+use crate::rollout_health::{ReplicaHealth, may_be_migrating};
+use crate::rollout_steps::max_unavailable;
+use crate::slot_view::SlotView;
 use jaco_model::entity::{Instance, InstanceState};
 use jaco_model::spec::UpdatePolicy;
 use jaco_model::{ErrorCode, Millis, WallMs};
 use jaco_state::State;
 use std::cmp::Reverse;
 
-/// Time for the image of a replica that moves; its start has a limit of its own.
-const MOVE_LIMIT: Millis = Millis::secs(600);
+/// Time allowed for the image pull of a moved replica, in addition to `start_limit`.
+const MOVE_TIMEOUT: Millis = Millis::secs(600);
 
-/// The instance of a pair that is retired now.
-enum Loser {
+/// The instance of an old/new pair to retire.
+enum Retire {
     Old,
     New,
 }
 
 impl<'a> Pass<'a> {
     /// Decides between the old and the new instance of each slot that has both.
-    pub(crate) fn resolve_pairs(&mut self, service: &mut Service<'a>, policy: &UpdatePolicy) {
+    pub(crate) fn hand_over(&mut self, service: &mut Service<'a>, policy: &UpdatePolicy) {
         for index in 0..service.slots.len() {
             let slot = &mut service.slots[index];
             if slot.outdated.is_empty() {
                 continue;
             }
             let Some(current) = slot.current else {
-                self.keep_one(slot);
+                self.keep_best_outdated(slot);
                 continue;
             };
-            let loser = self.loser(service, index, current, policy);
+            let pick_retired = self.pick_retired(service, index, current, policy);
             let slot = &mut service.slots[index];
-            match loser {
-                Some(Loser::Old) => self.retire_outdated(slot),
-                Some(Loser::New) => {
-                    let was_a_move = slot.verdict == Verdict::Proven;
+            match pick_retired {
+                Some(Retire::Old) => self.retire_outdated(slot),
+                Some(Retire::New) => {
+                    let was_a_move = slot.health == ReplicaHealth::Healthy;
                     slot.current = if was_a_move { slot.outdated.pop() } else { None };
                     slot.leaving.push(current);
                     self.retire(current);
@@ -51,35 +52,38 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn loser(
+    fn pick_retired(
         &mut self,
         service: &mut Service<'a>,
         index: usize,
         new: &Instance,
         policy: &UpdatePolicy,
-    ) -> Option<Loser> {
+    ) -> Option<Retire> {
         let slot = &service.slots[index];
         let serves = matches!(new.status.state, InstanceState::Running | InstanceState::Completed);
-        match &slot.verdict {
-            // What does not serve anyway need not wait for its successor.
-            _ if !slot.old_is_ready() => Some(Loser::Old),
-            Verdict::Failed(_) => (!may_be_migrating(service.spec, new)).then_some(Loser::New),
-            _ if is_staged(self.state, slot, new) => {
-                service.take_ready(max_unavailable(service, policy)).then_some(Loser::Old)
+        match &slot.health {
+            // The old instance serves no traffic, so there is no reason to keep it.
+            _ if !slot.old_is_ready() => Some(Retire::Old),
+            // Stopping the new instance could interrupt a data migration.
+            ReplicaHealth::Failed(_) => {
+                (!may_be_migrating(service.spec, new)).then_some(Retire::New)
             }
-            // A move, which the old one outlives if it comes to nothing.
-            Verdict::Proven if !serves => {
-                let limit = MOVE_LIMIT.0.saturating_add(service.spec.start_limit.0);
+            _ if is_staged(self.state, slot, new) => {
+                service.try_disrupt(max_unavailable(service, policy)).then_some(Retire::Old)
+            }
+            // This is a move outside a rollout. If it times out, the old instance stays.
+            ReplicaHealth::Healthy if !serves => {
+                let limit = MOVE_TIMEOUT.0.saturating_add(service.spec.start_limit.0);
                 let until = WallMs(new.created_at.0.saturating_add(limit));
-                if until <= self.stamp() {
-                    return Some(Loser::New);
+                if until <= self.timestamp() {
+                    return Some(Retire::New);
                 }
-                self.look_again_at(until);
+                self.requeue_at_cluster_time(until);
                 None
             }
-            Verdict::Waiting { .. } if !serves || is_last_resort(service, index) => None,
-            Verdict::Proven | Verdict::Waiting { .. } => {
-                may_drain(service, policy).then_some(Loser::Old)
+            ReplicaHealth::Waiting { .. } if !serves || is_last_known_good(service, index) => None,
+            ReplicaHealth::Healthy | ReplicaHealth::Waiting { .. } => {
+                may_drain(service, policy).then_some(Retire::Old)
             }
         }
     }
@@ -91,8 +95,9 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Of several outdated instances, left by a rollout that was overtaken, one is enough.
-    fn keep_one(&mut self, slot: &mut SlotView<'a>) {
+    /// Retires all outdated instances but one, preferring the oldest ready one. A superseded
+    /// rollout can leave several.
+    fn keep_best_outdated(&mut self, slot: &mut SlotView<'a>) {
         let rank = |old: &&Instance| (old.status.state.is_ready(), Reverse(old.id.generation));
         let Some(best) = slot.outdated.iter().copied().max_by_key(rank) else { return };
         slot.outdated.retain(|old| old.id != best.id);
@@ -101,9 +106,9 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// Returns whether a stop-first successor lacks nothing but the end of the old instance.
+/// Returns true if a stop-first successor only waits for the old instance to stop.
 pub(crate) fn is_staged(state: &State, slot: &SlotView<'_>, new: &Instance) -> bool {
-    // The old one may hold the last address.
+    // The old instance may hold the last address of the block.
     let needs_address =
         new.status.fault.as_ref().is_some_and(|it| it.code == ErrorCode::NetworkBlockFull);
     let precedes = |old: &&Instance| old.node == new.node && old.id.generation < new.id.generation;
@@ -114,16 +119,18 @@ pub(crate) fn is_staged(state: &State, slot: &SlotView<'_>, new: &Instance) -> b
             .is_some_and(|it| it.is_stop_first(&new.service))
 }
 
-/// Returns whether a slot's old instance is the only one known to work. It stays until a new one has
-/// outlived `monitor`, so a version that crashes after two seconds never takes the whole service.
-fn is_last_resort(service: &Service<'_>, index: usize) -> bool {
+/// Returns true if the slot's old instance is the only one known to work. It is kept until a new
+/// instance has passed `monitor`, so that a revision that crashes after a few seconds cannot take
+/// down the whole service.
+fn is_last_known_good(service: &Service<'_>, index: usize) -> bool {
     let mut others = service.slots.iter().enumerate().filter(|(other, _)| *other != index);
     !others.any(|(_, slot)| {
-        slot.old_is_ready() || (slot.is_ready() && slot.verdict == Verdict::Proven)
+        slot.old_is_ready() || (slot.is_ready() && slot.health == ReplicaHealth::Healthy)
     })
 }
 
-/// Bounds the extra replicas: half of the wanted ones drain at a time, or `parallelism`.
+/// Limits the surge: at most `parallelism` slots or half of the desired replicas, whichever is
+/// more, drain at a time.
 fn may_drain(service: &Service<'_>, policy: &UpdatePolicy) -> bool {
     let draining = service.slots.iter().filter(|slot| !slot.leaving.is_empty()).count();
     policy.parallelism == 0 || draining < policy.parallelism.max(service.n_wanted / 2) as usize

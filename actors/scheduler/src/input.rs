@@ -1,4 +1,4 @@
-//! Everything that can happen to the scheduler.
+//! Inputs of the scheduler core.
 
 use crate::Settings;
 use jaco_kit_core::OpId;
@@ -8,36 +8,25 @@ use jaco_state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Facts from outside.
+/// An event that the scheduler reacts to.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Entries were applied.
-    StateChanged {
-        /// The state after the last of them.
-        state: Arc<State>,
-        /// What they touched.
-        dirty: Dirty,
-    },
-    /// This member became the leader, or no longer is.
+    /// Log entries were applied.
+    StateChanged { state: Arc<State>, dirty: Dirty },
+    /// This node gained or lost leadership.
     Leadership(bool),
-    /// The cluster goes by other settings.
+    /// The cluster settings changed.
     Settings(Settings),
-    /// A node, this one included, has measured its load.
+    /// A load sample of this node or of a peer.
     LoadSampled(NodeId, NodeLoad),
-    /// A proposal was applied or refused.
-    Proposed {
-        /// The effect's id.
-        op: OpId,
-        /// Why it was refused.
-        result: Result<(), Fault>,
-    },
+    /// A proposal was applied or rejected.
+    Proposed { op: OpId, result: Result<(), Fault> },
 }
 
-/// What a change of the state may have moved.
+/// The deployments affected by a state change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dirty {
-    /// Anything, such as after a change of a node.
+    /// All deployments, for example after a node changed.
     All,
-    /// Only these deployments.
     Deployments(BTreeSet<DeploymentName>),
 }

@@ -1,57 +1,66 @@
-//! Placement, rollouts and explanations as a pure core.
+//! The scheduler core: placement, rollouts, scaling and waiting reasons.
 //!
-//! The leader's [`Scheduler`] looks at one replicated state at a time and answers with the steps
-//! that bring assignments closer to what users want: slots made and removed, instances placed and
-//! retired, rollouts begun, paused and ended, and the reason for every slot that waits. What it
-//! remembers between passes are timers only, which a new leader restarts from what it sees. It
-//! deliberately starts no container and routes no traffic: nodes act on the state themselves.
+//! On the leader, [`Scheduler`] runs a *pass* over the replicated state and proposes the steps that
+//! move it towards the desired state. Steps add and remove slots, place and retire instances,
+//! update rollouts, and record why a slot is waiting. An instance is *active* until it is retired.
+//!
+//! Between passes the scheduler keeps only timers, load samples and caches, so a new leader can
+//! continue from the state. It does not start containers or route traffic: each node acts on the
+//! state itself.
+//!
+//! Tested by `tests/golden.rs`, which runs the scripts in `tests/testdata`, and by
+//! `tests/properties.rs`.
 
 #![forbid(unsafe_code)]
 
+// The core and its interface.
 mod effect;
 mod input;
 mod scheduler;
 mod settings;
 
-mod levels;
+// A pass and its views of the state.
+mod feature_level;
 mod pass;
-mod releases;
+mod reclaim_blocks;
+mod reconcile_service;
 mod removal;
-mod service;
-mod slots;
+mod slot_view;
 
-mod counts;
-
+// Decisions per service.
 mod crash_loop;
-mod depends;
-mod even;
-mod explain;
+mod dependencies;
+mod even_spread;
+mod fill_slots;
 mod handover;
-mod loss;
-mod place;
+mod node_loss;
 mod rebalance;
-mod replace;
 mod rollout;
+mod rollout_steps;
+mod scale;
 mod singleton;
+mod waiting_reasons;
 
-mod addresses;
-mod board;
-mod choose;
+// Node selection.
+mod address_filter;
+mod allocations;
+mod capacity;
 mod filter;
-mod ledger;
-mod need;
-mod pin;
+mod requirements;
+mod select_node;
+mod volume_affinity;
 
-mod judge;
-mod memory;
-mod pressure;
+// Health, timers and load.
+mod node_load;
+mod rollout_health;
+mod timers;
 
-mod difference;
+// `jaco plan`.
 mod preview;
+mod spec_diff;
 
 pub use effect::Effect;
 pub use input::{Dirty, Input};
 pub use preview::{Preview, preview};
-
 pub use scheduler::Scheduler;
 pub use settings::Settings;

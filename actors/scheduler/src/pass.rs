@@ -1,16 +1,15 @@
-//! One pass: one look at one state, and the steps that follow from it.
+//! A scheduling pass: computes the next steps from one version of the state.
 //!
-//! Deployments are visited by name; within one, what is no longer wanted goes first, then each
-//! service after those it depends on. Nothing here waits: what must happen later is a time at
-//! which to look again.
+//! The pass visits deployments one after another. In each, it handles removed services first, then
+//! the others in dependency order. It never waits; later work is returned as a wake-up time.
 
 use crate::Settings;
-use crate::board::Board;
-use crate::depends;
-use crate::ledger::Ledger;
-use crate::memory::{Memory, Timers};
-use crate::releases;
-use crate::service::shared;
+use crate::allocations::Allocations;
+use crate::capacity::ClusterCapacity;
+use crate::dependencies;
+use crate::reclaim_blocks;
+use crate::reconcile_service::shared;
+use crate::timers::{LocalState, Timers};
 use jaco_kit_core::{Mono, Now};
 use jaco_model::command::{Command, Rollback, Step};
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus, Rollout, RolloutState};
@@ -19,31 +18,31 @@ use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What one pass decided.
+/// The result of a pass.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
     pub(crate) rollbacks: Vec<Rollback>,
     pub(crate) audit_events: Vec<Command>,
-    /// Deployments that are not yet as wanted, and when to look again without being told.
+    /// Deployments that have not converged, each with its next wake-up time.
     pub(crate) unsettled: BTreeMap<DeploymentName, Option<Mono>>,
-    /// Those of them that a change of any other deployment may help.
+    /// Unsettled deployments that a change in another deployment can unblock.
     pub(crate) contending: Vec<DeploymentName>,
-    /// How many deployments were visited.
+    /// Number of deployments visited.
     pub(crate) n_visited: usize,
 }
 
-/// Visits the named deployments in their order, until there are so many steps.
+/// Visits the deployments in the given order, and stops once there are `steps_max` steps.
 pub(crate) fn plan(
     state: &State,
     settings: &Settings,
-    ledger: &Ledger,
-    memory: &mut Memory,
+    allocations: &Allocations,
+    local: &mut LocalState,
     now: Now,
     names: &[DeploymentName],
     steps_max: usize,
 ) -> Plan {
-    let mut pass = Pass::new(state, settings, ledger, memory, now);
+    let mut pass = Pass::new(state, settings, allocations, local, now);
     let mut unsettled = BTreeMap::new();
     let mut n_visited = 0;
     let mut contending = Vec::new();
@@ -54,7 +53,7 @@ pub(crate) fn plan(
         n_visited += 1;
         let n_before = pass.n_steps() + pass.rollbacks.len();
         pass.visit(name);
-        // A step may be dropped, and then nothing marks its deployment as changed.
+        // The state machine may drop a step, and then no event marks the deployment dirty.
         if pass.contends || pass.n_steps() + pass.rollbacks.len() > n_before {
             contending.push(name.clone());
         }
@@ -73,47 +72,48 @@ pub(crate) fn plan(
     }
 }
 
-/// A pass at work.
+/// Working state of a pass.
 #[derive(Debug)]
 pub(crate) struct Pass<'a> {
     pub(crate) state: &'a State,
-    pub(crate) memory: &'a mut Memory,
+    pub(crate) local: &'a mut LocalState,
     pub(crate) now: Now,
     pub(crate) settings: &'a Settings,
     pub(crate) rollbacks: Vec<Rollback>,
-    /// The visited deployment's timers, before and after.
-    pub(crate) before: Timers,
+    /// Timers from the previous visit of the current deployment.
+    pub(crate) old_timers: Timers,
+    /// Timers used by this visit.
     pub(crate) timers: Timers,
-    /// The moves off each drained node that this pass has begun.
+    /// Number of evictions that this pass has started, per draining node.
     pub(crate) evictions: BTreeMap<&'a NodeId, usize>,
-    /// The services of which this pass has begun a stop-first step.
+    /// Services for which this pass has started a stop-first replacement.
     pub(crate) stopping: BTreeSet<ServiceKey>,
-    /// Whether the visited deployment is not yet as wanted.
+    /// The current deployment has not converged.
     pub(crate) unsettled: bool,
-    /// The visited deployment waits for something that others hold, such as room on a node.
+    /// The current deployment waits for a shared resource, such as node capacity.
     pub(crate) contends: bool,
     wake: Option<Mono>,
     steps: Vec<Step>,
     rollouts: BTreeMap<ServiceKey, Rollout>,
-    board: Option<Board<'a>>,
-    pub(crate) ledger: &'a Ledger,
+    cluster: Option<ClusterCapacity<'a>>,
+    pub(crate) allocations: &'a Allocations,
 }
 
 impl<'a> Pass<'a> {
     fn new(
         state: &'a State,
         settings: &'a Settings,
-        ledger: &'a Ledger,
-        memory: &'a mut Memory,
+        allocations: &'a Allocations,
+        local: &'a mut LocalState,
         now: Now,
     ) -> Pass<'a> {
         Pass {
             state,
-            memory,
+            local,
             now,
             settings,
             rollbacks: Vec::new(),
-            before: Timers::default(),
+            old_timers: Timers::default(),
             timers: Timers::default(),
             evictions: BTreeMap::new(),
             stopping: BTreeSet::new(),
@@ -122,38 +122,38 @@ impl<'a> Pass<'a> {
             wake: None,
             steps: Vec::new(),
             rollouts: BTreeMap::new(),
-            board: None,
-            ledger,
+            cluster: None,
+            allocations,
         }
     }
 
     fn visit(&mut self, name: &DeploymentName) {
-        self.before = self.memory.take(name);
+        self.old_timers = self.local.take(name);
         self.timers = Timers::default();
         (self.unsettled, self.contends, self.wake) = (false, false, None);
         let Some(deployment) = self.state.deployments.get(name).map(shared) else {
-            self.memory.forget(name);
+            self.local.forget(name);
             return;
         };
         if deployment.deleting.is_some() {
-            self.delete(deployment);
+            self.delete_deployment(deployment);
         } else if let Some(record) = self.state.current(name).map(shared) {
             self.visit_revision(deployment, record);
         }
         let timers = std::mem::take(&mut self.timers);
-        self.memory.put(name, timers);
+        self.local.put(name, timers);
     }
 
     fn visit_revision(&mut self, deployment: &'a Deployment, record: &'a RevisionRecord) {
         self.remove_services(deployment, record);
-        for spec in depends::in_order(&record.spec) {
-            self.visit_service(deployment, record, spec);
+        for spec in dependencies::topological_order(&record.spec) {
+            self.reconcile_service(deployment, record, spec);
         }
-        self.settle(deployment, record);
+        self.reactivate_revision(deployment, record);
     }
 
-    /// A revision that failed is the active one again once all of its rollouts completed.
-    fn settle(&mut self, deployment: &Deployment, record: &RevisionRecord) {
+    /// Marks a failed revision as active again once all of its rollouts have completed.
+    fn reactivate_revision(&mut self, deployment: &Deployment, record: &RevisionRecord) {
         let completed = |service: &ServiceName| {
             let rollout = self.rollout(&(deployment.name.clone(), service.clone()));
             rollout.is_some_and(|r| r.to == record.number && r.state == RolloutState::Completed)
@@ -163,7 +163,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Writes how a revision ended.
+    /// Sets the status of a revision, unless it is already set.
     pub(crate) fn settle_revision(
         &mut self,
         record: &RevisionRecord,
@@ -180,45 +180,45 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// The last rollout of a service, as this pass leaves it.
+    /// Returns the latest rollout of a service, including changes made by this pass.
     pub(crate) fn rollout(&self, key: &ServiceKey) -> Option<&Rollout> {
         self.rollouts.get(key).or_else(|| self.state.rollouts.get(key).map(shared))
     }
 
-    /// Returns whether any replica is being replaced: a move that can wait does so.
+    /// Returns true if any replica is being replaced. Optional moves wait until none is.
     pub(crate) fn is_busy(&self) -> bool {
-        self.ledger.has_replacements()
+        self.allocations.has_replacements()
             || self.steps.iter().any(|step| matches!(step, Step::Place { .. }))
     }
 
-    /// Makes the measured free memory known to the board, on first need.
-    pub(crate) fn measure_board(&mut self) {
-        self.board();
-        let (state, now, pressure) = (self.state, self.now.mono, &self.memory.pressure);
-        if let Some(board) = &mut self.board {
-            board.measure(|node| pressure.free_memory(state, node, now));
+    /// Loads the measured free memory into the cluster capacity.
+    pub(crate) fn load_free_memory(&mut self) {
+        self.cluster();
+        let (state, now, pressure) = (self.state, self.now.mono, &self.local.pressure);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.measure(|node| pressure.free_memory(state, node, now));
         }
     }
 
-    /// How many steps there are so far.
     pub(crate) fn n_steps(&self) -> usize {
         self.steps.len()
     }
 
-    /// Writes a rollout unless it is as it was. It goes before the steps that it leads to, so that
-    /// a batch that is cut in two never has instances older than their rollout.
-    pub(crate) fn set_rollout(&mut self, place: usize, rollout: Rollout) {
+    /// Inserts a step at `position` if the rollout changed. It must precede the steps that it
+    /// causes, so that a split batch never creates instances older than their rollout.
+    pub(crate) fn set_rollout(&mut self, position: usize, rollout: Rollout) {
         let key = (rollout.deployment.clone(), rollout.service.clone());
         if self.rollout(&key) != Some(&rollout) {
             self.unsettled = true;
-            self.steps.insert(place, Step::SetRollout { rollout: rollout.clone() });
+            self.steps.insert(position, Step::SetRollout { rollout: rollout.clone() });
             self.rollouts.insert(key, rollout);
         }
     }
 
-    pub(crate) fn board(&mut self) -> &mut Board<'a> {
-        let (state, ledger, at) = (self.state, self.ledger, self.stamp());
-        self.board.get_or_insert_with(|| Board::build(state, ledger, at))
+    /// Returns the cluster capacity. It is built lazily, because many passes place nothing.
+    pub(crate) fn cluster(&mut self) -> &mut ClusterCapacity<'a> {
+        let (state, allocations, at) = (self.state, self.allocations, self.timestamp());
+        self.cluster.get_or_insert_with(|| ClusterCapacity::build(state, allocations, at))
     }
 
     pub(crate) fn push(&mut self, step: Step) {
@@ -226,24 +226,24 @@ impl<'a> Pass<'a> {
         self.steps.push(step);
     }
 
-    /// Looks again at `at`, without being told.
-    pub(crate) fn look_again(&mut self, at: Mono) {
+    /// Schedules another visit of the current deployment at `at`.
+    pub(crate) fn requeue_at(&mut self, at: Mono) {
         self.unsettled = true;
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
 
-    /// The same by cluster time.
-    pub(crate) fn look_again_at(&mut self, at: WallMs) {
-        let wait = Duration::from_millis(at.0.saturating_sub(self.stamp().0));
-        self.look_again(self.now.mono.plus(wait));
+    /// Like [`Pass::requeue_at`], but takes a cluster time.
+    pub(crate) fn requeue_at_cluster_time(&mut self, at: WallMs) {
+        let wait = Duration::from_millis(at.0.saturating_sub(self.timestamp().0));
+        self.requeue_at(self.now.mono.plus(wait));
     }
 
-    /// The stamp that a command sent now would have.
-    pub(crate) fn stamp(&self) -> WallMs {
-        releases::stamp(self.state, self.now)
+    /// Returns the timestamp that a command proposed by this pass would get.
+    pub(crate) fn timestamp(&self) -> WallMs {
+        reclaim_blocks::timestamp(self.state, self.now)
     }
 
-    /// Cluster time of the state: no later command is stamped earlier.
+    /// Returns the cluster time of the state, a lower bound for the timestamps of later commands.
     pub(crate) fn cluster_time(&self) -> WallMs {
         self.state.cluster_time()
     }

@@ -1,13 +1,13 @@
-//! What an apply would do, found by doing it to a copy of the state.
+//! `jaco plan`: previews an apply by simulating it on a copy of the state.
 //!
-//! The copy runs the same passes under a clock of its own, with nodes that do at once whatever is
-//! asked of them, so that a plan can never disagree with what the scheduler then does.
+//! The dry run executes the real passes with a virtual clock and nodes that converge immediately,
+//! so the plan follows the same rules as the scheduler.
 
 use crate::Settings;
-use crate::difference;
-use crate::ledger::Ledger;
-use crate::memory::Memory;
+use crate::allocations::Allocations;
 use crate::pass::plan;
+use crate::spec_diff;
+use crate::timers::LocalState;
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InstanceReport, Step, VolumeReport};
 use jaco_model::entity::{Desired, Instance, InstanceState, Node, NodeStatus};
@@ -21,61 +21,61 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// More passes than any plan needs; ends one that would go round in circles.
+/// Upper bound that ends a dry run that does not converge.
 const PASSES_MAX: usize = 20_000;
 
-/// What to look ahead at.
+/// Parameters of a preview.
 #[derive(Clone, Debug)]
 pub struct Preview {
-    /// The apply in question.
+    //~ request
     pub wish: ApplyDeployment,
-    /// Members that count as down meanwhile.
+    /// Nodes to treat as down.
     pub without_nodes: BTreeSet<NodeName>,
 }
 
-/// What `wish` would do to the replicas of its deployment, in order of execution.
+/// Returns the changes that the apply would make to the replicas, in order of execution.
 ///
 /// # Errors
 ///
-/// The fault with which the apply itself would be refused.
+/// Returns the error with which the real apply would be rejected.
 pub fn preview(state: &State, preview: &Preview) -> Result<PlanView, Fault> {
     let name = preview.wish.spec.name.clone();
     let before = state.deployments.get(&name).map_or(Revision(0), |deployment| deployment.revision);
-    let mut future = Future::of(state, &name);
-    future.lose(&preview.without_nodes);
-    future.send(Command::Apply(Box::new(preview.wish.clone())))?;
-    future.run();
-    Ok(future.report(state, before))
+    let mut dry_run = DryRun::of(state, &name);
+    dry_run.mark_down(&preview.without_nodes);
+    dry_run.send(Command::Apply(Box::new(preview.wish.clone())))?;
+    dry_run.run();
+    Ok(dry_run.report(state, before))
 }
 
-/// A copy of the state on its way to where the scheduler would bring it.
-struct Future {
+/// A copy of the state on which the scheduler is simulated.
+struct DryRun {
     state: State,
     name: DeploymentName,
     now: u64,
     n_passes: u32,
-    /// What was decided, in order.
+    /// The steps so far, each with the number of its pass.
     decided: Vec<(u32, Step)>,
-    /// Services whose replicas are meant to end, as something waits for that.
-    ending: BTreeSet<ServiceName>,
-    /// Services that served before, and had no replica that does at some point.
-    went_dark: BTreeSet<ServiceName>,
+    /// Services expected to run to completion, because another service waits for that.
+    jobs: BTreeSet<ServiceName>,
+    /// Services that lost their last ready replica at some point.
+    had_outage: BTreeSet<ServiceName>,
 }
 
-impl Future {
-    fn of(state: &State, name: &DeploymentName) -> Future {
-        Future {
+impl DryRun {
+    fn of(state: &State, name: &DeploymentName) -> DryRun {
+        DryRun {
             state: state.clone(),
             name: name.clone(),
             now: 0,
             n_passes: 0,
             decided: Vec::new(),
-            ending: BTreeSet::new(),
-            went_dark: BTreeSet::new(),
+            jobs: BTreeSet::new(),
+            had_outage: BTreeSet::new(),
         }
     }
 
-    fn lose(&mut self, names: &BTreeSet<NodeName>) {
+    fn mark_down(&mut self, names: &BTreeSet<NodeName>) {
         let lost: Vec<_> =
             self.state.nodes.values().filter(|node| names.contains(&node.name)).cloned().collect();
         for node in lost {
@@ -85,11 +85,12 @@ impl Future {
     }
 
     fn send(&mut self, command: Command) -> Result<(), Fault> {
-        let stamp = self.state.cluster.as_ref().map_or(0, |cluster| cluster.cluster_time.0);
+        let timestamp = self.state.cluster.as_ref().map_or(0, |cluster| cluster.cluster_time.0);
         let index = self.state.applied_index.saturating_add(1);
         let envelope = Envelope {
+            // Each command needs its own id, or it would be deduplicated as a retry.
             request_id: RequestId(u128::MAX - u128::from(index)),
-            at: WallMs(stamp.saturating_add(1)),
+            at: WallMs(timestamp.saturating_add(1)),
             identity: Identity::new("system"),
             os_user: None,
             command,
@@ -98,14 +99,15 @@ impl Future {
     }
 
     fn run(&mut self) {
-        self.ending = self.ending_services();
-        let (mut ledger, mut memory) = (Ledger::default(), Memory::default());
+        self.jobs = self.job_services();
+        let (mut allocations, mut local) = (Allocations::default(), LocalState::default());
         let names = [self.name.clone()];
         for _ in 0..PASSES_MAX {
             let now = Now { mono: Mono(self.now), wall: Wall(self.now) };
             let settings = Settings::default();
-            ledger.follow(&self.state);
-            let plan = plan(&self.state, &settings, &ledger, &mut memory, now, &names, usize::MAX);
+            allocations.update(&self.state);
+            let plan =
+                plan(&self.state, &settings, &allocations, &mut local, now, &names, usize::MAX);
             let wake = plan.unsettled.values().flatten().min().copied();
             let decided = !plan.steps.is_empty();
             if decided {
@@ -114,19 +116,20 @@ impl Future {
                 let based_on = self.state.applied_index;
                 let served = self.serving();
                 let sent = self.send(Command::Schedule { based_on, steps: plan.steps });
-                self.went_dark.extend(&served - &self.serving());
-                debug_assert!(sent.is_ok(), "passes are never refused as a whole");
+                self.had_outage.extend(&served - &self.serving());
+                debug_assert!(sent.is_ok(), "passes are never rejected as a whole");
             }
-            let obeyed = self.obey();
+            let reported = self.simulate_nodes();
+            // Advance the virtual clock only when nothing else makes progress.
             match wake {
-                _ if decided || obeyed => {}
+                _ if decided || reported => {}
                 Some(at) if at.0 > self.now => self.now = at.0,
                 Some(_) | None => return,
             }
         }
     }
 
-    fn ending_services(&self) -> BTreeSet<ServiceName> {
+    fn job_services(&self) -> BTreeSet<ServiceName> {
         let Some(record) = self.state.current(&self.name) else { return BTreeSet::new() };
         let dependencies = record.spec.services.values().flat_map(|spec| &spec.depends_on);
         let awaited = dependencies
@@ -139,7 +142,7 @@ impl Future {
         awaited.filter(ends).cloned().collect()
     }
 
-    /// The services that have a ready replica which is not about to stop.
+    /// Returns the services with a ready replica that is not about to stop.
     fn serving(&self) -> BTreeSet<ServiceName> {
         let own = self.state.instances.values().filter(|it| it.deployment == self.name);
         let ready = own.filter(|it| it.desired == Desired::Run && it.status.state.is_ready());
@@ -151,8 +154,8 @@ impl Future {
         ready.filter(stays).map(|it| it.service.clone()).collect()
     }
 
-    /// Every node does what is asked of it. Returns whether anything moved.
-    fn obey(&mut self) -> bool {
+    /// Reports every instance in its desired state. Returns true if any instance changed.
+    fn simulate_nodes(&mut self) -> bool {
         let mut reports: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
         for instance in self.state.instances.values() {
             let next = self.next_state(instance);
@@ -171,7 +174,7 @@ impl Future {
         let moved = !reports.is_empty();
         for (node, (instances, volumes)) in reports {
             let sent = self.send(Command::Report { node, instances, volumes });
-            debug_assert!(sent.is_ok(), "reports are never refused as a whole");
+            debug_assert!(sent.is_ok(), "reports are never rejected as a whole");
         }
         moved
     }
@@ -180,9 +183,7 @@ impl Future {
         match (instance.desired, instance.status.state) {
             (Desired::Stop, _) => InstanceState::Stopped,
             (Desired::Run, end @ (InstanceState::Completed | InstanceState::Failed)) => end,
-            (Desired::Run, _) if self.ending.contains(&instance.service) => {
-                InstanceState::Completed
-            }
+            (Desired::Run, _) if self.jobs.contains(&instance.service) => InstanceState::Completed,
             (Desired::Run, _) => InstanceState::Running,
         }
     }
@@ -225,33 +226,33 @@ impl Future {
         }
     }
 
-    /// One line for every replica that is or will be.
+    /// Returns one entry for each existing or new replica.
     fn changes(&self, before: &State) -> Vec<ChangeView> {
-        let mut lines: BTreeMap<ReplicaId, Line> = BTreeMap::new();
+        let mut changes: BTreeMap<ReplicaId, ReplicaChange> = BTreeMap::new();
         for instance in before.instances.values().filter(|i| i.deployment == self.name) {
             if instance.desired == Desired::Run {
-                let line = lines.entry(instance.id.replica.clone()).or_default();
-                line.service = instance.service.to_string();
-                line.was = Some(instance.clone());
+                let change = changes.entry(instance.id.replica.clone()).or_default();
+                change.service = instance.service.to_string();
+                change.old_instance = Some(instance.clone());
             }
         }
         for (step, decided) in &self.decided {
             match decided {
                 Step::AddReplica { replica, service, .. } => {
-                    lines.entry(replica.clone()).or_default().service = service.to_string();
+                    changes.entry(replica.clone()).or_default().service = service.to_string();
                 }
                 Step::Place { replica, node, .. } => {
-                    let line = lines.entry(replica.clone()).or_default();
-                    line.step = *step;
-                    line.to = self.state.nodes.get(node).map(|node| node.name.to_string());
+                    let change = changes.entry(replica.clone()).or_default();
+                    change.step = *step;
+                    change.to = self.state.nodes.get(node).map(|node| node.name.to_string());
                 }
                 Step::Retire { instance } => {
-                    let line = lines.entry(instance.replica.clone()).or_default();
-                    line.step = line.step.max(*step);
-                    line.retired_first |= line.to.is_none();
+                    let change = changes.entry(instance.replica.clone()).or_default();
+                    change.step = change.step.max(*step);
+                    change.retired_first |= change.to.is_none();
                 }
                 Step::RemoveReplica { replica } => {
-                    lines.entry(replica.clone()).or_default().removed = true;
+                    changes.entry(replica.clone()).or_default().removed = true;
                 }
                 Step::Explain { .. }
                 | Step::SetRollout { .. }
@@ -260,46 +261,54 @@ impl Future {
                 | Step::ReleaseBlock { .. } => {}
             }
         }
-        let lines = lines.into_iter().filter(|(_, line)| line.was.is_some() || line.to.is_some());
-        lines.map(|(replica, line)| self.change(before, &replica, line)).collect()
+        let changes = changes
+            .into_iter()
+            .filter(|(_, change)| change.old_instance.is_some() || change.to.is_some());
+        changes.map(|(replica, change)| self.change(before, &replica, change)).collect()
     }
 
-    fn change(&self, before: &State, replica: &ReplicaId, line: Line) -> ChangeView {
-        let host = line.was.as_ref().and_then(|was| before.nodes.get(&was.node));
+    fn change(&self, before: &State, replica: &ReplicaId, change: ReplicaChange) -> ChangeView {
+        let host = change
+            .old_instance
+            .as_ref()
+            .and_then(|old_instance| before.nodes.get(&old_instance.node));
         let host = host.map(|node| node.name.to_string());
-        let replaced = line.was.is_some() && line.to.is_some();
-        let action = match (&line.was, &line.to) {
-            _ if line.removed => "remove",
+        let replaced = change.old_instance.is_some() && change.to.is_some();
+        let action = match (&change.old_instance, &change.to) {
+            _ if change.removed => "remove",
             (None, _) => "create",
             (Some(_), None) => "keep",
-            (Some(_), Some(_)) if line.to == host => "recreate",
+            (Some(_), Some(_)) if change.to == host => "recreate",
             (Some(_), Some(_)) => "move",
         };
-        let key = (self.name.clone(), ServiceName::new(&line.service));
+        let key = (self.name.clone(), ServiceName::new(&change.service));
         let record = self.state.current(&self.name);
         let is_stop_first =
-            line.retired_first || record.is_some_and(|record| record.is_stop_first(&key.1));
+            change.retired_first || record.is_some_and(|record| record.is_stop_first(&key.1));
         let order = if is_stop_first { "stop-first" } else { "start-first" };
-        let known = !(replaced && is_stop_first && self.went_dark.contains(&key.1));
+        // Downtime is zero unless the service had an outage, whose length cannot be predicted.
+        let known = !(replaced && is_stop_first && self.had_outage.contains(&key.1));
         ChangeView {
-            service: line.service.clone(),
+            service: change.service.clone(),
             replica: replica.to_string(),
             action: action.to_owned(),
-            host: if line.was.is_some() { host } else { line.to.clone() },
-            to_host: line.to.clone().filter(|_| action == "move"),
+            host: if change.old_instance.is_some() { host } else { change.to.clone() },
+            to_host: change.to.clone().filter(|_| action == "move"),
             order: replaced.then(|| order.to_owned()),
-            step: line.step,
-            reasons: if replaced { self.reasons(before, &line) } else { Vec::new() },
+            step: change.step,
+            reasons: if replaced { self.reasons(before, &change) } else { Vec::new() },
             expected_downtime_seconds: known.then_some(0.0),
         }
     }
 
-    fn reasons(&self, before: &State, line: &Line) -> Vec<String> {
-        let (Some(was), Some(record)) = (&line.was, self.state.current(&self.name)) else {
+    fn reasons(&self, before: &State, change: &ReplicaChange) -> Vec<String> {
+        let (Some(old_instance), Some(record)) =
+            (&change.old_instance, self.state.current(&self.name))
+        else {
             return Vec::new();
         };
-        let ran = before.revision(&self.name, was.revision).map(|record| &**record);
-        difference::of_instance(ran, record, &was.service, was.revision)
+        let ran = before.revision(&self.name, old_instance.revision).map(|record| &**record);
+        spec_diff::replacement_reasons(ran, record, &old_instance.service, old_instance.revision)
     }
 
     fn new_volumes(&self, before: &State) -> Vec<String> {
@@ -308,7 +317,7 @@ impl Future {
         made.into_iter().collect()
     }
 
-    /// Slots that still look for a node when everything else is done.
+    /// Returns the slots that still have no node at the end of the dry run.
     fn unplaced(&self) -> Vec<UnplacedView> {
         let waiting = self.state.replicas.values().filter(|slot| slot.deployment == self.name);
         let no_node = |fault: &&Fault| fault.code != ErrorCode::DependsOnUnmet;
@@ -330,11 +339,11 @@ impl Future {
     }
 }
 
-/// What becomes of one replica.
+/// The accumulated changes to one replica.
 #[derive(Debug, Default)]
-struct Line {
+struct ReplicaChange {
     service: String,
-    was: Option<Arc<Instance>>,
+    old_instance: Option<Arc<Instance>>,
     to: Option<String>,
     step: u32,
     retired_first: bool,

@@ -1,20 +1,19 @@
-//! What is no longer wanted: deployments that are deleted and services that a revision left out.
+//! Removal of deleted deployments and of services that the current revision no longer has.
 //!
-//! Both go in reverse order of dependency: a service is stopped once nothing that depends on it
-//! is left.
+//! Services stop in reverse dependency order: each one after all services that depend on it.
 
-use crate::depends;
+use crate::dependencies;
 use crate::pass::Pass;
-use crate::service::shared;
-use crate::slots::{SlotView, Wanted};
+use crate::reconcile_service::shared;
+use crate::slot_view::{DesiredSpec, SlotView};
 use jaco_model::command::Step;
 use jaco_model::entity::{Deployment, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ServiceName};
 
 impl<'a> Pass<'a> {
-    /// Empties a deployment and forgets it.
-    pub(crate) fn delete(&mut self, deployment: &'a Deployment) {
+    /// Stops all services of a deployment, then purges it.
+    pub(crate) fn delete_deployment(&mut self, deployment: &'a Deployment) {
         let name = &deployment.name;
         let services = self.state.services_with_replicas(name);
         self.unsettled = true;
@@ -24,7 +23,8 @@ impl<'a> Pass<'a> {
             let others = services.iter().filter(|other| *other != service);
             let held = current.is_some_and(|spec| {
                 others.clone().any(|other| {
-                    depends::needs(spec, other, service) && self.has_instances(name, other)
+                    dependencies::depends_on(spec, other, service)
+                        && self.has_instances(name, other)
                 })
             });
             is_empty &= !held && self.remove_all(name, service);
@@ -34,7 +34,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Empties the services that the current revision does not have.
+    /// Stops the services that the current revision does not have.
     pub(crate) fn remove_services(&mut self, deployment: &Deployment, record: &RevisionRecord) {
         let name = &deployment.name;
         let mut gone = self.state.services_with_replicas(name);
@@ -43,7 +43,8 @@ impl<'a> Pass<'a> {
             let held = gone.iter().any(|other| {
                 other != service
                     && self.last_spec(name, other).is_some_and(|spec| {
-                        depends::needs(spec, other, service) && self.has_instances(name, other)
+                        dependencies::depends_on(spec, other, service)
+                            && self.has_instances(name, other)
                     })
             });
             if held {
@@ -54,11 +55,11 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Drains a service's slots and removes those that are empty. Returns whether all are.
+    /// Drains a service's slots and removes the empty ones. Returns true if no instance is left.
     fn remove_all(&mut self, deployment: &DeploymentName, service: &ServiceName) -> bool {
         let key = (deployment.clone(), service.clone());
         for replica in self.state.replicas_of(&key).map(shared) {
-            let slot = SlotView::look(self.state, replica, &Wanted::default());
+            let slot = SlotView::from_state(self.state, replica, &DesiredSpec::default());
             self.remove_slot(&slot);
         }
         !self.has_instances(deployment, service)
@@ -69,7 +70,7 @@ impl<'a> Pass<'a> {
         self.state.instances_of_service(&key).next().is_some()
     }
 
-    /// The deployment as the instances of a service that is left know it.
+    /// Returns the spec of the revision that the instances of a removed service run.
     fn last_spec(
         &self,
         deployment: &DeploymentName,

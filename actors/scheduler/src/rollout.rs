@@ -1,58 +1,64 @@
-//! The change of one service from what ran before to the current revision.
+//! Rollout state machine: updates one service to the current revision.
 //!
 //! ```text
-//!            begin                 all slots proved themselves
+//!            start                   all slots are healthy
 //!  (none) ─────────▶ in_progress ──────────────────────────────▶ completed
 //!                        │  too many failures                        ▲
 //!                        ├──────────────────▶ paused ────────────────┘
-//!                        └──────────────────▶ aborted ──▶ Rollback makes the next revision
+//!                        └──────────────────▶ aborted ──▶ Rollback creates the next revision
 //! ```
 //!
-//! The record in the state says where the service stands; which slots are done, tried or under way
-//! is read from their instances, so that another leader goes on where this one stopped.
+//! The `Rollout` record stores the overall state. The progress of each slot is derived from its
+//! instances, so that a new leader can continue the rollout.
+//!
+//! Tested by `tests/testdata/02_rolling_update.txt` and `03_failure_and_rollback.txt`.
 
 use crate::handover::is_staged;
-use crate::judge::{Limits, Verdict, exits, judge, may_be_migrating, others_start};
 use crate::pass::Pass;
-use crate::service::Service;
-use crate::slots::SlotView;
+use crate::reconcile_service::Service;
+use crate::rollout_health::{
+    Limits, ReplicaHealth, evaluate, exits, may_be_migrating, other_services_starting,
+};
+use crate::slot_view::SlotView;
 use jaco_model::command::Rollback;
 use jaco_model::entity::{Instance, RevisionStatus, Rollout, RolloutState};
 use jaco_model::spec::{FailureAction, UpdatePolicy};
 use jaco_model::{ErrorCode, Fault, Revision};
 
 impl<'a> Pass<'a> {
-    /// Begins, advances and ends the service's rollout.
-    pub(crate) fn roll(&mut self, service: &mut Service<'a>) {
-        let known = self.rollout(&service.key).cloned();
-        let mut rollout = match known {
-            Some(rollout) if !must_begin(service, &rollout) => rollout,
-            before => self.begin(service, before),
+    /// Starts, advances or finishes the service's rollout.
+    pub(crate) fn reconcile_rollout(&mut self, service: &mut Service<'a>) {
+        let existing = self.rollout(&service.key).cloned();
+        let mut rollout = match existing {
+            Some(rollout) if !needs_new_rollout(service, &rollout) => rollout,
+            before => self.start_rollout(service, before),
         };
-        let place = self.n_steps();
+        let position = self.n_steps();
         if rollout.state == RolloutState::Aborted {
-            self.ask_for_rollback(service, &mut rollout);
-            self.set_rollout(place, rollout);
+            self.propose_rollback(service, &mut rollout);
+            self.set_rollout(position, rollout);
             return;
         }
-        self.judge_slots(service, &rollout);
+        self.evaluate_slots(service, &rollout);
         let policy = policy(service, &rollout);
         let failed = self.count_failures(service, &mut rollout);
         if let Some(fault) = failed.filter(|_| rollout.state == RolloutState::InProgress)
-            && too_many(&rollout, policy)
+            && exceeds_failure_ratio(&rollout, policy)
         {
-            self.fail(service, &mut rollout, policy, fault);
+            self.fail_rollout(service, &mut rollout, policy, fault);
         }
         if rollout.state == RolloutState::Aborted {
-            self.set_rollout(place, rollout);
+            // Store the decision first. The next pass proposes the rollback.
+            self.set_rollout(position, rollout);
             return;
         }
-        self.resolve_pairs(service, policy);
-        self.advance(service, &mut rollout, policy);
-        self.set_rollout(place, rollout);
+        self.hand_over(service, policy);
+        self.advance_rollout(service, &mut rollout, policy);
+        self.set_rollout(position, rollout);
     }
 
-    fn begin(&mut self, service: &Service<'a>, before: Option<Rollout>) -> Rollout {
+    fn start_rollout(&mut self, service: &Service<'a>, before: Option<Rollout>) -> Rollout {
+        // `from` is the last revision that was rolled out completely: the rollback target.
         let ran = before.and_then(|before| match before.state {
             RolloutState::Completed => Some(before.to),
             RolloutState::InProgress | RolloutState::Paused | RolloutState::Aborted => before.from,
@@ -75,28 +81,31 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Judges the instances that still have to prove themselves.
-    fn judge_slots(&mut self, service: &mut Service<'a>, rollout: &Rollout) {
+    /// Evaluates the health of the monitored instances.
+    fn evaluate_slots(&mut self, service: &mut Service<'a>, rollout: &Rollout) {
         if rollout.state == RolloutState::Completed {
             return;
         }
         let (monitor, start_limit) = (policy(service, rollout).monitor, service.spec.start_limit);
-        let forgiving = rollout.state == RolloutState::Paused;
+        let allow_recovery = rollout.state == RolloutState::Paused;
         for slot in &mut service.slots {
-            let Some(instance) = slot.current.filter(|i| is_on_trial(slot, i, rollout)) else {
+            let Some(instance) = slot.current.filter(|i| is_monitored(slot, i, rollout)) else {
                 continue;
             };
+            // A staged instance is not allowed to start yet, so its timeouts must not run.
             if is_staged(self.state, slot, instance) {
-                slot.verdict = Verdict::Waiting { until: None };
+                slot.health = ReplicaHealth::Waiting { until: None };
                 continue;
             }
-            let is_excused = exits(&instance.status) > 0 && others_start(self.state, instance);
-            let watch = self.timers.watch(&self.before, instance, is_excused, self.now.mono);
+            let ignore_exits =
+                exits(&instance.status) > 0 && other_services_starting(self.state, instance);
+            let phase_timer =
+                self.timers.phase_timer(&self.old_timers, instance, ignore_exits, self.now.mono);
             let takes_over = slot.old_is_ready();
-            let limits = Limits { monitor, start_limit, takes_over, forgiving };
-            slot.verdict = judge(instance, watch, limits, self.now.mono);
-            if let Verdict::Waiting { until: Some(until) } = slot.verdict {
-                self.look_again(until);
+            let limits = Limits { monitor, start_limit, takes_over, allow_recovery };
+            slot.health = evaluate(instance, phase_timer, limits, self.now.mono);
+            if let ReplicaHealth::Waiting { until: Some(until) } = slot.health {
+                self.requeue_at(until);
             }
         }
     }
@@ -106,11 +115,11 @@ impl<'a> Pass<'a> {
         let mut first = None;
         let mut failures = 0;
         for slot in &service.slots {
-            let fault = match &slot.verdict {
-                Verdict::Failed(fault) => Some(fault.clone()),
-                Verdict::Proven | Verdict::Waiting { .. } => {
+            let fault = match &slot.health {
+                ReplicaHealth::Failed(fault) => Some(fault.clone()),
+                ReplicaHealth::Healthy | ReplicaHealth::Waiting { .. } => {
                     let tried = slot.was_tried(&service.wanted, rollout.started_at);
-                    tried.then(|| ended_with(slot.last_ended()))
+                    tried.then(|| last_error(slot.last_ended()))
                 }
             };
             let Some(fault) = fault else { continue };
@@ -129,26 +138,27 @@ impl<'a> Pass<'a> {
         first
     }
 
-    /// Stops the rollout, and has the revision before restored if that is wanted and possible.
-    fn fail(
+    /// Aborts the rollout if a rollback is configured and possible; otherwise pauses it.
+    fn fail_rollout(
         &mut self,
         service: &Service<'a>,
         rollout: &mut Rollout,
         policy: &UpdatePolicy,
         fault: Fault,
     ) {
-        let wants_back = policy.failure_action == FailureAction::Rollback
+        let wants_rollback = policy.failure_action == FailureAction::Rollback
             && !rollout.is_rollback
             && !self.has_migration(service);
         rollout.reason = Some(fault);
-        if wants_back && self.rollback_target(service, rollout).is_some() {
+        if wants_rollback && self.rollback_target(service, rollout).is_some() {
             rollout.state = RolloutState::Aborted;
         } else {
-            self.pause(service, rollout);
+            self.pause_rollout(service, rollout);
         }
     }
 
-    /// Returns whether any service of the revision may be migrating: a rollback would stop them all.
+    /// Returns true if any service of the revision may be migrating data. A rollback affects the
+    /// whole deployment and would interrupt the migration.
     fn has_migration(&self, service: &Service<'a>) -> bool {
         service.record.spec.services.values().any(|spec| {
             let mut instances =
@@ -157,12 +167,12 @@ impl<'a> Pass<'a> {
         })
     }
 
-    fn pause(&mut self, service: &Service<'a>, rollout: &mut Rollout) {
+    fn pause_rollout(&mut self, service: &Service<'a>, rollout: &mut Rollout) {
         rollout.state = RolloutState::Paused;
         self.settle_revision(service.record, service.deployment, RevisionStatus::Failed);
     }
 
-    /// The newest kept revision that is known to have worked.
+    /// Returns the newest retained revision that is known to have worked.
     fn rollback_target(&self, service: &Service<'a>, rollout: &Rollout) -> Option<Revision> {
         let name = &service.deployment.name;
         let ran = |from: Option<Revision>| {
@@ -171,20 +181,23 @@ impl<'a> Pass<'a> {
         let others = service.record.spec.services.keys().filter_map(|other| {
             ran(self.rollout(&(name.clone(), other.clone())).and_then(|rollout| rollout.from))
         });
+        // A failed restart did not change the revision, so there is nothing to roll back.
         if rollout.from == Some(rollout.to) {
             return None;
         }
+        // A service added by this revision has no `from`; use that of the other services.
         ran(rollout.from).or_else(|| others.max())
     }
 
-    /// The decision to go back is in the state already; this asks for it until it is done.
-    fn ask_for_rollback(&mut self, service: &Service<'a>, rollout: &mut Rollout) {
+    /// Proposes the rollback of an aborted rollout. Pauses the rollout instead if there is no
+    /// target or the rollback was rejected.
+    fn propose_rollback(&mut self, service: &Service<'a>, rollout: &mut Rollout) {
         self.unsettled = true;
         let name = &service.deployment.name;
-        let refusal = self.memory.refusal(name, rollout.to).cloned();
-        let to = self.rollback_target(service, rollout).filter(|_| refusal.is_none());
+        let rejection = self.local.rollback_rejection(name, rollout.to).cloned();
+        let to = self.rollback_target(service, rollout).filter(|_| rejection.is_none());
         if to.is_none() {
-            self.pause(service, rollout);
+            self.pause_rollout(service, rollout);
         } else if !self.rollbacks.iter().any(|rollback| rollback.deployment == *name) {
             self.rollbacks.push(Rollback {
                 deployment: name.clone(),
@@ -196,44 +209,48 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// The knobs that apply to a rollout.
+/// Returns the update or rollback policy, depending on the kind of rollout.
 pub(crate) fn policy<'a>(service: &Service<'a>, rollout: &Rollout) -> &'a UpdatePolicy {
     if rollout.is_rollback { &service.spec.rollback } else { &service.spec.update }
 }
 
-/// Whether a new rollout replaces the known one: there is a new revision, or users asked for new
-/// instances of the same.
-fn must_begin(service: &Service<'_>, known: &Rollout) -> bool {
-    if known.to != service.record.number {
+/// Returns true if a new rollout must start, because of a new revision or because instances of the
+/// same revision must be replaced.
+fn needs_new_rollout(service: &Service<'_>, existing: &Rollout) -> bool {
+    if existing.to != service.record.number {
         return true;
     }
     let slots = || service.slots.iter().filter(|slot| slot.held.is_none());
-    match known.state {
+    match existing.state {
         RolloutState::InProgress | RolloutState::Aborted => false,
+        // A restart or a drain has made an instance outdated.
         RolloutState::Completed => slots().any(|slot| {
             !slot.outdated.is_empty()
                 && slot.current.is_none()
-                && !slot.was_tried(&service.wanted, known.started_at)
+                && !slot.was_tried(&service.wanted, existing.started_at)
         }),
-        // Only a restart after the pause; the first slot it replaced says that it was heard.
+        // Only a new restart request ends a pause. If any slot already has the requested nonce, the
+        // paused rollout is that restart.
         RolloutState::Paused => {
             let newest_nonce = |slot: &SlotView<'_>| {
                 let lost = slot.lost.iter().copied();
-                let instances = slot.staying().chain(slot.last_ended()).chain(lost);
+                let instances = slot.active().chain(slot.last_ended()).chain(lost);
                 instances.max_by_key(|i| i.id.generation).map(|i| i.restart_nonce)
             };
-            let asked = |slot: &SlotView<'_>| slot.replica.map_or(0, |r| r.restart_nonce);
-            let unheard = |slot: &SlotView<'_>| newest_nonce(slot).is_some_and(|n| n < asked(slot));
-            let heard =
-                |slot: &SlotView<'_>| asked(slot) > 0 && newest_nonce(slot) == Some(asked(slot));
-            slots().any(unheard) && !slots().any(heard)
+            let requested_nonce = |slot: &SlotView<'_>| slot.replica.map_or(0, |r| r.restart_nonce);
+            let restart_pending =
+                |slot: &SlotView<'_>| newest_nonce(slot).is_some_and(|n| n < requested_nonce(slot));
+            let restart_applied = |slot: &SlotView<'_>| {
+                requested_nonce(slot) > 0 && newest_nonce(slot) == Some(requested_nonce(slot))
+            };
+            slots().any(restart_pending) && !slots().any(restart_applied)
         }
     }
 }
 
-/// Whether an instance still has to prove itself: this rollout made it, it never served, or it is
-/// to take over from another one. What served before and is merely kept is not judged.
-pub(crate) fn is_on_trial(slot: &SlotView<'_>, current: &Instance, rollout: &Rollout) -> bool {
+/// Returns true if the rollout must evaluate the instance: the rollout created it, it was never
+/// ready, or it is taking over from another instance. Unchanged instances are not evaluated.
+pub(crate) fn is_monitored(slot: &SlotView<'_>, current: &Instance, rollout: &Rollout) -> bool {
     let status = &current.status;
     let never_served = !status.state.is_ready()
         && status.last_health_at.is_none()
@@ -243,17 +260,19 @@ pub(crate) fn is_on_trial(slot: &SlotView<'_>, current: &Instance, rollout: &Rol
     current.created_at >= rollout.started_at || never_served || takes_over
 }
 
-fn too_many(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
+fn exceeds_failure_ratio(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
     let tolerated = u64::from(policy.max_failure_ppm) * u64::from(rollout.total.max(1));
     policy.failure_action != FailureAction::Continue
         && u64::from(rollout.failures) * 1_000_000 > tolerated
 }
 
-fn ended_with(instance: Option<&Instance>) -> Fault {
+fn last_error(instance: Option<&Instance>) -> Fault {
     let fault = instance.and_then(|instance| {
         let status = &instance.status;
         let history = status.history.iter().rev().find_map(|step| step.fault.clone());
         status.fault.clone().or(history)
     });
-    fault.unwrap_or_else(|| Fault::new(ErrorCode::StartTimeout, "it did not become ready in time"))
+    fault.unwrap_or_else(|| {
+        Fault::new(ErrorCode::StartTimeout, "the container did not become ready in time")
+    })
 }

@@ -1,16 +1,17 @@
-//! [`Scheduler`]: when a pass runs, and what becomes of its proposals.
+//! The [`Scheduler`] core: triggers passes, batches their steps and tracks the proposals.
 //!
-//! Changes are gathered for 10 ms, at most for 100 ms. A pass starts only when everything proposed
-//! before was answered and the state has moved on, so that no decision is taken twice. Without
-//! anything unsettled there is no timer but that of addresses that nobody uses any more: an idle
-//! cluster neither wakes nor writes.
+//! State changes are debounced for 10 ms, up to 100 ms. A pass starts only after all earlier
+//! proposals have completed and the state has advanced, so that no decision is made twice. Timers
+//! run only while work is pending: an idle cluster neither wakes nor writes.
+//!
+//! Tested by `tests/properties.rs` and `tests/golden.rs`.
 
-use crate::ledger::Ledger;
-use crate::levels::Levels;
-use crate::memory::Memory;
+use crate::allocations::Allocations;
+use crate::feature_level::FeatureLevelTimer;
 use crate::pass::{Plan, plan};
 use crate::rebalance::Rebalancer;
-use crate::releases::Releases;
+use crate::reclaim_blocks::ReclaimTimer;
+use crate::timers::LocalState;
 use crate::{Dirty, Effect, Input, Settings};
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
 use jaco_model::command::{Command, Step};
@@ -21,46 +22,49 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Quiet time after a change before a pass looks at it, and the longest wait in a steady stream.
+/// Quiet period between a state change and the pass.
 const DEBOUNCE: Duration = Duration::from_millis(10);
+/// Maximum delay of a pass while changes keep arriving.
 const DEBOUNCE_MAX: Duration = Duration::from_millis(100);
 
-/// How often unsettled deployments are looked at without being told.
-const SAFETY_TICK: Duration = Duration::from_secs(30);
+/// Interval at which unsettled deployments are revisited without a trigger.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Steps in one command; a larger pass goes on once the first part is applied.
+/// Maximum steps per command. The next pass recomputes the rest.
 const STEPS_MAX: usize = 500;
 
-/// Texts in one command, in bytes; reasons of waiting slots name many nodes. Raft takes 1 MiB.
+/// Maximum bytes of text per command. Waiting reasons can list many nodes, and a raft entry is
+/// limited to 1 MiB.
 const BYTES_MAX: usize = 256 << 10;
 
-/// Waits after a refused proposal.
+/// Back-off after a rejected proposal.
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 const RETRY_LIMIT: Duration = Duration::from_secs(10);
 
-/// Decides what runs where. Only the leader's one acts.
+/// Assigns replicas to nodes. It runs on every node but proposes only on the leader.
 #[derive(Debug)]
 pub struct Scheduler {
     settings: Settings,
     leader: bool,
     state: Arc<State>,
-    ledger: Ledger,
-    memory: Memory,
+    allocations: Allocations,
+    local: LocalState,
     dirty: Dirty,
-    /// Deployments that the last pass had no room for; they come first in the next.
-    left: BTreeSet<DeploymentName>,
-    /// The first change that no pass has seen, and when to look at it.
+    /// Deployments that did not fit into the last pass. The next pass visits them first.
+    deferred: BTreeSet<DeploymentName>,
+    /// Debounce timer for changes that no pass has seen.
     trigger: Option<Trigger>,
-    /// Unsettled deployments and when to look again.
+    /// Deployments that have not converged, each with its next wake-up time.
     unsettled: BTreeMap<DeploymentName, Option<Mono>>,
-    /// Those of them that every pass looks at. The others wait for their own changes and timers.
+    /// Unsettled deployments that every pass visits. The others wait for their own changes and
+    /// timers.
     contending: BTreeSet<DeploymentName>,
-    releases: Releases,
-    /// `None` when people raise the level.
-    levels: Option<Levels>,
-    looked_at: Mono,
-    /// The last pass over all unsettled deployments.
-    reviewed_at: Mono,
+    block_timer: ReclaimTimer,
+    /// `None` if the feature level is raised manually.
+    level_timer: Option<FeatureLevelTimer>,
+    last_pass_at: Mono,
+    /// Time of the last pass over all unsettled deployments.
+    last_resync_at: Mono,
     in_flight: BTreeMap<OpId, Proposal>,
     /// The applied index that the state must have passed before the next pass.
     seen_index: Option<u64>,
@@ -74,10 +78,10 @@ struct Trigger {
     due: Mono,
 }
 
-/// What an answer is about.
+/// The kind of a proposal in flight.
 #[derive(Clone, Debug)]
 enum Proposal {
-    Addresses,
+    Ipam,
     Audit,
     Level,
     Schedule,
@@ -85,23 +89,23 @@ enum Proposal {
 }
 
 impl Scheduler {
-    /// A scheduler that leads nothing yet. `seed` spreads the retries of refused proposals.
+    /// Creates a scheduler in the follower role. `seed` is for the jitter of retries.
     pub fn new(settings: Settings, seed: u64) -> Scheduler {
         Scheduler {
             settings,
             leader: false,
             state: Arc::new(State::default()),
-            ledger: Ledger::default(),
-            memory: Memory::default(),
+            allocations: Allocations::default(),
+            local: LocalState::default(),
             dirty: Dirty::All,
-            left: BTreeSet::new(),
+            deferred: BTreeSet::new(),
             trigger: None,
             unsettled: BTreeMap::new(),
             contending: BTreeSet::new(),
-            releases: Releases::default(),
-            levels: settings.raises_level.then(Levels::default),
-            looked_at: Mono(0),
-            reviewed_at: Mono(0),
+            block_timer: ReclaimTimer::default(),
+            level_timer: settings.raises_level.then(FeatureLevelTimer::default),
+            last_pass_at: Mono(0),
+            last_resync_at: Mono(0),
             in_flight: BTreeMap::new(),
             seen_index: None,
             ops: OpIds::default(),
@@ -109,11 +113,11 @@ impl Scheduler {
         }
     }
 
-    /// Sets the timers of what is due some day.
-    fn look(&mut self, now: Now) {
-        self.releases.look(&self.state, now);
-        if let Some(levels) = &mut self.levels {
-            levels.look(&self.state, now);
+    /// Recomputes the deadlines for idle blocks and the feature level.
+    fn update_timers(&mut self, now: Now) {
+        self.block_timer.update_deadline(&self.state, now);
+        if let Some(level_timer) = &mut self.level_timer {
+            level_timer.update_deadline(&self.state, now);
         }
     }
 
@@ -127,29 +131,30 @@ impl Scheduler {
         self.trigger = Some(Trigger { first: now.mono, due });
     }
 
-    /// Everything but the state starts over: another leader may have decided meanwhile.
-    fn lead(&mut self, now: Now, leader: bool) {
+    /// Handles a change of role. Pending work is reset, because another leader may have acted in
+    /// the meantime.
+    fn set_leader(&mut self, now: Now, leader: bool) {
         if leader == self.leader {
             return;
         }
         self.leader = leader;
-        self.memory.reset();
+        self.local.reset();
         self.dirty = Dirty::All;
-        self.left.clear();
+        self.deferred.clear();
         self.unsettled.clear();
         self.contending.clear();
         self.in_flight.clear();
         self.seen_index = None;
         self.backoff.reset();
         self.trigger = None;
-        self.releases = Releases::default();
-        self.look(now);
+        self.block_timer = ReclaimTimer::default();
+        self.update_timers(now);
         if leader {
             self.trigger(now);
         }
     }
 
-    fn proposed(&mut self, now: Now, op: OpId, result: Result<(), Fault>) {
+    fn on_proposed(&mut self, now: Now, op: OpId, result: Result<(), Fault>) {
         let Some(proposal) = self.in_flight.remove(&op) else { return };
         let Err(fault) = result else {
             self.backoff.reset();
@@ -158,9 +163,9 @@ impl Scheduler {
         if let Proposal::Rollback { deployment, from: Some(from) } = proposal
             && !fault.code.is_retryable()
         {
-            self.memory.refuse(deployment, from, fault);
+            self.local.record_rejected_rollback(deployment, from, fault);
         }
-        // Nothing was applied, so no change of the state will call for the next pass.
+        // No state change will trigger the next pass, so retry on a timer.
         self.seen_index = None;
         let delay = self.backoff.next_delay();
         self.trigger_at(now, now.mono.plus(delay));
@@ -172,37 +177,41 @@ impl Scheduler {
 
     fn pass(&mut self, now: Now) -> Vec<Effect> {
         let state = Arc::clone(&self.state);
-        let reported = self.ledger.follow(&state);
-        self.mark(Dirty::Deployments(reported));
-        let names = self.names(&state, now.mono);
+        let reported = self.allocations.update(&state);
+        self.mark_dirty(Dirty::Deployments(reported));
+        let names = self.deployments_to_visit(&state, now.mono);
         self.trigger = None;
-        self.looked_at = now.mono;
+        self.last_pass_at = now.mono;
         self.dirty = Dirty::Deployments(BTreeSet::new());
 
-        let Scheduler { settings, ledger, memory, .. } = self;
-        let plan = plan(&state, settings, ledger, memory, now, &names, STEPS_MAX);
+        let Scheduler { settings, allocations, local, .. } = self;
+        let plan = plan(&state, settings, allocations, local, now, &names, STEPS_MAX);
         let Plan { mut steps, rollbacks, audit_events, unsettled, contending, n_visited } = plan;
-        let (visited, left) = names.split_at(n_visited);
+        let (visited, deferred) = names.split_at(n_visited);
         for name in visited {
             self.unsettled.remove(name);
             self.contending.remove(name);
         }
         self.contending.extend(contending);
         self.unsettled.extend(unsettled);
-        self.left = left.iter().cloned().collect();
-        let n_first = first_batch(&steps);
+        self.deferred = deferred.iter().cloned().collect();
+        let n_first = first_batch_len(&steps);
         if steps.len() > n_first {
+            // The next pass recomputes the steps that are cut off here.
             steps.truncate(n_first);
             self.dirty = Dirty::Deployments(visited.iter().cloned().collect());
         }
-        let room = STEPS_MAX.saturating_sub(steps.len());
-        steps.extend(self.releases.due(&state, now, room));
+        let limit = STEPS_MAX.saturating_sub(steps.len());
+        steps.extend(self.block_timer.due(&state, now, limit));
         let mut effects = Vec::new();
+        // A cluster created by an older version may have no IPAM configuration.
         if state.cluster.as_ref().is_some_and(|cluster| cluster.ipam.is_none()) {
             let command = Command::EstablishAddresses(Ipam::default());
-            effects.push(self.propose(Proposal::Addresses, command));
+            effects.push(self.propose(Proposal::Ipam, command));
         }
-        if let Some(level) = self.levels.as_mut().and_then(|levels| levels.due(&state, now)) {
+        if let Some(level) =
+            self.level_timer.as_mut().and_then(|level_timer| level_timer.due(&state, now))
+        {
             effects.push(self.propose(Proposal::Level, Command::RaiseFeatureLevel { level }));
         }
         if !steps.is_empty() {
@@ -229,11 +238,11 @@ impl Scheduler {
         Effect::Propose { op, command }
     }
 
-    /// What changed, and what waits: room that one deployment leaves another may take.
-    fn names(&mut self, state: &State, now: Mono) -> Vec<DeploymentName> {
-        let is_tick = now >= self.reviewed_at.plus(SAFETY_TICK);
+    /// Returns the deployments to visit: deferred ones first, then dirty, due and contending ones.
+    fn deployments_to_visit(&mut self, state: &State, now: Mono) -> Vec<DeploymentName> {
+        let is_tick = now >= self.last_resync_at.plus(RESYNC_INTERVAL);
         if is_tick {
-            self.reviewed_at = now;
+            self.last_resync_at = now;
         }
         let due =
             self.unsettled.iter().filter(|(_, wake)| is_tick || wake.is_some_and(|at| at <= now));
@@ -242,11 +251,11 @@ impl Scheduler {
             Dirty::All => state.deployments.keys().collect(),
             Dirty::Deployments(dirty) => dirty.iter().chain(waiting).collect(),
         };
-        names.retain(|name| !self.left.contains(*name));
-        self.left.iter().chain(names).cloned().collect()
+        names.retain(|name| !self.deferred.contains(*name));
+        self.deferred.iter().chain(names).cloned().collect()
     }
 
-    fn mark(&mut self, dirty: Dirty) {
+    fn mark_dirty(&mut self, dirty: Dirty) {
         match (&mut self.dirty, dirty) {
             (Dirty::All, _) => {}
             (known, Dirty::All) => *known = Dirty::All,
@@ -255,8 +264,8 @@ impl Scheduler {
     }
 }
 
-/// How many steps go into the first command: at least one, and no more than fit.
-fn first_batch(steps: &[Step]) -> usize {
+/// Returns the number of steps that fit into one command, at least 1.
+fn first_batch_len(steps: &[Step]) -> usize {
     let texts = |fault: &Fault| {
         let details = fault.details.iter().map(|(key, value)| key.len() + value.len());
         fault.message.len() + details.sum::<usize>()
@@ -282,33 +291,33 @@ impl Core for Scheduler {
         match input {
             Input::StateChanged { state, dirty } => {
                 if state.nodes.len() < self.state.nodes.len() {
-                    self.memory.pressure.retain_members(&state);
+                    self.local.pressure.retain_members(&state);
                 }
                 self.state = state;
-                self.mark(dirty);
-                self.look(now);
+                self.mark_dirty(dirty);
+                self.update_timers(now);
                 if self.leader {
                     self.trigger(now);
                 }
             }
-            Input::Leadership(leader) => self.lead(now, leader),
+            Input::Leadership(leader) => self.set_leader(now, leader),
             Input::Settings(settings) => {
-                self.levels = settings.raises_level.then(Levels::default);
+                self.level_timer = settings.raises_level.then(FeatureLevelTimer::default);
                 self.settings = settings;
-                self.memory.rebalancer = Rebalancer::default();
-                self.look(now);
+                self.local.rebalancer = Rebalancer::default();
+                self.update_timers(now);
                 if self.leader {
-                    self.mark(Dirty::All);
+                    self.mark_dirty(Dirty::All);
                     self.trigger(now);
                 }
             }
             Input::LoadSampled(node, load) => {
-                self.memory.pressure.record(now, node, load);
+                self.local.pressure.record(now, node, load);
                 if self.settings.rebalances && self.state.feature_level() >= level::REBALANCING {
-                    self.memory.rebalancer.watch(&self.memory.pressure, now.mono);
+                    self.local.rebalancer.watch(&self.local.pressure, now.mono);
                 }
             }
-            Input::Proposed { op, result } => self.proposed(now, op, result),
+            Input::Proposed { op, result } => self.on_proposed(now, op, result),
         }
         if self.is_due(now) { self.pass(now) } else { Vec::new() }
     }
@@ -321,16 +330,16 @@ impl Core for Scheduler {
         if !self.leader || !self.in_flight.is_empty() {
             return None;
         }
-        let tick = self.looked_at.plus(SAFETY_TICK);
+        let tick = self.last_pass_at.plus(RESYNC_INTERVAL);
         if self.seen_index.is_some_and(|seen| self.state.applied_index <= seen) {
-            // What was decided is on its way into the state.
+            // The state does not include the last proposal yet.
             return Some(tick);
         }
         let tick = (!self.unsettled.is_empty()).then_some(tick);
         let timers = self.unsettled.values().flatten().copied();
-        let level = self.levels.as_ref().and_then(Levels::next);
-        let timers = timers.chain(tick).chain(self.releases.next()).chain(level);
-        let timers = timers.chain(self.memory.rebalancer.deadline());
+        let level = self.level_timer.as_ref().and_then(FeatureLevelTimer::deadline);
+        let timers = timers.chain(tick).chain(self.block_timer.deadline()).chain(level);
+        let timers = timers.chain(self.local.rebalancer.deadline());
         timers.chain(self.trigger.map(|trigger| trigger.due)).min()
     }
 

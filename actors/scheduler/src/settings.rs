@@ -1,16 +1,15 @@
-//! Settings of the cluster that decisions depend on.
+//! Cluster settings that affect scheduling.
 
 use jaco_model::Millis;
 
-/// The same on all members: any of them may lead.
+/// Scheduler settings. They must be the same on all nodes, because any node can become leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Whether the feature level rises by itself, a day after the last member has learned it.
+    /// Raises the feature level automatically, one day after the last node was upgraded.
     pub raises_level: bool,
-    /// How long a node may be down before its replicas are started elsewhere, unless their service
-    /// says otherwise.
+    /// Time that a node may be down before its replicas are rescheduled. A service can override it.
     pub reschedule_grace: Millis,
-    /// Replicas move by themselves: off overloaded nodes, and to nodes that are new or back.
+    /// Moves replicas automatically off overloaded nodes and onto new or recovered nodes.
     pub rebalances: bool,
 }
 

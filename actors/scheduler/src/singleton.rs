@@ -1,18 +1,20 @@
-//! Failover of singletons: the next instance starts only once the last one cannot run any more.
+//! Singleton failover: the next instance starts only when the previous one cannot be running.
 //!
-//! It takes two commands. The first retires the lost instance. The second places the successor, if
-//! the node is still down: from then on the node cannot renew its lease without learning that the
-//! instance was retired.
+//! Failover takes two commands. The first retires the lost instance. The second places the
+//! successor if the node is still down. After that, the node cannot renew its lease without seeing
+//! that its instance was retired.
+//!
+//! Tested by `tests/testdata/22_singleton.txt`.
 
 use crate::pass::Pass;
-use crate::slots::SlotView;
+use crate::slot_view::SlotView;
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, lease};
 
 impl<'a> Pass<'a> {
     /// Returns the reason to wait while an earlier instance of a singleton may still run.
     pub(crate) fn await_leases(&mut self, slot: &SlotView<'a>) -> Option<Fault> {
-        // A node that was removed by force may not have heard of it.
+        // A node that was removed by force may still be running the instance.
         let is_removed =
             |last: &&Instance| last.status.leased && !self.state.nodes.contains_key(&last.node);
         let removed = slot.last_ended().filter(is_removed);
@@ -22,7 +24,7 @@ impl<'a> Pass<'a> {
         let is_over =
             |old: &Instance| last.is_some_and(|last| last.id > old.id && last.node != old.node);
         let earlier = earlier.filter(|old| !(old.status.leased && is_over(old)));
-        // No short cut: each of them needs its timer.
+        // Do not short-circuit: the timer of every instance must be started.
         earlier.fold(None, |reason, instance| self.await_lease(instance).or(reason))
     }
 
@@ -36,14 +38,14 @@ impl<'a> Pass<'a> {
             return Some(waits(message, "singleton"));
         }
         let epoch = self.state.nodes.get(&instance.node).map(|node| node.liveness_epoch);
-        let since = self.timers.down_since(&self.before, &instance.node, epoch, self.now.mono);
+        let since = self.timers.down_since(&self.old_timers, &instance.node, epoch, self.now.mono);
         let expiry = since.plus(lease::FAIL_OVER_AFTER);
         if expiry <= self.now.mono {
             return None;
         }
-        self.look_again(expiry);
+        self.requeue_at(expiry);
         Some(waits(
-            format!("{host} is down; it starts elsewhere once its lease has expired"),
+            format!("{host} is down; the singleton starts elsewhere once its lease has expired"),
             "lease",
         ))
     }

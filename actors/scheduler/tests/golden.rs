@@ -1,8 +1,7 @@
-//! Stories: what a user does, what the nodes report, and every decision that follows.
+//! Golden tests: scripts of user commands and node reports, with the resulting decisions.
 //!
-//! Each `testdata/*.txt` holds commands, `----`, and the output; `UPDATE_GOLDEN=1` rewrites the
-//! outputs. Commands of one block run in order, and only `pass`, `settle`, `show` and refusals
-//! print.
+//! Each block in `testdata/*.txt` has commands, `----` and the expected output. `UPDATE_GOLDEN=1`
+//! rewrites the output. Commands that only change the state print nothing unless they are rejected.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -21,7 +20,7 @@ use std::time::Duration;
 use world::{World, specs};
 
 #[test]
-fn stories_go_as_written() {
+fn scripts_give_the_expected_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     let mut files: Vec<_> =
@@ -30,7 +29,7 @@ fn stories_go_as_written() {
     assert!(!files.is_empty());
     for file in files {
         let before = std::fs::read_to_string(&file).unwrap();
-        let after = tell(&before);
+        let after = run_script(&before);
         if update {
             std::fs::write(&file, after).unwrap();
         } else {
@@ -39,32 +38,32 @@ fn stories_go_as_written() {
     }
 }
 
-/// Runs a story and returns it with its outputs.
-fn tell(text: &str) -> String {
-    let mut story = Story { world: World::new(1), spec: specs::deployment("shop") };
-    let mut told = String::new();
+/// Runs a script and returns it with the actual output.
+fn run_script(text: &str) -> String {
+    let mut script = Script { world: World::new(1), spec: specs::deployment("shop") };
+    let mut actual = String::new();
     for block in text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
         let commands = block.split("\n----").next().unwrap_or_default();
         let mut output = String::new();
         for line in commands.lines() {
-            output += &story.run(line);
+            output += &script.run(line);
         }
-        let separator = if told.is_empty() { "" } else { "\n" };
+        let separator = if actual.is_empty() { "" } else { "\n" };
         let is_comment = commands.lines().all(|line| line.starts_with('#'));
         match is_comment {
-            true => writeln!(told, "{separator}{commands}").unwrap(),
-            false => write!(told, "{separator}{commands}\n----\n{output}").unwrap(),
+            true => writeln!(actual, "{separator}{commands}").unwrap(),
+            false => write!(actual, "{separator}{commands}\n----\n{output}").unwrap(),
         }
     }
-    told
+    actual
 }
 
-struct Story {
+struct Script {
     world: World,
     spec: DeploymentSpec,
 }
 
-impl Story {
+impl Script {
     fn run(&mut self, line: &str) -> String {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let words: Vec<&str> = rest.split_whitespace().collect();
@@ -77,7 +76,7 @@ impl Story {
                     }
                     _ => Ipam::default(),
                 };
-                self.world = World::with_plan(words[0].parse().unwrap(), Some(plan));
+                self.world = World::with_ipam(words[0].parse().unwrap(), Some(plan));
                 String::new()
             }
             "node" => self.change_node(&words),
@@ -93,39 +92,40 @@ impl Story {
                 self.spec.services.remove(&ServiceName::new(rest));
                 String::new()
             }
-            "apply" => self.send(|story| Command::Apply(Box::new(world::wish(story.spec.clone())))),
-            "delete" => self.send(|story| Command::Delete {
-                deployment: story.spec.name.clone(),
+            "apply" => self
+                .send(|script| Command::Apply(Box::new(world::apply_request(script.spec.clone())))),
+            "delete" => self.send(|script| Command::Delete {
+                deployment: script.spec.name.clone(),
                 volumes: false,
             }),
-            "scale" => self.send(|story| Command::Scale {
-                deployment: story.spec.name.clone(),
+            "scale" => self.send(|script| Command::Scale {
+                deployment: script.spec.name.clone(),
                 services: [(ServiceName::new(words[0]), words[1].parse().unwrap())].into(),
             }),
-            "restart" => self.send(|story| {
+            "restart" => self.send(|script| {
                 let target = match words.first() {
                     Some(replica) => RestartTarget::Replica { replica: ReplicaId::new(*replica) },
-                    None => RestartTarget::Deployment { deployment: story.spec.name.clone() },
+                    None => RestartTarget::Deployment { deployment: script.spec.name.clone() },
                 };
                 Command::Restart { target, in_place: false }
             }),
             "volume" => {
                 let name = words[1].to_owned();
-                let node = words.get(2).map(|host| self.world.lost_node_id(host));
+                let node = words.get(2).map(|host| self.world.removed_node_id(host));
                 self.send(|_| Command::RemoveVolume { name, node })
             }
             _ => self.run_cluster(word, rest),
         }
     }
 
-    /// The commands that no user gives: reports of nodes, time, and passes.
+    /// Runs the commands that simulate the cluster: node reports, time and passes.
     fn run_cluster(&mut self, word: &str, rest: &str) -> String {
         let words: Vec<&str> = rest.split_whitespace().collect();
         match word {
             "report" => self.report(&words),
             "load" => self.load(&words),
             "obey" => {
-                self.world.obey();
+                self.world.simulate_nodes();
                 String::new()
             }
             "wait" => {
@@ -136,7 +136,7 @@ impl Story {
                 let commands = self.world.pass();
                 world::describe(&self.world, &commands)
             }
-            // After reports, which mark no deployment.
+            // A pass as it runs after a report, which marks no deployment dirty.
             "react" => {
                 let commands = self.world.pass_over(Dirty::Deployments([].into()));
                 world::describe(&self.world, &commands)
@@ -152,7 +152,7 @@ impl Story {
         }
     }
 
-    fn send(&mut self, make: impl FnOnce(&Story) -> Command) -> String {
+    fn send(&mut self, make: impl FnOnce(&Script) -> Command) -> String {
         let command = make(self);
         match self.world.send(command) {
             Ok(_) => String::new(),
@@ -201,8 +201,8 @@ impl Story {
         String::new()
     }
 
-    /// `load a 90 1024 web:1000:512[:data]…`: percent of the processors in use, MiB available, and
-    /// for each service thousandths of a core and MiB.
+    /// `load a 90 1024 web:1000:512[:data]…`: CPU use in percent, available MiB, and millicores and
+    /// MiB per service.
     fn load(&mut self, words: &[&str]) -> String {
         let number = |word: &str| word.parse::<u64>().unwrap();
         let service = |word: &&str| {
@@ -223,7 +223,7 @@ impl Story {
         };
         let world = &mut self.world;
         let effects =
-            world.scheduler.step(world.moment(), Input::LoadSampled(world.node_id(words[0]), load));
+            world.scheduler.step(world.clock(), Input::LoadSampled(world.node_id(words[0]), load));
         let commands = world.run(effects);
         world::describe(world, &commands)
     }
@@ -252,10 +252,10 @@ impl Story {
         String::new()
     }
 
-    /// What applying the spec would do; the words are nodes to leave out.
+    /// Previews an apply of the spec, treating the nodes in `without` as down.
     fn plan(&self, without: &[&str]) -> String {
         let without_nodes = without.iter().map(|name| NodeName::new(*name)).collect();
-        let preview = Preview { wish: world::wish(self.spec.clone()), without_nodes };
+        let preview = Preview { wish: world::apply_request(self.spec.clone()), without_nodes };
         let view = match jaco_scheduler::preview(&self.world.state, &preview) {
             Ok(view) => view,
             Err(fault) => return format!("refused: {fault}\n"),

@@ -1,5 +1,5 @@
-//! What must hold for every history: decisions are repeatable, filters hold, nothing moves without
-//! need, ready replicas are not taken away below the floor, and every history comes to rest.
+//! Property tests: decisions are deterministic, placements pass the filters, nothing moves
+//! needlessly, `max_unavailable` holds, and every history converges.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use world::{World, shop, specs};
 
-/// One thing that happens in a random history.
+/// One action of a random history.
 #[derive(Clone, Debug)]
-enum Happening {
+enum Action {
     Apply(String),
     Scale(u32),
     Restart,
@@ -29,7 +29,7 @@ enum Happening {
     Fail(u8),
     End(u8),
     Ready(u8),
-    Obey,
+    SimulateNodes,
     Pass,
     Wait(u64),
     NewLeader,
@@ -37,7 +37,7 @@ enum Happening {
     Remove(u8),
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn any_action() -> impl Strategy<Value = Action> {
     let order = prop_oneof![Just(""), Just(" order=stop-first"), Just(" order=start-first")];
     let place = prop_oneof![
         Just(""),
@@ -54,19 +54,19 @@ fn happening() -> impl Strategy<Value = Happening> {
         },
     );
     prop_oneof![
-        2 => apply.prop_map(Happening::Apply),
-        1 => (0..6_u32).prop_map(Happening::Scale),
-        1 => Just(Happening::Restart),
-        1 => (0..3_u8, any::<bool>()).prop_map(|(node, on)| Happening::Cordon(node, on)),
-        2 => any::<u8>().prop_map(Happening::Fail),
-        1 => any::<u8>().prop_map(Happening::End),
-        4 => any::<u8>().prop_map(Happening::Ready),
-        3 => Just(Happening::Obey),
-        8 => Just(Happening::Pass),
-        2 => (1..10_u64).prop_map(Happening::Wait),
-        1 => Just(Happening::NewLeader),
-        1 => (0..3_u8, any::<bool>()).prop_map(|(node, on)| Happening::Down(node, on)),
-        1 => (1..3_u8).prop_map(Happening::Remove),
+        2 => apply.prop_map(Action::Apply),
+        1 => (0..6_u32).prop_map(Action::Scale),
+        1 => Just(Action::Restart),
+        1 => (0..3_u8, any::<bool>()).prop_map(|(node, on)| Action::Cordon(node, on)),
+        2 => any::<u8>().prop_map(Action::Fail),
+        1 => any::<u8>().prop_map(Action::End),
+        4 => any::<u8>().prop_map(Action::Ready),
+        3 => Just(Action::SimulateNodes),
+        8 => Just(Action::Pass),
+        2 => (1..10_u64).prop_map(Action::Wait),
+        1 => Just(Action::NewLeader),
+        1 => (0..3_u8, any::<bool>()).prop_map(|(node, on)| Action::Down(node, on)),
+        1 => (1..3_u8).prop_map(Action::Remove),
     ]
 }
 
@@ -78,54 +78,54 @@ fn start() -> World {
     world
 }
 
-fn happen(world: &mut World, what: &Happening) {
-    match what {
-        Happening::Apply(words) => {
+fn perform(world: &mut World, action: &Action) {
+    match action {
+        Action::Apply(words) => {
             let mut spec = specs::deployment("shop");
             specs::add(&mut spec, words);
-            let _refused_by_admission = world.apply(spec);
+            let _may_be_rejected = world.apply(spec);
         }
-        Happening::Scale(replicas) => {
+        Action::Scale(replicas) => {
             let services = [(ServiceName::new("web"), *replicas)].into();
             let _unknown_yet = world.send(Command::Scale { deployment: shop(), services });
         }
-        Happening::Restart => {
+        Action::Restart => {
             let target = RestartTarget::Deployment { deployment: shop() };
             let _unknown_yet = world.send(Command::Restart { target, in_place: false });
         }
-        Happening::Cordon(node, on) => {
+        Action::Cordon(node, on) => {
             change(world, *node, |node| node.schedulable = !on);
         }
-        Happening::Down(node, down) => {
+        Action::Down(node, down) => {
             if let Some(name) = name_of(world, *node) {
                 world.set_alive(&name, !*down);
             }
         }
-        Happening::Remove(node) => {
+        Action::Remove(node) => {
             if let Some(name) = name_of(world, *node) {
                 world.remove_node(&name);
             }
         }
-        Happening::Fail(which) => {
+        Action::Fail(which) => {
             let fault = world::fault("container_exited", None);
             report(world, *which, InstanceState::Pending, Some(fault), 1);
         }
-        Happening::End(which) => report(world, *which, InstanceState::Stopped, None, 0),
-        Happening::Ready(which) => report(world, *which, InstanceState::Running, None, 0),
-        Happening::Obey => {
-            world.obey();
+        Action::End(which) => report(world, *which, InstanceState::Stopped, None, 0),
+        Action::Ready(which) => report(world, *which, InstanceState::Running, None, 0),
+        Action::SimulateNodes => {
+            world.simulate_nodes();
         }
-        Happening::Pass => checked_pass(world),
-        Happening::Wait(seconds) => world.advance(Duration::from_secs(*seconds)),
-        Happening::NewLeader => {
+        Action::Pass => checked_pass(world),
+        Action::Wait(seconds) => world.advance(Duration::from_secs(*seconds)),
+        Action::NewLeader => {
             world.scheduler = Scheduler::new(Settings::default(), 2);
-            let effects = world.scheduler.step(world.moment(), Input::Leadership(true));
+            let effects = world.scheduler.step(world.clock(), Input::Leadership(true));
             assert!(effects.is_empty());
         }
     }
 }
 
-/// The name of one of the nodes `a` to `c`, if it is still a member.
+/// Returns the name of node `a`, `b` or `c`, unless it was removed.
 fn name_of(world: &World, node: u8) -> Option<String> {
     let name = char::from(b'a' + node).to_string();
     world.state.nodes.values().any(|node| node.name.as_str() == name).then_some(name)
@@ -153,7 +153,7 @@ fn report(
     }
 }
 
-/// A pass whose decisions keep the rules.
+/// Runs a pass and checks its steps against the invariants.
 fn checked_pass(world: &mut World) {
     let before = world.state.clone();
     let commands = world.pass();
@@ -181,8 +181,8 @@ fn check_filters(world: &World, steps: &[&Step]) {
         }
         let there: Vec<&Arc<Instance>> = world.state.instances_on(&node.id).collect();
         if let Some(limit) = spec.placement.max_per_node {
-            let staying = there.iter().filter(|i| i.desired == Desired::Run);
-            let slots: BTreeSet<&ReplicaId> = staying.map(|i| &i.id.replica).collect();
+            let active = there.iter().filter(|i| i.desired == Desired::Run);
+            let slots: BTreeSet<&ReplicaId> = active.map(|i| &i.id.replica).collect();
             assert!(slots.len() <= limit as usize, "too many on {}", node.name);
         }
         // A stop-first successor and the instance it waits for never run together.
@@ -199,7 +199,7 @@ fn check_filters(world: &World, steps: &[&Step]) {
     }
 }
 
-/// No step leaves fewer ready slots than wanted, beyond what the policy allows.
+/// Checks that the steps do not stop more ready replicas than the policy allows.
 fn check_floor(before: &State, after: &State, steps: &[&Step]) {
     let Some(record) = after.current(&shop()) else { return };
     let (deployment, name) = (&after.deployments[&shop()], ServiceName::new("web"));
@@ -208,13 +208,13 @@ fn check_floor(before: &State, after: &State, steps: &[&Step]) {
     let ready = |state: &State| {
         let instances = state.instances.values();
         let ready = instances.filter(|i| i.desired == Desired::Run && i.status.state.is_ready());
-        // What a node that is down said last is no more known to be so.
+        // The last report of a down node is stale.
         let is_up = |i: &&Arc<Instance>| state.nodes[&i.node].status != NodeStatus::Down;
         ready.filter(is_up).map(|i| i.id.replica.clone()).collect::<BTreeSet<_>>().len()
     };
     let (had, has) = (ready(before), ready(after));
     let retires = steps.iter().any(|step| matches!(step, Step::Retire { .. }));
-    // A rollback's policy and the step that gives way for want of room may take one more.
+    // The rollback policy and the fallback to stop-first may stop one more replica.
     let policy = [&spec.update, &spec.rollback];
     let allowed = policy.iter().map(|p| p.max_unavailable.max(1) as usize).max().unwrap();
     let allowed = if spec.update.parallelism == 0 { wanted } else { allowed };
@@ -225,7 +225,7 @@ fn check_floor(before: &State, after: &State, steps: &[&Step]) {
 }
 
 #[test]
-fn the_feature_level_rises_a_day_after_the_last_member_is_new() {
+fn the_feature_level_rises_a_day_after_the_last_node_is_upgraded() {
     const HOUR: Duration = Duration::from_secs(3_600);
     let mut world = World::new(2);
     let cluster = world.state.cluster.as_deref().unwrap().clone();
@@ -233,21 +233,21 @@ fn the_feature_level_rises_a_day_after_the_last_member_is_new() {
     for name in ["a", "b"] {
         world.change_node(name, |node| node.facts.version.clear());
     }
-    let mut told = world.moment().mono;
+    let mut upgraded_at = world.clock().mono;
     for (name, hours) in [("a", 30), ("b", 23)] {
         let node = world.node_id(name);
         let mut facts = Box::new(world.state.nodes[&node].facts.clone());
         facts.version = "v9.9.9".to_owned();
         let status = NodeStatus::Ready;
-        told = world.moment().mono;
+        upgraded_at = world.clock().mono;
         world.send(Command::ReportNode { node, status, facts }).unwrap();
         world.pass();
         world.advance(HOUR * hours);
         assert_eq!(world.pass(), Vec::new(), "after {name}");
     }
-    assert_eq!(world.scheduler.deadline(), Some(told.plus(HOUR * 24)));
+    assert_eq!(world.scheduler.deadline(), Some(upgraded_at.plus(HOUR * 24)));
     world.advance(HOUR);
-    let effects = world.scheduler.wake(world.moment());
+    let effects = world.scheduler.wake(world.clock());
     assert_eq!(
         world.run(effects),
         [Command::RaiseFeatureLevel { level: jaco_model::level::NEWEST }]
@@ -258,7 +258,7 @@ fn the_feature_level_rises_a_day_after_the_last_member_is_new() {
     );
 }
 
-/// What a fresh scheduler decides about a state.
+/// Returns the effects of a new scheduler's first pass over `state`.
 fn decide(state: &State) -> Vec<Effect> {
     let mut scheduler = Scheduler::new(Settings::default(), 3);
     let mut effects = scheduler.step(Now::default(), Input::Leadership(true));
@@ -274,10 +274,10 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_history_comes_to_rest(history in proptest::collection::vec(happening(), 1..40)) {
+    fn every_history_converges(history in proptest::collection::vec(any_action(), 1..40)) {
         let mut world = start();
-        for what in &history {
-            happen(&mut world, what);
+        for action in &history {
+            perform(&mut world, action);
         }
         for node in 0..3 {
             change(&mut world, node, |node| {
@@ -286,18 +286,18 @@ proptest! {
             });
         }
         world.converge();
-        // Planning once more, with or without memory, changes nothing.
+        // Another pass changes nothing, on this scheduler or on a new one.
         prop_assert_eq!(world.pass(), Vec::new());
         let again = decide(&world.state);
         prop_assert!(again.is_empty(), "{again:?}");
-        check_rest(&world);
+        check_converged(&world);
     }
 
     #[test]
-    fn equal_states_give_equal_commands(history in proptest::collection::vec(happening(), 1..30)) {
+    fn equal_states_give_equal_commands(history in proptest::collection::vec(any_action(), 1..30)) {
         let mut world = start();
-        for what in &history {
-            happen(&mut world, what);
+        for action in &history {
+            perform(&mut world, action);
         }
         let one = decide(&world.state);
         let mut nodes: Vec<_> = world.state.nodes.values().cloned().collect();
@@ -323,8 +323,8 @@ proptest! {
     }
 }
 
-/// At rest every slot has one instance of the current revision, unless something says why not.
-fn check_rest(world: &World) {
+/// Checks that every slot has one up-to-date instance, a waiting reason or a paused rollout.
+fn check_converged(world: &World) {
     let state = &world.state;
     let Some(record) = state.current(&shop()) else { return };
     let deployment = &state.deployments[&shop()];
@@ -336,12 +336,12 @@ fn check_rest(world: &World) {
         let slots: Vec<_> = state.replicas_of(&key).collect();
         assert_eq!(slots.len(), wanted, "slots of {}", spec.name);
         for slot in slots {
-            let staying: Vec<_> =
+            let active: Vec<_> =
                 state.instances_of(&slot.id).filter(|i| i.desired == Desired::Run).collect();
-            assert!(staying.len() <= 1, "{} has two instances at rest", slot.id);
-            let fits = staying.iter().any(|i| jaco_state::is_up_to_date(state, slot, i));
+            assert!(active.len() <= 1, "{} has two instances at rest", slot.id);
+            let fits = active.iter().any(|i| jaco_state::is_up_to_date(state, slot, i));
             let excused = slot.waiting.is_some() || rollout.state == RolloutState::Paused;
-            assert!(fits || excused, "{} is not as wanted and nothing says why", slot.id);
+            assert!(fits || excused, "{} is outdated and has no waiting reason", slot.id);
         }
     }
 }
@@ -368,7 +368,7 @@ fn a_thousand_replicas_spread_over_fifty_nodes() {
     }
 }
 
-/// One command takes 500 steps, so the large one needs many.
+/// A command holds at most 500 steps, so the large deployment needs many.
 #[test]
 fn a_small_deployment_does_not_wait_for_a_large_one() {
     let mut world = World::new(2);
@@ -396,7 +396,7 @@ fn an_idle_cluster_neither_wakes_nor_writes() {
 }
 
 #[test]
-fn a_follower_decides_nothing_and_a_refused_proposal_is_tried_again() {
+fn a_follower_proposes_nothing_and_a_rejected_proposal_is_retried() {
     let mut world = World::new(1);
     let mut spec = specs::deployment("shop");
     specs::add(&mut spec, "web");
@@ -412,9 +412,9 @@ fn a_follower_decides_nothing_and_a_refused_proposal_is_tried_again() {
     let [Effect::Propose { op, command }] = effects.as_slice() else { panic!("{effects:?}") };
     assert_eq!(scheduler.deadline(), None, "nothing runs while a proposal is under way");
 
-    let refused = Err(world::fault("no_leader", None));
+    let rejected = Err(world::fault("no_leader", None));
     let now = Now { mono: due, ..Now::default() };
-    assert!(scheduler.step(now, Input::Proposed { op: *op, result: refused }).is_empty());
+    assert!(scheduler.step(now, Input::Proposed { op: *op, result: rejected }).is_empty());
     let again = scheduler.deadline().unwrap();
     assert!(again > due);
     let effects = scheduler.wake(Now { mono: again, ..Now::default() });
@@ -422,7 +422,7 @@ fn a_follower_decides_nothing_and_a_refused_proposal_is_tried_again() {
     assert_eq!(command, second);
 }
 
-/// Each reason names fifty nodes; all of them together are more than raft takes at once.
+/// Each reason lists fifty nodes; together they exceed the size limit of a raft entry.
 #[test]
 fn reasons_of_many_slots_come_in_several_commands() {
     let mut world = World::new(50);

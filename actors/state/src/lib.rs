@@ -1,27 +1,32 @@
-//! The replicated state machine: `State`, and command → [`apply`] → event.
+//! The replicated state machine: [`apply`] executes a command on the [`State`] and returns events.
 //!
-//! Reading is by public fields and the queries of [`State`]; writing is by applying commands
-//! alone. The maps are persistent: a clone is cheap, so that readers, the scheduler and the
-//! snapshot writer each hold a consistent view while commands go on being applied.
+//! Callers read through public fields and queries, and write only by applying commands. The maps
+//! are persistent data structures, so a clone is cheap. Readers, the scheduler and the snapshot
+//! writer each hold a consistent view while further commands are applied.
+//!
+//! Tested by `tests/state`, which also runs the scripts in `testdata`.
 
 #![forbid(unsafe_code)]
 
 mod state;
 
-mod digest;
+mod free_blocks;
 mod record;
-mod space;
+mod state_hash;
 mod store;
 
 mod apply;
-mod check;
-mod query;
 #[cfg(feature = "seeded-bugs")]
-mod seeded;
+mod injected_bugs;
+mod invariants;
+mod query;
 mod snapshot;
 
 pub use apply::{Applied, apply, apply_members};
-pub use check::Violation;
+pub use free_blocks::FreeBlocks;
+#[cfg(feature = "seeded-bugs")]
+pub use injected_bugs::{InjectedBug, inject_bug};
+pub use invariants::Violation;
 pub use query::{
     AcmeBudget, AcmeWish, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentStatus,
     LimitScope, RouteOf, Seats, ServiceCount, StatusOfDeployment, Wildcard, Wildcards, acme_budget,
@@ -32,8 +37,5 @@ pub use query::{
     target_hash, token_over_at, wanted_count,
 };
 pub use record::{AuditLine, RequestRecord};
-#[cfg(feature = "seeded-bugs")]
-pub use seeded::{SeededBug, seed_bug};
 pub use snapshot::{Section, SnapshotError};
-pub use space::Space;
 pub use state::{ServiceKey, State};

@@ -1,36 +1,34 @@
-//! What the state keeps about commands themselves: answers for retries, and audit lines.
+//! Records about applied commands: results for deduplication, and audit log entries.
 
 use jaco_model::command::Reply;
 use jaco_model::entity::AuditEvent;
 use jaco_model::{Fault, RequestId, WallMs};
 use serde::{Deserialize, Serialize};
 
-/// What a user's command answered, so that a retry with the same id gets the same answer.
+/// The stored result of a user command, which is returned for retries with the same id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestRecord {
-    /// The client's id.
+    /// The request id chosen by the client.
     pub id: RequestId,
-    /// BLAKE3 of the command, as hex: the same id must mean the same command.
+    /// BLAKE3 of the command in hex, to detect reuse of the id for another command.
     pub digest: String,
-    /// What it answered, also when it was refused.
     pub result: Result<Reply, Fault>,
-    /// The log index at which it took effect.
+    /// Log index at which the command was applied.
     pub index: u64,
-    /// When, in cluster time.
+    /// Cluster time at which the command was applied.
     pub at: WallMs,
 }
 
-/// One numbered line of the audit log.
+/// An entry of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLine {
-    /// Its number; grows by one with every line.
+    /// Sequence number, incremented for every entry.
     pub number: u64,
-    /// What happened.
     pub event: AuditEvent,
 }
 
 impl AuditLine {
-    /// What the line counts for the size limit of the log, in bytes.
+    /// Returns the bytes that the entry counts against the size limit of the log.
     pub(crate) fn size(&self) -> u64 {
         let event = &self.event;
         let pairs = event.payload.iter().map(|(key, value)| key.len() + value.len());
@@ -38,6 +36,6 @@ impl AuditLine {
         text as u64 + AuditLine::FIXED_SIZE
     }
 
-    /// What the number, the time and the index count for.
+    /// Bytes counted for the sequence number, timestamp and log index.
     const FIXED_SIZE: u64 = 24;
 }

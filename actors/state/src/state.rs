@@ -1,8 +1,8 @@
-//! [`State`]: all entities, their indexes, and the questions others ask of them.
+//! [`State`]: all entities, their indexes and basic lookups.
 
-use crate::digest::Sum;
+use crate::free_blocks::FreeBlocks;
 use crate::record::{AuditLine, RequestRecord};
-use crate::space::Space;
+use crate::state_hash::DigestSum;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
@@ -23,22 +23,21 @@ use std::sync::Arc;
 /// A (deployment, service) pair: the key of counters, rollouts and the replica index.
 pub type ServiceKey = (DeploymentName, ServiceName);
 
-/// Everything the cluster has agreed on, at one log index.
+/// The replicated state of the cluster at one log index.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     /// The log index of the last applied entry.
     pub applied_index: u64,
-    /// Facts of the cluster; `None` before `cluster init`.
+    /// Cluster metadata; `None` before `cluster init`.
     pub cluster: Option<Arc<ClusterMeta>>,
-    /// Members.
     pub nodes: OrdMap<NodeId, Arc<Node>>,
-    /// Raft ids that are never used again.
+    /// Raft ids of removed and rejoined members. They are never reused.
     pub tombstones: OrdMap<u64, Arc<Tombstone>>,
-    /// Rights to join by the hash of their secret.
+    /// Join tokens by the hash of their secret.
     pub join_tokens: OrdMap<String, Arc<JoinToken>>,
-    /// Deployments, also those being deleted.
+    /// Deployments, including those being deleted.
     pub deployments: OrdMap<DeploymentName, Arc<Deployment>>,
-    /// Kept revisions. One that an instance still runs is kept beyond the limit.
+    /// Revisions within the history limit, plus older ones that an instance still runs.
     pub revisions: OrdMap<(DeploymentName, Revision), Arc<RevisionRecord>>,
     /// Slots.
     pub replicas: OrdMap<ReplicaId, Arc<Replica>>,
@@ -48,30 +47,31 @@ pub struct State {
     pub rollouts: OrdMap<ServiceKey, Arc<Rollout>>,
     /// One more than the highest replica index of each service so far.
     pub counters: OrdMap<ServiceKey, u32>,
-    /// The highest generation among removed slots of a service: their names come back, and a
-    /// generation is never used again. Below feature level 2 those of global services only.
+    /// The highest generation among the removed slots of each service. Replica ids are reused, but
+    /// generations are not. Below feature level 2 this covers only global services.
     pub floors: OrdMap<ServiceKey, Generation>,
     /// Named volumes by engine name and node.
     pub volumes: OrdMap<(String, NodeId), Arc<Volume>>,
     /// Scopes that have a block on some node.
     pub scopes: OrdMap<Scope, Arc<ScopeRecord>>,
-    /// The addresses of each scope on each node that has or had a replica of it.
+    /// The block of each scope on each node that has or recently had a replica in it.
     pub blocks: OrdMap<(Scope, NodeId), Arc<Block>>,
-    /// The virtual addresses of slots, also of those that were scaled away.
+    /// Virtual addresses of slots, including slots removed by scaling down.
     pub slot_addresses: OrdMap<(ServiceKey, Scope, Slot), Arc<SlotAddress>>,
-    /// Addresses that were given back a short while ago.
+    /// Recently released ranges that cannot be allocated yet.
     pub quarantine: OrdMap<Ipv4Net, Arc<Quarantine>>,
-    /// Accounts at certificate authorities, by directory and contact.
+    /// ACME accounts by directory and contact.
     pub acme_accounts: OrdMap<(String, String), Arc<AcmeAccount>>,
-    /// What is remembered of authorities beside that, by directory and contact.
+    /// Registration failures, clock skew and order counts, by directory and contact.
+    //~ acme_directories
     pub acme_standings: OrdMap<(String, String), Arc<AcmeStanding>>,
-    /// The live order of each domain.
+    /// The running order of each domain.
     pub acme_orders: OrdMap<String, Arc<AcmeOrder>>,
-    /// What is answered to the checks of authorities, by domain and token.
+    /// Responses to ACME challenges, by domain and token.
     pub challenge_tokens: OrdMap<(String, String), Arc<ChallengeToken>>,
-    /// Automatic certificates by domain, also those that could not be had yet.
+    /// Automatic certificates by domain, including those not issued yet.
     pub certificates: OrdMap<String, Arc<Certificate>>,
-    /// The keyring, once there is one.
+    /// The keyring; at most one entry.
     pub keyrings: OrdMap<(), Arc<Keyring>>,
     /// External secrets and configs.
     pub objects: OrdMap<ObjectKey, Arc<Object>>,
@@ -79,11 +79,11 @@ pub struct State {
     pub cluster_networks: OrdMap<String, Arc<ClusterNetwork>>,
     /// Images in the content store, by digest.
     pub images: OrdMap<String, Arc<StoredImage>>,
-    /// Credentials for registries.
+    /// Registry credentials.
     pub credentials: OrdMap<CredentialKey, Arc<Credential>>,
-    /// Answers kept for retries.
+    /// Results of recent user commands, for deduplication.
     pub requests: OrdMap<RequestId, Arc<RequestRecord>>,
-    /// The audit log by line number, oldest first.
+    /// The audit log by sequence number, oldest first.
     pub audit: OrdMap<u64, Arc<AuditLine>>,
     /// Index: slots by service.
     pub(crate) replicas_by_service: OrdMap<ServiceKey, OrdSet<ReplicaId>>,
@@ -93,37 +93,37 @@ pub struct State {
     pub(crate) instances_by_revision: OrdMap<(DeploymentName, Revision), OrdSet<InstanceId>>,
     /// Index: the names of the volumes that each node has to remove.
     pub(crate) removals_by_node: OrdMap<NodeId, OrdSet<String>>,
-    /// Index: scopes by node that have a block there.
+    /// Index: the scopes that have a block on each node.
     pub(crate) blocks_by_node: OrdMap<NodeId, OrdSet<Scope>>,
-    /// Index: blocks that nobody uses, by when that began.
+    /// Index: idle blocks, oldest first.
     pub(crate) blocks_by_idle: OrdSet<(WallMs, Scope, NodeId)>,
-    /// Index: what is neither mesh, block nor slot address, and not kept back.
-    pub(crate) space: Space,
-    /// Index: kept answers by age.
+    /// Index: the part of the pool outside the mesh, blocks, slot addresses and quarantine.
+    pub(crate) free_blocks: FreeBlocks,
+    /// Index: stored results, oldest first.
     pub(crate) requests_by_age: OrdSet<(WallMs, RequestId)>,
-    /// Bytes of all audit lines.
+    /// Total size of the audit log.
     pub(crate) audit_bytes: u64,
     /// Sum of the digests of all entities.
-    pub(crate) sum: Sum,
-    /// Since when, in cluster time, all members know a newer level than the cluster has. Members
-    /// may differ in it: one that has read a snapshot knows no more than that it was so by then.
+    pub(crate) sum: DigestSum,
+    /// Cluster time since which all nodes support a higher feature level. It is not replicated: a
+    /// node that restores a snapshot uses the time of the snapshot.
     pub(crate) upgraded_since: Option<WallMs>,
 }
 
 impl State {
-    /// The latest stamp of any command, before which none is stamped; zero before there is a
-    /// cluster.
+    /// Returns the timestamp of the latest command, a lower bound for the next one. Zero before
+    /// `cluster init`.
     pub fn cluster_time(&self) -> WallMs {
         self.cluster.as_ref().map_or(WallMs(0), |cluster| cluster.cluster_time)
     }
 
-    /// The deployment's current revision.
+    /// Returns the current revision of a deployment.
     pub fn current(&self, deployment: &DeploymentName) -> Option<&Arc<RevisionRecord>> {
         let revision = self.deployments.get(deployment)?.revision;
         self.revision(deployment, revision)
     }
 
-    /// One kept revision.
+    /// Returns a revision if it is still retained.
     pub fn revision(
         &self,
         deployment: &DeploymentName,
@@ -132,24 +132,26 @@ impl State {
         self.revisions.get(&(deployment.clone(), revision))
     }
 
-    /// The spec that an instance runs; `None` only for an instance whose revision was lost.
+    /// Returns the spec that an instance runs, or `None` if its revision no longer exists.
     pub fn spec_of(&self, instance: &Instance) -> Option<&ServiceSpec> {
         self.specs_of(instance).map(|(_, service)| service)
     }
 
-    /// The spec that an instance runs, behind that of its deployment in the same revision.
+    /// Returns the deployment spec and service spec of the instance's revision.
     pub fn specs_of(&self, instance: &Instance) -> Option<(&DeploymentSpec, &ServiceSpec)> {
         let record = self.revision(&instance.deployment, instance.revision)?;
         Some((&record.spec, record.spec.services.get(&instance.service)?))
     }
 
-    /// As [`State::specs_of`], in the current revision: policies change without a new instance.
+    /// Like [`State::specs_of`], but from the current revision. Use it for policies, which change
+    /// without replacing instances.
     pub fn current_specs_of(&self, instance: &Instance) -> Option<(&DeploymentSpec, &ServiceSpec)> {
         let record = self.current(&instance.deployment)?;
         Some((&record.spec, record.spec.services.get(&instance.service)?))
     }
 
-    /// The running instance of a service in whose network namespace an instance is.
+    /// Returns the running instance of `service` whose network namespace `instance` joins.
+    //~ namespace_owner
     pub fn host_of(&self, instance: &Instance, service: &ServiceName) -> Option<&Instance> {
         let is_host = |other: &&Instance| {
             other.deployment == instance.deployment
@@ -159,7 +161,7 @@ impl State {
         self.instances_on(&instance.node).map(AsRef::as_ref).find(is_host)
     }
 
-    /// The slots of a service, by id.
+    /// Returns the slots of a service, sorted by id.
     pub fn replicas_of<'a>(
         &'a self,
         key: &ServiceKey,
@@ -168,7 +170,7 @@ impl State {
         ids.into_iter().flatten().filter_map(|id| self.replicas.get(id))
     }
 
-    /// The instances in all slots of a service, by id.
+    /// Returns the instances of a service, sorted by id.
     pub fn instances_of_service<'a>(
         &'a self,
         key: &ServiceKey,
@@ -176,7 +178,7 @@ impl State {
         self.replicas_of(key).flat_map(|replica| self.instances_of(&replica.id))
     }
 
-    /// All services of a deployment that have slots, current or not.
+    /// Returns the services that have slots, including those removed from the current revision.
     pub fn services_with_replicas(&self, deployment: &DeploymentName) -> Vec<ServiceName> {
         let first = (deployment.clone(), ServiceName::new(""));
         let of_deployment = |entry: &(&ServiceKey, _)| entry.0.0 == *deployment;
@@ -184,8 +186,8 @@ impl State {
         range.map(|((_, service), _)| service.clone()).collect()
     }
 
-    /// The indexes that new replicas of a service get, in order: the lowest that none of its replicas
-    /// has. Below feature level 2 they are never used again.
+    /// Returns the unused slot numbers of a service in ascending order. Below feature level 2,
+    /// numbers are never reused.
     pub fn next_indexes(&self, key: &ServiceKey) -> impl Iterator<Item = u32> + use<> {
         let is_used_again = self.feature_level() >= level::INDEX_REUSE;
         let first = self.counters.get(key).copied().filter(|_| !is_used_again).unwrap_or(0);
@@ -197,14 +199,16 @@ impl State {
         (first..=u32::MAX).filter(move |index| !used.contains(index))
     }
 
-    /// The newest generation that was given out under the name of a slot that comes anew.
+    /// Returns the generation at which a new slot starts, so that it does not repeat the instance
+    /// ids of a removed slot.
     pub fn generation_before(&self, key: &ServiceKey, slot: &Slot) -> Generation {
         let comes_back =
             matches!(slot, Slot::Node(_)) || self.feature_level() >= level::INDEX_REUSE;
         self.floors.get(key).copied().filter(|_| comes_back).unwrap_or_default()
     }
 
-    /// The volumes of one name, by the nodes that hold them.
+    /// Returns the volumes with this name, sorted by node.
+    //~ volumes_named
     pub fn volumes_called<'a>(
         &'a self,
         name: &'a str,
@@ -214,7 +218,7 @@ impl State {
         volumes.take_while(move |volume| volume.name == name)
     }
 
-    /// The instances of one slot, oldest generation first.
+    /// Returns the instances of a slot, oldest first.
     pub fn instances_of<'a>(
         &'a self,
         replica: &ReplicaId,
@@ -227,8 +231,8 @@ impl State {
             .map(|(_, instance)| instance)
     }
 
-    /// The instances that differ from those of an earlier state, each as it was and as it is. What
-    /// both states share costs nothing.
+    /// Returns (old, new) for each instance that differs from `before`. Subtrees that both states
+    /// share are skipped.
     pub fn instances_since<'a>(
         &'a self,
         before: &'a State,
@@ -241,16 +245,16 @@ impl State {
         })
     }
 
-    /// Returns whether members and their addresses are those of another state. Where it says no, they
-    /// may be equal all the same.
+    /// Returns true if the nodes and their blocks are unchanged. Compares pointers only, so it may
+    /// report a change where there is none.
     pub fn has_same_addresses(&self, other: &State) -> bool {
         self.nodes.ptr_eq(&other.nodes)
             && self.blocks.ptr_eq(&other.blocks)
             && self.ipam() == other.ipam()
     }
 
-    /// Returns whether the networks that a node is part of, with their containers on all nodes, are
-    /// those of an earlier state. Costs as much as the two differ; `false` may be a false alarm.
+    /// Returns true if the networks on `node`, and their containers on all nodes, are unchanged.
+    /// The cost is proportional to the difference. It may report a change where there is none.
     pub fn has_same_neighbours(&self, before: &State, node: &NodeId) -> bool {
         let is_local =
             |scope: &Scope| self.block(scope, node).or(before.block(scope, node)).is_some();
@@ -273,13 +277,13 @@ impl State {
             && !self.instances_since(before).filter_map(|(old, new)| new.or(old)).any(is_neighbour)
     }
 
-    /// The volumes that a node has to remove.
+    /// Returns the volumes that a node has to remove.
     pub fn removals_on<'a>(&'a self, node: &'a NodeId) -> impl Iterator<Item = &'a Arc<Volume>> {
         let names = self.removals_by_node.get(node).into_iter().flatten();
         names.filter_map(|name| self.volumes.get(&(name.clone(), node.clone())))
     }
 
-    /// The instances of one node, by id.
+    /// Returns the instances on a node, sorted by id.
     pub fn instances_on<'a>(
         &'a self,
         node: &NodeId,
@@ -288,8 +292,7 @@ impl State {
         ids.into_iter().flatten().filter_map(|id| self.instances.get(id))
     }
 
-    /// The same cluster in which nothing runs: what a member that was removed is shown, so that it
-    /// takes its containers down.
+    /// Returns a copy without instances. A removed node uses it to stop all of its containers.
     #[must_use]
     pub fn without_instances(&self) -> State {
         let mut state = self.clone();
@@ -300,13 +303,13 @@ impl State {
         state
     }
 
-    /// The audit log, oldest line first.
+    /// Returns the audit events, oldest first.
     pub fn audit(&self) -> impl DoubleEndedIterator<Item = &AuditEvent> {
         self.audit.values().map(|line| &line.event)
     }
 
-    /// How many replicas a service of the current revision should have, after `jaco scale`.
-    /// `None` for global services.
+    /// Returns the desired number of replicas, including a `jaco scale` override, or `None` for a
+    /// global service.
     pub fn wanted_replicas(&self, deployment: &Deployment, service: &ServiceSpec) -> Option<u32> {
         let ServiceMode::Replicated { replicas } = service.mode else { return None };
         let scale = deployment.scale.get(&service.name);

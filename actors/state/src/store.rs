@@ -1,8 +1,8 @@
-//! The only way entities change: each write keeps the map, its indexes and the state hash in step.
+//! Entity storage: every write updates the map, its indexes and the state hash together.
 
-use crate::digest::Sum;
+use crate::free_blocks::FreeBlocks;
 use crate::record::{AuditLine, RequestRecord};
-use crate::space::Space;
+use crate::state_hash::DigestSum;
 use crate::{ServiceKey, State};
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
@@ -14,7 +14,7 @@ use jaco_model::{DeploymentName, Generation, InstanceId, NodeId, ReplicaId, Requ
 use serde::Serialize;
 use std::sync::Arc;
 
-/// Tag of the cluster's own facts in the state hash.
+/// Tag of the cluster metadata in the state hash.
 pub(crate) const CLUSTER_TAG: u8 = 1;
 /// Tag of replica counters in the state hash.
 pub(crate) const COUNTER_TAG: u8 = 2;
@@ -22,38 +22,36 @@ pub(crate) const COUNTER_TAG: u8 = 2;
 pub(crate) const FLOOR_TAG: u8 = 3;
 
 mod acme;
-
 mod resource;
 
-/// A type of which the state keeps many, each under a key that it carries itself.
+/// A record that the state stores in a map, under a key derived from the record.
 pub(crate) trait Entity: Serialize + PartialEq + Clone {
-    /// Tells types apart in the state hash; never changes.
+    /// Identifies the type in the state hash. Must be unique and must never change.
     const TAG: u8;
-    /// The map's key.
     type Key: Ord + Clone;
 
-    /// The key of this entity.
     fn key(&self) -> Self::Key;
-    /// Where the state keeps them.
+    /// Returns the map that stores this type.
     fn map(state: &mut State) -> &mut OrdMap<Self::Key, Arc<Self>>;
-    /// Enters the entity into the indexes of its type.
-    fn enter(&self, _state: &mut State) {}
-    /// Takes the entity out of the indexes of its type.
-    fn leave(&self, _state: &mut State) {}
+    /// Adds the entity to its secondary indexes.
+    fn index(&self, _state: &mut State) {}
+    /// Removes the entity from its secondary indexes.
+    fn unindex(&self, _state: &mut State) {}
 }
 
 impl State {
-    /// Writes one entity. Returns whether that changed anything.
+    /// Inserts or replaces an entity. Returns true if the state changed.
     pub(crate) fn put<E: Entity>(&mut self, entity: E) -> bool {
         let key = entity.key();
         if let Some(old) = E::map(self).get(&key).cloned() {
             if *old == entity {
+                // Leave the map untouched, because readers detect changes by pointer equality.
                 return false;
             }
-            self.forget(old.as_ref());
+            self.untrack(old.as_ref());
         }
-        self.sum.add(Sum::of(E::TAG, &entity));
-        entity.enter(self);
+        self.sum.add(DigestSum::of(E::TAG, &entity));
+        entity.index(self);
         E::map(self).insert(key, Arc::new(entity));
         true
     }
@@ -61,42 +59,42 @@ impl State {
     /// Removes one entity and returns it.
     pub(crate) fn take<E: Entity>(&mut self, key: &E::Key) -> Option<Arc<E>> {
         let old = E::map(self).remove(key)?;
-        self.forget(old.as_ref());
+        self.untrack(old.as_ref());
         Some(old)
     }
 
-    fn forget<E: Entity>(&mut self, old: &E) {
-        self.sum.subtract(Sum::of(E::TAG, old));
-        old.leave(self);
+    fn untrack<E: Entity>(&mut self, old: &E) {
+        self.sum.subtract(DigestSum::of(E::TAG, old));
+        old.unindex(self);
     }
 
-    /// Writes the cluster's own facts.
+    /// Stores the cluster metadata.
     pub(crate) fn put_cluster(&mut self, cluster: ClusterMeta) {
         if let Some(old) = &self.cluster {
-            self.sum.subtract(Sum::of(CLUSTER_TAG, old));
+            self.sum.subtract(DigestSum::of(CLUSTER_TAG, old));
         }
-        self.sum.add(Sum::of(CLUSTER_TAG, &cluster));
-        let is_same_plan = self.cluster.as_ref().is_some_and(|old| old.ipam == cluster.ipam);
+        self.sum.add(DigestSum::of(CLUSTER_TAG, &cluster));
+        let is_same_ipam = self.cluster.as_ref().is_some_and(|old| old.ipam == cluster.ipam);
         self.cluster = Some(Arc::new(cluster));
-        if !is_same_plan {
-            self.space = self.recomputed_space();
+        if !is_same_ipam {
+            self.free_blocks = self.recomputed_free_blocks();
         }
     }
 
-    /// What is free of the pool, from everything that is taken; nothing without a plan.
-    pub(crate) fn recomputed_space(&self) -> Space {
-        let Some(plan) = self.cluster.as_ref().and_then(|cluster| cluster.ipam) else {
-            return Space::default();
+    /// Recomputes the free blocks from all allocations. Empty without an IPAM configuration.
+    pub(crate) fn recomputed_free_blocks(&self) -> FreeBlocks {
+        let Some(ipam) = self.cluster.as_ref().and_then(|cluster| cluster.ipam) else {
+            return FreeBlocks::default();
         };
-        let mut space = Space::of(plan.pool);
-        space.take(plan.mesh_range());
+        let mut free_blocks = FreeBlocks::of(ipam.pool);
+        free_blocks.take(ipam.mesh_range());
         for net in self.taken_ranges() {
-            space.take(net);
+            free_blocks.take(net);
         }
-        space
+        free_blocks
     }
 
-    /// Blocks, slot addresses, and the ranges in quarantine.
+    /// Returns all blocks, slot addresses and quarantined ranges.
     pub(crate) fn taken_ranges(&self) -> impl Iterator<Item = Ipv4Net> {
         let blocks = self.blocks.values().map(|block| block.net);
         let slots = self.slot_addresses.values().map(|slot| slot.address.into());
@@ -107,24 +105,24 @@ impl State {
     pub(crate) fn put_counter(&mut self, key: ServiceKey, next: u32) {
         let old = self.counters.insert(key.clone(), next);
         if let Some(old) = old {
-            self.sum.subtract(Sum::of(COUNTER_TAG, &(&key, old)));
+            self.sum.subtract(DigestSum::of(COUNTER_TAG, &(&key, old)));
         }
-        self.sum.add(Sum::of(COUNTER_TAG, &(&key, next)));
+        self.sum.add(DigestSum::of(COUNTER_TAG, &(&key, next)));
     }
 
-    /// Forgets the numbers that a deployment has given out; nothing may be left of its containers.
-    pub(crate) fn forget_numbers(&mut self, name: &DeploymentName) {
-        let is_its = |key: &&ServiceKey| key.0 == *name;
-        let counters: Vec<_> = self.counters.keys().filter(is_its).cloned().collect();
+    /// Removes a deployment's counters and generation floors. It must have no containers left.
+    pub(crate) fn remove_counters(&mut self, name: &DeploymentName) {
+        let is_of_deployment = |key: &&ServiceKey| key.0 == *name;
+        let counters: Vec<_> = self.counters.keys().filter(is_of_deployment).cloned().collect();
         for key in counters {
             if let Some(old) = self.counters.remove(&key) {
-                self.sum.subtract(Sum::of(COUNTER_TAG, &(&key, old)));
+                self.sum.subtract(DigestSum::of(COUNTER_TAG, &(&key, old)));
             }
         }
-        let floors: Vec<_> = self.floors.keys().filter(is_its).cloned().collect();
+        let floors: Vec<_> = self.floors.keys().filter(is_of_deployment).cloned().collect();
         for key in floors {
             if let Some(old) = self.floors.remove(&key) {
-                self.sum.subtract(Sum::of(FLOOR_TAG, &(&key, old)));
+                self.sum.subtract(DigestSum::of(FLOOR_TAG, &(&key, old)));
             }
         }
     }
@@ -136,20 +134,24 @@ impl State {
             return;
         }
         if let Some(old) = old {
-            self.sum.subtract(Sum::of(FLOOR_TAG, &(&key, old)));
+            self.sum.subtract(DigestSum::of(FLOOR_TAG, &(&key, old)));
         }
-        self.sum.add(Sum::of(FLOOR_TAG, &(&key, generation)));
+        self.sum.add(DigestSum::of(FLOOR_TAG, &(&key, generation)));
         self.floors.insert(key, generation);
     }
 }
 
-/// Adds a value to the set of one key of an index.
-fn enter_index<K: Ord + Clone, V: Ord + Clone>(index: &mut OrdMap<K, OrdSet<V>>, key: K, value: V) {
+/// Adds a value to a multimap.
+fn index_insert<K: Ord + Clone, V: Ord + Clone>(
+    index: &mut OrdMap<K, OrdSet<V>>,
+    key: K,
+    value: V,
+) {
     index.entry(key).or_default().insert(value);
 }
 
-/// Removes a value from the set of one key, and the set with its last value.
-fn leave_index<K: Ord + Clone, V: Ord + Clone>(
+/// Removes a value from a multimap, and the key with its last value.
+fn index_remove<K: Ord + Clone, V: Ord + Clone>(
     index: &mut OrdMap<K, OrdSet<V>>,
     key: &K,
     value: &V,
@@ -231,13 +233,13 @@ impl Entity for Replica {
     fn map(state: &mut State) -> &mut OrdMap<ReplicaId, Arc<Replica>> {
         &mut state.replicas
     }
-    fn enter(&self, state: &mut State) {
+    fn index(&self, state: &mut State) {
         let key = (self.deployment.clone(), self.service.clone());
-        enter_index(&mut state.replicas_by_service, key, self.id.clone());
+        index_insert(&mut state.replicas_by_service, key, self.id.clone());
     }
-    fn leave(&self, state: &mut State) {
+    fn unindex(&self, state: &mut State) {
         let key = (self.deployment.clone(), self.service.clone());
-        leave_index(&mut state.replicas_by_service, &key, &self.id);
+        index_remove(&mut state.replicas_by_service, &key, &self.id);
     }
 }
 
@@ -251,15 +253,15 @@ impl Entity for Instance {
     fn map(state: &mut State) -> &mut OrdMap<InstanceId, Arc<Instance>> {
         &mut state.instances
     }
-    fn enter(&self, state: &mut State) {
-        enter_index(&mut state.instances_by_node, self.node.clone(), self.id.clone());
+    fn index(&self, state: &mut State) {
+        index_insert(&mut state.instances_by_node, self.node.clone(), self.id.clone());
         let revision = (self.deployment.clone(), self.revision);
-        enter_index(&mut state.instances_by_revision, revision, self.id.clone());
+        index_insert(&mut state.instances_by_revision, revision, self.id.clone());
     }
-    fn leave(&self, state: &mut State) {
-        leave_index(&mut state.instances_by_node, &self.node, &self.id);
+    fn unindex(&self, state: &mut State) {
+        index_remove(&mut state.instances_by_node, &self.node, &self.id);
         let revision = (self.deployment.clone(), self.revision);
-        leave_index(&mut state.instances_by_revision, &revision, &self.id);
+        index_remove(&mut state.instances_by_revision, &revision, &self.id);
     }
 }
 
@@ -285,13 +287,13 @@ impl Entity for Volume {
     fn map(state: &mut State) -> &mut OrdMap<(String, NodeId), Arc<Volume>> {
         &mut state.volumes
     }
-    fn enter(&self, state: &mut State) {
+    fn index(&self, state: &mut State) {
         if self.removing {
-            enter_index(&mut state.removals_by_node, self.node.clone(), self.name.clone());
+            index_insert(&mut state.removals_by_node, self.node.clone(), self.name.clone());
         }
     }
-    fn leave(&self, state: &mut State) {
-        leave_index(&mut state.removals_by_node, &self.node, &self.name);
+    fn unindex(&self, state: &mut State) {
+        index_remove(&mut state.removals_by_node, &self.node, &self.name);
     }
 }
 
@@ -317,19 +319,19 @@ impl Entity for Block {
     fn map(state: &mut State) -> &mut OrdMap<(Scope, NodeId), Arc<Block>> {
         &mut state.blocks
     }
-    fn enter(&self, state: &mut State) {
-        enter_index(&mut state.blocks_by_node, self.node.clone(), self.scope.clone());
+    fn index(&self, state: &mut State) {
+        index_insert(&mut state.blocks_by_node, self.node.clone(), self.scope.clone());
         if let Some(since) = self.idle_since {
             state.blocks_by_idle.insert((since, self.scope.clone(), self.node.clone()));
         }
-        state.space.take(self.net);
+        state.free_blocks.take(self.net);
     }
-    fn leave(&self, state: &mut State) {
-        leave_index(&mut state.blocks_by_node, &self.node, &self.scope);
+    fn unindex(&self, state: &mut State) {
+        index_remove(&mut state.blocks_by_node, &self.node, &self.scope);
         if let Some(since) = self.idle_since {
             state.blocks_by_idle.remove(&(since, self.scope.clone(), self.node.clone()));
         }
-        state.space.give(self.net);
+        state.free_blocks.release(self.net);
     }
 }
 
@@ -343,11 +345,11 @@ impl Entity for SlotAddress {
     fn map(state: &mut State) -> &mut OrdMap<Self::Key, Arc<SlotAddress>> {
         &mut state.slot_addresses
     }
-    fn enter(&self, state: &mut State) {
-        state.space.take(self.address.into());
+    fn index(&self, state: &mut State) {
+        state.free_blocks.take(self.address.into());
     }
-    fn leave(&self, state: &mut State) {
-        state.space.give(self.address.into());
+    fn unindex(&self, state: &mut State) {
+        state.free_blocks.release(self.address.into());
     }
 }
 
@@ -361,11 +363,11 @@ impl Entity for Quarantine {
     fn map(state: &mut State) -> &mut OrdMap<Ipv4Net, Arc<Quarantine>> {
         &mut state.quarantine
     }
-    fn enter(&self, state: &mut State) {
-        state.space.take(self.net);
+    fn index(&self, state: &mut State) {
+        state.free_blocks.take(self.net);
     }
-    fn leave(&self, state: &mut State) {
-        state.space.give(self.net);
+    fn unindex(&self, state: &mut State) {
+        state.free_blocks.release(self.net);
     }
 }
 
@@ -379,10 +381,10 @@ impl Entity for RequestRecord {
     fn map(state: &mut State) -> &mut OrdMap<RequestId, Arc<RequestRecord>> {
         &mut state.requests
     }
-    fn enter(&self, state: &mut State) {
+    fn index(&self, state: &mut State) {
         state.requests_by_age.insert((self.at, self.id));
     }
-    fn leave(&self, state: &mut State) {
+    fn unindex(&self, state: &mut State) {
         state.requests_by_age.remove(&(self.at, self.id));
     }
 }
@@ -397,10 +399,10 @@ impl Entity for AuditLine {
     fn map(state: &mut State) -> &mut OrdMap<u64, Arc<AuditLine>> {
         &mut state.audit
     }
-    fn enter(&self, state: &mut State) {
+    fn index(&self, state: &mut State) {
         state.audit_bytes += self.size();
     }
-    fn leave(&self, state: &mut State) {
+    fn unindex(&self, state: &mut State) {
         state.audit_bytes -= self.size();
     }
 }

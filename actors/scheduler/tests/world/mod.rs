@@ -1,6 +1,4 @@
-//! A cluster of one scheduler and nodes that do as they are told, for stories and properties.
-//!
-//! Everything goes through the real state machine. Time stands still until a test moves it.
+//! Test harness: one scheduler, the real state machine, simulated nodes and a manual clock.
 
 #![expect(dead_code, reason = "each test binary uses a part of it")]
 
@@ -25,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The cluster.
+/// A simulated cluster.
 pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) scheduler: Scheduler,
@@ -36,13 +34,13 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Nodes `a`, `b`, … with room for everything, and a scheduler that leads.
+    /// Creates nodes `a`, `b`, … and a scheduler that is the leader.
     pub(crate) fn new(n_nodes: usize) -> World {
-        World::with_plan(n_nodes, Some(Ipam::default()))
+        World::with_ipam(n_nodes, Some(Ipam::default()))
     }
 
-    /// The same with other addresses, or with none yet.
-    pub(crate) fn with_plan(n_nodes: usize, ipam: Option<Ipam>) -> World {
+    /// Like [`World::new`], with a custom IPAM configuration or none.
+    pub(crate) fn with_ipam(n_nodes: usize, ipam: Option<Ipam>) -> World {
         let mut world = World {
             state: State::default(),
             scheduler: Scheduler::new(Settings::default(), 1),
@@ -65,16 +63,16 @@ impl World {
             world.put_node(node(index));
         }
         world.send(Command::RaiseFeatureLevel { level: level::NEWEST }).unwrap();
-        let effects = world.scheduler.step(world.moment(), Input::Leadership(true));
+        let effects = world.scheduler.step(world.clock(), Input::Leadership(true));
         assert!(effects.is_empty());
         world
     }
 
-    pub(crate) fn moment(&self) -> Now {
+    pub(crate) fn clock(&self) -> Now {
         Now { mono: Mono(self.now), wall: Wall(1_700_000_000_000 + self.now) }
     }
 
-    /// Changes a member without a command.
+    /// Writes a node directly, bypassing the state machine.
     pub(crate) fn put_node(&mut self, node: Node) {
         self.state.nodes.insert(node.id.clone(), Arc::new(node));
     }
@@ -86,9 +84,9 @@ impl World {
         self.put_node(node);
     }
 
-    /// Declares a member down or up again.
+    /// Marks a node as up or down.
     pub(crate) fn set_alive(&mut self, name: &str, is_alive: bool) {
-        let now = WallMs(self.moment().wall.0);
+        let now = WallMs(self.clock().wall.0);
         self.change_node(name, |node| {
             node.status = if is_alive { NodeStatus::Ready } else { NodeStatus::Down };
             node.liveness_since = Some(now);
@@ -96,7 +94,7 @@ impl World {
         });
     }
 
-    /// Takes a member out at once, with what runs there.
+    /// Removes a node and its instances by force.
     pub(crate) fn remove_node(&mut self, name: &str) {
         self.change_node(name, |node| {
             node.leaving = Some(Leaving::Force);
@@ -111,22 +109,22 @@ impl World {
         node.unwrap_or_else(|| panic!("no node {name}")).id.clone()
     }
 
-    /// The id of a node that was removed.
-    pub(crate) fn lost_node_id(&self, name: &str) -> NodeId {
-        let grave = self.state.tombstones.values().find(|grave| grave.name.as_str() == name);
-        grave.unwrap_or_else(|| panic!("no node {name} was removed")).node.clone()
+    pub(crate) fn removed_node_id(&self, name: &str) -> NodeId {
+        let tombstone =
+            self.state.tombstones.values().find(|tombstone| tombstone.name.as_str() == name);
+        tombstone.unwrap_or_else(|| panic!("no node {name} was removed")).node.clone()
     }
 
     pub(crate) fn node_name(&self, id: &NodeId) -> String {
         self.state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.to_string())
     }
 
-    /// Applies a command at the present moment.
+    /// Applies a command at the current time.
     pub(crate) fn send(&mut self, command: Command) -> Result<Reply, Fault> {
         self.requests += 1;
         let envelope = Envelope {
             request_id: RequestId(self.requests),
-            at: WallMs(self.moment().wall.0),
+            at: WallMs(self.clock().wall.0),
             identity: Identity::new("local"),
             os_user: None,
             command,
@@ -136,32 +134,32 @@ impl World {
     }
 
     pub(crate) fn apply(&mut self, spec: DeploymentSpec) -> Result<Reply, Fault> {
-        self.send(Command::Apply(Box::new(wish(spec))))
+        self.send(Command::Apply(Box::new(apply_request(spec))))
     }
 
-    /// One pass on the present state; its commands are applied at once. Returns them.
+    /// Runs one pass, applies its commands and returns them.
     pub(crate) fn pass(&mut self) -> Vec<Command> {
         self.pass_over(Dirty::All)
     }
 
-    /// As [`World::pass`], when the scheduler is told of these changes alone.
+    /// Like [`World::pass`], but only `dirty` is reported as changed.
     pub(crate) fn pass_over(&mut self, dirty: Dirty) -> Vec<Command> {
         let state = Arc::new(self.state.clone());
         let input = Input::StateChanged { state, dirty };
-        let mut effects = self.scheduler.step(self.moment(), input);
+        let mut effects = self.scheduler.step(self.clock(), input);
         if effects.is_empty() {
             self.now += 50;
-            effects = self.scheduler.wake(self.moment());
+            effects = self.scheduler.wake(self.clock());
         }
         self.run(effects)
     }
 
-    /// Applies proposals and answers them.
+    /// Applies the proposals and feeds the results back to the scheduler.
     pub(crate) fn run(&mut self, effects: Vec<Effect>) -> Vec<Command> {
         let mut commands = Vec::new();
         for Effect::Propose { op, command } in effects {
             let result = self.send(command.clone()).map(|_| ());
-            let more = self.scheduler.step(self.moment(), Input::Proposed { op, result });
+            let more = self.scheduler.step(self.clock(), Input::Proposed { op, result });
             assert!(more.is_empty(), "a pass must wait for the state");
             commands.push(command);
         }
@@ -173,8 +171,8 @@ impl World {
         self.now += u64::try_from(time.as_millis()).unwrap();
     }
 
-    /// Every node does what the state wants of it, without any failure.
-    pub(crate) fn obey(&mut self) -> bool {
+    /// Reports every instance in its desired state. Returns true if any instance changed.
+    pub(crate) fn simulate_nodes(&mut self) -> bool {
         let instances: Vec<Arc<Instance>> = self.state.instances.values().cloned().collect();
         let mut moved = false;
         for instance in instances {
@@ -191,8 +189,8 @@ impl World {
             };
             let stays = matches!(state, InstanceState::Completed | InstanceState::Failed)
                 && instance.desired == Desired::Run;
-            let is_news = state != next || instance.status.container_id.is_none();
-            if alive && is_news && !stays {
+            let is_changed = state != next || instance.status.container_id.is_none();
+            if alive && is_changed && !stays {
                 self.report(&instance.id, next, None, 0);
                 moved = true;
             }
@@ -200,7 +198,7 @@ impl World {
         moved
     }
 
-    /// Returns whether a node keeps a stop-first successor from starting.
+    /// Returns true if the instance is a stop-first successor whose predecessor still exists.
     pub(crate) fn is_held_back(&self, instance: &Instance) -> bool {
         let record = self.state.revision(&instance.deployment, instance.revision);
         let mut slot = self.state.instances_of(&instance.id.replica);
@@ -208,7 +206,7 @@ impl World {
             && slot.any(|old| old.id < instance.id && old.node == instance.node)
     }
 
-    /// What the instance's node says about it.
+    /// Sends a status report from the instance's node.
     pub(crate) fn report(
         &mut self,
         id: &InstanceId,
@@ -229,7 +227,7 @@ impl World {
             restarts: instance.status.restarts + more_restarts,
             exit_code: (state == InstanceState::Completed).then_some(0),
             in_place_done: 0,
-            at: WallMs(self.moment().wall.0),
+            at: WallMs(self.clock().wall.0),
             started_at: None,
             last_health_at: None,
             leased: instance.status.leased,
@@ -259,11 +257,12 @@ impl World {
         .collect()
     }
 
-    /// Passes, obedient nodes and time until nothing happens any more. Returns the passes used.
+    /// Runs passes and nodes, and advances time, until nothing changes. Returns the number of
+    /// rounds.
     pub(crate) fn converge(&mut self) -> usize {
         for round in 0..2_000 {
             let decided = !self.pass().is_empty();
-            let moved = self.obey();
+            let moved = self.simulate_nodes();
             if !decided && !moved {
                 match self.scheduler.deadline() {
                     None => return round,
@@ -275,14 +274,14 @@ impl World {
         panic!("does not converge: {:#?}", self.commands.last());
     }
 
-    /// Instances that are meant to stay, as `replica.gN@node`.
+    /// Returns the active instances as `replica.gN@node`.
     pub(crate) fn placed(&self) -> Vec<String> {
-        let staying = self.state.instances.values().filter(|i| i.desired == Desired::Run);
-        staying.map(|i| format!("{}@{}", i.id, self.node_name(&i.node))).collect()
+        let active = self.state.instances.values().filter(|i| i.desired == Desired::Run);
+        active.map(|i| format!("{}@{}", i.id, self.node_name(&i.node))).collect()
     }
 }
 
-/// A member with 4 cores and 4 GiB.
+/// Builds a node with 4 cores and 4 GiB.
 pub(crate) fn node(index: usize) -> Node {
     let name = char::from(b'a' + u8::try_from(index % 26).unwrap());
     let name = if index < 26 { name.to_string() } else { format!("{name}{}", index / 26) };
@@ -303,8 +302,8 @@ pub(crate) fn node(index: usize) -> Node {
     }
 }
 
-/// A wish whose images have the reference as their digest.
-pub(crate) fn wish(spec: DeploymentSpec) -> ApplyDeployment {
+/// Builds an apply request whose image digests are derived from the references.
+pub(crate) fn apply_request(spec: DeploymentSpec) -> ApplyDeployment {
     let pin = |reference: &String| ImagePin {
         reference: reference.clone(),
         digest: format!("sha256:{reference}"),
@@ -321,7 +320,7 @@ pub(crate) fn wish(spec: DeploymentSpec) -> ApplyDeployment {
     }
 }
 
-/// One line per decision, for people.
+/// Formats the commands with one line per step.
 pub(crate) fn describe(world: &World, commands: &[Command]) -> String {
     let mut lines = String::new();
     for command in commands {
@@ -381,7 +380,7 @@ fn describe_step(world: &World, step: &Step) -> String {
     }
 }
 
-/// A fault by the text of its code, as a node would report it.
+/// Builds an error from its code, as a node would report it.
 pub(crate) fn fault(code: &str, reason: Option<&str>) -> Fault {
     let code = ErrorCode::ALL.iter().copied().find(|known| known.as_str() == code);
     let fault = Fault::new(code.unwrap_or_else(|| panic!("no such code")), "as reported");

@@ -1,4 +1,4 @@
-//! Specs in short words, such as `web replicas=3 image=1 order=stop-first`.
+//! Builds specs from a short notation such as `web replicas=3 image=1 order=stop-first`.
 
 use jaco_model::spec::{
     Condition, Constraint, ConstraintKey, ContainerSpec, Dependency, DeploymentSpec, FailureAction,
@@ -9,7 +9,7 @@ use jaco_model::spec::{
 use jaco_model::{DeploymentName, Millis, NodeName, ServiceName, name};
 use std::collections::BTreeMap;
 
-/// A deployment without services.
+/// Builds a deployment without services.
 pub(crate) fn deployment(name: &str) -> DeploymentSpec {
     DeploymentSpec {
         name: DeploymentName::new(name),
@@ -24,7 +24,7 @@ pub(crate) fn deployment(name: &str) -> DeploymentSpec {
     }
 }
 
-/// Adds a service described by words.
+/// Parses a service and adds it to the deployment.
 pub(crate) fn add(deployment: &mut DeploymentSpec, words: &str) {
     let mut words = words.split_whitespace();
     let mut service = service(words.next().expect("a service name"));

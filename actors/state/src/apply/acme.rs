@@ -1,8 +1,10 @@
-//! Steps of automatic certificates. Each names the order it is about, so that what comes late or
-//! twice changes nothing; a leader that was deposed is told by its term.
+//! State transitions of ACME orders (RFC 8555).
+//!
+//! Each step identifies its order, so a late or duplicate step changes nothing. Steps of a deposed
+//! leader are rejected by their raft term.
 
 mod account;
-mod end;
+mod finish;
 
 use super::Tx;
 use crate::query::{order_allowed_at, wants_certificate};
@@ -15,7 +17,7 @@ use jaco_model::event::Event;
 use jaco_model::spec::Challenge;
 use jaco_model::{ErrorCode, Fault, Millis};
 
-/// How long a certificate is kept that no route asks for.
+/// Retention of a certificate that no route uses.
 pub(crate) const UNUSED_KEPT: Millis = Millis::secs(7 * 86_400);
 
 pub(super) fn step(tx: &mut Tx<'_>, step: &AcmeStep) -> Result<Reply, Fault> {
@@ -26,9 +28,9 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &AcmeStep) -> Result<Reply, Fault> {
         | AcmeChange::AccountLost { .. }
         | AcmeChange::Clock { .. }
         | AcmeChange::Hold { .. } => account::step(tx, term, &step.change)?,
-        AcmeChange::Sweep => end::sweep(tx),
-        AcmeChange::Begin { domain, .. } => begin(tx, term, domain, &step.change)?,
-        AcmeChange::Advice { domain, advice } => advise(tx, term, domain, advice)?,
+        AcmeChange::Sweep => finish::sweep(tx),
+        AcmeChange::Begin { domain, .. } => begin_order(tx, term, domain, &step.change)?,
+        AcmeChange::Advice { domain, advice } => store_renewal_info(tx, term, domain, advice)?,
         AcmeChange::RecordRemoved { domain, token } => {
             let key = (domain.clone(), token.clone());
             let known = tx.state.challenge_tokens.get(&key);
@@ -36,11 +38,11 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &AcmeStep) -> Result<Reply, Fault> {
                 return Err(stale(format!("{domain} has no such record that ended")));
             }
             tx.state.take::<ChallengeToken>(&key);
-            changed(tx, domain);
+            emit_changed(tx, domain);
         }
         AcmeChange::Failed { domain, order, class, detail, retry_at } => {
-            let old = current(tx, domain, order.as_deref(), term)?;
-            end::fail(tx, &old, class, detail, *retry_at);
+            let old = current_order(tx, domain, order.as_deref(), term)?;
+            finish::fail(tx, &old, class, detail, *retry_at);
         }
         AcmeChange::Preflighted { .. }
         | AcmeChange::NotReplacing { .. }
@@ -49,7 +51,7 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &AcmeStep) -> Result<Reply, Fault> {
         | AcmeChange::Challenge { .. }
         | AcmeChange::Validating { .. }
         | AcmeChange::Finalizing { .. }
-        | AcmeChange::Issued { .. } => advance(tx, term, &step.change)?,
+        | AcmeChange::Issued { .. } => advance_order(tx, term, &step.change)?,
     }
     Ok(Reply::Done)
 }
@@ -58,12 +60,17 @@ fn stale(message: String) -> Fault {
     Fault::new(ErrorCode::Conflict, message).with("operation", "acme")
 }
 
-fn changed(tx: &mut Tx<'_>, domain: &str) {
+fn emit_changed(tx: &mut Tx<'_>, domain: &str) {
     tx.events.push(Event::CertificateChanged { domain: domain.to_owned() });
 }
 
-/// The domain's order, when it is the one that is meant and no later leader has it.
-fn current(tx: &Tx<'_>, domain: &str, url: Option<&str>, term: u64) -> Result<AcmeOrder, Fault> {
+/// Returns the domain's order if it has this URL and was not written in a later term.
+fn current_order(
+    tx: &Tx<'_>,
+    domain: &str,
+    url: Option<&str>,
+    term: u64,
+) -> Result<AcmeOrder, Fault> {
     let order = tx.state.acme_orders.get(domain);
     let order = order.ok_or_else(|| stale(format!("{domain} has no order")))?;
     if order.url.as_deref() != url {
@@ -75,19 +82,19 @@ fn current(tx: &Tx<'_>, domain: &str, url: Option<&str>, term: u64) -> Result<Ac
     Ok(order.as_ref().clone())
 }
 
-fn record(tx: &Tx<'_>, domain: &str) -> Certificate {
+fn certificate_or_default(tx: &Tx<'_>, domain: &str) -> Certificate {
     let known = tx.state.certificates.get(domain).map(|known| known.as_ref().clone());
     known.unwrap_or_else(|| Certificate { domain: domain.to_owned(), ..Certificate::default() })
 }
 
-fn begin(tx: &mut Tx<'_>, term: u64, domain: &str, change: &AcmeChange) -> Result<(), Fault> {
+fn begin_order(tx: &mut Tx<'_>, term: u64, domain: &str, change: &AcmeChange) -> Result<(), Fault> {
     let AcmeChange::Begin {
         directory, contact, kind, challenge, replaces, preflight, counted, ..
     } = change
     else {
         return Ok(());
     };
-    let certificate = record(tx, domain);
+    let certificate = certificate_or_default(tx, domain);
     if tx.state.acme_orders.contains_key(domain) {
         return Err(stale(format!("{domain} has an order already")));
     }
@@ -103,7 +110,7 @@ fn begin(tx: &mut Tx<'_>, term: u64, domain: &str, change: &AcmeChange) -> Resul
         if from > tx.now {
             return Err(stale(format!("the limits of {directory} are used up for {domain}")));
         }
-        // What fails its preflight is never asked for.
+        // An order with a preflight is counted once that passes: otherwise it never reaches the CA.
         if !preflight {
             account::count(tx, term, account);
         }
@@ -127,13 +134,18 @@ fn begin(tx: &mut Tx<'_>, term: u64, domain: &str, change: &AcmeChange) -> Resul
         started_at: tx.now,
         term,
     });
-    changed(tx, domain);
+    emit_changed(tx, domain);
     Ok(())
 }
 
-/// Advice about a certificate that is not the current one any more is of no use.
-fn advise(tx: &mut Tx<'_>, term: u64, domain: &str, advice: &RenewalAdvice) -> Result<(), Fault> {
-    let certificate = record(tx, domain);
+/// Stores renewal information (ARI, RFC 9773), unless the certificate has been replaced since.
+fn store_renewal_info(
+    tx: &mut Tx<'_>,
+    term: u64,
+    domain: &str,
+    advice: &RenewalAdvice,
+) -> Result<(), Fault> {
+    let certificate = certificate_or_default(tx, domain);
     if certificate.term > term {
         return Err(stale(format!("a later leader has written about {domain}")));
     }
@@ -141,75 +153,79 @@ fn advise(tx: &mut Tx<'_>, term: u64, domain: &str, advice: &RenewalAdvice) -> R
         return Err(stale(format!("the certificate of {domain} is another one now")));
     }
     tx.state.put(Certificate { ari: Some(advice.clone()), term, ..certificate });
-    changed(tx, domain);
+    emit_changed(tx, domain);
     Ok(())
 }
 
-/// The authority does not take the order as a renewal. What is none counts.
-fn replace_nothing(tx: &mut Tx<'_>, term: u64, domain: &str) -> Result<(), Fault> {
-    let old = current(tx, domain, None, term)?;
+/// Turns a renewal into a new order after the CA rejected `replaces`. The order then counts against
+/// the rate limits.
+fn clear_replaces(tx: &mut Tx<'_>, term: u64, domain: &str) -> Result<(), Fault> {
+    let old = current_order(tx, domain, None, term)?;
     if old.replaces.is_none() {
         return Err(stale(format!("the order of {domain} replaces nothing")));
     }
     if !old.counted {
         account::count(tx, term, (old.directory.clone(), old.contact.clone()));
     }
-    put(tx, AcmeOrder { replaces: None, counted: true, term, ..old });
+    put_order(tx, AcmeOrder { replaces: None, counted: true, term, ..old });
     Ok(())
 }
 
-fn advance(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<(), Fault> {
+fn advance_order(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<(), Fault> {
     match change {
         AcmeChange::Preflighted { domain } => {
-            let old = current(tx, domain, None, term)?;
-            expect(&old, old.state == OrderState::Preflight)?;
+            let old = current_order(tx, domain, None, term)?;
+            expect_state(&old, old.state == OrderState::Preflight)?;
             if old.counted {
                 account::count(tx, term, (old.directory.clone(), old.contact.clone()));
             }
-            put(tx, AcmeOrder { state: OrderState::Ordering, term, ..old });
+            put_order(tx, AcmeOrder { state: OrderState::Ordering, term, ..old });
         }
         AcmeChange::Wait { domain, order, until } => {
-            let old = current(tx, domain, order.as_deref(), term)?;
-            put(tx, AcmeOrder { not_before: Some(*until), term, ..old });
+            let old = current_order(tx, domain, order.as_deref(), term)?;
+            put_order(tx, AcmeOrder { not_before: Some(*until), term, ..old });
         }
-        AcmeChange::NotReplacing { domain } => replace_nothing(tx, term, domain)?,
+        AcmeChange::NotReplacing { domain } => clear_replaces(tx, term, domain)?,
         AcmeChange::Ordered { domain, url } => {
-            let old = current(tx, domain, None, term)?;
-            expect(&old, old.state == OrderState::Ordering)?;
-            put(tx, AcmeOrder { url: Some(url.clone()), term, ..old });
+            let old = current_order(tx, domain, None, term)?;
+            expect_state(&old, old.state == OrderState::Ordering)?;
+            put_order(tx, AcmeOrder { url: Some(url.clone()), term, ..old });
         }
         AcmeChange::Challenge { domain, order, url, token, key_authorisation, record } => {
-            let old = current(tx, domain, Some(order), term)?;
-            expect(&old, old.state == OrderState::Ordering)?;
+            let old = current_order(tx, domain, Some(order), term)?;
+            expect_state(&old, old.state == OrderState::Ordering)?;
             tx.state.put(ChallengeToken {
                 domain: domain.clone(),
                 token: token.clone(),
                 key_authorisation: key_authorisation.clone(),
-                record: published(&old, record.as_deref())?,
+                record: dns_record(&old, record.as_deref())?,
                 index: tx.index,
                 expires_at: None,
             });
             let (challenge_url, token) = (Some(url.clone()), Some(token.clone()));
             let state = OrderState::ChallengeReady;
-            put(tx, AcmeOrder { state, challenge_url, token, term, ..old });
+            put_order(tx, AcmeOrder { state, challenge_url, token, term, ..old });
         }
         AcmeChange::Validating { domain, order } => {
-            let old = current(tx, domain, Some(order), term)?;
-            expect(&old, matches!(old.state, OrderState::Ordering | OrderState::ChallengeReady))?;
-            put(tx, AcmeOrder { state: OrderState::Validating, term, ..old });
+            let old = current_order(tx, domain, Some(order), term)?;
+            expect_state(
+                &old,
+                matches!(old.state, OrderState::Ordering | OrderState::ChallengeReady),
+            )?;
+            put_order(tx, AcmeOrder { state: OrderState::Validating, term, ..old });
         }
         AcmeChange::Finalizing { domain, order, key } => {
-            let old = current(tx, domain, Some(order), term)?;
-            // Never a second key: the authority may have certified the first.
-            expect(&old, old.state == OrderState::Validating)?;
+            let old = current_order(tx, domain, Some(order), term)?;
+            // Never replace the key: the CA may already have issued a certificate for it.
+            expect_state(&old, old.state == OrderState::Validating)?;
             let state = OrderState::Finalizing { key: key.clone() };
-            put(tx, AcmeOrder { state, term, ..old });
+            put_order(tx, AcmeOrder { state, term, ..old });
         }
         AcmeChange::Issued { domain, order, chain, not_before, not_after } => {
-            // A certificate is welcome from a deposed leader too.
-            let old = current(tx, domain, Some(order), u64::MAX)?;
+            // Skip the term check: a certificate obtained by a deposed leader is still valid.
+            let old = current_order(tx, domain, Some(order), u64::MAX)?;
             let OrderState::Finalizing { key } = &old.state else {
-                return expect(&old, false);
+                return expect_state(&old, false);
             };
             let issued = IssuedCertificate {
                 chain: chain.clone(),
@@ -220,14 +236,14 @@ fn advance(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<(), Fault>
                 environment: old.kind,
                 directory: old.directory.clone(),
             };
-            end::succeed(tx, &old, issued);
+            finish::succeed(tx, &old, issued);
         }
         _ => {}
     }
     Ok(())
 }
 
-fn expect(order: &AcmeOrder, holds: bool) -> Result<(), Fault> {
+fn expect_state(order: &AcmeOrder, holds: bool) -> Result<(), Fault> {
     match holds {
         true => Ok(()),
         false => {
@@ -237,8 +253,8 @@ fn expect(order: &AcmeOrder, holds: bool) -> Result<(), Fault> {
     }
 }
 
-/// The record of an order by DNS-01; one by HTTP-01 has none.
-fn published(order: &AcmeOrder, value: Option<&str>) -> Result<Option<ChallengeRecord>, Fault> {
+/// Returns the TXT record of a DNS-01 order, or `None` for HTTP-01.
+fn dns_record(order: &AcmeOrder, value: Option<&str>) -> Result<Option<ChallengeRecord>, Fault> {
     match (&order.challenge, value) {
         (Challenge::Http, None) => Ok(None),
         (Challenge::Dns(provider), Some(value)) => {
@@ -248,8 +264,8 @@ fn published(order: &AcmeOrder, value: Option<&str>) -> Result<Option<ChallengeR
     }
 }
 
-fn put(tx: &mut Tx<'_>, order: AcmeOrder) {
+fn put_order(tx: &mut Tx<'_>, order: AcmeOrder) {
     let domain = order.domain.clone();
     tx.state.put(order);
-    changed(tx, &domain);
+    emit_changed(tx, &domain);
 }

@@ -1,7 +1,7 @@
-//! Giving addresses out and taking them back: blocks of scopes, and members' own in the mesh.
+//! IPAM: allocates and releases address blocks and the mesh addresses of nodes.
 //!
-//! What is given out follows from the state and the command's stamp alone. Nothing is given out
-//! before the cluster has an address plan.
+//! Allocation depends only on the state and the command's timestamp. Nothing is allocated until the
+//! cluster has an IPAM configuration.
 
 use super::{Tx, slot_address};
 use crate::State;
@@ -16,13 +16,13 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// How long a block that was given back stays unused.
+/// Time before a released block can be allocated again.
 const QUARANTINE: Millis = Millis::secs(60);
 
-/// How long the mesh address of a member that was removed stays unused.
-const MESH_KEPT: Millis = Millis::secs(24 * 3_600);
+/// Time before the mesh address of a removed node can be allocated again.
+const MESH_QUARANTINE: Millis = Millis::secs(24 * 3_600);
 
-/// Digits of RFC 4648 in lower case.
+/// The base32 alphabet of RFC 4648, in lower case.
 const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 pub(super) fn establish(tx: &mut Tx<'_>, ipam: Ipam) -> Result<Reply, Fault> {
@@ -37,15 +37,15 @@ pub(super) fn establish(tx: &mut Tx<'_>, ipam: Ipam) -> Result<Reply, Fault> {
     cluster.ipam = Some(ipam);
     tx.state.put_cluster(cluster);
     tx.events.push(Event::ClusterChanged);
-    catch_up(tx);
+    backfill(tx);
 
     slot_address::allocate_all(tx);
     Ok(Reply::Done)
 }
 
-/// Gives addresses to what was there before the plan: members in the order in which they came,
-/// then instances. What finds none waits for its next placement.
-fn catch_up(tx: &mut Tx<'_>) {
+/// Allocates addresses for the nodes (in join order) and instances that predate the IPAM
+/// configuration. An instance that gets no block waits for its next placement.
+fn backfill(tx: &mut Tx<'_>) {
     let mut members: Vec<_> =
         tx.state.nodes.values().map(|node| (node.joined_at, node.id.clone())).collect();
     members.sort();
@@ -60,20 +60,22 @@ fn catch_up(tx: &mut Tx<'_>) {
     for instance in instances {
         let scopes = tx.state.scopes_of(&instance);
         if let Ok(blocks) = reserve(tx, &scopes, &instance.node) {
-            occupy(tx, blocks, &scopes, &instance.node);
+            commit_blocks(tx, blocks, &scopes, &instance.node);
         }
     }
 }
 
-/// The lowest address of the mesh that nobody has or had a short while ago; `None` without a plan.
+/// Returns the lowest mesh address that is neither in use nor recently released, or `None` without
+/// an IPAM configuration.
 pub(super) fn free_mesh_address(tx: &Tx<'_>) -> Result<Option<Ipv4Addr>, Fault> {
     if tx.state.cluster.as_ref().and_then(|cluster| cluster.ipam).is_none() {
         return Ok(None);
     }
-    let is_held = |grave: &&std::sync::Arc<Tombstone>| {
-        grave.removed_at.0.saturating_add(MESH_KEPT.0) > tx.now.0
+    let is_held = |tombstone: &&std::sync::Arc<Tombstone>| {
+        tombstone.removed_at.0.saturating_add(MESH_QUARANTINE.0) > tx.now.0
     };
-    let held = tx.state.tombstones.values().filter(is_held).filter_map(|grave| grave.mesh_address);
+    let held =
+        tx.state.tombstones.values().filter(is_held).filter_map(|tombstone| tombstone.mesh_address);
     let members = tx.state.nodes.values().filter_map(|node| node.mesh_address);
     let taken: BTreeSet<Ipv4Addr> = members.chain(held).collect();
     let range = tx.state.mesh_range();
@@ -87,7 +89,7 @@ pub(super) fn free_mesh_address(tx: &Tx<'_>) -> Result<Option<Ipv4Addr>, Fault> 
     })
 }
 
-/// Refuses a key that cannot be one, or that another member has.
+/// Rejects a WireGuard public key that is malformed or used by another node.
 pub(super) fn check_mesh_key(
     state: &State,
     id: &NodeId,
@@ -109,11 +111,12 @@ pub(super) fn check_mesh_key(
         .with("hint", "a data directory was copied; remove keys/wg.key on one of the nodes"))
 }
 
-/// The blocks that an instance of these scopes lacks on a node.
+/// Picks the new blocks that an instance in these scopes needs on a node. Does not change the
+/// state.
 ///
 /// # Errors
 ///
-/// `network_block_full` or `subnet_pool_exhausted`; nothing is changed then.
+/// `network_block_full` or `subnet_pool_exhausted`.
 pub(super) fn reserve(
     tx: &Tx<'_>,
     scopes: &[Scope],
@@ -123,7 +126,7 @@ pub(super) fn reserve(
     if tx.state.cluster.as_ref().and_then(|cluster| cluster.ipam).is_none() {
         return Ok(blocks);
     }
-    let mut space = None;
+    let mut free_blocks = None;
     for scope in scopes {
         let prefix = tx.state.block_prefix(scope);
         if tx.state.block(scope, node).is_some() {
@@ -133,8 +136,8 @@ pub(super) fn reserve(
             }
             continue;
         }
-        let space = space.get_or_insert_with(|| tx.state.free_space(tx.now));
-        let net = space.lowest(prefix).filter(|net| space.take(*net));
+        let free_blocks = free_blocks.get_or_insert_with(|| tx.state.free_space(tx.now));
+        let net = free_blocks.lowest(prefix).filter(|net| free_blocks.take(*net));
         let net = net.ok_or_else(|| tx.state.pool_exhausted(prefix, tx.now))?;
         blocks.push((scope.clone(), net));
     }
@@ -150,8 +153,8 @@ fn block_full(tx: &Tx<'_>, scope: &Scope, node: &NodeId, capacity: u32) -> Fault
         .with("capacity", capacity)
 }
 
-/// Gives the reserved blocks out, and says of all the scopes' blocks that they are in use.
-pub(super) fn occupy(
+/// Stores the reserved blocks and marks the node's blocks in all `scopes` as in use.
+pub(super) fn commit_blocks(
     tx: &mut Tx<'_>,
     blocks: Vec<(Scope, Ipv4Net)>,
     scopes: &[Scope],
@@ -163,19 +166,19 @@ pub(super) fn occupy(
             let record = new_record(tx.state, &scope, net.prefix_len());
             tx.state.put(record);
         }
-        tx.touch(&scope.deployment);
+        tx.mark_changed(&scope.deployment);
         tx.state.put(Block { scope, node: node.clone(), net, since: tx.now, idle_since: None });
     }
     for scope in scopes {
         let Some(block) = tx.state.block(scope, node).cloned() else { continue };
         if block.idle_since.is_some() {
             tx.state.put(Block { idle_since: None, ..block.as_ref().clone() });
-            tx.touch(&scope.deployment);
+            tx.mark_changed(&scope.deployment);
         }
     }
 }
 
-/// Forgets that addresses were given back, once they may be used again.
+/// Removes expired quarantine entries.
 fn end_quarantine(tx: &mut Tx<'_>) {
     let over = tx.state.quarantine.values().filter(|held| held.until <= tx.now);
     let over: Vec<Ipv4Net> = over.map(|held| held.net).collect();
@@ -202,7 +205,8 @@ fn is_internal(state: &State, scope: &Scope) -> bool {
     state.network_spec(scope).is_some_and(|network| network.internal)
 }
 
-/// `jaco-` and the first 50 bits of a digest; a counter above 0 gives another name.
+/// Returns `jaco-` plus 50 bits of a hash in base32, which fills the kernel's limit of 15
+/// characters. `counter` resolves collisions.
 fn bridge_name(scope: &Scope, counter: u32) -> String {
     let mut text = format!("{}\0{}", scope.deployment, scope.network);
     if counter > 0 {
@@ -214,18 +218,18 @@ fn bridge_name(scope: &Scope, counter: u32) -> String {
     format!("{BRIDGE_PREFIX}{}", (0..10).map(digit).collect::<String>())
 }
 
-/// Says of these scopes' blocks on a node that nobody uses them any more, where that is so.
-pub(super) fn vacate(tx: &mut Tx<'_>, scopes: &[Scope], node: &NodeId) {
+/// Marks the node's blocks in these scopes as idle if no instance uses them.
+pub(super) fn mark_idle(tx: &mut Tx<'_>, scopes: &[Scope], node: &NodeId) {
     for scope in scopes {
         let Some(block) = tx.state.block(scope, node).cloned() else { continue };
         if block.idle_since.is_none() && tx.state.attached_on(scope, node) == 0 {
             tx.state.put(Block { idle_since: Some(tx.now), ..block.as_ref().clone() });
-            tx.touch(&scope.deployment);
+            tx.mark_changed(&scope.deployment);
         }
     }
 }
 
-/// The scheduler's word that a block was idle for long enough.
+/// Releases a block at the scheduler's request, if it has been idle long enough.
 pub(super) fn release(tx: &mut Tx<'_>, scope: &Scope, node: &NodeId) -> Result<(), Fault> {
     let stale =
         |message: String| Fault::new(ErrorCode::Conflict, message).with("operation", "schedule");
@@ -238,11 +242,11 @@ pub(super) fn release(tx: &mut Tx<'_>, scope: &Scope, node: &NodeId) -> Result<(
         return Err(stale(format!("the addresses of {scope} on node {node} are in use again")));
     }
     end_quarantine(tx);
-    give_back(tx, scope, node);
+    release_block(tx, scope, node);
     Ok(())
 }
 
-/// A deployment is gone: so are the blocks of its networks that no other deployment still uses.
+/// Releases the blocks of a purged deployment, except those that other deployments still use.
 pub(super) fn release_deployment(tx: &mut Tx<'_>, name: &DeploymentName) {
     let first = Scope { deployment: name.clone(), network: String::new() };
     let own = tx.state.blocks.range((first, NodeId::new(""))..);
@@ -251,34 +255,35 @@ pub(super) fn release_deployment(tx: &mut Tx<'_>, name: &DeploymentName) {
     let keys: Vec<_> = idle.map(|(key, _)| key.clone()).collect();
     end_quarantine(tx);
     for (scope, node) in keys {
-        give_back(tx, &scope, &node);
+        release_block(tx, &scope, &node);
     }
 }
 
-/// A node is gone: so are its blocks.
+/// Releases all blocks of a removed node.
 pub(super) fn release_node(tx: &mut Tx<'_>, node: &NodeId) {
     let scopes: Vec<Scope> = tx.state.blocks_on(node).map(|(scope, _)| scope.clone()).collect();
     end_quarantine(tx);
     for scope in scopes {
-        give_back(tx, &scope, node);
+        release_block(tx, &scope, node);
     }
 }
 
-fn give_back(tx: &mut Tx<'_>, scope: &Scope, node: &NodeId) {
+fn release_block(tx: &mut Tx<'_>, scope: &Scope, node: &NodeId) {
     let Some(block) = tx.state.take::<Block>(&(scope.clone(), node.clone())) else { return };
     quarantine(tx, block.net);
     if tx.state.blocks_of(scope).next().is_none() {
         tx.state.take::<ScopeRecord>(scope);
     }
-    tx.touch(&scope.deployment);
+    tx.mark_changed(&scope.deployment);
 }
 
-/// Keeps released addresses from being reused at once.
+/// Prevents the immediate reuse of released addresses.
 pub(super) fn quarantine(tx: &mut Tx<'_>, net: Ipv4Net) {
     tx.state.put(Quarantine { net, until: WallMs(tx.now.0.saturating_add(QUARANTINE.0)) });
 }
 
-/// A revision may remove services, or change whether a network has a way out; that holds at once.
+/// Applies the parts of a new revision that need no rollout: releases the slot addresses of removed
+/// services and updates the `internal` flag of the networks.
 pub(super) fn refresh(tx: &mut Tx<'_>, name: &DeploymentName) {
     slot_address::release(tx, name);
     let first = Scope { deployment: name.clone(), network: String::new() };
@@ -295,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bridges_have_names_that_a_kernel_takes() {
+    fn bridge_names_are_valid_interface_names() {
         let scope =
             |deployment: &str, network: &str| Scope::new(DeploymentName::new(deployment), network);
         // printf 'shop\0default' | sha256sum | xxd -r -p | base32 | cut -c1-10

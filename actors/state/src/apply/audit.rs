@@ -1,4 +1,5 @@
-//! The audit log: one line in the same command as the change it describes, in a bounded ring.
+//! The audit log: a bounded ring whose entries are written atomically with the change they
+//! describe.
 
 use super::Tx;
 use crate::AuditLine;
@@ -10,13 +11,13 @@ use std::collections::BTreeMap;
 const LINES_KEPT: usize = 10_000;
 const BYTES_KEPT: u64 = 8 << 20;
 const AGE_KEPT: Millis = Millis::secs(30 * 86_400);
-/// Longest payload of one line, in bytes of keys and values.
+/// Maximum payload size of an entry, in bytes of keys and values.
 const PAYLOAD_MAX: usize = 2_048;
-/// Longest value of a payload, in bytes.
+/// Maximum size of one value, in bytes.
 const VALUE_MAX: usize = 512;
 
 impl Tx<'_> {
-    /// Writes one line. `facts` never holds a secret, a token or an environment value.
+    /// Appends an entry. `facts` must not contain secrets, tokens or environment values.
     pub(super) fn audit(&mut self, kind: &str, facts: &[(&str, String)]) {
         let event = AuditEvent {
             kind: kind.to_owned(),
@@ -31,7 +32,8 @@ impl Tx<'_> {
         self.prune_audit();
     }
 
-    /// Drops the oldest lines beyond a limit; the newest always stays, as it carries the number.
+    /// Drops the oldest entries that exceed a limit. The newest one is always kept, because the
+    /// next sequence number is derived from it.
     fn prune_audit(&mut self) {
         let kept_since = self.now.0.saturating_sub(AGE_KEPT.0);
         while let Some((number, oldest)) = self.state.audit.get_min().cloned() {
@@ -46,7 +48,7 @@ impl Tx<'_> {
     }
 }
 
-/// The facts within their limits; the first ones win.
+/// Builds the payload, truncating long values and dropping the last fields if it is too large.
 fn payload(os_user: Option<&str>, facts: &[(&str, String)]) -> BTreeMap<String, String> {
     let os_user = os_user.map(|user| ("os_user", user.to_owned()));
     let mut payload = BTreeMap::new();

@@ -1,9 +1,9 @@
-//! Setting cluster time back: the only way in which it ever goes back.
+//! `SetClockBack`: the only command that moves cluster time backwards.
 //!
-//! Everything that was stored while the time was wrong lies ahead of the new one. What had happened
-//! is put just before it, in the same order, because the scheduler compares which of two things came
-//! first. What was still to come keeps its distance. Times that somebody outside the cluster has set,
-//! such as the end of a certificate, stay.
+//! Timestamps stored while the clock was wrong would lie in the future, so they are rewritten. Past
+//! events move to just before the new time and keep their order, which the scheduler relies on.
+//! Deadlines keep their remaining duration. External timestamps, such as the expiry of a
+//! certificate, do not change.
 
 use super::Tx;
 use crate::store::Entity;
@@ -31,7 +31,7 @@ pub(super) fn set_back(tx: &mut Tx<'_>, to: WallMs) -> Result<Reply, Fault> {
             past.insert(*time);
         }
     });
-    let past = before(to, &past);
+    let past = compress_before(to, &past);
     visit_all(tx.state, &mut |time| {
         if *time > from {
             *time = WallMs(to.0.saturating_add(time.0 - from.0));
@@ -48,9 +48,9 @@ pub(super) fn set_back(tx: &mut Tx<'_>, to: WallMs) -> Result<Reply, Fault> {
     Ok(Reply::Done)
 }
 
-/// New times, none after `to`, for those that lie ahead of it; earlier ones make room if need be.
-/// What came first stays first.
-fn before(to: WallMs, times: &BTreeSet<WallMs>) -> BTreeMap<WallMs, WallMs> {
+/// Maps the times after `to` to consecutive milliseconds that end at `to`, preserving their order.
+/// Earlier times move only if they would collide.
+fn compress_before(to: WallMs, times: &BTreeSet<WallMs>) -> BTreeMap<WallMs, WallMs> {
     let mut moved = BTreeMap::new();
     let mut latest = to;
     for time in times.iter().rev() {
@@ -65,12 +65,12 @@ fn before(to: WallMs, times: &BTreeSet<WallMs>) -> BTreeMap<WallMs, WallMs> {
 
 type Visit<'a> = &'a mut dyn FnMut(&mut WallMs);
 
-/// An entity that holds times of the cluster or of its nodes.
-trait Dated: Entity {
+/// An entity with timestamps from the cluster's or a node's clock.
+trait Timestamped: Entity {
     fn visit(&mut self, visit: Visit<'_>);
 }
 
-/// Shows every stored time but those of the cluster itself, and writes what becomes of it.
+/// Calls `visit` on the timestamps of all [`Timestamped`] entities and stores the results.
 fn visit_all(state: &mut State, visit: Visit<'_>) {
     visit_each::<Node>(state, visit);
     visit_each::<Tombstone>(state, visit);
@@ -92,7 +92,7 @@ fn visit_all(state: &mut State, visit: Visit<'_>) {
     visit_each::<AuditLine>(state, visit);
 }
 
-fn visit_each<E: Dated>(state: &mut State, visit: Visit<'_>) {
+fn visit_each<E: Timestamped>(state: &mut State, visit: Visit<'_>) {
     let all: Vec<_> = E::map(state).values().cloned().collect();
     for entity in all {
         let mut entity = entity.as_ref().clone();
@@ -101,19 +101,19 @@ fn visit_each<E: Dated>(state: &mut State, visit: Visit<'_>) {
     }
 }
 
-impl Dated for Node {
+impl Timestamped for Node {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.joined_at);
     }
 }
 
-impl Dated for Tombstone {
+impl Timestamped for Tombstone {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.removed_at);
     }
 }
 
-impl Dated for JoinToken {
+impl Timestamped for JoinToken {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.issued_at);
         visit(&mut self.expires_at);
@@ -121,25 +121,25 @@ impl Dated for JoinToken {
     }
 }
 
-impl Dated for Deployment {
+impl Timestamped for Deployment {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.updated_at);
     }
 }
 
-impl Dated for RevisionRecord {
+impl Timestamped for RevisionRecord {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.applied_at);
     }
 }
 
-impl Dated for Replica {
+impl Timestamped for Replica {
     fn visit(&mut self, visit: Visit<'_>) {
         self.past.iter_mut().for_each(|ended| ended.visit(visit));
     }
 }
 
-impl Dated for Instance {
+impl Timestamped for Instance {
     fn visit(&mut self, visit: Visit<'_>) {
         let status = &mut self.status;
         visit(&mut self.created_at);
@@ -150,38 +150,38 @@ impl Dated for Instance {
     }
 }
 
-impl Dated for Rollout {
+impl Timestamped for Rollout {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.started_at);
     }
 }
 
-impl Dated for Volume {
+impl Timestamped for Volume {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.created_at);
     }
 }
 
-impl Dated for Block {
+impl Timestamped for Block {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.since);
         self.idle_since.iter_mut().for_each(visit);
     }
 }
 
-impl Dated for Quarantine {
+impl Timestamped for Quarantine {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.until);
     }
 }
 
-impl Dated for AcmeAccount {
+impl Timestamped for AcmeAccount {
     fn visit(&mut self, visit: Visit<'_>) {
         self.held_until.iter_mut().for_each(visit);
     }
 }
 
-impl Dated for AcmeStanding {
+impl Timestamped for AcmeStanding {
     fn visit(&mut self, visit: Visit<'_>) {
         if let Some(failure) = &mut self.failure {
             visit(&mut failure.since);
@@ -192,20 +192,20 @@ impl Dated for AcmeStanding {
     }
 }
 
-impl Dated for AcmeOrder {
+impl Timestamped for AcmeOrder {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.started_at);
         self.not_before.iter_mut().for_each(visit);
     }
 }
 
-impl Dated for ChallengeToken {
+impl Timestamped for ChallengeToken {
     fn visit(&mut self, visit: Visit<'_>) {
         self.expires_at.iter_mut().for_each(visit);
     }
 }
 
-impl Dated for Certificate {
+impl Timestamped for Certificate {
     fn visit(&mut self, visit: Visit<'_>) {
         self.issued.iter_mut().for_each(|issued| visit(&mut issued.issued_at));
         if let Some(advice) = &mut self.ari {
@@ -222,13 +222,13 @@ impl Dated for Certificate {
     }
 }
 
-impl Dated for RequestRecord {
+impl Timestamped for RequestRecord {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.at);
     }
 }
 
-impl Dated for AuditLine {
+impl Timestamped for AuditLine {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.event.ts);
     }

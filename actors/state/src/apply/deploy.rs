@@ -1,51 +1,52 @@
-//! `apply`, `rollback` and `delete`: whole deployments.
+//! The `apply`, `rollback` and `delete` commands for deployments.
 
 use super::node::invalid;
-use super::revise::{Content, kept_revisions, revise};
+use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, claims, restart, sharing, volume, with_suggestion};
+use super::{Tx, being_deleted, conflicts, restart, shared_networks, volume, with_suggestion};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, name};
 use std::sync::Arc;
 
-pub(super) fn apply(tx: &mut Tx<'_>, wish: &ApplyDeployment) -> Result<Reply, Fault> {
-    let name = &wish.spec.name;
-    let deployment = admit(tx, wish)?;
+pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
+    let name = &request.spec.name;
+    let deployment = validate(tx, request)?;
+    // Runs before the no-op check, so that applying the same files resumes a paused rollout.
     restart::retry(tx, name);
     let current = tx.state.current(name).cloned();
     if let (Some(_), Some(current)) = (&deployment, &current)
-        && *current.spec == wish.spec
-        && current.images == wish.images
-        && *current.documents == wish.documents
+        && *current.spec == request.spec
+        && current.images == request.images
+        && *current.documents == request.documents
     {
         let previous = deployment.and_then(|deployment| deployment.previous);
         let revision = current.number;
         return Ok(Reply::Revised { revision, previous, changed: false, restored: None });
     }
-    volume::adopt(tx, &wish.spec);
-    let revision = revise(
+    volume::adopt(tx, &request.spec);
+    let revision = create_revision(
         tx,
-        Content {
-            spec: Arc::new(wish.spec.clone()),
-            documents: Arc::new(wish.documents.clone()),
-            images: wish.images.clone(),
-            origin: Some(wish.origin.clone()),
+        RevisionContent {
+            spec: Arc::new(request.spec.clone()),
+            documents: Arc::new(request.documents.clone()),
+            images: request.images.clone(),
+            origin: Some(request.origin.clone()),
             restored_from: None,
             replaced: RevisionStatus::Superseded,
         },
     );
     let facts = [("deployment", name.to_string()), ("revision", revision.to_string())];
     tx.audit("apply", &facts);
-    audit_privileged(tx, wish, revision);
+    audit_privileged(tx, request, revision);
     let previous = current.map(|record| record.number);
     Ok(Reply::Revised { revision, previous, changed: true, restored: None })
 }
 
-/// Refuses what must not become a revision; returns the deployment if there is one.
-fn admit(tx: &Tx<'_>, wish: &ApplyDeployment) -> Result<Option<Arc<Deployment>>, Fault> {
-    let name = &wish.spec.name;
+/// Validates the request. Returns the existing deployment, if any.
+fn validate(tx: &Tx<'_>, request: &ApplyDeployment) -> Result<Option<Arc<Deployment>>, Fault> {
+    let name = &request.spec.name;
     if tx.state.cluster.is_none() {
         let message = "this node is in no cluster; run `jaco cluster init`";
         return Err(Fault::new(ErrorCode::ClusterUninitialized, message));
@@ -57,20 +58,20 @@ fn admit(tx: &Tx<'_>, wish: &ApplyDeployment) -> Result<Option<Arc<Deployment>>,
     if deployment.as_ref().is_some_and(|deployment| deployment.deleting.is_some()) {
         return Err(being_deleted(name));
     }
-    expect_revision(name, deployment.as_deref(), wish.expected_revision)?;
-    for (key, service) in &wish.spec.services {
+    expect_revision(name, deployment.as_deref(), request.expected_revision)?;
+    for (key, service) in &request.spec.services {
         if *key != service.name {
             let message = format!("service \"{key}\" calls itself \"{}\"", service.name);
             return Err(invalid(message, "name", "conflict"));
         }
-        if !wish.images.contains_key(key) {
+        if !request.images.contains_key(key) {
             return Err(invalid(format!("service \"{key}\" has no image"), "image", "required"));
         }
     }
-    known_hosts(tx, &wish.spec)?;
-    claims::check(tx.state, &wish.spec)?;
-    sharing::check(tx.state, &wish.spec)?;
-    volume::check_growth(tx.state, &wish.spec, deployment.as_deref())?;
+    check_hosts(tx, &request.spec)?;
+    conflicts::check(tx.state, &request.spec)?;
+    shared_networks::check(tx.state, &request.spec)?;
+    volume::check_scale_up(tx.state, &request.spec, deployment.as_deref())?;
     Ok(deployment)
 }
 
@@ -94,7 +95,7 @@ fn expect_revision(
     }
 }
 
-fn known_hosts(tx: &Tx<'_>, spec: &DeploymentSpec) -> Result<(), Fault> {
+fn check_hosts(tx: &Tx<'_>, spec: &DeploymentSpec) -> Result<(), Fault> {
     let hosts = spec.services.values().flat_map(|service| &service.placement.hosts);
     let is_member = |host: &NodeName| tx.state.nodes.values().any(|node| node.name == *host);
     for host in hosts {
@@ -108,10 +109,10 @@ fn known_hosts(tx: &Tx<'_>, spec: &DeploymentSpec) -> Result<(), Fault> {
     Ok(())
 }
 
-fn audit_privileged(tx: &mut Tx<'_>, wish: &ApplyDeployment, revision: Revision) {
-    for (service, fields) in wish.privileged.iter().filter(|(_, fields)| !fields.is_empty()) {
+fn audit_privileged(tx: &mut Tx<'_>, request: &ApplyDeployment, revision: Revision) {
+    for (service, fields) in request.privileged.iter().filter(|(_, fields)| !fields.is_empty()) {
         let facts = [
-            ("deployment", wish.spec.name.to_string()),
+            ("deployment", request.spec.name.to_string()),
             ("service", service.to_string()),
             ("revision", revision.to_string()),
             ("fields", fields.join(", ")),
@@ -130,15 +131,17 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         let (previous, restored) = (deployment.previous, Some(failed));
         return Ok(Reply::Revised { revision: failed, previous, changed: false, restored });
     }
-    claims::check(tx.state, &target.spec)?;
-    sharing::check(tx.state, &target.spec)?;
+    // Another deployment may have taken a name or port since the target revision was current.
+    conflicts::check(tx.state, &target.spec)?;
+    shared_networks::check(tx.state, &target.spec)?;
+    // Only an automatic rollback has a cause.
     let replaced = match rollback.cause {
         Some(_) => RevisionStatus::RolledBack,
         None => RevisionStatus::Superseded,
     };
-    let revision = revise(
+    let revision = create_revision(
         tx,
-        Content {
+        RevisionContent {
             spec: target.spec.clone(),
             documents: target.documents.clone(),
             images: target.images.clone(),
@@ -164,7 +167,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     Ok(Reply::Revised { revision, previous: Some(failed), changed: true, restored })
 }
 
-/// The named revision, or the one before.
+/// Returns the requested revision, or the previous one by default.
 fn rollback_target(
     tx: &Tx<'_>,
     deployment: &Deployment,
@@ -185,8 +188,8 @@ fn rollback_target(
     })
 }
 
-/// The revision before, but neither one that was rolled back nor what runs already: after a failed
-/// rollout was undone there is nothing to go back to.
+/// Returns the newest earlier revision that was not rolled back and differs from the current one.
+/// This keeps a manual rollback from restoring a revision that has just failed.
 fn revision_before(tx: &Tx<'_>, deployment: &Deployment) -> Option<Revision> {
     let current = tx.state.current(&deployment.name)?;
     let numbers: Vec<Revision> = kept_revisions(tx.state, &deployment.name).collect();
@@ -209,9 +212,10 @@ pub(super) fn delete(
         return Err(tx.unknown_deployment(name));
     };
     if deployment.deleting.is_none() {
-        sharing::check_unused(tx.state, name)?;
+        shared_networks::check_unused(tx.state, name)?;
     }
     let mut deployment = deployment.as_ref().clone();
+    // A repeated delete can add `--volumes` but cannot take it back.
     let wanted = Some(volumes || deployment.deleting == Some(true));
     if deployment.deleting == wanted {
         return Ok(Reply::Done);
@@ -219,7 +223,7 @@ pub(super) fn delete(
     deployment.deleting = wanted;
     deployment.updated_at = tx.now;
     tx.state.put(deployment);
-    tx.touch(name);
+    tx.mark_changed(name);
     tx.audit("delete", &[("deployment", name.to_string()), ("volumes", volumes.to_string())]);
     release_volumes(tx, name);
     Ok(Reply::Done)

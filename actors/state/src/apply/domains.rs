@@ -1,14 +1,14 @@
-//! Who owns a domain: the deployment that was the first to route it, until it does so no more.
+//! Domain ownership: a domain belongs to the first deployment that routes it, for as long as it
+//! does.
 //!
-//! Nothing is stored for it. Commands that would make two owners are refused, so whoever routes a
-//! domain owns it, or was let in by the one who does.
+//! Ownership is not stored. Commands that would create a second owner are rejected, so every
+//! deployment that routes a domain is its owner or is listed in the owner's `shared_with`.
 
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, name};
 
-/// Checks the routes of `spec` against those of another deployment, which came first. `held` are
-/// the routes that the deployment of `spec` has already: they are not taken away by a wildcard
-/// that came later.
+/// Checks the routes of `spec` against an existing deployment. `held` are the deployment's current
+/// routes, which it keeps even under a wildcard that was added later.
 pub(super) fn check(
     spec: &DeploymentSpec,
     held: &[RouteSpec],
@@ -16,13 +16,13 @@ pub(super) fn check(
 ) -> Result<(), Fault> {
     for ours in &spec.routes {
         for theirs in &other.routes {
-            one(ours, held, theirs, (&spec.name, &other.name))?;
+            check_route(ours, held, theirs, (&spec.name, &other.name))?;
         }
     }
     Ok(())
 }
 
-fn one(
+fn check_route(
     ours: &RouteSpec,
     held: &[RouteSpec],
     theirs: &RouteSpec,
@@ -34,14 +34,15 @@ fn one(
         return Ok(());
     }
     let is_held = held.iter().any(|route| route.domain == ours.domain);
-    // Nobody lets itself in: what a newcomer shares counts for nothing.
+    // Our `shared_with` counts only if we already route the domain. Otherwise a deployment could
+    // grant itself access.
     let is_guest = is_held && ours.shared_with.contains(them);
     let is_shared = theirs.shared_with.contains(us) || is_guest;
     if is_under && (is_shared || is_held) {
         return Ok(());
     }
     if is_same && is_shared && ours.path != theirs.path {
-        return one_mode(ours, theirs, them);
+        return check_same_tls_mode(ours, theirs, them);
     }
     let place = format!("{}{}", ours.domain, ours.path);
     let message = match is_same {
@@ -53,8 +54,12 @@ fn one(
     Err(fault.with("domain", &ours.domain).with("owner", them))
 }
 
-/// A domain has one certificate, whoever adds to it.
-fn one_mode(ours: &RouteSpec, theirs: &RouteSpec, them: &DeploymentName) -> Result<(), Fault> {
+/// Requires the same TLS mode on all routes of a domain, because they share one certificate.
+fn check_same_tls_mode(
+    ours: &RouteSpec,
+    theirs: &RouteSpec,
+    them: &DeploymentName,
+) -> Result<(), Fault> {
     if ours.tls == theirs.tls {
         return Ok(());
     }
@@ -94,38 +99,38 @@ mod tests {
         }
     }
 
-    fn refused(ours: RouteSpec, held: &[RouteSpec], theirs: RouteSpec) -> Option<ErrorCode> {
+    fn rejection(ours: RouteSpec, held: &[RouteSpec], theirs: RouteSpec) -> Option<ErrorCode> {
         let (a, b) = (deployment("a", vec![ours]), deployment("b", vec![theirs]));
         check(&a, held, &b).err().map(|fault| fault.code)
     }
 
     #[test]
-    fn a_domain_has_one_owner_and_those_it_lets_in() {
+    fn a_domain_has_one_owner_who_may_share_it() {
         let claimed = Some(ErrorCode::HostClaimed);
         let x = |path| route("x.test", path, &[]);
-        assert_eq!(refused(x("/a"), &[], x("")), claimed);
-        assert_eq!(refused(x(""), &[], route("y.test", "", &[])), None);
+        assert_eq!(rejection(x("/a"), &[], x("")), claimed);
+        assert_eq!(rejection(x(""), &[], route("y.test", "", &[])), None);
         let shared = |path| route("x.test", path, &["a"]);
-        assert_eq!(refused(x("/a"), &[], shared("")), None);
-        assert_eq!(refused(x(""), &[], shared("")), claimed, "the very same route");
-        assert_eq!(refused(x("/a"), &[], route("x.test", "", &["c"])), claimed);
+        assert_eq!(rejection(x("/a"), &[], shared("")), None);
+        assert_eq!(rejection(x(""), &[], shared("")), claimed, "the very same route");
+        assert_eq!(rejection(x("/a"), &[], route("x.test", "", &["c"])), claimed);
         let mixed = RouteSpec { tls: TlsMode::Auto, ..x("/a") };
-        assert_eq!(refused(mixed, &[], shared("")), Some(ErrorCode::RouteTlsMixed));
+        assert_eq!(rejection(mixed, &[], shared("")), Some(ErrorCode::RouteTlsMixed));
         let open = |path| route("x.test", path, &["b"]);
-        assert_eq!(refused(open("/a"), &[], x("")), claimed, "nobody lets itself in");
-        assert_eq!(refused(open(""), &[open("")], x("/a")), None, "the owner again");
+        assert_eq!(rejection(open("/a"), &[], x("")), claimed, "only the owner can share");
+        assert_eq!(rejection(open(""), &[open("")], x("/a")), None, "the owner again");
     }
 
     #[test]
-    fn a_wildcard_keeps_one_label_below_it() {
+    fn a_wildcard_claims_one_label_below_it() {
         let claimed = Some(ErrorCode::HostClaimed);
         let wild = |shared: &[&str]| route("*.x.test", "", shared);
         let name = || route("a.x.test", "", &[]);
-        assert_eq!(refused(name(), &[], wild(&[])), claimed);
-        assert_eq!(refused(name(), &[], wild(&["a"])), None);
-        assert_eq!(refused(name(), &[name()], wild(&[])), None, "it was there before");
-        assert_eq!(refused(wild(&[]), &[], name()), None, "it does not cover what is taken");
-        assert_eq!(refused(route("a.b.x.test", "", &[]), &[], wild(&[])), None);
-        assert_eq!(refused(route("x.test", "", &[]), &[], wild(&[])), None);
+        assert_eq!(rejection(name(), &[], wild(&[])), claimed);
+        assert_eq!(rejection(name(), &[], wild(&["a"])), None);
+        assert_eq!(rejection(name(), &[name()], wild(&[])), None, "it was there before");
+        assert_eq!(rejection(wild(&[]), &[], name()), None, "it does not cover what is taken");
+        assert_eq!(rejection(route("a.b.x.test", "", &[]), &[], wild(&[])), None);
+        assert_eq!(rejection(route("x.test", "", &[]), &[], wild(&[])), None);
     }
 }

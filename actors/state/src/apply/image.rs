@@ -1,18 +1,19 @@
-//! Stored images, and credentials for registries.
+//! Commands for stored images and registry credentials.
 
 use super::Tx;
 use jaco_model::WallMs;
 use jaco_model::entity::{Credential, CredentialKey, StoredImage};
 
-/// The time in milliseconds for which an image may wait for the apply that stored it.
+/// Minimum retention of an unused image in milliseconds, so that its apply has time to arrive.
 const GRACE: u64 = 86_400_000;
 
 pub(super) fn store(tx: &mut Tx<'_>, mut image: StoredImage) {
-    // Each build adds an image, so each build also takes away those whose revisions are gone.
+    // Every build stores an image, so this is also the place to collect unused ones.
     let unused = tx.state.unused_images(WallMs(tx.now.0.saturating_sub(GRACE)), false);
     remove(tx, &unused);
     let names = image.references.iter().cloned().collect::<Vec<_>>().join(",");
     tx.audit("image_push", &[("digest", image.digest.clone()), ("reference", names)]);
+    // A reference names one image: move it away from the image that had it before.
     for old in tx.state.images.clone().values() {
         if old.digest == image.digest {
             image.references.extend(old.references.clone());

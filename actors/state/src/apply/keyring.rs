@@ -1,4 +1,4 @@
-//! Changes of the keyring. The state machine sees only public keys and ciphertext.
+//! Keyring updates. The state machine sees only public keys and ciphertext.
 
 use super::Tx;
 use super::node::unknown_node;
@@ -32,6 +32,7 @@ pub(super) fn change(
         }
         KeyringChange::Share(keys) => {
             for (id, member) in keyring.members.iter_mut().filter(|(_, it)| it.wrapped.is_none()) {
+                // Ignore a data key that was wrapped for a public key the node has since replaced.
                 let given = keys.members.get(id).filter(|it| it.public_key == member.public_key);
                 member.wrapped = given.and_then(|it| it.wrapped.clone());
             }

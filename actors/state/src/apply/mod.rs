@@ -1,32 +1,37 @@
-//! [`apply`]: the one way the replicated state changes.
+//! [`apply`]: dispatches committed commands to their handlers.
 //!
-//! Applying is total and deterministic: every time, random value and id is in the command. A
-//! command either takes effect as a whole or is refused with a fault and leaves all entities as
-//! they were; only the parts of scheduler passes and node reports are judged one by one, and what
-//! no longer fits is left out with [`Event::Dropped`].
+//! Applying is total and deterministic: all timestamps, random values and ids come from the
+//! command. A command either takes effect completely or is rejected and changes no entity. There is
+//! no undo, so handlers validate before they write. Scheduler steps and node reports are the
+//! exception: each item is validated separately, and a stale one is skipped with
+//! [`Event::Dropped`].
+//!
+//! Error messages and audit fields are stored in the state and are part of its hash. Changing their
+//! text makes nodes of different versions diverge.
 
 mod acme;
 mod address;
 mod audit;
-mod claims;
 mod clock;
+mod cluster;
+mod conflicts;
 mod deploy;
 mod domains;
+mod idempotency;
 mod image;
 mod keyring;
-mod member;
+mod membership;
 mod node;
+mod node_maintenance;
 mod report;
-mod requests;
 mod resource;
 mod restart;
-mod revise;
+mod revisions;
 mod scale;
 mod schedule;
-mod sharing;
+mod shared_networks;
 mod slot_address;
 mod spec_hash;
-mod upkeep;
 mod volume;
 
 pub(crate) use acme::UNUSED_KEPT;
@@ -35,43 +40,39 @@ use crate::State;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{Deployment, Instance, InstanceState, Node};
 use jaco_model::event::Event;
-use jaco_model::{
-    DeploymentName, ErrorCode, Fault, Generation, Identity, InstanceId, WallMs, name, suggest,
-};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, WallMs, suggest};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a command answered and what it changed.
+/// The result of a command and the events that it caused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer for whoever sent the command.
     pub result: Result<Reply, Fault>,
-    /// For watchers; empty when nothing changed.
+    /// Change notifications for watchers; empty if nothing changed.
     pub events: Vec<Event>,
 }
 
-/// Applies one committed entry. The same entries in the same order give the same state and answers
-/// on every member.
+/// Applies one committed entry. The same entries in the same order produce the same state and
+/// results on every node.
 pub fn apply(state: &mut State, index: u64, envelope: &Envelope) -> Applied {
     let mut tx = Tx::begin(state, index, envelope);
-    let result = match requests::recall(&mut tx, envelope) {
-        requests::Recall::Untracked => run(&mut tx, &envelope.command),
-        requests::Recall::Answered(result) => result,
-        requests::Recall::New { digest } => {
+    let result = match idempotency::lookup(&mut tx, envelope) {
+        idempotency::DedupLookup::Untracked => run(&mut tx, &envelope.command),
+        idempotency::DedupLookup::Duplicate(result) => result,
+        idempotency::DedupLookup::New { digest } => {
             let result = run(&mut tx, &envelope.command);
-            requests::remember(&mut tx, envelope.request_id, digest, &result);
+            idempotency::store_result(&mut tx, envelope.request_id, digest, &result);
             result
         }
     };
     let events = tx.into_events();
     if events.iter().any(|event| matches!(event, Event::NodeChanged(_) | Event::ClusterChanged)) {
-        state.note_upgrade();
+        state.update_upgraded_since();
     }
     Applied { result, events }
 }
 
-/// Applies a committed change of the raft configuration: who votes. The caller names the voters by
-/// raft id.
+/// Applies a committed change of the raft configuration. `voters` are raft ids.
 pub fn apply_members(state: &mut State, index: u64, voters: &[u64]) -> Vec<Event> {
     state.applied_index = state.applied_index.max(index);
     let changed: Vec<_> = state
@@ -91,37 +92,39 @@ pub fn apply_members(state: &mut State, index: u64, voters: &[u64]) -> Vec<Event
 
 fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
     match command {
-        Command::InitCluster(init) => node::init_cluster(tx, init),
-        Command::Apply(wish) => deploy::apply(tx, wish),
+        Command::InitCluster(init) => cluster::init_cluster(tx, init),
+        Command::Apply(request) => deploy::apply(tx, request),
         Command::Rollback(rollback) => deploy::roll_back(tx, rollback),
         Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),
         Command::Scale { deployment, services } => scale::scale(tx, deployment, services),
         Command::Restart { target, in_place } => restart::restart(tx, target, *in_place),
         Command::IssueJoinToken { secret_hash, expires_at } => {
-            member::issue_join_token(tx, secret_hash, *expires_at)
+            membership::issue_join_token(tx, secret_hash, *expires_at)
         }
-        Command::RemoveNode { node, leaving } => member::remove(tx, node, *leaving),
-        Command::ManageNode { node, action } => upkeep::manage(tx, node, action),
+        Command::RemoveNode { node, leaving } => membership::remove(tx, node, *leaving),
+        Command::ManageNode { node, action } => node_maintenance::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),
-        Command::ChangeSettings { set, remove } => node::change_settings(tx, set, remove),
+        Command::ChangeSettings { set, remove } => cluster::change_settings(tx, set, remove),
         Command::ChangeResource { change } => resource::change(tx, change).map(|()| Reply::Done),
         Command::ChangeKeyring { node, change } => keyring::change(tx, node, change),
-        Command::JoinNode(join) => member::join(tx, join),
+        Command::JoinNode(join) => membership::join(tx, join),
         Command::RejoinNode { node, old_raft_id, raft_id } => {
-            member::rejoin(tx, node, *old_raft_id, *raft_id)
+            membership::rejoin(tx, node, *old_raft_id, *raft_id)
         }
-        Command::RecordCertificate { node, serial } => member::record_certificate(tx, node, serial),
-        Command::EstablishTrust(trust) => member::establish_trust(tx, trust),
+        Command::RecordCertificate { node, serial } => {
+            membership::record_certificate(tx, node, serial)
+        }
+        Command::EstablishTrust(trust) => membership::establish_trust(tx, trust),
         Command::EstablishAddresses(ipam) => address::establish(tx, *ipam),
-        Command::RaiseFeatureLevel { level } => node::raise_feature_level(tx, *level),
-        Command::ForgetNode { node } => member::forget(tx, node),
+        Command::RaiseFeatureLevel { level } => cluster::raise_feature_level(tx, *level),
+        Command::ForgetNode { node } => membership::forget(tx, node),
         Command::SetLiveness { node, up, epoch, evidence } => {
-            member::set_liveness(tx, node, *up, *epoch, evidence)
+            membership::set_liveness(tx, node, *up, *epoch, evidence)
         }
         Command::Schedule { based_on: _, steps } => Ok(schedule::schedule(tx, steps)),
         Command::Acme(step) => acme::step(tx, step),
         Command::SetClockBack { to } => clock::set_back(tx, *to),
-        Command::Witness { node, sight, facts } => node::witness(tx, node, *sight, facts),
+        Command::Witness { node, sight, facts } => node::record_node_event(tx, node, *sight, facts),
         Command::ReportNode { node, status, facts } => node::report_node(tx, node, *status, facts),
         Command::Report { node, instances, volumes } => {
             Ok(report::report(tx, node, instances, volumes))
@@ -129,7 +132,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
     }
 }
 
-/// One command at work: the state, who asked and when, and the events so far.
+/// Context of the command being applied: the state, the caller, the time and the emitted events.
 struct Tx<'a> {
     state: &'a mut State,
     index: u64,
@@ -141,7 +144,8 @@ struct Tx<'a> {
 }
 
 impl<'a> Tx<'a> {
-    /// Moves the state's index and clock on. Neither goes back, whatever stamp the entry has.
+    /// Advances the applied index and the cluster time. Neither decreases, even if the entry has an
+    /// earlier timestamp.
     fn begin(state: &'a mut State, index: u64, envelope: &'a Envelope) -> Tx<'a> {
         state.applied_index = state.applied_index.max(index);
         let mut now = envelope.at;
@@ -164,24 +168,24 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// The events, those of deployments last and once each.
+    /// Returns the events, followed by one `DeploymentChanged` per changed deployment.
     fn into_events(self) -> Vec<Event> {
         let mut events = self.events;
         events.extend(self.changed.into_iter().map(Event::DeploymentChanged));
         events
     }
 
-    fn touch(&mut self, deployment: &DeploymentName) {
+    fn mark_changed(&mut self, deployment: &DeploymentName) {
         if !self.changed.contains(deployment) {
             self.changed.insert(deployment.clone());
         }
     }
 
-    fn drop_part(&mut self, fault: Fault) {
+    fn emit_dropped(&mut self, fault: Fault) {
         self.events.push(Event::Dropped { fault });
     }
 
-    /// Writes an instance and says so. `from` is its state before, `None` for a new one.
+    /// Stores an instance and emits an event if it changed. `from` is its previous state, if any.
     fn put_instance(&mut self, instance: Instance, from: Option<InstanceState>) -> bool {
         let (id, to) = (instance.id.clone(), instance.status.state);
         let changed = self.state.put(instance);
@@ -191,7 +195,7 @@ impl<'a> Tx<'a> {
         changed
     }
 
-    /// A deployment that a user may change now.
+    /// Returns a deployment that exists and is not being deleted.
     fn live_deployment(&self, name: &DeploymentName) -> Result<Arc<Deployment>, Fault> {
         let Some(deployment) = self.state.deployments.get(name) else {
             return Err(self.unknown_deployment(name));
@@ -227,12 +231,7 @@ fn with_suggestion<'a>(
     }
 }
 
-/// The id of the next life of a slot, or `None` when generations have run out.
+/// Returns the next generation, or `None` on overflow.
 fn next_generation(generation: Generation) -> Option<Generation> {
     generation.0.checked_add(1).map(Generation)
-}
-
-/// The id of an instance in a message, made from its parts.
-fn instance_id(replica: &jaco_model::ReplicaId, generation: Generation) -> InstanceId {
-    name::instance_id(replica, generation)
 }

@@ -1,9 +1,9 @@
-//! What a node says about its instances and volumes.
+//! Status reports of instances and volumes.
 //!
-//! Reports are idempotent: saying the same again changes nothing, and the end of an instance that
-//! is gone already is no news.
+//! Reports are idempotent: repeating one changes nothing, and `stopped` for an instance that no
+//! longer exists is ignored.
 
-use super::revise::prune_history;
+use super::revisions::prune_history;
 use super::volume::{release_volumes, report_volume};
 use super::{Tx, address, node::unknown_node};
 use jaco_model::command::{InstanceReport, Reply, VolumeReport};
@@ -17,17 +17,17 @@ pub(super) fn report(
     volumes: &[VolumeReport],
 ) -> Reply {
     if !tx.state.nodes.contains_key(node) {
-        tx.drop_part(unknown_node(node));
+        tx.emit_dropped(unknown_node(node));
         return Reply::Done;
     }
     for report in instances {
         if let Err(fault) = report_instance(tx, node, report) {
-            tx.drop_part(fault);
+            tx.emit_dropped(fault);
         }
     }
     for report in volumes {
         if let Err(fault) = report_volume(tx, node, report) {
-            tx.drop_part(fault);
+            tx.emit_dropped(fault);
         }
     }
     Reply::Done
@@ -53,7 +53,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         return Err(Fault::new(ErrorCode::Internal, message).with("reason", "transition"));
     }
     if report.has_anonymous_volumes {
-        super::volume::note_anonymous(tx, &instance);
+        super::volume::record_anonymous(tx, &instance);
     }
     let instance =
         Instance { status: next_status(&instance.status, report), ..(*instance).clone() };
@@ -88,13 +88,13 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
     status
 }
 
-/// Moves an instance whose container is gone into its slot's past. That also holds for one that
-/// should run: the slot is then empty, and the scheduler fills it with the next generation.
+/// Moves an instance whose container is gone into the history of its slot. If the instance was not
+/// retired, the scheduler fills the empty slot with the next generation.
 pub(super) fn end_instance(tx: &mut Tx<'_>, instance: Instance, from: InstanceState) {
     let (id, deployment) = (instance.id.clone(), instance.deployment.clone());
     let (scopes, node) = (tx.state.scopes_of(&instance), instance.node.clone());
     tx.state.take::<Instance>(&id);
-    address::vacate(tx, &scopes, &node);
+    address::mark_idle(tx, &scopes, &node);
     if let Some(replica) = tx.state.replicas.get(&id.replica) {
         let mut replica = replica.as_ref().clone();
         replica.past.push(instance);
@@ -104,7 +104,8 @@ pub(super) fn end_instance(tx: &mut Tx<'_>, instance: Instance, from: InstanceSt
     }
     let to = InstanceState::Stopped;
     tx.events.push(jaco_model::event::Event::InstanceChanged { id, from: Some(from), to });
-    tx.touch(&deployment);
+    tx.mark_changed(&deployment);
+    // The instance may have been the last user of its revision or of the deployment's volumes.
     prune_history(tx.state, &deployment);
     release_volumes(tx, &deployment);
 }

@@ -1,7 +1,7 @@
-//! Secrets, configs and networks of the cluster: create, rotate, remove.
+//! Commands that create, rotate and remove secrets, configs and cluster networks.
 
 use super::node::invalid;
-use super::revise::{Content, revise};
+use super::revisions::{RevisionContent, create_revision};
 use super::{Tx, image};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::{
@@ -33,6 +33,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
         ResourceChange::RotateObject { key, content, roll } => rotate(tx, key, content, *roll)?,
         ResourceChange::RemoveObject { key, force } => {
             tx.state.object(key)?;
+            // Old revisions count as users too, because a rollback can restore them.
             let users =
                 tx.state.revisions.values().filter(|it| !force && tx.state.uses(&it.spec, key));
             check_unused(key.kind.as_str(), &key.name, users.map(|it| &it.spec.name).collect())
@@ -76,7 +77,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
     Ok(())
 }
 
-/// Removes the credentials, secrets and configs that only this deployment saw.
+/// Removes the credentials, secrets and configs that are scoped to a deployment.
 pub(super) fn purge(tx: &mut Tx<'_>, name: &DeploymentName) {
     for key in
         tx.state.credentials.clone().keys().filter(|key| key.deployment.as_ref() == Some(name))
@@ -94,6 +95,7 @@ fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> 
         let (version, content) = (old.version + 1, content.clone());
         write(tx, Object { version, content, updated_at: tx.now, ..old });
     }
+    // Roll out even if the content is unchanged: an earlier rotation may have skipped the rollout.
     let users: Vec<_> = tx.state.current_users(key).filter(|_| roll).cloned().collect();
     users.iter().for_each(|record| repin(tx, record, key, content));
     Ok(())
@@ -111,7 +113,7 @@ fn facts(key: &ObjectKey) -> Vec<(&'static str, String)> {
     deployment.chain([("name", key.name.clone())]).collect()
 }
 
-/// Makes a revision that differs from `record` in the version of one object.
+/// Creates a revision that differs from `record` only in the content of one object.
 fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &ContentId) {
     let mut spec = record.spec.as_ref().clone();
     for file in spec.files_mut() {
@@ -122,9 +124,9 @@ fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &Co
     if spec != *record.spec {
         let (documents, images) = (record.documents.clone(), record.images.clone());
         let replaced = RevisionStatus::Superseded;
-        revise(
+        create_revision(
             tx,
-            Content {
+            RevisionContent {
                 spec: Arc::new(spec),
                 documents,
                 images,

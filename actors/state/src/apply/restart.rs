@@ -1,4 +1,4 @@
-//! `restart`: new instances with the same spec, or the same containers once more.
+//! The `restart` command: replaces instances, or restarts their containers in place.
 
 use super::scale::unknown_service;
 use super::{Tx, with_suggestion};
@@ -14,7 +14,7 @@ pub(super) fn restart(
     target: &RestartTarget,
     in_place: bool,
 ) -> Result<Reply, Fault> {
-    let replicas = matching(tx, target)?;
+    let replicas = matching_slots(tx, target)?;
     let mut instances = Vec::new();
     for replica in &replicas {
         let running = tx.state.instances_of(&replica.id).filter(|i| i.desired == Desired::Run);
@@ -29,7 +29,7 @@ pub(super) fn restart(
             }
             continue;
         }
-        ask_again(tx, replica);
+        request_replacement(tx, replica);
         resume(tx, &(replica.deployment.clone(), replica.service.clone()));
     }
     if !replicas.is_empty() {
@@ -40,8 +40,8 @@ pub(super) fn restart(
     Ok(Reply::Restarted { instances })
 }
 
-/// Gives a deployment's paused rollouts a fresh attempt: the cause may have been mended. Instances
-/// that failed are replaced, so that the attempt is judged by its own.
+/// Resumes the paused rollouts of a deployment, because the cause may have been fixed. Failed
+/// instances are replaced, so that their old failures do not count against the new attempt.
 pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
     for service in tx.state.services_with_replicas(deployment) {
         let Some(began) = resume(tx, &(deployment.clone(), service.clone())) else { continue };
@@ -52,13 +52,13 @@ pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
                 instance.desired == Desired::Run && (status.fault.is_some() || has_crashed)
             });
             if has_failed {
-                ask_again(tx, &replica);
+                request_replacement(tx, &replica);
             }
         }
     }
 }
 
-/// Begins a paused rollout anew, if the service has one, and returns when it began before.
+/// Resumes the service's rollout if it is paused, and returns its previous start time.
 fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
     let rollout = tx.state.rollouts.get(service).filter(|it| it.state == RolloutState::Paused);
     let paused = rollout.filter(|_| tx.state.feature_level() >= level::RETRIES)?.clone();
@@ -70,7 +70,7 @@ fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
         reason: None,
         ..paused.as_ref().clone()
     });
-    tx.touch(&service.0);
+    tx.mark_changed(&service.0);
     tx.audit(
         "rollout_resumed",
         &[("deployment", service.0.to_string()), ("service", service.1.to_string())],
@@ -78,25 +78,26 @@ fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
     Some(paused.started_at)
 }
 
-/// Wants every instance on `node` replaced, which the scheduler then does elsewhere.
+/// Requests the replacement of the instances on `node`. The scheduler places them elsewhere.
 pub(super) fn replace_on(tx: &mut Tx<'_>, node: &NodeId) {
     let running = tx.state.instances_on(node).filter(|i| i.desired == Desired::Run);
     let replicas: BTreeSet<(ReplicaId, u64)> =
         running.map(|i| (i.id.replica.clone(), i.restart_nonce)).collect();
     for (id, nonce) in replicas {
         let replica = tx.state.replicas.get(&id).cloned();
-        // One that is to be replaced already is not asked for twice.
+        // Skip instances whose replacement was already requested.
         let Some(replica) = replica.filter(|of| of.restart_nonce == nonce) else { continue };
-        // A global service has nowhere else to go: its instance ends with the node.
+        // A replica of a global service cannot move; it ends with its node.
         if matches!(replica.slot, Slot::Index(_)) {
-            ask_again(tx, &replica);
+            request_replacement(tx, &replica);
         }
     }
 }
 
-fn ask_again(tx: &mut Tx<'_>, replica: &Replica) {
+/// Increments the restart nonce, which makes the slot's instances outdated.
+fn request_replacement(tx: &mut Tx<'_>, replica: &Replica) {
     let restart_nonce = replica.restart_nonce.saturating_add(1);
-    tx.touch(&replica.deployment);
+    tx.mark_changed(&replica.deployment);
     tx.state.put(Replica { restart_nonce, ..replica.clone() });
 }
 
@@ -110,8 +111,8 @@ fn facts(target: &RestartTarget) -> Vec<(&'static str, String)> {
     }
 }
 
-/// The slots a target names. Services on their way out are left alone.
-fn matching(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica>>, Fault> {
+/// Returns the slots of a target, excluding services that are being removed.
+fn matching_slots(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica>>, Fault> {
     match target {
         RestartTarget::Deployment { deployment } => {
             tx.live_deployment(deployment)?;
@@ -121,7 +122,7 @@ fn matching(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica>>, Fa
         }
         RestartTarget::Service { deployment, service } => {
             tx.live_deployment(deployment)?;
-            known_service(tx, deployment, service)?;
+            check_service(tx, deployment, service)?;
             Ok(slots(tx, deployment, service))
         }
         RestartTarget::Replica { replica } => {
@@ -129,7 +130,7 @@ fn matching(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica>>, Fa
                 return Err(unknown_replica(tx, replica));
             };
             tx.live_deployment(&replica.deployment)?;
-            known_service(tx, &replica.deployment, &replica.service)?;
+            check_service(tx, &replica.deployment, &replica.service)?;
             Ok(vec![replica.clone()])
         }
     }
@@ -139,7 +140,7 @@ fn slots(tx: &Tx<'_>, deployment: &DeploymentName, service: &ServiceName) -> Vec
     tx.state.replicas_of(&(deployment.clone(), service.clone())).cloned().collect()
 }
 
-fn known_service(
+fn check_service(
     tx: &Tx<'_>,
     deployment: &DeploymentName,
     service: &ServiceName,

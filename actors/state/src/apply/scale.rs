@@ -1,4 +1,4 @@
-//! `scale`: numbers of replicas over those of the files.
+//! The `scale` command: overrides the replica counts of the manifest.
 
 use super::node::invalid;
 use super::{Tx, volume, with_suggestion};
@@ -20,9 +20,9 @@ pub(super) fn scale(
     for (service_name, &replicas) in wanted {
         let service = spec.as_ref().and_then(|spec| spec.services.get(service_name));
         let service = service.ok_or_else(|| unknown_service(spec.as_deref(), service_name))?;
-        let file = scalable(service, replicas)?;
+        let file = check_scalable(service, replicas)?;
         if let Some(spec) = &spec {
-            volume::check_copies(tx.state, spec, service, replicas)?;
+            volume::check_service_scale_up(tx.state, spec, service, replicas)?;
         }
         let from = tx.state.wanted_replicas(&deployment, service).unwrap_or(file);
         deployment.scale.remove(service_name);
@@ -36,7 +36,7 @@ pub(super) fn scale(
     }
     deployment.updated_at = tx.now;
     tx.state.put(deployment);
-    tx.touch(name);
+    tx.mark_changed(name);
     for (service, (from, to)) in services.iter().filter(|(_, (from, to))| from != to) {
         let facts = [
             ("deployment", name.to_string()),
@@ -49,8 +49,8 @@ pub(super) fn scale(
     Ok(Reply::Scaled { services })
 }
 
-/// The file's number, if the service may have `replicas` instead.
-fn scalable(service: &ServiceSpec, replicas: u32) -> Result<u32, Fault> {
+/// Checks that the service can be scaled to `replicas`, and returns the count from the manifest.
+fn check_scalable(service: &ServiceSpec, replicas: u32) -> Result<u32, Fault> {
     let name = &service.name;
     let ServiceMode::Replicated { replicas: file } = service.mode else {
         let message = format!("service \"{name}\" is global: it has one replica on each node");

@@ -1,8 +1,10 @@
-//! The scheduler's decisions. The pass looked at an older state, so every step is judged anew; one
-//! that no longer fits is dropped alone and the next pass decides again.
+//! Applies the scheduler's steps.
+//!
+//! The scheduler worked on an older state, so each step is validated again. A stale step is dropped
+//! without affecting the others, and the next pass corrects it.
 
-use super::revise::kept_revisions;
-use super::{Tx, address, instance_id, next_generation, slot_address, volume};
+use super::revisions::kept_revisions;
+use super::{Tx, address, next_generation, slot_address, volume};
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
     Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
@@ -14,19 +16,19 @@ use jaco_model::{
     ServiceName, WallMs, level, name,
 };
 
-/// Instances of one slot that may be wanted at once: the old one and its replacement.
+/// Maximum number of active instances per slot: the old one and its replacement.
 const RUN_INSTANCES_MAX: usize = 2;
 
 pub(super) fn schedule(tx: &mut Tx<'_>, steps: &[Step]) -> Reply {
     for step in steps {
-        if let Err(fault) = take(tx, step) {
-            tx.drop_part(fault);
+        if let Err(fault) = apply_step(tx, step) {
+            tx.emit_dropped(fault);
         }
     }
     Reply::Done
 }
 
-fn take(tx: &mut Tx<'_>, step: &Step) -> Result<(), Fault> {
+fn apply_step(tx: &mut Tx<'_>, step: &Step) -> Result<(), Fault> {
     match step {
         Step::AddReplica { replica, deployment, service, slot } => {
             add_replica(tx, replica, deployment, service, slot)
@@ -46,12 +48,12 @@ fn take(tx: &mut Tx<'_>, step: &Step) -> Result<(), Fault> {
     }
 }
 
-/// The step's subject changed since the scheduler looked.
+/// Builds the error for a step whose preconditions no longer hold.
 fn stale(message: String) -> Fault {
     Fault::new(ErrorCode::Conflict, message).with("operation", "schedule")
 }
 
-fn absent(kind: &str, name: impl std::fmt::Display) -> Fault {
+fn not_found(kind: &str, name: impl std::fmt::Display) -> Fault {
     Fault::new(ErrorCode::NotFound, format!("there is no {kind} {name}"))
         .with("kind", kind)
         .with("name", name)
@@ -67,7 +69,7 @@ fn add_replica(
     tx.live_deployment(deployment)?;
     let key = (deployment.clone(), service.clone());
     let spec = tx.state.current(deployment).and_then(|record| record.spec.services.get(service));
-    let mode = spec.map(|spec| spec.mode).ok_or_else(|| absent("service", service))?;
+    let mode = spec.map(|spec| spec.mode).ok_or_else(|| not_found("service", service))?;
     let generation = tx.state.generation_before(&key, slot);
     let expected_id = match (mode, slot) {
         (ServiceMode::Replicated { .. }, Slot::Index(index)) => {
@@ -79,7 +81,7 @@ fn add_replica(
         }
         (ServiceMode::Global, Slot::Node(host)) => {
             if !tx.state.nodes.values().any(|node| node.name == *host) {
-                return Err(absent("node", host));
+                return Err(not_found("node", host));
             }
             name::global_replica_id(deployment, service, host)
         }
@@ -105,7 +107,7 @@ fn add_replica(
         waiting: None,
         past: Vec::new(),
     });
-    tx.touch(deployment);
+    tx.mark_changed(deployment);
     Ok(())
 }
 
@@ -116,7 +118,7 @@ fn place(
     node: &NodeId,
     revision: Revision,
 ) -> Result<(), Fault> {
-    let replica = tx.state.replicas.get(id).cloned().ok_or_else(|| absent("replica", id))?;
+    let replica = tx.state.replicas.get(id).cloned().ok_or_else(|| not_found("replica", id))?;
     tx.live_deployment(&replica.deployment)?;
     if next_generation(replica.generation) != Some(generation) {
         let newest = replica.generation.0;
@@ -125,7 +127,7 @@ fn place(
             generation.0
         )));
     }
-    let member = tx.state.nodes.get(node).ok_or_else(|| absent("node", node))?;
+    let member = tx.state.nodes.get(node).ok_or_else(|| not_found("node", node))?;
     if member.status != NodeStatus::Ready || !member.schedulable {
         return Err(stale(format!("node {} takes no work now", member.name)));
     }
@@ -134,7 +136,7 @@ fn place(
         return Err(stale(format!("{id} already has {running} instances")));
     }
     let record = tx.state.revision(&replica.deployment, revision);
-    let record = record.ok_or_else(|| absent("revision", revision))?;
+    let record = record.ok_or_else(|| not_found("revision", revision))?;
     let service = &replica.service;
     let (Some(hash), Some(image)) = (record.hashes.get(service), record.images.get(service)) else {
         return Err(stale(format!("revision {revision} has no service {service}")));
@@ -145,13 +147,14 @@ fn place(
     let blocks = match address::reserve(tx, &scopes, node) {
         Ok(blocks) => blocks,
         Err(fault) => {
+            // The step is dropped, so store the reason on the slot where users can see it.
             explain(tx, id, Some(&fault))?;
             return Err(fault);
         }
     };
-    address::occupy(tx, blocks, &scopes, node);
+    address::commit_blocks(tx, blocks, &scopes, node);
     let mut instance = Instance {
-        id: instance_id(id, generation),
+        id: name::instance_id(id, generation),
         deployment: replica.deployment.clone(),
         service: service.clone(),
         slot: replica.slot.clone(),
@@ -170,9 +173,9 @@ fn place(
     let mut replica = replica.as_ref().clone();
     replica.generation = generation;
     replica.waiting = None;
-    tx.touch(&replica.deployment);
+    tx.mark_changed(&replica.deployment);
     tx.state.put(replica);
-    volume::settle(tx, &instance);
+    volume::assign_owner(tx, &instance);
 
     slot_address::allocate(tx, &instance);
     tx.put_instance(instance, None);
@@ -180,7 +183,7 @@ fn place(
 }
 
 fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
-    let instance = tx.state.instances.get(id).ok_or_else(|| absent("instance", id))?;
+    let instance = tx.state.instances.get(id).ok_or_else(|| not_found("instance", id))?;
     let state = instance.status.state;
     let mut instance = Instance { desired: Desired::Stop, ..instance.as_ref().clone() };
     let node = tx.state.nodes.get(&instance.node);
@@ -193,7 +196,7 @@ fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Notes that an instance was given up with its node. What it did there proves nothing.
+/// Records that an instance was lost with its node, so that it does not count as a rollout failure.
 fn mark_lost(status: &mut InstanceStatus, at: WallMs) {
     let from = status.state;
     if from.may_become(InstanceState::Lost) && from != InstanceState::Lost {
@@ -203,7 +206,7 @@ fn mark_lost(status: &mut InstanceStatus, at: WallMs) {
 
 fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     if !tx.state.replicas.contains_key(id) {
-        return Err(absent("replica", id));
+        return Err(not_found("replica", id));
     }
     if tx.state.instances_of(id).next().is_some() {
         return Err(stale(format!("{id} still has an instance")));
@@ -212,19 +215,20 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     let is_used_again = tx.state.feature_level() >= level::INDEX_REUSE;
     let key = (replica.deployment.clone(), replica.service.clone());
     slot_address::release_if_gone(tx, &key);
+    // The replica id may be reused, but its instance ids must not be.
     if matches!(replica.slot, Slot::Node(_)) || is_used_again {
         tx.state.raise_floor(key, replica.generation);
     }
-    tx.touch(&replica.deployment);
+    tx.mark_changed(&replica.deployment);
     Ok(())
 }
 
 fn explain(tx: &mut Tx<'_>, id: &ReplicaId, waiting: Option<&Fault>) -> Result<(), Fault> {
-    let replica = tx.state.replicas.get(id).ok_or_else(|| absent("replica", id))?;
+    let replica = tx.state.replicas.get(id).ok_or_else(|| not_found("replica", id))?;
     let replica = Replica { waiting: waiting.cloned(), ..replica.as_ref().clone() };
     let deployment = replica.deployment.clone();
     if tx.state.put(replica) {
-        tx.touch(&deployment);
+        tx.mark_changed(&deployment);
     }
     Ok(())
 }
@@ -233,11 +237,11 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
     let name = &rollout.deployment;
     tx.live_deployment(name)?;
     if tx.state.revision(name, rollout.to).is_none() {
-        return Err(absent("revision", rollout.to));
+        return Err(not_found("revision", rollout.to));
     }
     let current = tx.state.current(name);
     if !current.is_some_and(|record| record.spec.services.contains_key(&rollout.service)) {
-        return Err(absent("service", &rollout.service));
+        return Err(not_found("service", &rollout.service));
     }
     let key = (name.clone(), rollout.service.clone());
     let was_paused = tx
@@ -248,7 +252,8 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
     if !tx.state.put(rollout.clone()) {
         return Ok(());
     }
-    tx.touch(name);
+    tx.mark_changed(name);
+    // Copy the failure to the revision, because the next rollout overwrites this record.
     let record = tx.state.revision(name, rollout.to).filter(|_| rollout.reason.is_some());
     if let Some(record) = record.filter(|_| tx.state.feature_level() >= level::RETRIES) {
         tx.state.put(RevisionRecord { failure: rollout.reason.clone(), ..record.as_ref().clone() });
@@ -272,7 +277,7 @@ fn settle_revision(
     status: RevisionStatus,
 ) -> Result<(), Fault> {
     let deployment: &Deployment =
-        tx.state.deployments.get(name).ok_or_else(|| absent("deployment", name))?;
+        tx.state.deployments.get(name).ok_or_else(|| not_found("deployment", name))?;
     let is_current = deployment.revision == number;
     let fits = match status {
         RevisionStatus::Active => is_current,
@@ -282,17 +287,17 @@ fn settle_revision(
     if !fits {
         return Err(stale(format!("revision {number} cannot end as {}", status.as_str())));
     }
-    let record = tx.state.revision(name, number).ok_or_else(|| absent("revision", number))?;
+    let record = tx.state.revision(name, number).ok_or_else(|| not_found("revision", number))?;
     let failure = record.failure.clone().filter(|_| status != RevisionStatus::Active);
     let record = RevisionRecord { status, failure, ..record.as_ref().clone() };
     if tx.state.put(record) {
-        tx.touch(name);
+        tx.mark_changed(name);
     }
     Ok(())
 }
 
 fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
-    let deployment = tx.state.deployments.get(name).ok_or_else(|| absent("deployment", name))?;
+    let deployment = tx.state.deployments.get(name).ok_or_else(|| not_found("deployment", name))?;
     if deployment.deleting.is_none() {
         return Err(stale(format!("deployment {name} is not being deleted")));
     }
@@ -311,12 +316,12 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     }
     tx.state.take::<Deployment>(name);
     if tx.state.feature_level() >= level::INDEX_REUSE {
-        tx.state.forget_numbers(name);
+        tx.state.remove_counters(name);
         volume::forget_lost(tx, name);
     }
     address::release_deployment(tx, name);
     slot_address::release(tx, name);
     super::resource::purge(tx, name);
-    tx.touch(name);
+    tx.mark_changed(name);
     Ok(())
 }

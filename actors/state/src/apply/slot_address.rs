@@ -5,8 +5,8 @@ use crate::ServiceKey;
 use jaco_model::entity::{Instance, SlotAddress};
 use jaco_model::{DeploymentName, level};
 
-/// Gives an instance's slot the addresses that it lacks. A full pool fails nothing: the service's
-/// name then resolves to the container's own address.
+/// Allocates the missing addresses of an instance's slot. An exhausted pool is not an error: the
+/// service name then resolves to the container's own address.
 pub(super) fn allocate(tx: &mut Tx<'_>, instance: &Instance) {
     if tx.state.feature_level() < level::SLOT_ADDRESSES {
         return;
@@ -15,7 +15,7 @@ pub(super) fn allocate(tx: &mut Tx<'_>, instance: &Instance) {
         let (deployment, service) = (instance.deployment.clone(), instance.service.clone());
         let key = ((deployment, service), scope, instance.slot.clone());
         if !tx.state.slot_addresses.contains_key(&key)
-            && let Some(address) = tx.state.space.single(tx.state.ipam().block_prefix)
+            && let Some(address) = tx.state.free_blocks.single_address(tx.state.ipam().block_prefix)
         {
             let ((deployment, service), scope, slot) = key;
             tx.state.put(SlotAddress { deployment, service, scope, slot, address });
@@ -23,14 +23,15 @@ pub(super) fn allocate(tx: &mut Tx<'_>, instance: &Instance) {
     }
 }
 
-/// Gives addresses to the slots of all instances, when the feature level or the address plan is new.
+/// Allocates addresses for all instances, after the feature level was raised or IPAM was
+/// configured.
 pub(super) fn allocate_all(tx: &mut Tx<'_>) {
     for instance in tx.state.instances.clone().values() {
         allocate(tx, instance);
     }
 }
 
-/// Releases the addresses of a deployment's services that are gone.
+/// Releases the addresses of a deployment's removed services.
 pub(super) fn release(tx: &mut Tx<'_>, deployment: &DeploymentName) {
     let keys = tx.state.slot_address_keys(deployment);
     let unused: Vec<_> =

@@ -1,15 +1,13 @@
-//! The hash by which replicas are compared: equal hashes, no replacement.
+//! The spec hash, which decides whether a new revision replaces the instances of a service.
 //!
-//! It covers what makes the container: its configuration, the probes, the definitions of the
-//! networks and volumes it uses, the ports that the engine publishes, and the image's digest. The
-//! number of replicas, placement, policies, documented ports and who may join a network are not in
-//! it, so changing them replaces nothing. It is keyed because it is shown to people and must not
-//! help to guess an environment value.
+//! It covers the container configuration, the probes, the definitions of the networks and volumes
+//! in use, the host-mode ports and the image digest. It excludes the replica count, placement,
+//! policies, other ports and network sharing, so changing those replaces nothing. It is an
+//! HMAC-SHA256, because users can see it and must not be able to guess environment values from it.
 //!
-//! A spec keeps its hash in every later version: members of several versions must agree on it, and
-//! an upgrade replaces no container. So a field is only in it while it is set, except those that
-//! the first release always wrote, which stay. `tests/state/releases.rs` refuses a new field that
-//! is written without being set.
+//! The hash of a spec must be stable across releases: nodes of different versions must agree on it,
+//! and an upgrade must not replace containers. A field added after the first release is therefore
+//! serialised only when it is set. `tests/state/compatibility.rs` enforces this.
 
 use hmac::{Hmac, KeyInit, Mac};
 use jaco_model::entity::ImagePin;
@@ -22,8 +20,8 @@ use sha2::Sha256;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// What the hash is made of. The order of fields is part of the format; a new one comes last and is
-/// left out while it is not set.
+/// Input of the hash. The field order is part of the format: add new fields at the end and skip
+/// them when unset.
 #[derive(Serialize)]
 struct Canonical<'a> {
     image: &'a str,
@@ -34,7 +32,7 @@ struct Canonical<'a> {
     ports: Vec<&'a PortSpec>,
 }
 
-/// The hash of one service as 64 hex digits. `key` is the cluster's, in hex.
+/// Returns the hash of a service as 64 hex digits. `key` is the cluster's hash key in hex.
 pub(super) fn spec_hash(
     key: &str,
     deployment: &DeploymentSpec,
@@ -62,7 +60,7 @@ pub(super) fn spec_hash(
         ports: service.ports.iter().filter(|port| is_engine_port(port)).collect(),
     };
     let mut mac = Hmac::<Sha256>::new_from_slice(&unhex(key)).expect("HMAC takes keys of any size");
-    mac.update(&crate::digest::canonical(&canonical));
+    mac.update(&crate::state_hash::canonical(&canonical));
     let mut text = String::with_capacity(64);
     for byte in mac.finalize().into_bytes() {
         write!(text, "{byte:02x}").expect("writing to a string cannot fail");
@@ -70,7 +68,7 @@ pub(super) fn spec_hash(
     text
 }
 
-/// The configuration without what the digest replaces: two tags of one image are one container.
+/// Clears the image reference and pull policy, so that two tags with the same digest hash equally.
 fn effective(container: &ContainerSpec) -> ContainerSpec {
     let image = String::new();
     ContainerSpec { image, pull_policy: PullPolicy::default(), ..container.clone() }
@@ -83,12 +81,12 @@ fn definitions<'a, T>(
     names.filter_map(|name| all.get_key_value(name)).map(|(k, v)| (k.as_str(), v)).collect()
 }
 
-/// Those that the engine publishes; the others are listeners of the daemon.
+/// Returns true if the engine publishes the port. The ingress serves the other published ports.
 fn is_engine_port(port: &PortSpec) -> bool {
     port.published.is_some() && port.mode == PortMode::Host
 }
 
-/// The bytes of a hex text whose form `cluster init` has checked.
+/// Decodes hex that `cluster init` has validated.
 fn unhex(text: &str) -> Vec<u8> {
     let pairs = text.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap_or_default());
     pairs.filter_map(|pair| u8::from_str_radix(pair, 16).ok()).collect()

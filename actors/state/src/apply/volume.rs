@@ -1,4 +1,4 @@
-//! Named volumes: who holds them, whose data they are, and when they go.
+//! Named volumes: their nodes, the slots that own their data, and their removal.
 
 use super::Tx;
 use super::node::invalid;
@@ -15,9 +15,9 @@ pub(super) fn report_volume(
     report: &VolumeReport,
 ) -> Result<(), Fault> {
     let key = (report.name.clone(), node.clone());
-    let Some(held) = tx.state.volumes.get(&key) else {
+    let Some(existing) = tx.state.volumes.get(&key) else {
         if report.present {
-            let made = Volume {
+            let created = Volume {
                 name: report.name.clone(),
                 node: node.clone(),
                 deployment: report.deployment.clone(),
@@ -25,26 +25,28 @@ pub(super) fn report_volume(
                 driver: report.driver.clone(),
                 created_at: tx.now,
                 removing: false,
-                slot: tenant(tx.state, node, report),
+                slot: mounting_slot(tx.state, node, report),
             };
-            disown_others(tx, &made);
-            tx.state.put(made);
-            tx.touch(&report.deployment);
+            disown_others(tx, &created);
+            tx.state.put(created);
+            tx.mark_changed(&report.deployment);
+            // The report may arrive after `delete --volumes`.
             release_volumes(tx, &report.deployment);
         }
         return Ok(());
     };
-    if held.deployment == report.deployment && held.key == report.key {
+    if existing.deployment == report.deployment && existing.key == report.key {
         if !report.present {
             tx.state.take::<Volume>(&key);
-            tx.touch(&report.deployment);
+            tx.mark_changed(&report.deployment);
         }
         return Ok(());
     }
-    take_over(tx, held.as_ref().clone(), report)
+    take_over(tx, existing.as_ref().clone(), report)
 }
 
-/// Records the volumes that a deployment takes over, so that its replicas go where the data is.
+/// Records the existing volumes that a deployment adopts, so that its replicas are placed with the
+/// data.
 pub(super) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     for (key, volume) in &spec.volumes {
         let current = tx.state.current(&spec.name).and_then(|it| it.spec.volumes.get(key));
@@ -61,38 +63,42 @@ pub(super) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
             if tx.state.nodes.contains_key(node)
                 && let Err(fault) = report_volume(tx, node, &report)
             {
-                tx.drop_part(fault);
+                tx.emit_dropped(fault);
             }
         }
     }
 }
 
-/// Notes in an instance's revision that its service has anonymous volumes.
-pub(super) fn note_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
+/// Records in the instance's revision that its service has anonymous volumes.
+pub(super) fn record_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
     let record = tx.state.revision(&instance.deployment, instance.revision);
     if let Some(record) = record.filter(|it| !it.with_anonymous_volumes.contains(&instance.service))
     {
         let mut record = record.as_ref().clone();
         record.with_anonymous_volumes.insert(instance.service.clone());
         tx.state.put(record);
-        tx.touch(&instance.deployment);
+        tx.mark_changed(&instance.deployment);
     }
 }
 
-/// A deployment may use the volume of one that is gone, under a name its user chose.
-fn take_over(tx: &mut Tx<'_>, held: Volume, report: &VolumeReport) -> Result<(), Fault> {
-    if !report.present || held.removing || tx.state.deployments.contains_key(&held.deployment) {
-        let message = format!("volume {} belongs to deployment {}", held.name, held.deployment);
+/// Transfers an explicitly named volume from a deleted deployment to the reported one.
+fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result<(), Fault> {
+    if !report.present
+        || existing.removing
+        || tx.state.deployments.contains_key(&existing.deployment)
+    {
+        let message =
+            format!("volume {} belongs to deployment {}", existing.name, existing.deployment);
         let fault = Fault::new(ErrorCode::NameCollision, message);
-        return Err(fault.with("name", held.name).with("owner", held.deployment));
+        return Err(fault.with("name", existing.name).with("owner", existing.deployment));
     }
     let (deployment, key) = (report.deployment.clone(), report.key.clone());
-    tx.touch(&deployment);
-    tx.state.put(Volume { deployment, key, ..held });
+    tx.mark_changed(&deployment);
+    tx.state.put(Volume { deployment, key, ..existing });
     Ok(())
 }
 
-/// Marks the volumes of a deployment for removal once nothing can use them any more.
+/// Marks the volumes for removal once a deployment deleted with `--volumes` has no instances left.
 pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
     let wanted = tx.state.deployments.get(name).is_some_and(|d| d.deleting == Some(true));
     if !wanted || has_instances(tx, name) {
@@ -113,18 +119,18 @@ fn has_instances(tx: &Tx<'_>, name: &DeploymentName) -> bool {
     })
 }
 
-/// Has the node remove a volume. One whose node is no member any more is forgotten.
+/// Marks a volume for removal by its node, or drops the record if the node was removed.
 fn discard(tx: &mut Tx<'_>, volume: &Volume) {
     if tx.state.nodes.contains_key(&volume.node) {
         tx.state.put(Volume { removing: true, ..volume.clone() });
     } else {
         tx.state.take::<Volume>(&(volume.name.clone(), volume.node.clone()));
     }
-    tx.touch(&volume.deployment);
+    tx.mark_changed(&volume.deployment);
 }
 
-/// The replica on a node that mounts a volume of its deployment.
-fn tenant(state: &State, node: &NodeId, report: &VolumeReport) -> Option<Slot> {
+/// Returns the slot that mounts the reported volume on `node`.
+fn mounting_slot(state: &State, node: &NodeId, report: &VolumeReport) -> Option<Slot> {
     if state.feature_level() < level::INDEX_REUSE {
         return None;
     }
@@ -134,7 +140,7 @@ fn tenant(state: &State, node: &NodeId, report: &VolumeReport) -> Option<Slot> {
     users.last().map(|instance| instance.slot.clone())
 }
 
-/// The engine's names of the named volumes of an instance, with their specs.
+/// Returns the engine name and spec of each named volume of an instance.
 fn mounts<'a>(
     state: &'a State,
     instance: &'a Instance,
@@ -147,7 +153,7 @@ fn mounts<'a>(
     })
 }
 
-/// The declared volumes that a service mounts, with their keys.
+/// Returns the key and spec of each declared volume that a service mounts.
 fn volumes_of<'a>(
     spec: &'a DeploymentSpec,
     service: &'a ServiceSpec,
@@ -155,47 +161,51 @@ fn volumes_of<'a>(
     service.mounted_volumes().filter_map(|key| Some((key, spec.volumes.get(key)?)))
 }
 
-/// Notes that the volumes of an instance on its node are from now on its replica's.
-pub(super) fn settle(tx: &mut Tx<'_>, instance: &Instance) {
+/// Makes the instance's slot the owner of its volumes on that node.
+pub(super) fn assign_owner(tx: &mut Tx<'_>, instance: &Instance) {
     if tx.state.feature_level() < level::INDEX_REUSE {
         return;
     }
     let names: Vec<String> = mounts(tx.state, instance).map(|(name, _)| name).collect();
     for name in names {
-        let held = tx.state.volumes.get(&(name, instance.node.clone())).cloned();
-        if let Some(held) = held.filter(|held| held.deployment == instance.deployment) {
-            let held = Volume { slot: Some(instance.slot.clone()), ..held.as_ref().clone() };
-            disown_others(tx, &held);
-            tx.state.put(held);
+        let existing = tx.state.volumes.get(&(name, instance.node.clone())).cloned();
+        if let Some(existing) =
+            existing.filter(|existing| existing.deployment == instance.deployment)
+        {
+            let existing =
+                Volume { slot: Some(instance.slot.clone()), ..existing.as_ref().clone() };
+            disown_others(tx, &existing);
+            tx.state.put(existing);
         }
     }
 }
 
-/// A replica has one volume of a name: an older one that it left behind is nobody's.
-fn disown_others(tx: &mut Tx<'_>, held: &Volume) {
-    if held.slot.is_none() {
+/// Clears the owner of the slot's volumes of the same name on other nodes. A slot owns at most one.
+fn disown_others(tx: &mut Tx<'_>, existing: &Volume) {
+    if existing.slot.is_none() {
         return;
     }
-    let is_older = |other: &&Arc<Volume>| other.node != held.node && other.slot == held.slot;
+    let is_older =
+        |other: &&Arc<Volume>| other.node != existing.node && other.slot == existing.slot;
     let others: Vec<Arc<Volume>> =
-        tx.state.volumes_called(&held.name).filter(is_older).cloned().collect();
+        tx.state.volumes_called(&existing.name).filter(is_older).cloned().collect();
     for other in others {
         tx.state.put(Volume { slot: None, ..other.as_ref().clone() });
     }
 }
 
-/// Notes whose all volumes are, once that can be written.
-pub(super) fn settle_all(tx: &mut Tx<'_>) {
+/// Backfills the owners of all volumes after the feature level was raised.
+pub(super) fn assign_all_owners(tx: &mut Tx<'_>) {
     let wanted = tx.state.instances.values().filter(|i| i.desired == Desired::Run);
     let wanted: Vec<Arc<Instance>> = wanted.cloned().collect();
     for instance in wanted {
-        settle(tx, &instance);
+        assign_owner(tx, &instance);
     }
 }
 
-/// The volumes of a node that is removed. What a deployment names stays known, or its service would
-/// start on an empty one elsewhere without a word.
-pub(super) fn leave(tx: &mut Tx<'_>, node: &NodeId) {
+/// Drops the volumes of a removed node, except those that a deployment still declares. Without
+/// their records, the service would silently start on an empty volume elsewhere.
+pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let is_named = |volume: &Volume| {
         let record = tx.state.current(&volume.deployment);
         record.is_some_and(|record| record.spec.volumes.contains_key(&volume.key))
@@ -207,7 +217,7 @@ pub(super) fn leave(tx: &mut Tx<'_>, node: &NodeId) {
     forget(tx, &gone);
 }
 
-/// Forgets what removed nodes held for a deployment that is gone.
+/// Drops a purged deployment's volumes on removed nodes.
 pub(super) fn forget_lost(tx: &mut Tx<'_>, name: &DeploymentName) {
     let is_lost = |volume: &&Arc<Volume>| {
         volume.deployment == *name && !tx.state.nodes.contains_key(&volume.node)
@@ -223,20 +233,20 @@ fn forget(tx: &mut Tx<'_>, volumes: &[Arc<Volume>]) {
 }
 
 pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Result<Reply, Fault> {
-    let held = tx.state.volumes_called(name);
-    let held = held.filter(|volume| node.is_none_or(|node| volume.node == *node));
-    let held: Vec<Arc<Volume>> = held.cloned().collect();
-    if held.is_empty() {
+    let existing = tx.state.volumes_called(name);
+    let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
+    let existing: Vec<Arc<Volume>> = existing.cloned().collect();
+    if existing.is_empty() {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no volume \"{name}\""));
         return Err(fault.with("kind", "volume").with("name", name));
     }
-    if held.len() > 1 {
+    if existing.len() > 1 {
         let name_of = |volume: &Arc<Volume>| host_of(tx.state, &volume.node);
-        let hosts = held.iter().map(name_of).collect::<Vec<_>>().join(", ");
+        let hosts = existing.iter().map(name_of).collect::<Vec<_>>().join(", ");
         let message = format!("volume \"{name}\" is on {hosts}; say which one is meant");
         return Err(invalid(message, "node", "required").with("hosts", hosts));
     }
-    for volume in &held {
+    for volume in &existing {
         let mut here = tx.state.instances_on(&volume.node);
         let user = here.find(|instance| mounts(tx.state, instance).any(|(used, _)| used == name));
         if let Some(user) = user {
@@ -245,17 +255,17 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
             return Err(fault.with("name", name).with("by", &user.id.replica));
         }
     }
-    for volume in held {
+    for volume in existing {
         discard(tx, &volume);
     }
     tx.audit("volume_remove", &[("volume", name.to_owned())]);
     Ok(Reply::Done)
 }
 
-/// Refuses more replicas of a service whose data is in one volume on one node, until the file says
-/// what they shall do with it: nobody wants two databases on one directory, or an empty shop window
-/// beside a full one.
-pub(super) fn check_growth(
+/// Rejects scaling a service beyond one replica while its data is in a single local volume, until
+/// the manifest states whether replicas share it. Neither default is safe: two databases could
+/// write to one directory, or a replica could serve an empty volume.
+pub(super) fn check_scale_up(
     state: &State,
     spec: &DeploymentSpec,
     deployment: Option<&Deployment>,
@@ -264,13 +274,18 @@ pub(super) fn check_growth(
         let jaco_model::spec::ServiceMode::Replicated { replicas } = service.mode else { continue };
         let scale = deployment.and_then(|deployment| deployment.scale.get(&service.name));
         let scale = scale.filter(|scale| scale.file == replicas);
-        check_copies(state, spec, service, scale.map_or(replicas, |scale| scale.replicas))?;
+        check_service_scale_up(
+            state,
+            spec,
+            service,
+            scale.map_or(replicas, |scale| scale.replicas),
+        )?;
     }
     Ok(())
 }
 
-/// The same for one service and a number.
-pub(super) fn check_copies(
+/// Like [`check_scale_up`], for one service and replica count.
+pub(super) fn check_service_scale_up(
     state: &State,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
@@ -282,16 +297,17 @@ pub(super) fn check_copies(
         || matches!(service.placement.policy, PlacementPolicy::Hosts | PlacementPolicy::Global)
         || service.ports.iter().any(|port| port.mode == PortMode::Host);
     let fitting = crate::eligible_nodes(state, &service.placement).take(2).count();
-    let is_clear = by_node || fitting < 2 || present > 1 || replicas as usize <= present.max(1);
-    if is_clear || state.feature_level() < level::INDEX_REUSE {
+    let is_unambiguous =
+        by_node || fitting < 2 || present > 1 || replicas as usize <= present.max(1);
+    if is_unambiguous || state.feature_level() < level::INDEX_REUSE {
         return Ok(());
     }
     for (key, volume) in volumes_of(spec, service) {
         let mut holders = state.volumes_called(&volume.name);
         let holder = holders.next().filter(|_| holders.next().is_none());
-        let open =
+        let is_unspecified =
             volume.is_node_local() && !volume.external && !volume.shared && !volume.per_replica;
-        if let Some(holder) = holder.filter(|_| open) {
+        if let Some(holder) = holder.filter(|_| is_unspecified) {
             let host = host_of(state, &holder.node);
             let name = &service.name;
             let message = format!(

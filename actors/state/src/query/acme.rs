@@ -1,4 +1,4 @@
-//! Which domains want an automatic certificate, and what there is to show about each.
+//! ACME queries: the domains that need an automatic certificate, and the progress of each.
 
 use super::{RouteOf, owner_of, routed_specs};
 use crate::State;
@@ -8,41 +8,38 @@ use jaco_model::spec::{Challenge, DeploymentSpec, DnsProvider, RouteSpec, Secret
 use jaco_model::{DeploymentName, Millis, RequestId, WallMs};
 use std::collections::BTreeMap;
 
-/// Between two looks at a name that an order failed for. They cost the authority nothing.
-const NAME_CHECKED_EVERY: u64 = 60_000;
-/// How long it is tried to remove a record.
+/// Interval in milliseconds between checks of a domain that failed its preflight. The checks do not
+/// contact the CA.
+const PREFLIGHT_INTERVAL_MS: u64 = 60_000;
+/// Time for which the removal of a DNS-01 record is retried.
 const RECORD_KEPT: Millis = Millis::secs(86_400);
 
-/// One line about an automatic certificate; no key is in it.
+/// Summary of an automatic certificate, without key material.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateRow {
-    /// For which name.
     pub domain: String,
-    /// Who issued it, or who is asked.
+    /// Kind of the CA that issued the certificate, or else of the current order.
     pub environment: Option<&'static str>,
-    /// Since when it is valid.
     pub not_before: Option<WallMs>,
-    /// Until when it is valid.
     pub not_after: Option<WallMs>,
-    /// When it came.
     pub issued_at: Option<WallMs>,
-    /// `issued`, `wanted`, `backoff`, `preflight_failed`, `rate_limited`, `failed` when an operator
-    /// is needed, or the state of its order.
+    /// `issued`, `wanted`, `backoff`, `preflight_failed`, `rate_limited`, `failed` (needs an
+    /// operator), or the state of the current order.
     pub state: &'static str,
-    /// Whom the order under way goes to.
+    /// Kind of the CA of the current order.
     pub order: Option<CaKind>,
-    /// Failures in a row.
+    /// Number of consecutive failures.
     pub attempts: u32,
-    /// A word for why the last order failed.
+    /// Error class of the last failure.
     pub class: Option<String>,
-    /// Why the last order failed.
     pub last_error: Option<String>,
-    /// When the next try is, as it is written down; see [`CertificateRow::next_attempt_at`].
+    /// Stored time of the next attempt; see [`CertificateRow::next_attempt_at`].
     pub next_attempt: Option<WallMs>,
 }
 
 impl CertificateRow {
-    /// When the next try is, at `now`. A name that failed its preflight is looked at each minute.
+    /// Returns the time of the next attempt. A domain that failed its preflight is checked every
+    /// minute.
     pub fn next_attempt_at(&self, now: WallMs) -> Option<WallMs> {
         let written = self.next_attempt?;
         let is_checked = self.state == "preflight_failed";
@@ -50,18 +47,18 @@ impl CertificateRow {
     }
 }
 
-/// How a domain wants its certificate.
+/// ACME settings of a domain that needs a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ DesiredCertificate
 pub struct AcmeWish {
-    /// The deployment that owns it.
+    /// The deployment that owns the domain.
     pub owner: DeploymentName,
-    /// Mail address that its owner names; empty when it names none.
+    /// The owner's email address; empty if not set.
     pub contact: String,
-    /// How the authority shall check the domain.
     pub challenge: Challenge,
 }
 
-/// Domains with a route that asks for an automatic certificate, as their owner wants it.
+/// Returns the domains with automatic TLS, each with the settings of its owner.
 pub fn acme_domains(state: &State) -> BTreeMap<String, AcmeWish> {
     let mut routes: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
@@ -69,19 +66,20 @@ pub fn acme_domains(state: &State) -> BTreeMap<String, AcmeWish> {
             routes.entry(&route.domain).or_default().push((spec, route));
         }
     }
-    let wish = |(domain, routes): (&str, Vec<RouteOf<'_>>)| {
+    let desired = |(domain, routes): (&str, Vec<RouteOf<'_>>)| {
         let (spec, route) = owner_of(&routes)?;
+        // HTTP-01 cannot validate a wildcard.
         let is_possible = route.challenge != Challenge::Http || !domain.starts_with('*');
         let contact = spec.acme_email.clone().unwrap_or_default();
-        let wish =
+        let desired =
             AcmeWish { owner: spec.name.clone(), contact, challenge: challenge(spec, route) };
-        is_possible.then(|| (domain.to_owned(), wish))
+        is_possible.then(|| (domain.to_owned(), desired))
     };
-    routes.into_iter().filter_map(wish).collect()
+    routes.into_iter().filter_map(desired).collect()
 }
 
-/// How a route's domain is proven. A provider of the deployment's own goes by both names, so that
-/// none of the cluster or of another deployment is taken for it.
+/// Returns the challenge of a route. A DNS provider defined by the deployment is qualified as
+/// `deployment/name`, so that it cannot be confused with another provider.
 fn challenge(spec: &DeploymentSpec, route: &RouteSpec) -> Challenge {
     match &route.challenge {
         Challenge::Dns(name) if spec.acme_dns.contains_key(name) => {
@@ -91,8 +89,9 @@ fn challenge(spec: &DeploymentSpec, route: &RouteSpec) -> Challenge {
     }
 }
 
-/// The provider of DNS-01 that a deployment brings, by the name that an order has for it, and the
-/// content of the secret that it names. `None` for providers of the cluster's configuration.
+/// Looks up a deployment's DNS-01 provider by its qualified name, together with its secret. Returns
+/// `None` for providers from the cluster configuration.
+//~ deployment_dns_provider
 pub fn own_provider<'s>(
     state: &'s State,
     name: &str,
@@ -103,26 +102,27 @@ pub fn own_provider<'s>(
     Some((provider, provider.method.secret().and_then(|secret| spec.secrets.get(secret))))
 }
 
-/// Whether a route asks for an automatic certificate of a domain.
+/// Returns true if a route needs an automatic certificate for the domain.
 pub(crate) fn wants_certificate(state: &State, domain: &str) -> bool {
     acme_domains(state).contains_key(domain)
 }
 
-/// When a token goes by its age; `None` while its order lives. A record must be removed where it was
-/// published before; what cannot be removed there is forgotten after a day.
+/// Returns the time at which a token is dropped, or `None` while its order is running. A DNS-01
+/// token is kept for another day, so that its record can be removed at the provider.
+//~ token_expires_at
 pub fn token_over_at(token: &ChallengeToken) -> Option<WallMs> {
     let kept = if token.record.is_some() { RECORD_KEPT.0 } else { 0 };
     token.expires_at.map(|end| WallMs(end.0.saturating_add(kept)))
 }
 
-/// Whether it is that time.
-pub(crate) fn is_token_over(token: &ChallengeToken, now: WallMs) -> bool {
+pub(crate) fn is_token_expired(token: &ChallengeToken, now: WallMs) -> bool {
     token_over_at(token).is_some_and(|end| end <= now)
 }
 
-/// Whether a sweep would change something.
+/// Returns true if a sweep would change the state.
+//~ needs_acme_sweep
 pub fn is_acme_due(state: &State, now: WallMs) -> bool {
-    if state.challenge_tokens.values().any(|token| is_token_over(token, now)) {
+    if state.challenge_tokens.values().any(|token| is_token_expired(token, now)) {
         return true;
     }
     let domains = acme_domains(state);
@@ -136,15 +136,17 @@ pub fn is_acme_due(state: &State, now: WallMs) -> bool {
     })
 }
 
-/// When a name is looked at next that failed its preflight. `mark` is one of these times: whoever
-/// knows it knows them all, so that they need not be written down.
+/// Returns the next check of a domain that failed its preflight. Checks repeat at a fixed interval
+/// aligned to `mark`, so they do not have to be stored.
+//~ next_preflight_at
 pub fn next_name_check(mark: WallMs, now: WallMs) -> WallMs {
-    let every = NAME_CHECKED_EVERY;
-    let gone = (now.0 % every + every - mark.0 % every) % every;
-    WallMs((now.0 - gone.min(now.0)).saturating_add(every))
+    let every = PREFLIGHT_INTERVAL_MS;
+    let elapsed = (now.0 % every + every - mark.0 % every) % every;
+    WallMs((now.0 - elapsed.min(now.0)).saturating_add(every))
 }
 
-/// When a user last applied a deployment, changed or not, as long as that is remembered.
+/// Returns the time of the last apply or rollback in the deduplication table, even if it changed
+/// nothing.
 pub fn last_apply_at(state: &State) -> Option<WallMs> {
     let mut latest_first = state.requests_by_age.iter().rev();
     let is_apply = |id: &RequestId| {
@@ -154,33 +156,34 @@ pub fn last_apply_at(state: &State) -> Option<WallMs> {
     latest_first.find(|(_, id)| is_apply(id)).map(|(at, _)| *at)
 }
 
-/// What is known of every automatic certificate, wanted or there, by domain.
+/// Returns summaries of all requested or stored automatic certificates, sorted by domain.
 pub fn certificates(state: &State) -> Vec<CertificateRow> {
-    let wishes = acme_domains(state);
-    let mut domains: Vec<&String> = wishes.keys().chain(state.certificates.keys()).collect();
+    let desired = acme_domains(state);
+    let mut domains: Vec<&String> = desired.keys().chain(state.certificates.keys()).collect();
     domains.sort();
     domains.dedup();
-    domains.into_iter().map(|domain| row(state, domain, wishes.get(domain))).collect()
+    domains.into_iter().map(|domain| row(state, domain, desired.get(domain))).collect()
 }
 
-/// What is known of one domain's automatic certificate.
+/// Returns the summary of one domain's automatic certificate.
 pub fn certificate(state: &State, domain: &str) -> CertificateRow {
     row(state, domain, acme_domains(state).get(domain))
 }
 
-fn row(state: &State, domain: &str, wish: Option<&AcmeWish>) -> CertificateRow {
+fn row(state: &State, domain: &str, desired: Option<&AcmeWish>) -> CertificateRow {
     let known = state.certificates.get(domain);
     let order = state.acme_orders.get(domain);
     let issued = known.and_then(|known| known.issued.as_ref());
     let failure = known.and_then(|known| known.failure.as_ref());
     let without_account = || {
-        let standings = state.acme_standings.values();
+        let directories = state.acme_standings.values();
         let ours = |contact: &str| {
-            wish.is_some_and(|wish| wish.contact.is_empty() || wish.contact == contact)
+            desired.is_some_and(|desired| desired.contact.is_empty() || desired.contact == contact)
         };
-        let failed = standings.filter(|standing| ours(&standing.contact));
-        failed.filter_map(|standing| standing.failure.as_ref()).next()
+        let failed = directories.filter(|directory_state| ours(&directory_state.contact));
+        failed.filter_map(|directory_state| directory_state.failure.as_ref()).next()
     };
+    // Without an order or a failure of its own, a failed account registration explains the wait.
     let account = if order.is_some() || failure.is_some() { None } else { without_account() };
     let shown = match (order, issued, failure) {
         (Some(order), ..) => order.state.as_str(),
@@ -212,19 +215,19 @@ fn row(state: &State, domain: &str, wish: Option<&AcmeWish>) -> CertificateRow {
             .filter(|_| order.is_none())
             .map(|failure| failure.retry_at)
             .or_else(|| account.map(|account| account.retry_at))
-            .or_else(|| known.filter(|_| order.is_none()).and_then(|known| advised(known))),
+            .or_else(|| known.filter(|_| order.is_none()).and_then(|known| ari_renewal_at(known))),
         domain: domain.to_owned(),
     }
 }
 
-/// When its authority advised to renew what is served.
-fn advised(known: &Certificate) -> Option<WallMs> {
+/// Returns the renewal time chosen from the CA's ARI window for the current certificate.
+fn ari_renewal_at(known: &Certificate) -> Option<WallMs> {
     let (issued, advice) = known.issued.as_ref().zip(known.ari.as_ref())?;
     let window = advice.window.as_ref().filter(|_| advice.of == issued.issued_at)?;
     Some(window.chosen_at)
 }
 
-/// The state of a domain whose last order failed.
+/// Maps the class of a failure to the displayed state.
 fn state_of(failure: &CertificateFailure) -> &'static str {
     match failure.class.as_str() {
         "preflight" => "preflight_failed",

@@ -1,7 +1,7 @@
-//! The address plan as others read it: what is given out to whom, and what is left.
+//! IPAM queries: allocated blocks, idle blocks and free addresses.
 
 use super::last_apply_at;
-use crate::{Space, State};
+use crate::{FreeBlocks, State};
 use imbl::OrdSet;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{Block, Instance, Ipam, Scope, ScopeRecord};
@@ -9,30 +9,30 @@ use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long a block is kept for a scope whose last replica has left the node.
+/// Time for which a block is kept after the last replica of its scope has left the node.
 pub(crate) const IDLE_KEPT: Millis = Millis::secs(10 * 60);
 
-/// Scopes that an exhausted pool is explained by.
+/// Number of scopes listed in the error for an exhausted pool.
 const USERS_NAMED: usize = 10;
 
 impl State {
-    /// The address plan; the default one while none was laid down.
+    /// Returns the IPAM configuration, or the default if there is none yet.
     pub fn ipam(&self) -> Ipam {
         self.cluster.as_ref().and_then(|cluster| cluster.ipam).unwrap_or_default()
     }
 
-    /// All addresses of containers and of the mesh.
+    /// Returns the range that contains all container and mesh addresses.
     pub fn pool(&self) -> Ipv4Net {
         self.ipam().pool
     }
 
-    /// The addresses of the members in the mesh.
+    /// Returns the range of the nodes' mesh addresses.
     pub fn mesh_range(&self) -> Ipv4Net {
         self.ipam().mesh_range()
     }
 
-    /// Whether mesh, packet filter and names have nothing to look at in the other state. Cheap: it
-    /// compares no entity, and may say no without need.
+    /// Returns true if the inputs of mesh, firewall and DNS are unchanged. Compares pointers only,
+    /// so it may report a change where there is none.
     pub fn has_same_network(&self, other: &State) -> bool {
         self.ipam() == other.ipam()
             && self.nodes.ptr_eq(&other.nodes)
@@ -42,8 +42,8 @@ impl State {
             && self.blocks.ptr_eq(&other.blocks)
     }
 
-    /// Whether two states have the same automatic certificates, orders for them, and deployments
-    /// that may want some. Cheap when one came from the other.
+    /// Returns true if the ACME entities and the deployments are unchanged. Compares pointers only,
+    /// like [`State::has_same_network`].
     pub fn has_same_certificates(&self, other: &State) -> bool {
         self.deployments.ptr_eq(&other.deployments)
             && self.revisions.ptr_eq(&other.revisions)
@@ -52,22 +52,22 @@ impl State {
             && self.acme_orders.ptr_eq(&other.acme_orders)
             && self.challenge_tokens.ptr_eq(&other.challenge_tokens)
             && self.certificates.ptr_eq(&other.certificates)
-            // Who applies again, with nothing changed, wants names looked at.
+            // An apply that changes nothing still triggers a new preflight.
             && (self.requests.ptr_eq(&other.requests)
                 || last_apply_at(self) == last_apply_at(other))
     }
 
-    /// What is settled about a scope; `None` while it has no block on any node.
+    /// Returns the record of a scope, or `None` if it has no block on any node.
     pub fn scope(&self, scope: &Scope) -> Option<&Arc<ScopeRecord>> {
         self.scopes.get(scope)
     }
 
-    /// The addresses of a scope on a node.
+    /// Returns the block of a scope on a node.
     pub fn block(&self, scope: &Scope, node: &NodeId) -> Option<&Arc<Block>> {
         self.blocks.get(&(scope.clone(), node.clone()))
     }
 
-    /// The addresses of a scope on all nodes, by node.
+    /// Returns the blocks of a scope, sorted by node.
     pub fn blocks_of<'a>(
         &'a self,
         scope: &Scope,
@@ -78,7 +78,7 @@ impl State {
         range.map(|((_, node), block)| (node, block.as_ref()))
     }
 
-    /// The blocks of a node, by scope.
+    /// Returns the blocks of a node, sorted by scope.
     pub fn blocks_on<'a>(
         &'a self,
         node: &NodeId,
@@ -91,20 +91,20 @@ impl State {
         })
     }
 
-    /// The scopes that an instance joins, in the order of its networks.
+    /// Returns the scopes of an instance, in the order of its networks.
     pub fn scopes_of(&self, instance: &Instance) -> Vec<Scope> {
         let specs = self.specs_of(instance);
         specs.map(|(spec, service)| spec.scopes_of(service)).unwrap_or_default()
     }
 
-    /// How many instances of a scope hold an address on a node, also while they leave.
+    /// Counts the instances with an address in a scope on a node, including stopping ones.
     pub fn attached_on(&self, scope: &Scope, node: &NodeId) -> u32 {
         let joins = |instance: &&Arc<Instance>| self.scopes_of(instance).contains(scope);
         u32::try_from(self.instances_on(node).filter(joins).count()).unwrap_or(u32::MAX)
     }
 
-    /// The prefix of a scope's blocks: fixed by its first one, before that what its owner's
-    /// current revision asks for, or the cluster's.
+    /// Returns the prefix length of a scope's blocks. The first block fixes it. Until then it comes
+    /// from the owner's current revision or the cluster default.
     pub fn block_prefix(&self, scope: &Scope) -> u8 {
         if let Some(record) = self.scopes.get(scope) {
             return record.prefix;
@@ -122,16 +122,17 @@ impl State {
         if in_use.len() > Ipam::DISTINCT_PREFIXES { usual } else { wanted }
     }
 
-    /// What is free for blocks at `at`, in cluster time.
-    pub fn free_space(&self, at: WallMs) -> Space {
-        let mut space = self.space.clone();
+    /// Returns the blocks that can be allocated at cluster time `at`.
+    //~ free_blocks_at
+    pub fn free_space(&self, at: WallMs) -> FreeBlocks {
+        let mut free_blocks = self.free_blocks.clone();
         for over in self.quarantine.values().filter(|held| held.until <= at) {
-            space.give(over.net);
+            free_blocks.release(over.net);
         }
-        space
+        free_blocks
     }
 
-    /// How much of what networks may have is given out at `at`, in cluster time: whole percent.
+    /// Returns the allocated percentage of the pool, excluding the mesh, at cluster time `at`.
     pub fn pool_use(&self, at: WallMs) -> u64 {
         let size = |net: Ipv4Net| 1_u64 << 32_u32.saturating_sub(u32::from(net.prefix_len()));
         let all = size(self.pool()).saturating_sub(size(self.mesh_range()));
@@ -139,19 +140,19 @@ impl State {
         taken.saturating_mul(100).checked_div(all).unwrap_or(0)
     }
 
-    /// When the first of the addresses that were given back can be used again.
+    /// Returns the next time at which a quarantine ends.
     pub fn next_free_at(&self, after: WallMs) -> Option<WallMs> {
         self.quarantine.values().map(|held| held.until).filter(|until| *until > after).min()
     }
 
-    /// The blocks that nobody uses, longest idle first, and when each may be given back.
+    /// Returns the idle blocks with their earliest release time, oldest first.
     pub fn idle_blocks(&self) -> impl Iterator<Item = (WallMs, &Scope, &NodeId)> {
         self.blocks_by_idle
             .iter()
             .map(|(since, scope, node)| (WallMs(since.0.saturating_add(IDLE_KEPT.0)), scope, node))
     }
 
-    /// Why no block of a prefix is left at `at`, in cluster time.
+    /// Builds the error for a pool without a free block of this prefix length at cluster time `at`.
     pub fn pool_exhausted(&self, prefix: u8, at: WallMs) -> Fault {
         let pool = self.pool();
         let held = self.quarantine.values().filter(|held| held.until > at);

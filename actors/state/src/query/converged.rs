@@ -1,6 +1,6 @@
-//! Whether a revision has been reached: what `jaco apply` waits for.
+//! Convergence of a revision, which `jaco apply` waits for.
 
-use super::instances::{fulfils, is_up_to_date, lost_with};
+use super::instances::{down_node_of, is_running_or_completed, is_up_to_date};
 use super::wanted_count;
 use crate::State;
 use jaco_model::entity::{Desired, Instance, Replica, Rollout, RolloutState, Slot};
@@ -8,9 +8,9 @@ use jaco_model::{DeploymentName, Revision, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Whether a revision is the current one and every wanted replica serves it, none serves anything
-/// else, and no rollout is under way. Old instances may still drain. Replicas that wait for a node
-/// that is down are done without: nobody knows when it is back.
+/// Returns true if the revision is current, all desired replicas run it, and no rollout is in
+/// progress. Old instances may still be draining. Replicas that wait for a down node are ignored,
+/// because that wait is unbounded.
 pub fn is_converged(state: &State, deployment: &DeploymentName, revision: Revision) -> bool {
     let Some(record) = state.current(deployment) else { return false };
     let leaving = state.deployments.get(deployment).is_none_or(|d| d.deleting.is_some());
@@ -38,7 +38,7 @@ fn is_service_converged(
     let instances = slots.flat_map(|slot| state.instances_of(&slot.id).map(move |i| (slot, i)));
     let wanted_ones = instances.filter(|(_, i)| i.desired == Desired::Run);
     let (lost, running): (Vec<_>, Vec<_>) =
-        wanted_ones.partition(|(_, instance)| lost_with(state, instance).is_some());
+        wanted_ones.partition(|(_, instance)| down_node_of(state, instance).is_some());
     let rollout = state.rollouts.get(&key);
     let is_rolled = rollout.is_some_and(|rollout| rollout.to == revision);
     let is_held = |(slot, _): &&(&Arc<Replica>, &Arc<Instance>)| {
@@ -49,15 +49,15 @@ fn is_service_converged(
     let held = lost.iter().filter(is_held).count();
     let good = |(slot, instance): &(&Arc<Replica>, &Arc<Instance>)| {
         let restarted = instance.status.in_place_done >= instance.in_place;
-        fulfils(instance) && restarted && is_up_to_date(state, slot, instance)
+        is_running_or_completed(instance) && restarted && is_up_to_date(state, slot, instance)
     };
     running.len() + held == wanted
         && running.iter().all(good)
-        && !rollout.is_some_and(|rollout| holds_back(rollout, revision))
+        && !rollout.is_some_and(|rollout| blocks_convergence(rollout, revision))
 }
 
-/// Whether a rollout still has to prove `revision`, or has failed to.
-fn holds_back(rollout: &Rollout, revision: Revision) -> bool {
+/// Returns true if the rollout is still running or has failed for `revision`.
+fn blocks_convergence(rollout: &Rollout, revision: Revision) -> bool {
     match rollout.state {
         RolloutState::InProgress => true,
         RolloutState::Paused | RolloutState::Aborted => rollout.to == revision,

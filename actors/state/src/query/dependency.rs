@@ -1,4 +1,4 @@
-//! Whether what a service depends on is there, judged over the whole cluster.
+//! Evaluates `depends_on` conditions across the cluster.
 
 use super::{shown_state, target_hash, wanted_count};
 use crate::State;
@@ -7,10 +7,10 @@ use jaco_model::spec::{Condition, Dependency};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use std::sync::Arc;
 
-/// Whether a dependency within a deployment holds now; else `depends_on_unmet`, which names the
-/// dependency, the condition and the state it is in.
+/// Checks a dependency. The `depends_on_unmet` error names the service, the condition and the
+/// current state.
 ///
-/// A dependency with 0 replicas never satisfies, and an ended replica has started.
+/// A service with no replicas meets no condition. A completed replica counts as started.
 pub fn dependency_met(
     state: &State,
     deployment: &DeploymentName,
@@ -33,15 +33,16 @@ pub fn dependency_met(
         }
     };
     let failed = |instance: &&Arc<Instance>| instance.status.state == InstanceState::Failed;
-    let given_up = !instances.is_empty() && instances.iter().all(failed);
-    if holds || (given_up && !dependency.required) {
+    let all_failed = !instances.is_empty() && instances.iter().all(failed);
+    // An optional dependency is awaited too, until all of its instances have failed.
+    if holds || (all_failed && !dependency.required) {
         return Ok(());
     }
     let best = states.into_iter().min_by_key(|state| rank(*state));
     Err(unmet(dependency, best.unwrap_or(InstanceState::Pending).as_str()))
 }
 
-/// Replicas that ended well with what the current revision runs.
+/// Counts the instances that completed successfully with the current spec.
 fn n_completed(instances: &[&Arc<Instance>], target: Option<&str>) -> usize {
     let ended = instances.iter().filter(|instance| {
         instance.status.state == InstanceState::Completed
@@ -54,7 +55,7 @@ fn has_started(state: InstanceState) -> bool {
     matches!(state, InstanceState::Running | InstanceState::Degraded | InstanceState::Completed)
 }
 
-/// Which of several states to show: the most hopeful one.
+/// Ranks states by their distance from ready. The closest one is reported.
 fn rank(state: InstanceState) -> u8 {
     match state {
         InstanceState::Running | InstanceState::Completed => 0,
@@ -69,14 +70,14 @@ fn rank(state: InstanceState) -> u8 {
 
 fn unmet(dependency: &Dependency, state: &str) -> Fault {
     let service = &dependency.service;
-    let (condition, wish) = match dependency.condition {
+    let (condition, goal) = match dependency.condition {
         Condition::ServiceStarted => ("service_started", "to start"),
         Condition::ServiceHealthy => ("service_healthy", "to be healthy"),
         Condition::ServiceCompletedSuccessfully => {
             ("service_completed_successfully", "to complete")
         }
     };
-    Fault::new(ErrorCode::DependsOnUnmet, format!("waits for \"{service}\" {wish} ({state})"))
+    Fault::new(ErrorCode::DependsOnUnmet, format!("waits for \"{service}\" {goal} ({state})"))
         .with("depends_on", service)
         .with("condition", condition)
         .with("state", state)

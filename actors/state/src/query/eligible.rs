@@ -1,4 +1,4 @@
-//! How many replicas a service should have, and which nodes its hard rules allow, apart from room.
+//! Desired replica counts, and the nodes that placement rules allow regardless of capacity.
 
 use crate::State;
 use jaco_model::ReplicaId;
@@ -7,7 +7,8 @@ use jaco_model::spec::{Placement, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How many replicas a service should have now; for a global one, its eligible nodes.
+/// Returns the desired number of replicas. For a global service, this is the number of eligible
+/// nodes.
 pub fn wanted_count(state: &State, deployment: &Deployment, service: &ServiceSpec) -> u32 {
     state.wanted_replicas(deployment, service).unwrap_or_else(|| {
         let nodes = eligible_nodes(state, &service.placement).count();
@@ -15,17 +16,18 @@ pub fn wanted_count(state: &State, deployment: &Deployment, service: &ServiceSpe
     })
 }
 
-/// The nodes that may take work and that a placement's hosts and constraints allow, by id.
+/// Returns the schedulable nodes that satisfy the hosts and constraints, sorted by id.
 pub fn eligible_nodes<'a>(
     state: &'a State,
     placement: &'a Placement,
 ) -> impl Iterator<Item = &'a Arc<Node>> {
-    let takes_work = |node: &&Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
-    state.nodes.values().filter(takes_work).filter(|node| placement.admits(node))
+    let is_schedulable = |node: &&Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
+    state.nodes.values().filter(is_schedulable).filter(|node| placement.admits(node))
 }
 
-/// The replicas that run on a node although their placement no longer allows it. Those of global
-/// services leave by themselves.
+/// Returns the replicas on a node that their placement no longer allows. Global services are
+/// excluded, because the scheduler removes their replicas automatically.
+//~ misplaced_replicas
 pub fn misplaced<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a ReplicaId> {
     let instances = state.instances_on(&node.id);
     let misplaced = instances.filter(|instance| {

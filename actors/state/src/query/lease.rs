@@ -1,17 +1,17 @@
-//! The singletons that run under a lease.
+//! Decides which singletons run under a lease.
 
 use crate::State;
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::level;
 use jaco_model::spec::{NodeLossAction, VolumeSpec};
 
-/// With fewer voters the loss of one ends the majority: a lease would stop the singleton on a
-/// healthy node, and nobody could start it elsewhere.
+/// With fewer voters, losing one loses the quorum. A lease would then stop the singleton on a
+/// healthy node, and no leader could start it elsewhere.
 const VOTERS_MIN: usize = 3;
 
 impl State {
-    /// Returns whether an instance is a singleton that could fail over. One that is bound to its
-    /// node gains nothing from a lease, and keeps running without a majority.
+    /// Returns true if the instance is a singleton that can fail over. A singleton that is tied to
+    /// its node gains nothing from a lease, and keeps running without a quorum.
     pub fn needs_lease(&self, instance: &Instance) -> bool {
         let Some((spec, service)) = self.current_specs_of(instance) else { return false };
         let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));

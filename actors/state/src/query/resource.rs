@@ -1,4 +1,4 @@
-//! Secrets, configs, networks of the cluster, images and content: which exist, and who uses them.
+//! Queries for secrets, configs, cluster networks, images and content, and for their users.
 
 use crate::State;
 use jaco_model::entity::{Keyring, Object, ObjectKey, RevisionRecord, Scope, StoredImage};
@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl State {
-    /// The wrapped data keys; `None` until the content store is first used.
+    /// Returns the wrapped data keys, or `None` until the content store is first used.
     pub fn keyring(&self) -> Option<&Keyring> {
         self.keyrings.get(&()).map(AsRef::as_ref)
     }
 
-    /// One secret or config, or `not_found`.
+    /// Returns a secret or config, or a `not_found` error.
     pub fn object(&self, key: &ObjectKey) -> Result<&Object, Fault> {
         self.objects.get(key).map(AsRef::as_ref).ok_or_else(|| {
             let ObjectKey { kind, name, .. } = key;
@@ -22,7 +22,7 @@ impl State {
         })
     }
 
-    /// The object that an external reference means: the deployment's own, else the cluster's.
+    /// Resolves an external reference. An object of the deployment shadows one of the cluster.
     pub fn resolve_object(
         &self,
         deployment: &DeploymentName,
@@ -45,7 +45,7 @@ impl State {
         used.into_iter().any(|object| object.key == *key)
     }
 
-    /// The current revisions that mount an object.
+    /// Returns the current revisions that mount an object.
     pub fn current_users<'a>(
         &'a self,
         key: &'a ObjectKey,
@@ -54,7 +54,7 @@ impl State {
         alive.filter_map(|it| self.current(&it.name)).filter(|record| self.uses(&record.spec, key))
     }
 
-    /// All content that the state refers to. The rest is garbage.
+    /// Returns all content that the state refers to. Other content can be garbage-collected.
     pub fn live_content(&self) -> BTreeSet<&ContentId> {
         let mounted = self.revisions.values().flat_map(|record| record.spec.files());
         mounted
@@ -65,7 +65,8 @@ impl State {
             .collect()
     }
 
-    /// The stored image that a reference stands for.
+    /// Returns the stored image with this reference.
+    //~ image_by_reference
     pub fn image_called(&self, reference: &str) -> Option<&StoredImage> {
         let reference = image::canonical_reference(reference);
         self.images
@@ -74,15 +75,15 @@ impl State {
             .find(|it: &&StoredImage| it.references.contains(&reference))
     }
 
-    /// The deployments with a kept revision that runs an image.
+    /// Returns the deployments with a retained revision that uses the image.
     pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
         let users =
             self.revisions.values().filter(|it| it.images.values().any(|pin| pin.digest == digest));
         users.map(|it| &it.spec.name).collect()
     }
 
-    /// The images stored before a time that no kept revision runs. A pushed one that still has a name
-    /// may be waiting for its first apply, so it counts only with `all`.
+    /// Returns the images stored before `before` that no retained revision uses. A pushed image
+    /// that still has a name may be waiting for its first apply, so it is included only with `all`.
     pub fn unused_images(&self, before: WallMs, all: bool) -> Vec<String> {
         let old = self
             .images
@@ -91,7 +92,7 @@ impl State {
         old.map(|it| it.digest.clone()).filter(|it| self.image_users(it).is_empty()).collect()
     }
 
-    /// The networks of the cluster, created or in use, with the deployments that join each.
+    /// Returns the cluster networks that were created or are in use, each with its deployments.
     pub fn cluster_network_users(&self) -> BTreeMap<String, BTreeSet<&DeploymentName>> {
         let mut users: BTreeMap<_, _> =
             self.cluster_networks.keys().map(|name| (name.clone(), BTreeSet::new())).collect();
@@ -105,7 +106,7 @@ impl State {
         users
     }
 
-    /// A network as its owner declares it.
+    /// Returns a network as its owner declares it.
     pub fn network_spec(&self, scope: &Scope) -> Option<NetworkSpec> {
         if !scope.is_of_cluster() {
             return self.current(&scope.deployment)?.spec.networks.get(scope.key()).cloned();

@@ -1,27 +1,29 @@
-//! Routes of all deployments, and who owns their domains.
+//! Route lookup by host and path, and domain ownership.
 
 use crate::State;
 use jaco_model::name::{ANY_HOST, is_under_wildcard};
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
 
-/// A route and the deployment it is of.
+/// A route with its deployment.
+//~ DeploymentRoute
 pub type RouteOf<'a> = (&'a DeploymentSpec, &'a RouteSpec);
 
-/// Specs of the deployments that are not being deleted. What leads to one that is goes first.
+/// Returns the current specs of the deployments that receive traffic. A deployment loses its routes
+/// as soon as its deletion starts.
 pub fn routed_specs(state: &State) -> impl Iterator<Item = &DeploymentSpec> {
     let live = state.deployments.values().filter(|deployment| deployment.deleting.is_none());
     live.filter_map(|deployment| Some(state.current(&deployment.name)?.spec.as_ref()))
 }
 
-/// Whose a domain is, among all routes of it: commands are refused that would make two owners, so
-/// whoever shares it owns it, and without that there is one deployment.
+/// Returns the owner's route among all routes of one domain. The owner is the deployment that
+/// shares the domain; an unshared domain has only one deployment.
+//~ domain_owner
 pub fn owner_of<'a>(routes: &[RouteOf<'a>]) -> Option<RouteOf<'a>> {
     let shares = |(_, route): &&RouteOf<'a>| !route.shared_with.is_empty();
     routes.iter().find(shares).or_else(|| routes.first()).copied()
 }
 
-/// All routes of the domain that a host is served under: of that name, else of its wildcard, else
-/// those for any host.
+/// Returns the routes for a host: exact matches, else its wildcard, else the catch-all routes.
 pub fn routes_of_host<'a>(state: &'a State, host: &str) -> Vec<RouteOf<'a>> {
     let all = || routed_specs(state).flat_map(|spec| spec.routes.iter().map(move |r| (spec, r)));
     let own: Vec<_> = all().filter(|(_, route)| route.domain == host).collect();
@@ -35,7 +37,7 @@ pub fn routes_of_host<'a>(state: &'a State, host: &str) -> Vec<RouteOf<'a>> {
     }
 }
 
-/// The route with the longest path that takes this one.
+/// Returns the matching route with the longest path prefix.
 pub fn route_of_path<'a>(routes: &[RouteOf<'a>], path: &str) -> Option<RouteOf<'a>> {
     let holds = |it: &RouteSpec| it.path.is_empty() || it.options.covers(&it.path, path);
     let fitting = routes.iter().filter(|(_, route)| holds(route));
@@ -73,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_path_at_a_border_wins() {
+    fn the_longest_prefix_at_a_segment_boundary_wins() {
         let spec = spec(&["", "/api", "/api/v2"]);
         let routes: Vec<RouteOf<'_>> = spec.routes.iter().map(|route| (&spec, route)).collect();
         let path = |asked| route_of_path(&routes, asked).map(|(_, route)| route.path.as_str());

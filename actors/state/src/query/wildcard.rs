@@ -1,8 +1,9 @@
-//! Names that the certificate of a wildcard serves, so that they need none of their own.
+//! Finds the domains that a wildcard certificate covers, so that they need no certificate of their
+//! own.
 //!
-//! Both kinds of certificates count, also one that a user gave: whoever brings a wildcard does not
-//! want each name to be asked for at an authority, which publishes them, or may refuse them. Nobody
-//! renews that one, so that names under it get their own shortly before its end.
+//! User-supplied wildcards count too: the user does not want each name to be sent to a CA, which
+//! would publish it or might reject it. Such a wildcard is not renewed automatically, so the names
+//! under it get their own certificates shortly before it expires.
 
 use super::{RouteOf, acme_domains, owner_of, routed_specs};
 use crate::State;
@@ -12,42 +13,42 @@ use jaco_model::spec::{DeploymentSpec, TlsMode};
 use jaco_model::{DeploymentName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A wildcard does not serve for others in its last week, or the last tenth of a shorter life.
-const LAST: u64 = 7 * 86_400_000;
+/// A wildcard stops covering other names this many milliseconds before it expires, or in the last
+/// tenth of its lifetime if that is shorter.
+const EXPIRY_MARGIN_MS: u64 = 7 * 86_400_000;
 
 /// A wildcard that is served over TLS.
 #[derive(Clone, Debug)]
 pub struct Wildcard<'s> {
-    /// As in its route, such as `*.example.com`.
+    /// The route's domain, such as `*.example.com`.
     pub domain: &'s str,
-    /// Its owner.
     pub owner: &'s DeploymentSpec,
-    /// Where its certificate comes from.
     pub tls: &'s TlsMode,
-    /// Begin and end of its certificate; `None` while there is none.
+    /// `not_before` and `not_after` of the certificate, if there is one.
     pub validity: Option<(WallMs, WallMs)>,
-    /// Deployments that may have names under it.
+    /// Deployments that may route names under the wildcard.
     shared_with: BTreeSet<&'s DeploymentName>,
-    /// It has no certificate yet, and nothing has gone wrong.
-    is_coming: bool,
+    /// The first certificate has been requested, and no attempt has failed.
+    is_pending: bool,
 }
 
 impl Wildcard<'_> {
-    /// Whether names under it need no certificate of their own at `now`.
+    /// Returns true if names under the wildcard need no certificate of their own at `now`.
+    //~ covers_subdomains
     pub fn suffices(&self, now: WallMs) -> bool {
-        self.validity.map_or(self.is_coming, |(begin, end)| {
-            let last = (end.0.saturating_sub(begin.0) / 10).min(LAST);
+        self.validity.map_or(self.is_pending, |(begin, end)| {
+            let last = (end.0.saturating_sub(begin.0) / 10).min(EXPIRY_MARGIN_MS);
             now.0 < end.0.saturating_sub(last)
         })
     }
 }
 
-/// All wildcards that are served over TLS, by the domain below which their names are.
+/// All wildcards served over TLS, by parent domain.
 #[derive(Clone, Debug, Default)]
 pub struct Wildcards<'s>(BTreeMap<&'s str, Wildcard<'s>>);
 
 impl<'s> Wildcards<'s> {
-    /// Those that the state has.
+    /// Collects the wildcards from the active routes.
     pub fn of(state: &'s State) -> Wildcards<'s> {
         let mut routes: BTreeMap<&str, Vec<RouteOf<'s>>> = BTreeMap::new();
         for spec in routed_specs(state) {
@@ -84,22 +85,23 @@ impl<'s> Wildcards<'s> {
                 tls: &route.tls,
                 validity,
                 shared_with: own.flat_map(|(_, route)| &route.shared_with).collect(),
-                is_coming: is_new && wanted.contains_key(&route.domain),
+                is_pending: is_new && wanted.contains_key(&route.domain),
             };
             Some((parent, wildcard))
         };
         Wildcards(routes.into_iter().filter_map(wildcard).collect())
     }
 
-    /// The wildcard one label above a domain, when its owner lets this deployment have names there.
+    /// Returns the wildcard that matches `domain`, if it belongs to `owner` or is shared with it.
+    //~ matching
     pub fn above(&self, domain: &str, owner: &DeploymentName) -> Option<&Wildcard<'s>> {
         let found = self.0.get(domain.split_once('.')?.1)?;
-        let is_let_in = found.owner.name == *owner || found.shared_with.contains(owner);
-        (is_let_in && is_under_wildcard(domain, found.domain)).then_some(found)
+        let is_allowed = found.owner.name == *owner || found.shared_with.contains(owner);
+        (is_allowed && is_under_wildcard(domain, found.domain)).then_some(found)
     }
 
-    /// The wildcard whose certificate serves a domain that asks for an automatic one: the domain has
-    /// none, or one that ends earlier.
+    /// Returns the wildcard whose certificate is served for `domain`, because the domain's own
+    /// certificate is missing or expires earlier.
     pub fn serving(
         &self,
         state: &State,
@@ -112,7 +114,8 @@ impl<'s> Wildcards<'s> {
         own.is_none_or(|own| own.not_after < end).then_some(above)
     }
 
-    /// The wildcard that a domain relies on at `now`: its certificate serves the domain, or will.
+    /// Like [`Wildcards::serving`], but also returns a wildcard whose certificate is still pending.
+    //~ serving_or_pending
     pub fn instead(
         &self,
         state: &State,
@@ -121,7 +124,7 @@ impl<'s> Wildcards<'s> {
         now: WallMs,
     ) -> Option<&Wildcard<'s>> {
         let has_own = state.certificates.get(domain).is_some_and(|known| known.issued.is_some());
-        let coming = || self.above(domain, owner).filter(|one| !has_own && one.suffices(now));
-        self.serving(state, domain, owner).or_else(coming)
+        let pending = || self.above(domain, owner).filter(|one| !has_own && one.suffices(now));
+        self.serving(state, domain, owner).or_else(pending)
     }
 }

@@ -1,8 +1,8 @@
-//! What all snapshot formats share: entities as lines of a section.
+//! Encoding shared by all snapshot formats: each section holds its entities as JSON Lines.
 
 use super::{Section, SnapshotError};
 use crate::State;
-use crate::digest::canonical;
+use crate::state_hash::canonical;
 use crate::store::Entity;
 use imbl::OrdMap;
 use jaco_model::{DeploymentName, ServiceName};
@@ -10,10 +10,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The section that begins every format.
+/// Name of the first section in every format.
 pub(super) const HEADER: &str = "state";
 
-/// The one line of the first section.
+/// The only line of the first section.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) format: u32,
@@ -25,7 +25,7 @@ struct AnyHeader {
     format: u32,
 }
 
-/// A number kept for a service after the service is gone.
+/// A per-service counter, which can outlive the service.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ServiceLine<T> {
     pub(super) deployment: DeploymentName,
@@ -33,13 +33,25 @@ pub(super) struct ServiceLine<T> {
     pub(super) value: T,
 }
 
-/// The format number of any version's sections.
+/// Reads the format number, which works for snapshots of any version.
 pub(super) fn format(sections: &[Section]) -> Result<u32, SnapshotError> {
     let header: Vec<AnyHeader> = lines(sections, HEADER)?;
     header.first().map(|header| header.format).ok_or(SnapshotError::MissingSection(HEADER))
 }
 
-/// Refuses sections of other names than `known`.
+/// Checks the section names against `names`, then builds a state with `read_into`.
+pub(super) fn read_state(
+    sections: &[Section],
+    names: impl IntoIterator<Item = &'static str>,
+    read_into: fn(&mut State, &[Section]) -> Result<(), SnapshotError>,
+) -> Result<State, SnapshotError> {
+    check_names(sections, &names.into_iter().collect::<Vec<_>>())?;
+    let mut state = State::default();
+    read_into(&mut state, sections)?;
+    Ok(state)
+}
+
+/// Rejects sections whose name is not in `known`.
 pub(super) fn check_names(sections: &[Section], known: &[&str]) -> Result<(), SnapshotError> {
     match sections.iter().find(|section| !known.contains(&section.name.as_str())) {
         Some(unknown) => Err(SnapshotError::UnknownSection(unknown.name.clone())),

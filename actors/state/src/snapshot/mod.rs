@@ -1,8 +1,8 @@
-//! The state as named sections of bytes, and back.
+//! Encodes the state as named sections of bytes, and decodes it.
 //!
-//! Each format version is a module that is never changed once released; a golden file in
-//! `testdata/` holds its bytes. An older version is read by its own module and carried forward, an
-//! unknown one is refused. Files, checksums and transport belong to others.
+//! Each format version has its own module and a golden file in `testdata/`, and never changes once
+//! released. Older formats stay readable; unknown ones are rejected. Files, checksums and transfer
+//! are handled by other crates.
 
 mod lines;
 mod v1;
@@ -15,54 +15,45 @@ mod v7;
 
 use crate::State;
 
-/// One part of a snapshot: entities of one type, one JSON value a line, in key order.
+/// One part of a snapshot: the entities of one type, one JSON value per line, in key order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Section {
-    /// Which type, such as `nodes`; the first section is `state`.
+    /// The entity type, such as `nodes`. The first section is `state`.
     pub name: String,
-    /// Lines in `bytes`.
+    /// Number of lines in `bytes`.
     pub count: u64,
     /// UTF-8; every line ends with a newline.
     pub bytes: Vec<u8>,
 }
 
-/// Why sections are no state.
+/// An error while decoding a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// Written by a newer program, or not by this one at all.
+    /// The snapshot was written by a newer version or by another program.
     #[error("snapshot format {0} is unknown; this version reads 1 to 7")]
     UnknownVersion(u32),
-    /// A section is absent or stands in another place.
+    /// A required section is missing or out of order.
     #[error("snapshot has no section {0}")]
     MissingSection(&'static str),
-    /// A section of no known type.
     #[error("snapshot has an unknown section {0}")]
     UnknownSection(String),
-    /// A section's lines are more or fewer than it says.
+    /// The number of lines differs from the section's `count`.
     #[error("section {section} has {found} lines instead of {expected}")]
-    Count {
-        /// The section.
-        section: &'static str,
-        /// Lines it should have.
-        expected: u64,
-        /// Lines it has.
-        found: u64,
-    },
-    /// A line is not an entity of its section.
+    Count { section: &'static str, expected: u64, found: u64 },
+    /// A line cannot be parsed as an entity of its section.
     #[error("line {line} of section {section} is unreadable")]
     Line {
-        /// The section.
         section: &'static str,
-        /// Line, from 1.
+        /// Line number, starting at 1.
         line: u64,
-        /// What the parser says.
         #[source]
         source: serde_json::Error,
     },
 }
 
 impl State {
-    /// The whole state in the oldest format that holds it, for older members. Equal states give equal bytes.
+    /// Encodes the state in the oldest format that can hold it, so that older nodes can read it.
+    /// Equal states produce equal bytes.
     pub fn to_sections(&self) -> Vec<Section> {
         if v7::is_needed(self) {
             v7::write(self)
@@ -73,7 +64,7 @@ impl State {
         }
     }
 
-    /// The state that [`State::to_sections`] of this or an earlier version wrote.
+    /// Decodes sections written by [`State::to_sections`] of this or an earlier version.
     pub fn from_sections(sections: &[Section]) -> Result<State, SnapshotError> {
         let mut state = match lines::format(sections)? {
             v1::FORMAT => v1::read(sections),
@@ -85,7 +76,8 @@ impl State {
             v7::FORMAT => v7::read(sections),
             other => Err(SnapshotError::UnknownVersion(other)),
         }?;
-        state.note_upgrade();
+        // `upgraded_since` is not part of the snapshot.
+        state.update_upgraded_since();
         Ok(state)
     }
 }

@@ -1,6 +1,6 @@
-//! Snapshot format 1: written before nodes could join. Read and carried forward, never written.
+//! Snapshot format 1 (read-only): a single-node cluster.
 
-use super::lines::{HEADER, Header, ServiceLine, check_names, lines, restore};
+use super::lines::{HEADER, Header, ServiceLine, lines, read_state, restore};
 use super::{Section, SnapshotError};
 use crate::State;
 use jaco_model::Generation;
@@ -8,7 +8,6 @@ use jaco_model::entity::ClusterMeta;
 
 pub(super) const FORMAT: u32 = 1;
 
-/// The sections of this format that format 2 kept as they are.
 pub(super) const NAMES: [&str; 13] = [
     HEADER,
     "cluster",
@@ -26,13 +25,10 @@ pub(super) const NAMES: [&str; 13] = [
 ];
 
 pub(super) fn read(sections: &[Section]) -> Result<State, SnapshotError> {
-    check_names(sections, &NAMES)?;
-    let mut state = State::default();
-    read_into(&mut state, sections)?;
-    Ok(state)
+    read_state(sections, NAMES, read_into)
 }
 
-/// Reads the sections of [`NAMES`], also for a later format that has them unchanged.
+/// Reads the sections in [`NAMES`]. Later formats reuse this.
 pub(super) fn read_into(state: &mut State, sections: &[Section]) -> Result<(), SnapshotError> {
     for header in lines::<Header>(sections, HEADER)? {
         state.applied_index = header.applied_index;

@@ -1,7 +1,6 @@
-//! Snapshot format 4: format 3 with automatic certificates. Read and carried forward, never
-//! written.
+//! Snapshot format 4 (read-only): adds ACME accounts, orders, tokens and certificates.
 
-use super::lines::{check_names, restore};
+use super::lines::{read_state, restore};
 use super::{Section, SnapshotError, v3};
 use crate::State;
 use jaco_model::entity::{AcmeAccount, AcmeOrder, Certificate, ChallengeToken};
@@ -13,20 +12,15 @@ pub(super) const ORDERS: &str = "acme_orders";
 pub(super) const TOKENS: &str = "challenge_tokens";
 pub(super) const CERTIFICATES: &str = "certificates";
 
-/// The sections of this format, which format 5 kept as they are.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     v3::names().chain([ACCOUNTS, ORDERS, TOKENS, CERTIFICATES])
 }
 
 pub(super) fn read(sections: &[Section]) -> Result<State, SnapshotError> {
-    let names: Vec<&str> = names().collect();
-    check_names(sections, &names)?;
-    let mut state = State::default();
-    read_into(&mut state, sections)?;
-    Ok(state)
+    read_state(sections, names(), read_into)
 }
 
-/// Reads the sections of this format, also for a later one that has them unchanged.
+/// Reads the sections of this format. Later formats reuse this.
 pub(super) fn read_into(state: &mut State, sections: &[Section]) -> Result<(), SnapshotError> {
     v3::read_into(state, sections)?;
     restore::<AcmeAccount>(state, sections, ACCOUNTS)?;

@@ -1,6 +1,6 @@
-//! Snapshot format 5: format 4 with how we stand with authorities.
+//! Snapshot format 5: adds the per-directory ACME state.
 
-use super::lines::{HEADER, Header, check_names, entities, numbers, restore, section};
+use super::lines::{HEADER, Header, entities, numbers, read_state, restore, section};
 use super::v2::{JOIN_TOKENS, TOMBSTONES};
 use super::v3::{BLOCKS, QUARANTINE, SCOPES};
 use super::v4::{ACCOUNTS, CERTIFICATES, ORDERS, TOKENS};
@@ -42,10 +42,7 @@ pub(super) fn write(state: &State) -> Vec<Section> {
 }
 
 pub(super) fn read(sections: &[Section]) -> Result<State, SnapshotError> {
-    check_names(sections, &names().collect::<Vec<_>>())?;
-    let mut state = State::default();
-    read_into(&mut state, sections)?;
-    Ok(state)
+    read_state(sections, names(), read_into)
 }
 
 pub(super) fn names() -> impl Iterator<Item = &'static str> {

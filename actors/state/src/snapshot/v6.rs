@@ -1,4 +1,4 @@
-//! Snapshot format 6: format 5 with the addresses of slots.
+//! Snapshot format 6: adds slot addresses.
 
 use super::lines::{HEADER, Header, check_names, entities, restore, section};
 use super::{Section, SnapshotError, v5};

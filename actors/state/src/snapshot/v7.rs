@@ -1,4 +1,4 @@
-//! Snapshot format 7: format 6 with the keyring, secrets, configs, networks, images and credentials.
+//! Snapshot format 7: adds the keyring, secrets, configs, cluster networks, images and credentials.
 
 use super::lines::{HEADER, Header, entities, restore, section};
 use super::{Section, SnapshotError, v6};

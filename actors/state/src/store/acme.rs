@@ -1,4 +1,4 @@
-//! What the state keeps about automatic certificates, as entities.
+//! [`Entity`] implementations for the ACME types.
 
 use super::Entity;
 use crate::State;

@@ -1,4 +1,5 @@
-//! Secrets, configs, networks of the cluster, images, credentials and the keyring as entities.
+//! [`Entity`] implementations for secrets, configs, cluster networks, images, credentials and the
+//! keyring.
 
 use super::Entity;
 use crate::State;

@@ -1,4 +1,4 @@
-//! Lines of scripts about automatic certificates: `acme <change> <domain> [term=N] [order=url]`.
+//! Script commands for ACME: `acme <change> <domain> [term=N] [order=url]`.
 
 use crate::script::Line;
 use jaco_model::WallMs;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 const DIRECTORY: &str = "https://ca.example/dir";
 
-/// `<domain>`, or `<domain>@<provider>` for one by DNS-01.
+/// Parses `<domain>`, or `<domain>@<provider>` for DNS-01.
 pub(crate) fn route(text: &str) -> RouteSpec {
     let (domain, provider) = text.split_once('@').unwrap_or((text, ""));
     RouteSpec {
@@ -94,7 +94,7 @@ fn change(state: &State, line: &Line<'_>) -> AcmeChange {
             retry_at: WallMs(1_900_000_000_000),
         },
         "sweep" => AcmeChange::Sweep,
-        other => panic!("no change is called {other}"),
+        other => panic!("unknown change {other}"),
     }
 }
 
@@ -146,13 +146,13 @@ pub(crate) fn summary(state: &State) -> String {
         let record = record.map_or(String::new(), |it| format!(" {} by {}", it.value, it.provider));
         text.push_str(&format!("{} of {} {ended}{record}\n", token.token, token.domain));
     }
-    for standing in state.acme_standings.values() {
+    for directory_state in state.acme_standings.values() {
         let n_counted: usize = state.certificates.values().map(|known| known.counted.len()).sum();
         text.push_str(&format!(
             "standing: {} orders, {n_counted} certificates, clock {}, account {}\n",
-            standing.orders.len(),
-            if standing.clock.is_some() { "off" } else { "good" },
-            standing.failure.as_ref().map_or("not refused".to_owned(), |failure| {
+            directory_state.orders.len(),
+            if directory_state.clock.is_some() { "off" } else { "good" },
+            directory_state.failure.as_ref().map_or("not refused".to_owned(), |failure| {
                 format!("refused {} times", failure.attempts)
             })
         ));

@@ -1,6 +1,6 @@
-//! Cluster time that is set back takes all stored times along.
+//! Tests that `SetClockBack` rewrites the stored timestamps.
 
-use crate::fixture::{Bench, START};
+use crate::fixture::{Harness, START};
 use crate::golden::{play, scripts};
 use jaco_model::WallMs;
 use jaco_model::command::{Command, Reply};
@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 const HOUR: u64 = 3_600_000;
 const YEAR: u64 = 365 * 24 * HOUR;
 
-/// Times that were set by somebody outside the cluster.
-const FOREIGN: [&str; 6] = ["authority", "chosen_at", "end", "not_after", "not_before", "start"];
+/// Fields with timestamps from outside the cluster.
+const EXTERNAL: [&str; 6] = ["authority", "chosen_at", "end", "not_after", "not_before", "start"];
 
-/// Every stored time by where it is.
+/// Returns every stored timestamp by its path in the snapshot.
 fn times(state: &State) -> BTreeMap<String, u64> {
     let mut times = BTreeMap::new();
     for section in state.to_sections() {
@@ -41,7 +41,7 @@ fn collect(place: &str, value: &Value, times: &mut BTreeMap<String, u64>) {
             }
         }
         Value::Object(fields) => {
-            for (key, value) in fields.iter().filter(|(key, _)| !FOREIGN.contains(&key.as_str())) {
+            for (key, value) in fields.iter().filter(|(key, _)| !EXTERNAL.contains(&key.as_str())) {
                 collect(&format!("{place}/{key}"), value, times);
             }
         }
@@ -50,22 +50,22 @@ fn collect(place: &str, value: &Value, times: &mut BTreeMap<String, u64>) {
 }
 
 #[test]
-fn no_stored_time_is_left_behind_and_their_order_stays() {
+fn all_timestamps_are_rewritten_and_keep_their_order() {
     let to = START - 10 * YEAR;
     let mut count = 0;
     for script in scripts() {
-        let mut bench = Bench::default();
-        play(&mut bench, &std::fs::read_to_string(&script).unwrap());
-        if bench.state.cluster.is_none() {
+        let mut harness = Harness::default();
+        play(&mut harness, &std::fs::read_to_string(&script).unwrap());
+        if harness.state.cluster.is_none() {
             continue;
         }
-        let mut before = times(&bench.state);
+        let mut before = times(&harness.state);
         before.retain(|place, _| !place.ends_with("/cluster_time"));
         let command = Command::SetClockBack { to: WallMs(to) };
-        assert_eq!(bench.run(command), Ok(Reply::Done));
-        bench.state.check().unwrap();
-        assert_eq!(bench.state.cluster_time(), WallMs(to));
-        let (from, after) = (START + bench.clock, times(&bench.state));
+        assert_eq!(harness.run(command), Ok(Reply::Done));
+        harness.state.check().unwrap();
+        assert_eq!(harness.state.cluster_time(), WallMs(to));
+        let (from, after) = (START + harness.clock, times(&harness.state));
         let mut moved: Vec<_> = before.iter().map(|(place, old)| (*old, after[place])).collect();
         moved.sort_unstable();
         for (old, new) in &moved {
@@ -82,17 +82,17 @@ fn no_stored_time_is_left_behind_and_their_order_stays() {
 }
 
 #[test]
-fn what_was_to_come_keeps_its_distance() {
-    let mut bench = Bench::initialised();
-    let now = bench.state.cluster_time().0;
+fn deadlines_keep_their_remaining_duration() {
+    let mut harness = Harness::initialised();
+    let now = harness.state.cluster_time().0;
     let secret_hash = "5".repeat(64);
     let expires_at = WallMs(now + 24 * HOUR);
     let issue = Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at };
-    bench.run(issue).unwrap();
-    let left = expires_at.0 - bench.state.cluster_time().0;
+    harness.run(issue).unwrap();
+    let left = expires_at.0 - harness.state.cluster_time().0;
     let to = now - YEAR;
-    bench.run(Command::SetClockBack { to: WallMs(to) }).unwrap();
-    let token = &bench.state.join_tokens[&secret_hash];
+    harness.run(Command::SetClockBack { to: WallMs(to) }).unwrap();
+    let token = &harness.state.join_tokens[&secret_hash];
     assert!(token.issued_at <= WallMs(to));
     // The command itself took a second.
     assert_eq!(token.expires_at, WallMs(to + left - 1_000));
@@ -100,10 +100,10 @@ fn what_was_to_come_keeps_its_distance() {
 
 #[test]
 fn a_time_that_is_ahead_sets_nothing_back() {
-    let mut bench = Bench::initialised();
-    let before = bench.state.cluster_time();
+    let mut harness = Harness::initialised();
+    let before = harness.state.cluster_time();
     let ahead = WallMs(before.0 + HOUR);
-    bench.run(Command::SetClockBack { to: ahead }).unwrap();
-    assert!(bench.state.cluster_time() < ahead);
-    assert_eq!(bench.state.audit().last().unwrap().kind, "cluster_init");
+    harness.run(Command::SetClockBack { to: ahead }).unwrap();
+    assert!(harness.state.cluster_time() < ahead);
+    assert_eq!(harness.state.audit().last().unwrap().kind, "cluster_init");
 }

@@ -1,4 +1,4 @@
-//! Small specs, commands and envelopes to build tests from.
+//! Builders for specs, commands and envelopes, and the test harness.
 
 use jaco_model::command::{
     ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Reply, Step,
@@ -87,8 +87,8 @@ pub(crate) fn service(service: &str, replicas: u32) -> ServiceSpec {
     }
 }
 
-/// A wish for a deployment; every image reference is its own digest.
-pub(crate) fn wish(deployment: &str, services: Vec<ServiceSpec>) -> ApplyDeployment {
+/// Builds an apply request whose image digests are derived from the references.
+pub(crate) fn apply_request(deployment: &str, services: Vec<ServiceSpec>) -> ApplyDeployment {
     let pin = |service: &ServiceSpec| ImagePin {
         reference: service.container.image.clone(),
         digest: format!("sha256:{}", service.container.image),
@@ -123,7 +123,7 @@ pub(crate) fn wish(deployment: &str, services: Vec<ServiceSpec>) -> ApplyDeploym
 }
 
 pub(crate) fn apply_command(deployment: &str, services: Vec<ServiceSpec>) -> Command {
-    Command::Apply(Box::new(wish(deployment, services)))
+    Command::Apply(Box::new(apply_request(deployment, services)))
 }
 
 pub(crate) fn add(deployment: &str, service: &str, index: u32) -> Step {
@@ -185,32 +185,32 @@ pub(crate) fn envelope(id: u64, at: u64, command: Command) -> Envelope {
     }
 }
 
-/// A state with its log: each command takes the next index and a second.
+/// A state under test. Each command advances the log index by one and the clock by a second.
 #[derive(Default)]
-pub(crate) struct Bench {
+pub(crate) struct Harness {
     pub(crate) state: State,
     pub(crate) clock: u64,
     next_id: u64,
 }
 
-impl Bench {
-    pub(crate) fn initialised() -> Bench {
-        let mut bench = Bench::default();
-        bench.run(init(10)).expect("a fresh state takes a cluster");
-        bench
+impl Harness {
+    pub(crate) fn initialised() -> Harness {
+        let mut harness = Harness::default();
+        harness.run(init(10)).expect("init succeeds on an empty state");
+        harness
     }
 
     pub(crate) fn run(&mut self, command: Command) -> Result<Reply, Fault> {
-        self.run_numbered(command).result
+        self.apply(command).result
     }
 
-    /// Runs a command under a request id of its own.
-    pub(crate) fn run_numbered(&mut self, command: Command) -> Applied {
+    /// Runs a command with a new request id.
+    pub(crate) fn apply(&mut self, command: Command) -> Applied {
         self.next_id += 1;
-        self.run_as(self.next_id, command)
+        self.apply_with_id(self.next_id, command)
     }
 
-    pub(crate) fn run_as(&mut self, id: u64, command: Command) -> Applied {
+    pub(crate) fn apply_with_id(&mut self, id: u64, command: Command) -> Applied {
         self.clock += 1_000;
         let index = self.state.applied_index + 1;
         let applied = jaco_state::apply(&mut self.state, index, &envelope(id, self.clock, command));

@@ -1,7 +1,7 @@
-//! Golden scripts: `testdata/*.txt` holds commands, `----`, and what they answered and changed.
-//! `UPDATE_GOLDEN=1` rewrites the outputs.
+//! Golden tests. Each block in `testdata/*.txt` has commands, `----`, and the expected results and
+//! events. `UPDATE_GOLDEN=1` rewrites the output.
 
-use crate::fixture::Bench;
+use crate::fixture::Harness;
 use crate::script::{Line, command, dependency, named, pairs};
 use jaco_model::command::Reply;
 use jaco_model::event::Event;
@@ -11,11 +11,11 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 #[test]
-fn scripts_give_the_expected_answers() {
+fn scripts_give_the_expected_output() {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     for file in scripts() {
         let expected = std::fs::read_to_string(&file).unwrap();
-        let actual = play(&mut Bench::default(), &expected);
+        let actual = play(&mut Harness::default(), &expected);
         if update {
             std::fs::write(&file, actual).unwrap();
         } else {
@@ -24,7 +24,6 @@ fn scripts_give_the_expected_answers() {
     }
 }
 
-/// All scripts.
 pub(crate) fn scripts() -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = std::fs::read_dir(testdata())
         .expect("there are scripts")
@@ -40,85 +39,87 @@ pub(crate) fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
 }
 
-/// The script with the output of each block computed anew. Blocks are separated by empty lines;
-/// comments begin with `#`.
-pub(crate) fn play(bench: &mut Bench, script: &str) -> String {
+/// Runs a script and returns it with the actual output. Empty lines separate blocks, and comments
+/// start with `#`.
+pub(crate) fn play(harness: &mut Harness, script: &str) -> String {
     let mut text = String::new();
     for block in script.split("\n\n").map(str::trim_end).filter(|block| !block.is_empty()) {
         let (input, _) = block.split_once("\n----").unwrap_or((block, ""));
         if !text.is_empty() {
             text.push('\n');
         }
-        writeln!(text, "{input}").expect("a string takes text");
+        writeln!(text, "{input}").expect("writing to a string cannot fail");
         if input.lines().all(|line| line.starts_with('#')) {
             continue;
         }
         text.push_str("----\n");
         for line in input.lines().filter(|line| !line.starts_with('#')) {
-            text.push_str(&run(bench, &Line::new(line)));
+            text.push_str(&run(harness, &Line::new(line)));
         }
     }
     text
 }
 
-fn run(bench: &mut Bench, line: &Line<'_>) -> String {
+fn run(harness: &mut Harness, line: &Line<'_>) -> String {
     match line.word(0) {
-        "state" => summary(&bench.state),
-        "members" => crate::members::summary(&bench.state),
-        "certificates" => crate::acme::summary(&bench.state),
+        "state" => summary(&harness.state),
+        "members" => crate::members::summary(&harness.state),
+        "certificates" => crate::acme::summary(&harness.state),
         "voters" => {
             let raft_ids: Vec<u64> =
                 line.word(1).split(',').map(|id| id.parse().expect("a number")).collect();
-            let index = bench.state.applied_index + 1;
-            let events = jaco_state::apply_members(&mut bench.state, index, &raft_ids);
-            events.iter().map(described).collect()
+            let index = harness.state.applied_index + 1;
+            let events = jaco_state::apply_members(&mut harness.state, index, &raft_ids);
+            events.iter().map(format_event).collect()
         }
-        "audit" => bench.state.audit().fold(String::new(), |text, event| {
+        "audit" => harness.state.audit().fold(String::new(), |text, event| {
             let payload = pairs(&event.payload);
             format!("{text}{} {} {}{payload}\n", event.raft_index, event.identity, event.kind)
         }),
         "wait" => {
             let seconds: u64 = line.word(1).parse().expect("seconds");
-            bench.clock += seconds * 1_000;
+            harness.clock += seconds * 1_000;
             String::new()
         }
-        "status" => status(&bench.state, line.word(1)),
+        "status" => status(&harness.state, line.word(1)),
         "converged" => {
             let revision = Revision(line.word(2).parse().expect("a number"));
             let name = DeploymentName::from(line.word(1));
-            format!("{}\n", jaco_state::is_converged(&bench.state, &name, revision))
+            format!("{}\n", jaco_state::is_converged(&harness.state, &name, revision))
         }
         "depends" => {
             let mut wanted = dependency(line.word(2), named(line.word(3)));
             wanted.required = line.option("required") != Some("false");
             let name = DeploymentName::from(line.word(1));
-            match jaco_state::dependency_met(&bench.state, &name, &wanted) {
+            match jaco_state::dependency_met(&harness.state, &name, &wanted) {
                 Ok(()) => "met\n".to_owned(),
-                Err(fault) => refused(&fault),
+                Err(fault) => format_error(&fault),
             }
         }
         _ => {
-            let command = command(bench, line);
+            let command = command(harness, line);
             let applied = match line.option("id") {
-                Some(id) => bench.run_as(1_000 + id.parse::<u64>().expect("a number"), command),
-                None => bench.run_numbered(command),
+                Some(id) => {
+                    harness.apply_with_id(1_000 + id.parse::<u64>().expect("a number"), command)
+                }
+                None => harness.apply(command),
             };
             let mut text = match &applied.result {
                 Ok(Reply::Done) => String::new(),
                 Ok(reply) => format!("{}\n", serde_json::to_string(reply).expect("plain data")),
-                Err(fault) => refused(fault),
+                Err(fault) => format_error(fault),
             };
-            applied.events.iter().for_each(|event| text.push_str(&described(event)));
+            applied.events.iter().for_each(|event| text.push_str(&format_event(event)));
             if text.is_empty() { "nothing\n".to_owned() } else { text }
         }
     }
 }
 
-fn refused(fault: &Fault) -> String {
+fn format_error(fault: &Fault) -> String {
     format!("refused: {fault}{}\n", pairs(&fault.details))
 }
 
-fn described(event: &Event) -> String {
+fn format_event(event: &Event) -> String {
     match event {
         Event::ClusterChanged => "  cluster\n".to_owned(),
         Event::NodeChanged(id) => format!("  node {id}\n"),
@@ -141,12 +142,13 @@ fn status(state: &State, name: &str) -> String {
     for service in status.services {
         let (running, wanted) = (service.running, service.wanted);
         let rest = format!("updated {} failed {}", service.updated, service.failed);
-        writeln!(text, "  {} {running}/{wanted} {rest}", service.name).expect("a string");
+        writeln!(text, "  {} {running}/{wanted} {rest}", service.name)
+            .expect("writing to a string cannot fail");
     }
     text
 }
 
-/// What the state holds, a line for each entity.
+/// Formats the state with one line per entity.
 fn summary(state: &State) -> String {
     let mut text = String::new();
     for deployment in state.deployments.values() {
@@ -161,40 +163,47 @@ fn summary(state: &State) -> String {
             false => " deleting",
         });
         let (name, revision) = (&deployment.name, deployment.revision);
-        writeln!(text, "{name} r{revision} before {previous}{scale}{deleting}").expect("a string");
+        writeln!(text, "{name} r{revision} before {previous}{scale}{deleting}")
+            .expect("writing to a string cannot fail");
     }
     for ((name, number), record) in &state.revisions {
         let (status, summary) = (record.status.as_str(), &record.summary);
-        writeln!(text, "{name} r{number} {status}: {summary}").expect("a string");
+        writeln!(text, "{name} r{number} {status}: {summary}")
+            .expect("writing to a string cannot fail");
     }
     for replica in state.replicas.values() {
         let waiting = replica.waiting.as_ref().map_or(String::new(), |w| format!(" waits: {w}"));
         let (id, generation, nonce) = (&replica.id, replica.generation.0, replica.restart_nonce);
         let past = replica.past.len();
-        writeln!(text, "{id} g{generation} restart {nonce} past {past}{waiting}").expect("text");
+        writeln!(text, "{id} g{generation} restart {nonce} past {past}{waiting}")
+            .expect("writing to a string cannot fail");
         for instance in state.instances_of(id) {
             let (id, state) = (&instance.id, instance.status.state.as_str());
             let desired = named_desired(instance.desired);
             let (node, revision) = (&instance.node, instance.revision);
             let nonce = (instance.restart_nonce, instance.in_place);
             writeln!(text, "  {id} {state} {desired} on {node} r{revision} {nonce:?}")
-                .expect("text");
+                .expect("writing to a string cannot fail");
         }
     }
     for ((deployment, service), rollout) in &state.rollouts {
         let (to, state) = (rollout.to, rollout.state.as_str());
-        writeln!(text, "rollout {deployment}/{service} r{to} {state}").expect("a string");
+        writeln!(text, "rollout {deployment}/{service} r{to} {state}")
+            .expect("writing to a string cannot fail");
     }
     for volume in state.volumes.values() {
         let removing = if volume.removing { " removing" } else { "" };
         let (name, node, owner) = (&volume.name, &volume.node, &volume.deployment);
-        writeln!(text, "volume {name} on {node} of {owner}{removing}").expect("a string");
+        writeln!(text, "volume {name} on {node} of {owner}{removing}")
+            .expect("writing to a string cannot fail");
     }
     for ((deployment, service), next) in &state.counters {
-        writeln!(text, "next {deployment}/{service} {next}").expect("a string");
+        writeln!(text, "next {deployment}/{service} {next}")
+            .expect("writing to a string cannot fail");
     }
     for ((deployment, service), floor) in &state.floors {
-        writeln!(text, "floor {deployment}/{service} g{}", floor.0).expect("a string");
+        writeln!(text, "floor {deployment}/{service} g{}", floor.0)
+            .expect("writing to a string cannot fail");
     }
     if text.is_empty() { "empty\n".to_owned() } else { text }
 }

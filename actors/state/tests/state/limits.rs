@@ -1,6 +1,6 @@
-//! What the state keeps about commands is bounded.
+//! Tests of the retention limits: audit log, stored results, instance history and revisions.
 
-use crate::fixture::{self, Bench};
+use crate::fixture::{self, Harness};
 use jaco_model::command::Command;
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_state::State;
@@ -13,15 +13,15 @@ fn scale(replicas: u32) -> Command {
 fn run(state: &mut State, at: u64, command: Command) {
     let index = state.applied_index + 1;
     let applied = jaco_state::apply(state, index, &fixture::envelope(index, at, command));
-    applied.result.expect("it is accepted");
+    applied.result.expect("the command is accepted");
 }
 
 fn shop() -> State {
-    let mut bench = Bench::initialised();
-    bench
+    let mut harness = Harness::initialised();
+    harness
         .run(fixture::apply_command("shop", vec![fixture::service("web", 1)]))
-        .expect("it is accepted");
-    bench.state
+        .expect("the command is accepted");
+    harness.state
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn the_audit_log_keeps_its_newest_ten_thousand_lines() {
 }
 
 #[test]
-fn the_oldest_answers_make_room() {
+fn the_oldest_results_are_evicted() {
     let mut state = shop();
     for i in 0..65_540 {
         let command = Command::Delete { deployment: DeploymentName::from("x"), volumes: false };
@@ -61,7 +61,7 @@ fn audit_lines_live_thirty_days() {
 }
 
 #[test]
-fn a_clock_that_goes_back_is_not_believed() {
+fn an_earlier_timestamp_does_not_move_cluster_time_back() {
     let mut state = shop();
     run(&mut state, 90_000, scale(2));
     let before = state.cluster.as_ref().unwrap().cluster_time;
@@ -73,42 +73,43 @@ fn a_clock_that_goes_back_is_not_believed() {
 #[test]
 fn histories_keep_their_newest_entries() {
     use jaco_model::entity::InstanceState::{Degraded, Draining, Running, Stopped};
-    let mut bench = Bench::default();
-    bench.state = shop();
-    bench.run_as(500, fixture::schedule(vec![fixture::add("shop", "web", 0)]));
+    let mut harness = Harness::default();
+    harness.state = shop();
+    harness.apply_with_id(500, fixture::schedule(vec![fixture::add("shop", "web", 0)]));
     for generation in 1..8 {
         let id = format!("shop-web-0.g{generation}");
         let place = fixture::place("shop-web-0", generation, "n1", 1);
-        bench.run_as(501, fixture::schedule(vec![place]));
+        harness.apply_with_id(501, fixture::schedule(vec![place]));
         for i in 0..8 {
-            bench.run_as(502, fixture::report("n1", &[(&id, Running)], i));
-            bench.run_as(502, fixture::report("n1", &[(&id, Degraded)], i));
+            harness.apply_with_id(502, fixture::report("n1", &[(&id, Running)], i));
+            harness.apply_with_id(502, fixture::report("n1", &[(&id, Degraded)], i));
         }
-        let instance = &bench.state.instances[&fixture::instance(&id)];
+        let instance = &harness.state.instances[&fixture::instance(&id)];
         assert_eq!(instance.status.history.len(), 10);
-        bench.run_as(503, fixture::report("n1", &[(&id, Draining), (&id, Stopped)], 9));
+        harness.apply_with_id(503, fixture::report("n1", &[(&id, Draining), (&id, Stopped)], 9));
     }
-    let replica = bench.state.replicas.values().next().unwrap();
+    let replica = harness.state.replicas.values().next().unwrap();
     let past: Vec<u64> = replica.past.iter().map(|instance| instance.id.generation.0).collect();
     assert_eq!(past, [3, 4, 5, 6, 7]);
 }
 
 #[test]
 fn revisions_beyond_the_limit_are_forgotten_unless_something_runs_them() {
-    let mut bench = Bench::default();
-    bench.run(fixture::init(3)).unwrap();
-    let apply = |bench: &mut Bench, n| {
-        bench.run(fixture::apply_command("shop", vec![fixture::service("web", n)])).unwrap();
+    let mut harness = Harness::default();
+    harness.run(fixture::init(3)).unwrap();
+    let apply = |harness: &mut Harness, n| {
+        harness.run(fixture::apply_command("shop", vec![fixture::service("web", n)])).unwrap();
     };
-    let kept = |bench: &Bench| bench.state.revisions.keys().map(|k| k.1.0).collect::<Vec<_>>();
-    apply(&mut bench, 1);
+    let kept =
+        |harness: &Harness| harness.state.revisions.keys().map(|k| k.1.0).collect::<Vec<_>>();
+    apply(&mut harness, 1);
     let add = fixture::add("shop", "web", 0);
-    bench.run(fixture::schedule(vec![add, fixture::place("shop-web-0", 1, "n1", 1)])).unwrap();
+    harness.run(fixture::schedule(vec![add, fixture::place("shop-web-0", 1, "n1", 1)])).unwrap();
     for n in 2..=5 {
-        apply(&mut bench, n);
+        apply(&mut harness, n);
     }
-    assert_eq!(kept(&bench), [1, 3, 4, 5]);
+    assert_eq!(kept(&harness), [1, 3, 4, 5]);
     let stopped = jaco_model::entity::InstanceState::Stopped;
-    bench.run(fixture::report("n1", &[("shop-web-0.g1", stopped)], 0)).unwrap();
-    assert_eq!(kept(&bench), [3, 4, 5]);
+    harness.run(fixture::report("n1", &[("shop-web-0.g1", stopped)], 0)).unwrap();
+    assert_eq!(kept(&harness), [3, 4, 5]);
 }

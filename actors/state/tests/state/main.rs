@@ -1,18 +1,18 @@
-//! The state machine from outside: commands in, answers, events and state out.
+//! Tests of the state machine through its public interface.
 
 mod acme;
 mod addresses;
 mod clock;
+mod compatibility;
+mod feature_level;
 mod fixture;
 mod golden;
 mod hashing;
-mod levels;
 mod limits;
 mod members;
 mod properties;
-mod releases;
 mod resources;
 mod script;
-mod sharing;
+mod shared_networks;
 mod slot_addresses;
 mod snapshot;

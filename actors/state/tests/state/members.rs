@@ -1,4 +1,4 @@
-//! Scripts about members: tokens, joining, leaving, and who is down.
+//! Script commands for membership: tokens, joins, removal and liveness.
 
 use crate::fixture::{self, START};
 use crate::script::Line;
@@ -8,7 +8,7 @@ use jaco_model::{NodeId, NodeName, WallMs};
 use jaco_state::State;
 use std::fmt::Write as _;
 
-/// The hash of a secret that a script names by one word.
+/// Derives a fake hash from a word of a script.
 fn hash(word: &str) -> String {
     format!("{:0>64}", word.bytes().map(|b| format!("{b:02x}")).collect::<String>())
 }
@@ -58,7 +58,7 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
     }
 }
 
-/// A line for each member, past member and token.
+/// Formats one line per node, tombstone and token.
 pub(crate) fn summary(state: &State) -> String {
     let mut text = String::new();
     for node in state.nodes.values() {
@@ -71,35 +71,37 @@ pub(crate) fn summary(state: &State) -> String {
             text,
             "{id} {name} raft {raft} {status} {voter} epoch {epoch} [{serials}]{leaving}"
         )
-        .expect("a string takes text");
+        .expect("writing to a string cannot fail");
     }
-    for grave in state.tombstones.values() {
-        let why = if grave.rejoined { "rejoined" } else { "removed" };
-        writeln!(text, "was {} raft {} {why}", grave.name, grave.raft_id).expect("a string");
+    for tombstone in state.tombstones.values() {
+        let why = if tombstone.rejoined { "rejoined" } else { "removed" };
+        writeln!(text, "was {} raft {} {why}", tombstone.name, tombstone.raft_id)
+            .expect("writing to a string cannot fail");
     }
     for token in state.join_tokens.values() {
         let used = token.used.as_ref().map_or("open".to_owned(), |used| used.node.to_string());
-        writeln!(text, "token until {} {used}", token.expires_at.0 - START).expect("a string");
+        writeln!(text, "token until {} {used}", token.expires_at.0 - START)
+            .expect("writing to a string cannot fail");
     }
     text
 }
 
 #[test]
 fn the_list_of_voters_is_that_of_the_raft_group() {
-    let mut bench = fixture::Bench::default();
-    bench.run_numbered(fixture::init(10));
+    let mut harness = fixture::Harness::default();
+    harness.apply(fixture::init(10));
     for line in ["token s", "join s n2 beta raft=2"] {
-        bench.run_numbered(command(&Line::new(line)));
+        harness.apply(command(&Line::new(line)));
     }
-    let before = bench.state.hash();
-    let events = jaco_state::apply_members(&mut bench.state, 50, &[1, 2]);
+    let before = harness.state.hash();
+    let events = jaco_state::apply_members(&mut harness.state, 50, &[1, 2]);
     assert_eq!(events.len(), 1);
-    assert_eq!(bench.state.applied_index, 50);
-    assert!(bench.state.nodes.values().all(|node| node.voter));
-    assert_ne!(bench.state.hash(), before);
-    assert!(jaco_state::apply_members(&mut bench.state, 51, &[1, 2]).is_empty());
-    jaco_state::apply_members(&mut bench.state, 52, &[2]);
-    let voters: Vec<_> = bench.state.nodes.values().map(|node| node.voter).collect();
+    assert_eq!(harness.state.applied_index, 50);
+    assert!(harness.state.nodes.values().all(|node| node.voter));
+    assert_ne!(harness.state.hash(), before);
+    assert!(jaco_state::apply_members(&mut harness.state, 51, &[1, 2]).is_empty());
+    jaco_state::apply_members(&mut harness.state, 52, &[2]);
+    let voters: Vec<_> = harness.state.nodes.values().map(|node| node.voter).collect();
     assert_eq!(voters, [false, true]);
-    bench.state.check().unwrap();
+    harness.state.check().unwrap();
 }

@@ -1,4 +1,5 @@
-//! Random commands, sensible and not: the state stays whole, and history alone decides it.
+//! Property tests: valid and invalid random commands keep the invariants, and replay is
+//! deterministic.
 
 use crate::fixture::{self, START};
 use jaco_model::command::{Command, Envelope, RestartTarget, Rollback, Step, VolumeReport};
@@ -13,14 +14,14 @@ use jaco_model::{
 use jaco_state::State;
 use proptest::prelude::*;
 
-/// Raw choices from which a command is made: what kind, then what it is about.
+/// Random input for one command: its kind and three parameters.
 #[derive(Clone, Copy, Debug)]
 struct Choice {
     kind: u8,
     a: u8,
     b: u8,
     c: u8,
-    /// Take what fits the state where there is a choice, instead of anything.
+    /// Picks existing entities instead of arbitrary ones.
     fits: bool,
 }
 
@@ -59,7 +60,7 @@ impl Choice {
         ServiceName::from(*pick(&SERVICES, self.b))
     }
 
-    /// A deployment and one of its services, or any.
+    /// Picks a deployment and a service, which exist if `fits` is set.
     fn subject(self, state: &State) -> (DeploymentName, ServiceName) {
         let live = state.deployments.values().filter(|d| d.deleting.is_none() || self.c < 32);
         let live: Vec<_> = live.map(|deployment| &deployment.name).collect();
@@ -139,12 +140,12 @@ impl Choice {
         }
         second.container.image = format!("img:{}", self.c % 4);
         services.push(second);
-        let mut wish = fixture::wish(self.deployment().as_str(), services);
-        let name = name::volume_name(&wish.spec.name, "data");
+        let mut request = fixture::apply_request(self.deployment().as_str(), services);
+        let name = name::volume_name(&request.spec.name, "data");
         let volume = VolumeSpec { name, driver: "local".to_owned(), ..VolumeSpec::default() };
-        wish.spec.volumes.insert("data".to_owned(), volume);
-        wish.spec.history = self.c.is_multiple_of(2).then_some(2);
-        Command::Apply(Box::new(wish))
+        request.spec.volumes.insert("data".to_owned(), volume);
+        request.spec.history = self.c.is_multiple_of(2).then_some(2);
+        Command::Apply(Box::new(request))
     }
 
     fn target(self, state: &State) -> RestartTarget {
@@ -233,14 +234,14 @@ impl Choice {
     }
 }
 
-/// What a refused command must leave alone: everything but the clock and the table of answers.
+/// Returns the sections that a rejected command must not change.
 fn entities(state: &State) -> Vec<jaco_state::Section> {
     let mut sections = state.to_sections();
     sections.retain(|section| !["state", "cluster", "requests"].contains(&section.name.as_str()));
     sections
 }
 
-/// Plays the choices on a fresh cluster and gives the log with the state it led to.
+/// Runs the choices on a new cluster and returns the log and the final state.
 fn play(choices: &[Choice]) -> Result<(Vec<Envelope>, State), TestCaseError> {
     let mut state = State::default();
     let mut log = Vec::new();
@@ -248,7 +249,7 @@ fn play(choices: &[Choice]) -> Result<(Vec<Envelope>, State), TestCaseError> {
         let index = i as u64 + 1;
         let command = if index == 1 { fixture::init(3) } else { choice.command(&state) };
         let mut envelope = fixture::envelope(index, u64::from(choice.b) * 1_000, command);
-        // Now and then a client sends an id that it used before.
+        // Occasionally reuse a request id.
         if choice.kind == 7 && choice.b.is_multiple_of(4) {
             envelope.request_id = jaco_model::RequestId(1 + u128::from(choice.a % 8));
         }
@@ -270,7 +271,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_history_keeps_the_state_whole_and_replays(choices in choices()) {
+    fn any_history_keeps_the_invariants_and_replays(choices in choices()) {
         let (log, state) = play(&choices)?;
         let mut replayed = State::default();
         for (i, envelope) in log.iter().enumerate() {
@@ -281,7 +282,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_of_any_state_gives_it_back(choices in choices()) {
+    fn any_state_round_trips_through_a_snapshot(choices in choices()) {
         let (_, state) = play(&choices)?;
         let sections = state.to_sections();
         let restored = State::from_sections(&sections);
@@ -293,7 +294,7 @@ proptest! {
     }
 }
 
-/// The generator is worth nothing if its commands are all refused.
+/// Checks that enough generated commands are accepted to create each kind of entity.
 #[test]
 fn random_histories_reach_every_entity() {
     use proptest::strategy::ValueTree;

@@ -1,6 +1,6 @@
-//! Secrets and the revisions that pin them.
+//! Tests of secrets and images, and of the revisions that pin them.
 
-use crate::fixture::{self, Bench};
+use crate::fixture::{self, Harness};
 use jaco_model::WallMs;
 use jaco_model::command::{Command, KeyringChange, ResourceChange};
 use jaco_model::entity::{ClusterNetwork, Credential, CredentialKey, ObjectKey, StoredImage};
@@ -15,29 +15,30 @@ fn key(deployment: Option<&str>) -> ObjectKey {
     }
 }
 
-fn change(bench: &mut Bench, change: ResourceChange) -> Result<(), ErrorCode> {
-    bench.run(Command::ChangeResource { change }).map(drop).map_err(|fault| fault.code)
+fn change(harness: &mut Harness, change: ResourceChange) -> Result<(), ErrorCode> {
+    harness.run(Command::ChangeResource { change }).map(drop).map_err(|fault| fault.code)
 }
 
-/// `shop` mounts the cluster's secret, `blog` its own one of the same name.
-pub(crate) fn with_one_of_each() -> Bench {
-    let mut bench = Bench::initialised();
-    bench
+/// Creates one resource of each kind. `shop` mounts the cluster's secret, and `blog` its own secret
+/// of the same name.
+pub(crate) fn with_one_of_each() -> Harness {
+    let mut harness = Harness::initialised();
+    harness
         .run(Command::ChangeKeyring {
             node: "n1".into(),
             change: KeyringChange::Enrol("ab".to_owned()),
         })
-        .expect("it is accepted");
+        .expect("the command is accepted");
     change(
-        &mut bench,
+        &mut harness,
         ResourceChange::CreateNetwork(ClusterNetwork {
             name: "proxy".to_owned(),
             internal: true,
             labels: [].into(),
         }),
     )
-    .expect("it is accepted");
-    store_image(&mut bench, "sha256:first");
+    .expect("the command is accepted");
+    store_image(&mut harness, "sha256:first");
     let scope = CredentialKey { deployment: Some("blog".into()), registry: "ghcr.io".to_owned() };
     let credential = Credential {
         key: scope,
@@ -45,17 +46,18 @@ pub(crate) fn with_one_of_each() -> Bench {
         content: "password".into(),
         updated_at: WallMs(0),
     };
-    change(&mut bench, ResourceChange::StoreCredential(credential)).expect("it is accepted");
+    change(&mut harness, ResourceChange::StoreCredential(credential))
+        .expect("the command is accepted");
     for (name, scope, content) in [("shop", None, "old"), ("blog", Some("blog"), "own")] {
         change(
-            &mut bench,
+            &mut harness,
             ResourceChange::CreateObject {
                 key: key(scope),
                 content: content.into(),
                 labels: [].into(),
             },
         )
-        .expect("it is accepted");
+        .expect("the command is accepted");
         let object = ObjectRef {
             kind: ObjectKind::Secret,
             name: "token".to_owned(),
@@ -71,39 +73,39 @@ pub(crate) fn with_one_of_each() -> Bench {
             target: "/t".to_owned(),
             read_only: true,
         });
-        bench
+        harness
             .run(fixture::apply_command(name, vec![web, fixture::service("db", 1)]))
-            .expect("it is accepted");
+            .expect("the command is accepted");
     }
-    bench
+    harness
 }
 
 #[test]
 fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
-    let mut bench = with_one_of_each();
-    let summaries = |bench: &Bench| {
+    let mut harness = with_one_of_each();
+    let summaries = |harness: &Harness| {
         ["shop", "blog"]
-            .map(|it| bench.state.current(&DeploymentName::from(it)).unwrap().summary.clone())
+            .map(|it| harness.state.current(&DeploymentName::from(it)).unwrap().summary.clone())
     };
     for (roll, expected) in [(false, "create"), (true, "change web"), (true, "change web")] {
         change(
-            &mut bench,
+            &mut harness,
             ResourceChange::RotateObject { key: key(None), content: "new".into(), roll },
         )
         .unwrap();
-        assert_eq!(summaries(&bench), [expected, "create"]);
-        assert_eq!(bench.state.object(&key(None)).unwrap().version, 2);
+        assert_eq!(summaries(&harness), [expected, "create"]);
+        assert_eq!(harness.state.object(&key(None)).unwrap().version, 2);
     }
     for (force, expected) in
         [(false, Err(ErrorCode::InUse)), (true, Ok(())), (true, Err(ErrorCode::NotFound))]
     {
         assert_eq!(
-            change(&mut bench, ResourceChange::RemoveObject { key: key(None), force }),
+            change(&mut harness, ResourceChange::RemoveObject { key: key(None), force }),
             expected
         );
     }
     assert!(
-        bench
+        harness
             .state
             .live_content()
             .iter()
@@ -112,7 +114,7 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
     );
 }
 
-fn store_image(bench: &mut Bench, digest: &str) {
+fn store_image(harness: &mut Harness, digest: &str) {
     let image = StoredImage {
         digest: digest.to_owned(),
         local: true,
@@ -123,19 +125,33 @@ fn store_image(bench: &mut Bench, digest: &str) {
         pushed: true,
         stored_at: WallMs(0),
     };
-    change(bench, ResourceChange::StoreImage(image)).expect("it is accepted");
+    change(harness, ResourceChange::StoreImage(image)).expect("the command is accepted");
 }
 
 #[test]
 fn a_name_moves_to_the_newer_image_and_a_revision_keeps_the_older() {
-    let mut bench = with_one_of_each();
-    let running =
-        bench.state.current(&"shop".into()).unwrap().images.values().next().unwrap().digest.clone();
-    store_image(&mut bench, &running);
-    store_image(&mut bench, "sha256:last");
-    assert_eq!(bench.state.image_called("app").unwrap().digest, "sha256:last");
-    assert_eq!(bench.state.unused_images(WallMs(u64::MAX), false), ["sha256:first"]);
-    assert_eq!(bench.state.unused_images(WallMs(u64::MAX), true), ["sha256:first", "sha256:last"]);
+    let mut harness = with_one_of_each();
+    let running = harness
+        .state
+        .current(&"shop".into())
+        .unwrap()
+        .images
+        .values()
+        .next()
+        .unwrap()
+        .digest
+        .clone();
+    store_image(&mut harness, &running);
+    store_image(&mut harness, "sha256:last");
+    assert_eq!(harness.state.image_called("app").unwrap().digest, "sha256:last");
+    assert_eq!(harness.state.unused_images(WallMs(u64::MAX), false), ["sha256:first"]);
+    assert_eq!(
+        harness.state.unused_images(WallMs(u64::MAX), true),
+        ["sha256:first", "sha256:last"]
+    );
     let both = ResourceChange::RemoveImages(vec!["sha256:first".to_owned(), running]);
-    assert_eq!((change(&mut bench, both), bench.state.images.len()), (Err(ErrorCode::InUse), 3));
+    assert_eq!(
+        (change(&mut harness, both), harness.state.images.len()),
+        (Err(ErrorCode::InUse), 3)
+    );
 }

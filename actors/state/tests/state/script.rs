@@ -1,6 +1,6 @@
-//! Scripts: one command per line, as text.
+//! Parser for the test scripts, which have one command per line.
 
-use crate::fixture::{self, Bench};
+use crate::fixture::{self, Harness};
 use crate::members;
 use jaco_model::command::{Command, RestartTarget, Rollback, Step, VolumeReport};
 use jaco_model::entity::{
@@ -47,13 +47,13 @@ impl<'a> Line<'a> {
     }
 }
 
-/// A value of an enum by its name in JSON.
+/// Parses an enum variant from its JSON name.
 pub(crate) fn named<T: DeserializeOwned>(text: &str) -> T {
     serde_json::from_value(text.into()).expect("a known name")
 }
 
-/// The command that a line means.
-pub(crate) fn command(bench: &Bench, line: &Line<'_>) -> Command {
+/// Parses a line into a command.
+pub(crate) fn command(harness: &Harness, line: &Line<'_>) -> Command {
     match line.word(0) {
         "init" => init(line),
         "apply" => apply(line),
@@ -79,9 +79,9 @@ pub(crate) fn command(bench: &Bench, line: &Line<'_>) -> Command {
         "restart" => {
             Command::Restart { target: target(line.word(1)), in_place: line.has("in-place") }
         }
-        "acme" => crate::acme::command(&bench.state, line),
+        "acme" => crate::acme::command(&harness.state, line),
         "step" => Command::Schedule { based_on: 0, steps: vec![step(line)] },
-        "report" => report(bench, line),
+        "report" => report(harness, line),
         "volume" => volume(line),
         "node" => Command::ReportNode {
             node: NodeId::from(line.word(1)),
@@ -119,33 +119,34 @@ fn target(text: &str) -> RestartTarget {
 /// `apply <deployment> <service>[,<setting>]… [expect=N] [volume=key:name] [network=key]`
 fn apply(line: &Line<'_>) -> Command {
     let services = line.words[2..].iter().filter(|word| !word.contains('=') || word.contains(','));
-    let mut wish = fixture::wish(line.word(1), services.map(|word| service(word)).collect());
-    wish.expected_revision = line.number("expect").map(Revision);
+    let mut request =
+        fixture::apply_request(line.word(1), services.map(|word| service(word)).collect());
+    request.expected_revision = line.number("expect").map(Revision);
     if let Some(note) = line.option("note") {
-        wish.documents.jaco = note.to_owned();
+        request.documents.jaco = note.to_owned();
     }
     if let Some(domain) = line.option("route") {
-        wish.spec.routes.push(crate::acme::route(domain));
+        request.spec.routes.push(crate::acme::route(domain));
     }
     if let Some(key) = line.option("network") {
-        wish.spec.networks.insert(key.to_owned(), NetworkSpec::default());
+        request.spec.networks.insert(key.to_owned(), NetworkSpec::default());
     }
     if let Some(volume) = line.option("volume") {
         let (key, name) = volume.split_once(':').expect("<key>:<name>");
         let name = match name {
-            "" => name::volume_name(&wish.spec.name, key),
+            "" => name::volume_name(&request.spec.name, key),
             name => name.to_owned(),
         };
         let driver = line.option("driver").unwrap_or("local").to_owned();
         let options = line.option("option").map(|o| ("o".to_owned(), o.to_owned()));
         let driver_opts = options.into_iter().collect();
         let volume = VolumeSpec { name, driver, driver_opts, ..VolumeSpec::default() };
-        wish.spec.volumes.insert(key.to_owned(), volume);
+        request.spec.volumes.insert(key.to_owned(), volume);
     }
     if let Some(service) = line.option("privileged") {
-        wish.privileged.insert(ServiceName::from(service), vec!["privileged".to_owned()]);
+        request.privileged.insert(ServiceName::from(service), vec!["privileged".to_owned()]);
     }
-    Command::Apply(Box::new(wish))
+    Command::Apply(Box::new(request))
 }
 
 /// `web,n=2,image=web:2,port=80,host=alpha,env=secret,needs=db,mount=data`
@@ -253,13 +254,13 @@ fn rollout(line: &Line<'_>) -> Rollout {
 }
 
 /// `report <node> <instance>=<state>…`
-fn report(bench: &Bench, line: &Line<'_>) -> Command {
+fn report(harness: &Harness, line: &Line<'_>) -> Command {
     let instances = line.words[2..].iter().map(|word| {
         let (id, state) = word.split_once('=').expect("<instance>=<state>");
         (id, named::<InstanceState>(state))
     });
     let instances: Vec<_> = instances.collect();
-    fixture::report(line.word(1), &instances, bench.clock + 500)
+    fixture::report(line.word(1), &instances, harness.clock + 500)
 }
 
 /// `volume <node> <name> <deployment> <key> [gone]`
@@ -275,7 +276,7 @@ fn volume(line: &Line<'_>) -> Command {
     Command::Report { node, instances: Vec::new(), volumes: vec![volume] }
 }
 
-/// Flat text of a map.
+/// Formats a map as `key="value"` pairs.
 pub(crate) fn pairs(map: &BTreeMap<String, String>) -> String {
     map.iter().map(|(key, value)| format!(" {key}={value:?}")).collect()
 }

@@ -1,12 +1,12 @@
-//! The bytes of a snapshot, and what is no snapshot.
+//! Tests of the snapshot formats and of invalid snapshots.
 
-use crate::fixture::Bench;
+use crate::fixture::Harness;
 use crate::golden::testdata;
 use crate::script::{Line, command};
 use jaco_model::command::Command;
 use jaco_state::{Section, SnapshotError, State};
 
-/// A history that leaves something in every section.
+/// A script that populates every section of format 5.
 const HISTORY: &str = "\
 init id=1
 apply shop web,n=2,image=web:1,port=80,env=x each,global,mount=data volume=data: note=hello
@@ -50,7 +50,7 @@ acme issued a.example
 acme begin a.example
 acme clock off";
 
-/// As far as the earlier formats could tell.
+/// Number of lines of `HISTORY` that each older format can represent.
 const HISTORY_1: usize = 20;
 const HISTORY_2: usize = 25;
 const HISTORY_3: usize = 31;
@@ -60,26 +60,26 @@ fn full_state() -> State {
     state_after(usize::MAX, true)
 }
 
-/// Without addresses it is as it was before there were any.
+/// Runs the first `n_lines` of `HISTORY`, with or without an IPAM configuration.
 fn state_after(n_lines: usize, has_addresses: bool) -> State {
-    let mut bench = Bench::default();
+    let mut harness = Harness::default();
     for line in HISTORY.lines().take(n_lines).map(Line::new) {
         if line.word(0) == "later" {
-            bench.clock += line.word(1).parse::<u64>().expect("milliseconds");
+            harness.clock += line.word(1).parse::<u64>().expect("milliseconds");
             continue;
         }
-        let mut command = command(&bench, &line);
+        let mut command = command(&harness, &line);
         if let Command::InitCluster(init) = &mut command
             && !has_addresses
         {
             init.ipam = None;
         }
-        bench.run_numbered(command);
+        harness.apply(command);
     }
-    bench.state
+    harness.state
 }
 
-/// Sections as one file: `== <name> <count>` before the lines of each.
+/// Formats the sections as one text, each under a `== <name> <count>` header.
 fn to_text(sections: &[Section]) -> String {
     let text = |section: &Section| {
         let lines = String::from_utf8(section.bytes.clone()).expect("sections are text");
@@ -106,13 +106,13 @@ fn from_text(text: &str) -> Vec<Section> {
 
 /// A released format never changes: when this fails, the change needs a new format version.
 #[test]
-fn format_5_is_read_and_written_as_ever() {
+fn format_5_is_unchanged() {
     let sections = check_golden("snapshot-v5.golden", &full_state());
     assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
 }
 
 #[test]
-fn format_6_is_read_and_written_as_ever() {
+fn format_6_is_unchanged() {
     let sections = check_golden("snapshot-v6.golden", &crate::slot_addresses::upgraded().state);
     assert_eq!(
         sections.last().map(|last| (last.name.as_str(), last.count)),
@@ -121,7 +121,7 @@ fn format_6_is_read_and_written_as_ever() {
 }
 
 #[test]
-fn format_7_is_read_and_written_as_ever() {
+fn format_7_is_unchanged() {
     let sections = check_golden("snapshot-v7.golden", &crate::resources::with_one_of_each().state);
     assert!(sections.iter().rev().take(3).all(|section| section.count > 0));
 }
@@ -140,9 +140,9 @@ fn check_golden(file: &str, state: &State) -> Vec<Section> {
     sections
 }
 
-/// The golden files are what the earlier versions wrote of the same history.
+/// Earlier versions wrote these golden files from the same script.
 #[test]
-fn earlier_formats_are_carried_forward() {
+fn earlier_formats_are_readable() {
     for (file, n_lines, has_addresses) in [
         ("snapshot-v1.golden", HISTORY_1, false),
         ("snapshot-v2.golden", HISTORY_2, false),
@@ -151,7 +151,7 @@ fn earlier_formats_are_carried_forward() {
     ] {
         let golden = std::fs::read_to_string(testdata().join(file)).unwrap();
         let same = state_after(n_lines, has_addresses);
-        let golden = with_hashes_of_today(&golden, &same);
+        let golden = with_current_hashes(&golden, &same);
         let restored = State::from_sections(&from_text(&golden)).unwrap();
         restored.check().unwrap();
         assert_eq!(restored, same, "{file}");
@@ -160,9 +160,9 @@ fn earlier_formats_are_carried_forward() {
     }
 }
 
-/// Formats 1 to 4 are older than the first release, from which on the hashes of specs stay. The
-/// history is the same but for the hashes.
-fn with_hashes_of_today(golden: &str, same: &State) -> String {
+/// Replaces the spec hashes in a golden file with the current ones. Formats 1 to 4 predate the
+/// first release, which froze the spec hash.
+fn with_current_hashes(golden: &str, same: &State) -> String {
     let earlier = State::from_sections(&from_text(golden)).expect("a golden file is readable");
     let mut text = golden.to_owned();
     for (key, record) in &earlier.revisions {
@@ -180,22 +180,22 @@ fn an_empty_state_survives() {
 }
 
 #[test]
-fn what_is_no_snapshot_is_refused() {
-    let refused = |change: &dyn Fn(&mut Vec<Section>)| {
+fn invalid_snapshots_are_rejected() {
+    let rejected = |change: &dyn Fn(&mut Vec<Section>)| {
         let mut sections = full_state().to_sections();
         change(&mut sections);
         State::from_sections(&sections).unwrap_err()
     };
     let header = br#"{"format":8,"applied_index":1,"more":true}"#;
-    let newer = refused(&|sections| sections[0].bytes = header.to_vec());
+    let newer = rejected(&|sections| sections[0].bytes = header.to_vec());
     assert!(matches!(newer, SnapshotError::UnknownVersion(8)), "{newer}");
-    let missing = refused(&|sections| drop(sections.remove(4)));
+    let missing = rejected(&|sections| drop(sections.remove(4)));
     assert!(matches!(missing, SnapshotError::MissingSection("revisions")), "{missing}");
-    let extra = refused(&|sections| sections[4].name = "secrets".to_owned());
+    let extra = rejected(&|sections| sections[4].name = "secrets".to_owned());
     assert!(matches!(extra, SnapshotError::UnknownSection(name) if name == "secrets"));
-    let count = refused(&|sections| sections[2].count = 9);
+    let count = rejected(&|sections| sections[2].count = 9);
     assert!(matches!(count, SnapshotError::Count { section: "nodes", expected: 9, found: 1 }));
-    let torn = refused(&|sections| {
+    let torn = rejected(&|sections| {
         sections[2].bytes.pop();
         sections[2].bytes.pop();
     });

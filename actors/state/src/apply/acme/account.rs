@@ -1,4 +1,4 @@
-//! Accounts at authorities, and how we stand with those.
+//! ACME accounts and per-directory state: registration failures, clock skew and order counts.
 
 use super::stale;
 use crate::apply::Tx;
@@ -7,8 +7,8 @@ use jaco_model::Fault;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AccountFailure, AcmeAccount, AcmeStanding};
 
-/// Most orders that are remembered; more than any budget allows.
-const REMEMBERED: usize = 300;
+/// Maximum number of order timestamps to keep. It exceeds every order budget.
+const ORDERS_KEPT: usize = 300;
 
 type Key = (String, String);
 
@@ -27,8 +27,11 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
                 held_until: None,
                 term,
             });
-            if let Some(standing) = tx.state.acme_standings.get(&key).cloned() {
-                keep(tx, AcmeStanding { failure: None, term, ..standing.as_ref().clone() });
+            if let Some(directory_state) = tx.state.acme_standings.get(&key).cloned() {
+                put_directory_state(
+                    tx,
+                    AcmeStanding { failure: None, term, ..directory_state.as_ref().clone() },
+                );
             }
         }
         AcmeChange::AccountFailed { directory, contact, detail, retry_at } => {
@@ -36,27 +39,31 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
             if tx.state.acme_accounts.contains_key(&key) {
                 return Err(stale(format!("there is an account at {directory} already")));
             }
-            let standing = standing(tx, &key, term)?;
-            let before = standing.failure.as_ref();
+            let directory_state = load_directory_state(tx, &key, term)?;
+            let before = directory_state.failure.as_ref();
             let failure = AccountFailure {
                 detail: detail.clone(),
                 attempts: before.map_or(1, |before| before.attempts.saturating_add(1)),
                 since: before.map_or(tx.now, |before| before.since),
                 retry_at: *retry_at,
             };
-            keep(tx, AcmeStanding { failure: Some(failure), term, ..standing });
+            put_directory_state(
+                tx,
+                AcmeStanding { failure: Some(failure), term, ..directory_state },
+            );
         }
         AcmeChange::Clock { directory, contact, suspicion } => {
-            let standing = standing(tx, &(directory.clone(), contact.clone()), term)?;
-            if standing.clock == *suspicion {
+            let directory_state =
+                load_directory_state(tx, &(directory.clone(), contact.clone()), term)?;
+            if directory_state.clock == *suspicion {
                 return Err(stale(format!("nothing is new about the clock of {directory}")));
             }
-            if standing.clock.is_some() != suspicion.is_some() {
+            if directory_state.clock.is_some() != suspicion.is_some() {
                 let facts = [("directory", directory.clone())];
                 let is_over = suspicion.is_none();
                 tx.audit(if is_over { "clock_skew_over" } else { "clock_skew" }, &facts);
             }
-            keep(tx, AcmeStanding { clock: *suspicion, term, ..standing });
+            put_directory_state(tx, AcmeStanding { clock: *suspicion, term, ..directory_state });
         }
         AcmeChange::AccountLost { directory, contact, url } => {
             let key = (directory.clone(), contact.clone());
@@ -78,16 +85,16 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
     Ok(())
 }
 
-/// An order that counts against the authority's limits.
+/// Counts an order against the CA's rate limits.
 pub(super) fn count(tx: &mut Tx<'_>, term: u64, key: Key) {
     let known = tx.state.acme_standings.get(&key).map(|known| known.as_ref().clone());
-    let mut standing = known.unwrap_or_else(|| empty(&key));
-    standing.orders.push(tx.now);
-    standing.term = standing.term.max(term);
-    keep(tx, standing);
+    let mut directory_state = known.unwrap_or_else(|| empty(&key));
+    directory_state.orders.push(tx.now);
+    directory_state.term = directory_state.term.max(term);
+    put_directory_state(tx, directory_state);
 }
 
-/// The account, unless a later leader has written it.
+/// Returns the account, unless it was written in a later term.
 fn account(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeAccount, Fault> {
     let account = tx.state.acme_accounts.get(key);
     let account = account.ok_or_else(|| stale(format!("there is no account at {}", key.0)))?;
@@ -102,21 +109,21 @@ fn empty((directory, contact): &Key) -> AcmeStanding {
     AcmeStanding { directory, contact, ..AcmeStanding::default() }
 }
 
-/// How we stand with an authority, unless a later leader has written about it.
-fn standing(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeStanding, Fault> {
+/// Returns the directory state, unless it was written in a later term.
+fn load_directory_state(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeStanding, Fault> {
     let known = tx.state.acme_standings.get(key).map(|known| known.as_ref().clone());
-    let standing = known.unwrap_or_else(|| empty(key));
-    if standing.term > term {
+    let directory_state = known.unwrap_or_else(|| empty(key));
+    if directory_state.term > term {
         return Err(stale(format!("a later leader has written about {}", key.0)));
     }
-    Ok(standing)
+    Ok(directory_state)
 }
 
-/// Keeps what still matters.
-fn keep(tx: &mut Tx<'_>, mut standing: AcmeStanding) {
+/// Stores the directory state, dropping orders that have left the rate limit window.
+fn put_directory_state(tx: &mut Tx<'_>, mut directory_state: AcmeStanding) {
     let now = tx.now;
-    standing.orders.retain(|at| now.0.saturating_sub(at.0) < ORDERS_WINDOW.0);
-    let n_extra = standing.orders.len().saturating_sub(REMEMBERED);
-    standing.orders.drain(..n_extra);
-    tx.state.put(standing);
+    directory_state.orders.retain(|at| now.0.saturating_sub(at.0) < ORDERS_WINDOW.0);
+    let n_extra = directory_state.orders.len().saturating_sub(ORDERS_KEPT);
+    directory_state.orders.drain(..n_extra);
+    tx.state.put(directory_state);
 }

@@ -1,0 +1,129 @@
+//! Dependencies between the services of a deployment: `depends_on` and shared namespaces.
+
+use crate::pass::Pass;
+use crate::reconcile_service::shared;
+use crate::requirements;
+use jaco_model::entity::{Deployment, Desired, Instance, RevisionRecord, RolloutState, Slot};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::{Fault, ServiceName, WallMs};
+use jaco_state::State;
+use std::collections::BTreeSet;
+
+/// Returns the services that must be rolled out before this one.
+fn prerequisites(spec: &ServiceSpec) -> impl Iterator<Item = &ServiceName> {
+    spec.depends_on
+        .iter()
+        .map(|dependency| &dependency.service)
+        .chain(requirements::namespace_owners(spec))
+}
+
+/// Sorts the services topologically, breaking ties by name. Validation rejects cycles; services in
+/// a cycle would come last.
+pub(crate) fn topological_order(deployment: &DeploymentSpec) -> Vec<&ServiceSpec> {
+    let mut rest: Vec<&ServiceSpec> = deployment.services.values().collect();
+    let mut waiting: BTreeSet<&ServiceName> = deployment.services.keys().collect();
+    let mut ordered = Vec::new();
+    loop {
+        let (ready, blocked): (Vec<_>, Vec<_>) = rest
+            .into_iter()
+            .partition(|spec| !prerequisites(spec).any(|name| waiting.contains(name)));
+        if ready.is_empty() {
+            ordered.extend(blocked);
+            return ordered;
+        }
+        for spec in &ready {
+            waiting.remove(&spec.name);
+        }
+        ordered.extend(ready);
+        rest = blocked;
+    }
+}
+
+/// Returns true if `service` depends directly on `other`, and so must stop first.
+pub(crate) fn depends_on(
+    deployment: &DeploymentSpec,
+    service: &ServiceName,
+    other: &ServiceName,
+) -> bool {
+    let spec = deployment.services.get(service);
+    spec.is_some_and(|spec| prerequisites(spec).any(|name| name == other))
+}
+
+/// Returns true if all required dependencies have completed their rollout to the current revision.
+pub(crate) fn are_rolled_out(
+    pass: &Pass<'_>,
+    deployment: &Deployment,
+    record: &RevisionRecord,
+    spec: &ServiceSpec,
+) -> bool {
+    let rolled = |name: &ServiceName| {
+        let rollout = pass.rollout(&(deployment.name.clone(), name.clone()));
+        rollout.is_some_and(|r| r.to == record.number && r.state == RolloutState::Completed)
+    };
+    let optional = |name: &ServiceName| {
+        spec.depends_on.iter().any(|dependency| dependency.service == *name && !dependency.required)
+    };
+    prerequisites(spec)
+        .all(|name| !record.spec.services.contains_key(name) || optional(name) || rolled(name))
+}
+
+/// Returns the waiting reason for the first unmet `depends_on` condition.
+pub(crate) fn first_unmet(
+    state: &State,
+    deployment: &Deployment,
+    spec: &ServiceSpec,
+) -> Option<Fault> {
+    let mut dependencies = spec.depends_on.iter();
+    dependencies.find_map(|d| jaco_state::dependency_met(state, &deployment.name, d).err())
+}
+
+/// Returns the start of the latest completed rollout that replaced a dependency with `restart:
+/// true`. Instances placed earlier must be replaced too.
+pub(crate) fn dependency_replaced_at(
+    pass: &Pass<'_>,
+    deployment: &Deployment,
+    record: &RevisionRecord,
+    spec: &ServiceSpec,
+) -> Option<WallMs> {
+    let tied = spec.depends_on.iter().filter(|dependency| dependency.restart);
+    tied.filter_map(|dependency| {
+        let rollout = pass.rollout(&(deployment.name.clone(), dependency.service.clone()))?;
+        let replaced = rollout.to == record.number
+            && rollout.state == RolloutState::Completed
+            && rollout.from.is_some()
+            && rollout.total > 0;
+        replaced.then_some(rollout.started_at)
+    })
+    .max()
+}
+
+/// Returns the time at which the owner of a namespace that this slot joins was last replaced.
+/// Instances placed earlier are attached to a namespace that no longer exists.
+pub(crate) fn namespace_replaced_at(
+    state: &State,
+    deployment: &Deployment,
+    spec: &ServiceSpec,
+    slot: &Slot,
+) -> Option<WallMs> {
+    let hosts = requirements::namespace_owners(spec).into_iter().filter_map(|host| {
+        let instance = instance_in_slot(state, deployment, host, slot)?;
+        // Subtract 1 ms: an instance placed in the same command as the owner is up to date.
+        Some(WallMs(instance.created_at.0.saturating_sub(1)))
+    });
+    hosts.max()
+}
+
+/// Returns the newest active instance of `service` in the given slot.
+pub(crate) fn instance_in_slot<'a>(
+    state: &'a State,
+    deployment: &Deployment,
+    service: &ServiceName,
+    slot: &Slot,
+) -> Option<&'a Instance> {
+    let replica = match slot {
+        Slot::Index(index) => jaco_model::name::replica_id(&deployment.name, service, *index),
+        Slot::Node(host) => jaco_model::name::global_replica_id(&deployment.name, service, host),
+    };
+    let instances = state.instances_of(&replica).map(shared);
+    instances.filter(|instance| instance.desired == Desired::Run).last()
+}

@@ -1,0 +1,210 @@
+//! Health evaluation of the new instances of a rollout.
+//!
+//! | the instance | result |
+//! |---|---|
+//! | stayed ready for `monitor`, or completed with exit code 0 | healthy |
+//! | cannot pull its image, or not within 10 minutes | failed |
+//! | failed permanently, or became unhealthy | failed |
+//! | exited within `monitor`, or three times before it was ready | failed |
+//! | was not ready within `start_limit` | failed |
+//! | anything else | waiting until the next deadline |
+//!
+//! Exits are ignored while another service of the deployment is starting.
+
+use crate::slot_view::is_alive;
+use crate::timers::PhaseTimer;
+use jaco_kit_core::Mono;
+use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
+use jaco_model::spec::ServiceSpec;
+use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_state::State;
+use std::time::Duration;
+
+/// Maximum duration of an image pull.
+const PULL_DEADLINE: Duration = Duration::from_secs(600);
+
+/// Number of exits after which an instance that was never ready has failed.
+const START_EXITS_MAX: u32 = 3;
+
+/// Pull errors that a retry does not fix.
+const FINAL_PULL_REASONS: [&str; 3] = ["auth", "not_found", "no_platform"];
+
+/// Health of a new instance, for the purposes of a rollout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ReplicaHealth {
+    /// Not decided yet.
+    Waiting {
+        /// The next deadline, or `None` if only a status report can change the result.
+        until: Option<Mono>,
+    },
+    Healthy,
+    Failed(Fault),
+}
+
+/// Startup phase of an instance. Each phase has its own timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Waiting for the image and other prerequisites.
+    Preparing,
+    /// Waiting to become ready.
+    Starting,
+    Ready,
+    /// Terminated, stopping or unhealthy.
+    Down,
+}
+
+impl Phase {
+    pub(crate) fn of(status: &InstanceStatus) -> Phase {
+        let pulling = |fault: &Fault| fault.code == ErrorCode::ImagePullFailed;
+        match status.state {
+            InstanceState::Pending if status.fault.as_ref().is_none_or(pulling) => Phase::Preparing,
+            InstanceState::Pulling => Phase::Preparing,
+            InstanceState::Pending | InstanceState::Starting => Phase::Starting,
+            InstanceState::Running => Phase::Ready,
+            InstanceState::Degraded
+            | InstanceState::Updating
+            | InstanceState::Draining
+            | InstanceState::Completed
+            | InstanceState::Failed
+            | InstanceState::Lost
+            | InstanceState::Stopped => Phase::Down,
+        }
+    }
+}
+
+/// Timeouts and options of the evaluation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) monitor: Millis,
+    pub(crate) start_limit: Millis,
+    /// An older instance serves until this one takes over.
+    pub(crate) takes_over: bool,
+    /// Ignores earlier failures of an instance that is ready again. Set for a paused rollout, which
+    /// completes once its replicas have recovered.
+    pub(crate) allow_recovery: bool,
+}
+
+/// Evaluates an instance that the current rollout monitors.
+pub(crate) fn evaluate(
+    instance: &Instance,
+    phase_timer: PhaseTimer,
+    limits: Limits,
+    now: Mono,
+) -> ReplicaHealth {
+    let Limits { monitor, start_limit, takes_over, allow_recovery } = limits;
+    let status = &instance.status;
+    // Past readiness is not enough to retire an old instance that is still serving.
+    let history_counts = status.state.is_ready() || !takes_over;
+    if status.state == InstanceState::Completed
+        || (history_counts && was_ready_for(status, monitor))
+    {
+        return ReplicaHealth::Healthy;
+    }
+    let recovered = allow_recovery && status.state.is_ready();
+    if let Some(fault) = immediate_failure(status, phase_timer.ignored_exits).filter(|_| !recovered)
+    {
+        return ReplicaHealth::Failed(fault);
+    }
+    let (limit, on_limit) = match Phase::of(status) {
+        Phase::Preparing => (PULL_DEADLINE, ReplicaHealth::Failed(pull_timeout(instance))),
+        // The node enforces the timeout of a running process, because only the node can see the
+        // image's own health check.
+        Phase::Starting if has_started(status) => {
+            return ReplicaHealth::Waiting { until: None };
+        }
+        Phase::Starting => {
+            (start_limit.std(), ReplicaHealth::Failed(start_timeout(status, start_limit)))
+        }
+        Phase::Ready => (monitor.std(), ReplicaHealth::Healthy),
+        Phase::Down => return ReplicaHealth::Waiting { until: None },
+    };
+    let until = phase_timer.since.plus(limit);
+    if now >= until { on_limit } else { ReplicaHealth::Waiting { until: Some(until) } }
+}
+
+/// Returns true if the status history contains a ready period of at least `monitor`. Only
+/// timestamps within the history are compared, so the leader's clock does not matter.
+pub(crate) fn was_ready_for(status: &InstanceStatus, monitor: Millis) -> bool {
+    let mut ready_since = None;
+    for step in &status.history {
+        if let Some(since) = ready_since.take()
+            && step.ts.0 >= monitor.0.saturating_add(since)
+        {
+            return true;
+        }
+        if step.to.is_ready() {
+            ready_since = Some(step.ts.0);
+        }
+    }
+    false
+}
+
+/// Returns true if an instance with data is running, has not crashed and is not ready yet. It may
+/// be migrating its data to a format that the old version cannot read.
+pub(crate) fn may_be_migrating(spec: &ServiceSpec, instance: &Instance) -> bool {
+    spec.writes_data() && has_started(&instance.status) && instance.status.restarts == 0
+}
+
+fn has_started(status: &InstanceStatus) -> bool {
+    status.state == InstanceState::Starting && status.started_at.is_some()
+}
+
+/// Returns the number of times the process has exited.
+pub(crate) fn exits(status: &InstanceStatus) -> u32 {
+    let has_exited = status.fault.as_ref().is_some_and(|it| it.code == ErrorCode::ContainerExited);
+    status.restarts.saturating_add(u32::from(has_exited && status.state == InstanceState::Pending))
+}
+
+/// Returns true if another service of the deployment is starting. Many programs exit while their
+/// database is unavailable and rely on being restarted.
+pub(crate) fn other_services_starting(state: &State, instance: &Instance) -> bool {
+    let others = state.services_with_replicas(&instance.deployment).into_iter();
+    others.filter(|other| *other != instance.service).any(|other| {
+        let key = (instance.deployment.clone(), other);
+        state.instances_of_service(&key).any(|it| {
+            let is_starting = matches!(Phase::of(&it.status), Phase::Preparing | Phase::Starting);
+            is_starting && it.status.fault.is_none() && is_alive(state, &it.node)
+        })
+    })
+}
+
+fn immediate_failure(status: &InstanceStatus, ignored_exits: u32) -> Option<Fault> {
+    let has_served = status.history.iter().any(|step| step.from.is_ready());
+    let exits_max = if has_served { 1 } else { START_EXITS_MAX };
+    let fault = status.fault.as_ref();
+    let code = fault.map(|fault| fault.code);
+    let or = |code, text: &str| fault.cloned().unwrap_or_else(|| Fault::new(code, text));
+    if code == Some(ErrorCode::ImagePullFailed) {
+        let reason = fault.and_then(|fault| fault.detail("reason")).unwrap_or_default();
+        return FINAL_PULL_REASONS.contains(&reason).then(|| fault.cloned()).flatten();
+    }
+    match status.state {
+        InstanceState::Failed => {
+            Some(or(ErrorCode::ContainerExited, "the container exited and will not be restarted"))
+        }
+        InstanceState::Degraded => Some(or(ErrorCode::Unhealthy, "its health check fails")),
+        _ if code == Some(ErrorCode::StartTimeout) => fault.cloned(),
+        _ if exits(status).saturating_sub(ignored_exits) >= exits_max => {
+            Some(or(ErrorCode::ContainerExited, "the container exited during the rollout"))
+        }
+        _ => None,
+    }
+}
+
+fn pull_timeout(instance: &Instance) -> Fault {
+    let known = instance.status.fault.clone();
+    known.unwrap_or_else(|| {
+        Fault::new(ErrorCode::ImagePullFailed, "the image was not pulled within 10 minutes")
+            .with("image", &instance.image.reference)
+    })
+}
+
+fn start_timeout(status: &InstanceStatus, start_limit: Millis) -> Fault {
+    let known = status.fault.clone();
+    known.unwrap_or_else(|| {
+        Fault::new(
+            ErrorCode::StartTimeout,
+            format!("the container was not ready within {start_limit}"),
+        )
+    })
+}

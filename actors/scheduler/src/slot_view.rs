@@ -1,0 +1,195 @@
+//! A slot as seen by a pass, with its instances classified as current, outdated, lost or stopping.
+
+use crate::rollout_health::ReplicaHealth;
+use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Slot};
+use jaco_model::{Fault, Generation, NodeId, ReplicaId, WallMs, level};
+use jaco_state::State;
+
+/// Criteria for an up-to-date instance.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DesiredSpec<'a> {
+    /// Hash of the current revision's container.
+    pub(crate) hash: &'a str,
+    /// Instances placed up to this time are outdated, because a dependency was replaced.
+    pub(crate) placed_after: Option<WallMs>,
+}
+
+/// One slot and its instances.
+#[derive(Debug)]
+pub(crate) struct SlotView<'a> {
+    pub(crate) id: ReplicaId,
+    pub(crate) slot: Slot,
+    pub(crate) generation: Generation,
+    /// The slot in the state; `None` for one that this pass adds.
+    pub(crate) replica: Option<&'a Replica>,
+    /// The active, up-to-date instance; normally the newest.
+    pub(crate) current: Option<&'a Instance>,
+    /// Other active instances, oldest first.
+    pub(crate) outdated: Vec<&'a Instance>,
+    /// Active instances on down nodes, oldest first. They are kept until a successor is ready,
+    /// because the node may recover.
+    pub(crate) lost: Vec<&'a Instance>,
+    /// Retired instances on down nodes. Only a singleton waits for them.
+    pub(crate) abandoned: Vec<&'a Instance>,
+    /// Set if the slot waits for its node instead of being rescheduled.
+    pub(crate) held: Option<Fault>,
+    /// Retired instances that are draining or stopping.
+    pub(crate) leaving: Vec<&'a Instance>,
+    /// Health of the current instance. `Healthy` unless a rollout monitors it.
+    pub(crate) health: ReplicaHealth,
+    /// This pass placed a new instance.
+    pub(crate) placed: bool,
+    /// This pass retired the slot's instances.
+    pub(crate) retired: bool,
+    /// The waiting reason computed by this pass.
+    pub(crate) waiting_reason: Option<Fault>,
+}
+
+impl<'a> SlotView<'a> {
+    pub(crate) fn from_state(
+        state: &'a State,
+        replica: &'a Replica,
+        wanted: &DesiredSpec<'_>,
+    ) -> SlotView<'a> {
+        let mut view = SlotView::new(replica.id.clone(), replica.slot.clone(), replica.generation);
+        view.replica = Some(replica);
+        let mut up_to_date = Vec::new();
+        for instance in state.instances_of(&replica.id).map(|instance| &**instance) {
+            let alive = is_alive(state, &instance.node);
+            match instance.desired {
+                Desired::Stop if alive => view.leaving.push(instance),
+                Desired::Stop => view.abandoned.push(instance),
+                Desired::Run if !alive => view.lost.push(instance),
+                Desired::Run
+                    if is_up_to_date(instance, replica, wanted) && !must_move(state, instance) =>
+                {
+                    up_to_date.push(instance);
+                }
+                Desired::Run => view.outdated.push(instance),
+            }
+        }
+        view.choose_current(state, up_to_date);
+        view
+    }
+
+    /// Creates an empty slot.
+    pub(crate) fn new(id: ReplicaId, slot: Slot, generation: Generation) -> SlotView<'a> {
+        SlotView {
+            id,
+            slot,
+            generation,
+            replica: None,
+            current: None,
+            outdated: Vec::new(),
+            lost: Vec::new(),
+            abandoned: Vec::new(),
+            held: None,
+            leaving: Vec::new(),
+            health: ReplicaHealth::Healthy,
+            placed: false,
+            retired: false,
+            waiting_reason: None,
+        }
+    }
+
+    /// Picks the newest up-to-date instance as the current one. If it is not ready yet and the node
+    /// of an older, ready instance has recovered, the older one wins, so that a healed partition
+    /// causes no outage.
+    fn choose_current(&mut self, state: &State, mut up_to_date: Vec<&'a Instance>) {
+        let Some(newest) = up_to_date.last().copied() else { return };
+        let has_recovered = |old: &&Instance| {
+            let Some(node) = state.nodes.get(&old.node) else { return false };
+            let is_steady = node.steadiness.spared_until(state.cluster_time()).is_none();
+            let is_dated = state.feature_level() >= level::LIVENESS_TIMES;
+            let since = node.liveness_since;
+            let is_back = since.map_or(!is_dated, |since| since >= newest.created_at);
+            old.status.state.is_ready() && is_steady && is_back
+        };
+        let is_serving = newest.status.state.is_ready();
+        let best = up_to_date.iter().rposition(has_recovered).filter(|_| !is_serving);
+        self.current = Some(up_to_date.remove(best.unwrap_or(up_to_date.len() - 1)));
+        self.outdated.extend(up_to_date);
+        self.outdated.sort_by_key(|old| old.id.generation);
+    }
+
+    /// Returns the active instances on nodes that are up.
+    pub(crate) fn active(&self) -> impl Iterator<Item = &'a Instance> + use<'a, '_> {
+        self.outdated.iter().copied().chain(self.current)
+    }
+
+    /// Returns the waiting reason stored in the state.
+    pub(crate) fn stored_reason(&self) -> Option<Fault> {
+        self.replica.and_then(|replica| replica.waiting.clone())
+    }
+
+    /// Returns true if the slot has no active instance on a live node and this pass placed none.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.current.is_none() && self.outdated.is_empty() && !self.placed
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.active().any(|instance| instance.status.state.is_ready())
+    }
+
+    /// Returns true if an outdated instance is ready.
+    pub(crate) fn old_is_ready(&self) -> bool {
+        self.outdated.iter().any(|instance| instance.status.state.is_ready())
+    }
+
+    /// Returns true if an active instance has failed, is unhealthy or is restarting.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.active().any(|instance| {
+            let status = &instance.status;
+            let ended = matches!(
+                status.state,
+                InstanceState::Failed | InstanceState::Degraded | InstanceState::Lost
+            );
+            ended || (!status.state.is_ready() && (status.restarts > 0 || status.fault.is_some()))
+        })
+    }
+
+    /// Returns the lost instance that the next one replaces.
+    pub(crate) fn last_lost(&self) -> Option<&'a Instance> {
+        let abandoned = self.abandoned.last().filter(|last| last.id.generation == self.generation);
+        self.lost.last().or(abandoned).copied()
+    }
+
+    /// Returns the newest terminated or stopping instance.
+    pub(crate) fn last_ended(&self) -> Option<&'a Instance> {
+        let past = self.replica.and_then(|replica| replica.past.last());
+        past.into_iter().chain(self.leaving.last().copied()).max_by_key(|i| i.id.generation)
+    }
+
+    /// Returns true if a replacement was placed after `since` and then retired. The slot then keeps
+    /// its old instance until the user changes something. A replacement that was lost with its node
+    /// does not count.
+    pub(crate) fn was_tried(&self, wanted: &DesiredSpec<'_>, since: WallMs) -> bool {
+        if self.current.is_some() || self.outdated.is_empty() {
+            return false;
+        }
+        let Some(last) = self.last_ended() else { return false };
+        let nonce = self.replica.map_or(0, |replica| replica.restart_nonce);
+        !last.status.was_lost()
+            && last.spec_hash == wanted.hash
+            && last.restart_nonce >= nonce
+            && last.created_at >= since
+            && self.outdated.iter().all(|old| old.id.generation < last.id.generation)
+    }
+}
+
+fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_>) -> bool {
+    let in_time = wanted.placed_after.is_none_or(|after| instance.created_at > after);
+    instance.spec_hash == wanted.hash && instance.restart_nonce >= replica.restart_nonce && in_time
+}
+
+/// Returns true if the instance must be evicted from a draining node. Global services are removed
+/// last, in `scale.rs`.
+fn must_move(state: &State, instance: &Instance) -> bool {
+    let node = state.nodes.get(&instance.node);
+    matches!(instance.slot, Slot::Index(_)) && node.is_some_and(|node| node.drain.is_some())
+}
+
+/// Returns true if the node exists and is not down, so that its reports are current.
+pub(crate) fn is_alive(state: &State, node: &NodeId) -> bool {
+    state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down)
+}

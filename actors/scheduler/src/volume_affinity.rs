@@ -1,0 +1,156 @@
+//! Volume affinity: keeps a replica with its data, so that it does not start on an empty volume.
+//!
+//! | existing volumes of the name | the replica is placed |
+//! |---|---|
+//! | none | anywhere |
+//! | one that it used last, or one on its last node | on that node |
+//! | one, with `shared: true` or a single replica | on that node |
+//! | several, and the owner is unknown | nowhere, until the user picks a host |
+//! | those of other replicas | with an unclaimed volume if there is one, else anywhere |
+//! | none, but it writes to a host directory | on its last node |
+//! | none, but it has anonymous volumes | on its last node, unless down, drained or excluded |
+//! | one on a node down for longer than `recreate` | anywhere, with a new volume |
+//! | its own was on a removed node | nowhere, until `jaco volume rm` |
+//!
+//! Tested by `tests/testdata/10_volumes.txt`.
+
+use crate::capacity::{ClusterCapacity, NodeIndex, VolumeCopies};
+use crate::filter::{self, Reason};
+use crate::select_node::{NodeSelector, PlacementRequest};
+use jaco_model::WallMs;
+use jaco_model::entity::{Node, NodeStatus, Volume};
+use jaco_model::spec::VolumeSpec;
+use std::collections::BTreeSet;
+
+/// The nodes on which a replica may run, and the reason for rejecting the others.
+#[derive(Debug)]
+pub(crate) struct VolumeAffinity {
+    pub(crate) nodes: BTreeSet<NodeIndex>,
+    pub(crate) reason: Reason,
+}
+
+/// Location of a replica's data.
+enum DataLocation {
+    /// On one of these nodes.
+    On(BTreeSet<NodeIndex>),
+    /// On a node that was removed.
+    Lost,
+    /// Several nodes have the volume, and the user must choose.
+    Ambiguous,
+}
+
+/// Returns the nodes that have the slot's data, or `None` if its data does not restrict placement.
+pub(crate) fn volume_affinity<'a>(
+    selector: &NodeSelector<'a>,
+    cluster: &ClusterCapacity<'a>,
+    request: &PlacementRequest<'_>,
+) -> Option<VolumeAffinity> {
+    let hosts = |nodes: &mut dyn Iterator<Item = &NodeIndex>| {
+        let names = nodes.map(|node| cluster.nodes()[*node].node.name.as_str());
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let by_volume = selector.volumes.iter().find_map(|volume| {
+        let name = volume.name_for(request.slot);
+        let copies = cluster.copies_of(&name)?;
+        let is_expired =
+            |node: &NodeIndex| may_recreate(volume, cluster.nodes()[*node].node, request.at);
+        let mut copies = VolumeCopies { on: copies.on.clone(), lost: copies.lost.clone() };
+        copies.on.retain(|node, _| !is_expired(node));
+        let (nodes, code, detail) = match locate_data(
+            selector,
+            cluster,
+            request,
+            &copies,
+            volume.shared,
+        )? {
+            DataLocation::On(nodes) => {
+                let detail = format!("{name} is on {}", hosts(&mut nodes.iter()));
+                (nodes, "volume_elsewhere", detail)
+            }
+            DataLocation::Lost => {
+                let detail = format!(
+                    "{name} was on a removed node; run `jaco volume rm` to start with an empty one"
+                );
+                (BTreeSet::new(), "volume_lost", detail)
+            }
+            DataLocation::Ambiguous => {
+                let all = hosts(&mut copies.on.keys());
+                let detail = format!("{name} is on {all}; choose one with `placement: hosts`");
+                (BTreeSet::new(), "volume_unclear", detail)
+            }
+        };
+        Some(VolumeAffinity { nodes, reason: Reason::with(code, detail) })
+    });
+    by_volume.or_else(|| {
+        let home = selector.slot_nodes.get(request.slot)?;
+        let node = cluster.nodes()[*home].node;
+        let may_stay = || {
+            node.status != NodeStatus::Down
+                && node.drain.is_none()
+                && node.leaving.is_none()
+                && selector.spec.placement.admits(node)
+        };
+        let anonymous =
+            (selector.has_anonymous_volumes && may_stay()).then_some("its anonymous volume");
+        let detail = format!("{} is on {}", selector.spec.data_folder().or(anonymous)?, node.name);
+        let reason = Reason::with("volume_elsewhere", detail);
+        Some(VolumeAffinity { nodes: BTreeSet::from([*home]), reason })
+    })
+}
+
+/// Returns true if the node has been down long enough for the volume to be recreated elsewhere.
+fn may_recreate(volume: &VolumeSpec, node: &Node, at: WallMs) -> bool {
+    let grace = volume.recreate_after.zip(node.down_since());
+    grace.is_some_and(|(grace, since)| since.0.saturating_add(grace.0) <= at.0)
+}
+
+/// Locates the data of a slot among the volumes of one name.
+fn locate_data<'a>(
+    selector: &NodeSelector<'a>,
+    cluster: &ClusterCapacity<'a>,
+    request: &PlacementRequest<'_>,
+    copies: &VolumeCopies<'a>,
+    is_shared: bool,
+) -> Option<DataLocation> {
+    let on = |node: &NodeIndex| Some(DataLocation::On(BTreeSet::from([*node])));
+    if let Some(home) =
+        selector.slot_nodes.get(request.slot).filter(|home| copies.on.contains_key(home))
+    {
+        return on(home);
+    }
+    let others: BTreeSet<NodeIndex> = selector.slot_nodes.values().copied().collect();
+    let may_run = |node: &NodeIndex| {
+        filter::check_constraints(cluster.nodes()[*node].node, selector.spec).is_none()
+    };
+    let allowed: BTreeSet<_> = copies.on.keys().copied().filter(may_run).collect();
+    let is_own = |node: &&NodeIndex| {
+        copies.on[*node] == Some(request.slot) && (is_shared || !others.contains(*node))
+    };
+    if let Some(own) = allowed.iter().find(is_own) {
+        return on(own);
+    }
+    let last = request.past.last().map(|last| &last.node);
+    let is_lost = |volume: &&Volume| {
+        let is_only = is_shared || selector.is_alone;
+        is_only || volume.slot.as_ref() == Some(request.slot) || Some(&volume.node) == last
+    };
+    let is_lost = copies.lost.iter().any(is_lost);
+    if is_shared || selector.is_alone {
+        let used = allowed.iter().find(|node| others.contains(node));
+        return match (used, allowed.len(), copies.on.is_empty()) {
+            (Some(used), ..) => on(used),
+            (None, 0, true) => is_lost.then_some(DataLocation::Lost),
+            // The placement rules exclude every node with the data. Data is never moved, so the
+            // slot stays unschedulable.
+            (None, 0, false) => Some(DataLocation::On(copies.on.keys().copied().collect())),
+            (None, 1, _) => Some(DataLocation::On(allowed)),
+            (None, ..) => Some(DataLocation::Ambiguous),
+        };
+    }
+    if is_lost {
+        return Some(DataLocation::Lost);
+    }
+    let is_free = |node: &NodeIndex| copies.on[node].is_none() && !others.contains(node);
+    let free: BTreeSet<_> = allowed.into_iter().filter(is_free).collect();
+    (!free.is_empty()).then_some(DataLocation::On(free))
+}

@@ -1,0 +1,102 @@
+//! Waiting reasons: the errors that explain why a slot has no up-to-date instance.
+
+use crate::address_filter::POOL_EXHAUSTED;
+use crate::capacity::ClusterCapacity;
+use crate::filter::Reason;
+use crate::reconcile_service::Service;
+use crate::select_node::Rejections;
+use jaco_model::spec::{PlacementPolicy, ServiceSpec};
+use jaco_model::{ErrorCode, Fault, ServiceName};
+use std::collections::BTreeMap;
+
+/// Maximum number of nodes listed by name. The rest are counted per reason.
+const NODES_NAMED: usize = 50;
+
+/// Builds the reason for a slot that fits on no node.
+pub(crate) fn unplaced(
+    spec: &ServiceSpec,
+    cluster: &ClusterCapacity<'_>,
+    rejections: &Rejections<'_>,
+) -> Fault {
+    let mut fault = match code(spec, rejections) {
+        ErrorCode::SubnetPoolExhausted => cluster.addresses.exhausted(rejections),
+        code => {
+            let data = rejections.iter().find(|(_, reason)| reason.code.starts_with("volume_"));
+            let data = data.filter(|_| code == ErrorCode::VolumeWaiting);
+            let none = || format!("0 of {} nodes fit", rejections.len());
+            Fault::new(code, data.map_or_else(none, |(_, reason)| reason.detail.clone()))
+        }
+    };
+    let missing = missing_hosts(spec, cluster);
+    if fault.code == ErrorCode::CannotSatisfyHostPlacement {
+        fault = fault.with("missing", missing.join(", "));
+    }
+    let mut grouped: BTreeMap<&str, usize> = BTreeMap::new();
+    for (index, (name, reason)) in rejections.iter().enumerate() {
+        if index < NODES_NAMED {
+            fault = fault.with(name.as_str(), reason.text());
+        } else {
+            *grouped.entry(reason.code).or_default() += 1;
+        }
+    }
+    if !grouped.is_empty() {
+        let groups: Vec<_> = grouped.iter().map(|(code, n)| format!("{code}: {n}")).collect();
+        fault = fault.with("others", groups.join(", "));
+    }
+    fault
+}
+
+/// Builds the reason for a slot whose ready instance cannot be stopped because of
+/// `max_unavailable`.
+pub(crate) fn max_unavailable_reached(service: &Service<'_>, unavailable: u32) -> Fault {
+    let ready = service.slots.iter().filter(|slot| slot.is_ready()).count();
+    let wanted = service.n_wanted;
+    let message = format!(
+        "held: {ready} of {wanted} replicas are ready and at most {unavailable} may be unavailable"
+    );
+    Fault::new(ErrorCode::Unschedulable, message).with("reason", "rollout_invariant_hold")
+}
+
+/// Builds the reason for a slot that waits for the update of a service with the same image.
+pub(crate) fn awaits_sibling(sibling: &ServiceName) -> Fault {
+    let message =
+        format!("waits until {sibling}, which has the same image, serves its new version");
+    let fault = Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", sibling);
+    fault.with("hint", "update_config.parallelism: 0 does not wait")
+}
+
+fn code(spec: &ServiceSpec, rejections: &Rejections<'_>) -> ErrorCode {
+    let is = |code: &str| rejections.iter().any(|(_, reason)| reason.code == code);
+    let unavailable = |reason: &Reason| {
+        matches!(reason.code, "node_down" | "node_not_ready" | "cordoned" | "draining")
+    };
+    if is("volume_lost") || is("volume_unclear") {
+        return ErrorCode::VolumeWaiting;
+    }
+    if is("volume_elsewhere") && rejections.iter().any(|(_, reason)| unavailable(reason)) {
+        return ErrorCode::VolumeWaiting;
+    }
+    let pinned = spec.placement.policy == PlacementPolicy::Hosts;
+    let listed = |name| spec.placement.hosts.contains(name);
+    if pinned && rejections.iter().any(|(name, reason)| listed(*name) && unavailable(reason)) {
+        return ErrorCode::CannotSatisfyHostPlacement;
+    }
+    if is(POOL_EXHAUSTED) {
+        return ErrorCode::SubnetPoolExhausted;
+    }
+    ErrorCode::Unschedulable
+}
+
+/// Returns the hosts in `placement.hosts` that cannot accept replicas.
+fn missing_hosts<'a>(spec: &'a ServiceSpec, cluster: &ClusterCapacity<'_>) -> Vec<&'a str> {
+    use jaco_model::entity::NodeStatus;
+    let is_schedulable = |name: &jaco_model::NodeName| {
+        cluster.nodes().iter().any(|candidate| {
+            candidate.node.name == *name
+                && candidate.node.schedulable
+                && candidate.node.status == NodeStatus::Ready
+        })
+    };
+    let hosts = spec.placement.hosts.iter().filter(|name| !is_schedulable(name));
+    hosts.map(|name| name.as_str()).collect()
+}

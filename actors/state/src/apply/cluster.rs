@@ -1,0 +1,140 @@
+//! Cluster-wide commands: initialisation, settings and the feature level.
+
+use super::node::invalid;
+use super::{Tx, address, volume};
+use jaco_model::command::{InitCluster, Reply};
+use jaco_model::entity::{ClusterMeta, Node, NodeStatus};
+use jaco_model::event::Event;
+use jaco_model::{ErrorCode, Fault, level};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Length of the spec hash key in hex digits.
+const HASH_KEY_DIGITS: usize = 64;
+
+pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply, Fault> {
+    if let Some(cluster) = &tx.state.cluster {
+        let message = format!("this node already belongs to cluster \"{}\"", cluster.name);
+        return Err(Fault::new(ErrorCode::ClusterAlreadyInitialized, message)
+            .with("cluster_id", &cluster.cluster_id));
+    }
+    let hex = init.hash_key.bytes().all(|digit| digit.is_ascii_hexdigit());
+    if !hex || init.hash_key.len() != HASH_KEY_DIGITS {
+        let message = format!("the hash key must be {HASH_KEY_DIGITS} hex digits");
+        return Err(invalid(message, "hash_key", "format"));
+    }
+    check_history_limit(init.history_limit)?;
+    init.ipam.map_or(Ok(()), |ipam| ipam.check())?;
+    address::check_mesh_key(tx.state, &init.node.id, init.node.facts.mesh.as_ref())?;
+    tx.state.put_cluster(ClusterMeta {
+        cluster_id: init.cluster_id.clone(),
+        name: init.name.clone(),
+        epoch: 1,
+        created_at: tx.now,
+        feature_level: 1,
+        hash_key: init.hash_key.clone(),
+        cluster_time: tx.now,
+        history_limit: init.history_limit,
+        trust: init.trust.clone(),
+        ipam: init.ipam,
+        settings: BTreeMap::new(),
+    });
+    let mesh_address = address::free_mesh_address(tx)?;
+    tx.state.put(Node { mesh_address, ..init.node.clone() });
+    tx.events.push(Event::ClusterChanged);
+    tx.events.push(Event::NodeChanged(init.node.id.clone()));
+    let facts = [
+        ("cluster_id", init.cluster_id.to_string()),
+        ("name", init.name.clone()),
+        ("host", init.node.name.to_string()),
+    ];
+    tx.audit("cluster_init", &facts);
+    Ok(Reply::Done)
+}
+
+pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, Fault> {
+    let Some(cluster) = tx.state.cluster.clone() else {
+        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
+    };
+    let old: Vec<&str> = tx.state.members_below(level).map(|node| node.name.as_str()).collect();
+    if !old.is_empty() {
+        let version = level::first_version(level);
+        let message = format!("{} must run {version} or newer first", old.join(", "));
+        return Err(Fault::new(ErrorCode::VersionSkew, message).with("hosts", old.join(",")));
+    }
+    if level > cluster.feature_level {
+        tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster.as_ref().clone() });
+        // Backfill the data that lower levels do not record.
+        backfill_down_times(tx);
+        volume::assign_all_owners(tx);
+        super::slot_address::allocate_all(tx);
+        tx.events.push(Event::ClusterChanged);
+        tx.audit("feature_level_raised", &[("level", level.to_string())]);
+    }
+    Ok(Reply::Done)
+}
+
+fn check_history_limit(limit: u32) -> Result<(), Fault> {
+    if (1..=50).contains(&limit) {
+        return Ok(());
+    }
+    let message = "the number of kept revisions must be between 1 and 50";
+    Err(invalid(message, "history_limit", "range"))
+}
+
+/// Maximum number of settings.
+const SETTINGS_MAX: usize = 64;
+/// Maximum size of a setting's key or value, in bytes.
+const SETTING_BYTES_MAX: usize = 4_096;
+
+/// The only setting that the state machine itself interprets.
+const HISTORY_LIMIT: &str = "history_limit";
+const HISTORY_LIMIT_DEFAULT: u32 = 10;
+
+pub(super) fn change_settings(
+    tx: &mut Tx<'_>,
+    set: &BTreeMap<String, String>,
+    remove: &BTreeSet<String>,
+) -> Result<Reply, Fault> {
+    let Some(cluster) = tx.state.cluster.clone() else {
+        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
+    };
+    let mut next = cluster.as_ref().clone();
+    next.settings.retain(|key, _| !remove.contains(key));
+    next.settings.extend(set.clone());
+    let is_valid =
+        |text: &String| text.len() <= SETTING_BYTES_MAX && !text.chars().any(char::is_control);
+    if next.settings.len() > SETTINGS_MAX
+        || !next.settings.iter().flat_map(|it| [it.0, it.1]).all(is_valid)
+    {
+        let message = format!("a setting has at most {SETTING_BYTES_MAX} bytes on one line");
+        return Err(invalid(message, "settings", "format"));
+    }
+    if set.contains_key(HISTORY_LIMIT) || remove.contains(HISTORY_LIMIT) {
+        let limit = set.get(HISTORY_LIMIT).map_or(Ok(HISTORY_LIMIT_DEFAULT), |limit| limit.parse());
+        // An unparsable value becomes 0, which the range check rejects.
+        next.history_limit = limit.unwrap_or_default();
+        check_history_limit(next.history_limit)?;
+    }
+    if next == *cluster {
+        return Ok(Reply::Done);
+    }
+    tx.state.put_cluster(next);
+    tx.events.push(Event::ClusterChanged);
+    let set = set.iter().map(|(key, value)| format!("{key}={value}"));
+    let changed = set.chain(remove.iter().map(|key| format!("{key}-")));
+    tx.audit("cluster_config_changed", &[("settings", changed.collect::<Vec<_>>().join(" "))]);
+    Ok(Reply::Done)
+}
+
+/// Sets `liveness_since` to the current time for down nodes that have no timestamp.
+fn backfill_down_times(tx: &mut Tx<'_>) {
+    let undated =
+        |node: &&Arc<Node>| node.status == NodeStatus::Down && node.liveness_since.is_none();
+    let undated: Vec<Arc<Node>> = tx.state.nodes.values().filter(undated).cloned().collect();
+    if tx.state.feature_level() >= level::LIVENESS_TIMES {
+        for node in undated {
+            tx.state.put(Node { liveness_since: Some(tx.now), ..node.as_ref().clone() });
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Deduplication by request id: stores results so that a retried command takes effect at most once.
+//!
+//! Only user commands are tracked. Commands of the scheduler and of nodes are idempotent by design
+//! and would only fill the table.
+
+use super::Tx;
+use crate::RequestRecord;
+use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::{ErrorCode, Fault, Millis, RequestId};
+
+/// Retention of a result, in cluster time.
+const WINDOW: Millis = Millis::secs(600);
+/// Maximum number of stored results.
+const RECORDS_KEPT: usize = 65_536;
+
+/// Result of looking up a command's request id.
+pub(super) enum DedupLookup {
+    /// This kind of command is not deduplicated.
+    Untracked,
+    /// The id was seen before: return this result without applying the command.
+    Duplicate(Result<Reply, Fault>),
+    /// Apply the command, then store its result with this digest.
+    New { digest: String },
+}
+
+pub(super) fn lookup(tx: &mut Tx<'_>, envelope: &Envelope) -> DedupLookup {
+    if !is_tracked(&envelope.command) {
+        return DedupLookup::Untracked;
+    }
+    expire(tx);
+    let digest =
+        blake3::hash(&crate::state_hash::canonical(&envelope.command)).to_hex().to_string();
+    #[cfg(feature = "seeded-bugs")]
+    if crate::injected_bugs::is_injected(crate::InjectedBug::NoDeduplication) {
+        return DedupLookup::New { digest };
+    }
+    let Some(record) = tx.state.requests.get(&envelope.request_id) else {
+        return DedupLookup::New { digest };
+    };
+    if record.digest == digest {
+        return DedupLookup::Duplicate(record.result.clone());
+    }
+    let message = "this request id was used for another command; send a new one";
+    DedupLookup::Duplicate(Err(Fault::new(ErrorCode::RequestIdConflict, message)))
+}
+
+pub(super) fn store_result(
+    tx: &mut Tx<'_>,
+    id: RequestId,
+    digest: String,
+    result: &Result<Reply, Fault>,
+) {
+    let (index, at) = (tx.index, tx.now);
+    tx.state.put(RequestRecord { id, digest, result: result.clone(), index, at });
+    while tx.state.requests.len() > RECORDS_KEPT && evict_oldest(tx) {}
+}
+
+fn is_tracked(command: &Command) -> bool {
+    match command {
+        Command::InitCluster(_)
+        | Command::Apply(_)
+        | Command::Rollback(_)
+        | Command::Delete { .. }
+        | Command::Scale { .. }
+        | Command::Restart { .. }
+        | Command::IssueJoinToken { .. }
+        | Command::RemoveNode { .. }
+        | Command::ManageNode { .. }
+        | Command::RemoveVolume { .. }
+        | Command::ChangeSettings { .. }
+        | Command::ChangeResource { .. }
+        | Command::RaiseFeatureLevel { .. } => true,
+        // A join is deduplicated by its token.
+        Command::JoinNode(_)
+        | Command::RejoinNode { .. }
+        | Command::RecordCertificate { .. }
+        | Command::EstablishTrust(_)
+        | Command::EstablishAddresses(_)
+        | Command::ForgetNode { .. }
+        | Command::SetLiveness { .. }
+        | Command::Schedule { .. }
+        | Command::Acme(_)
+        | Command::SetClockBack { .. }
+        | Command::Witness { .. }
+        | Command::ChangeKeyring { .. }
+        | Command::ReportNode { .. }
+        | Command::Report { .. } => false,
+    }
+}
+
+fn expire(tx: &mut Tx<'_>) {
+    let kept_since = tx.now.0.saturating_sub(WINDOW.0);
+    while tx.state.requests_by_age.get_min().is_some_and(|(at, _)| at.0 < kept_since) {
+        if !evict_oldest(tx) {
+            return;
+        }
+    }
+}
+
+fn evict_oldest(tx: &mut Tx<'_>) -> bool {
+    let oldest = tx.state.requests_by_age.get_min().map(|(_, id)| *id);
+    oldest.is_some_and(|id| tx.state.take::<RequestRecord>(&id).is_some())
+}

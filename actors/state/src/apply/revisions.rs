@@ -1,0 +1,208 @@
+//! Creates the revisions of a deployment and prunes its history.
+
+use super::spec_hash::spec_hash;
+use super::{Tx, address};
+use crate::{ServiceKey, State};
+use jaco_model::entity::{
+    Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
+};
+use jaco_model::name::repository;
+use jaco_model::spec::{DeploymentSpec, ServiceMode};
+use jaco_model::{DeploymentName, Revision, ServiceName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Content of a new revision, from an apply, a rollback or the rotation of a secret or config.
+pub(super) struct RevisionContent {
+    pub(super) spec: Arc<DeploymentSpec>,
+    pub(super) documents: Arc<Documents>,
+    pub(super) images: BTreeMap<ServiceName, ImagePin>,
+    /// `None` keeps the deployment's origin.
+    pub(super) origin: Option<Origin>,
+    pub(super) restored_from: Option<Revision>,
+    /// Final status of the revision being replaced.
+    pub(super) replaced: RevisionStatus,
+}
+
+/// Stores the next revision and makes it current. The caller must have validated the content.
+pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revision {
+    let name = content.spec.name.clone();
+    let deployment = tx.state.deployments.get(&name).cloned();
+    let current = tx.state.current(&name).cloned();
+    let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
+    let hash_key = tx.state.cluster.as_ref().map(|cluster| cluster.hash_key.clone());
+    let hashes = hashes(&hash_key.unwrap_or_default(), &content);
+    let record = RevisionRecord {
+        number,
+        summary: summary(current.as_deref(), &content, &hashes),
+        with_anonymous_volumes: current
+            .as_ref()
+            .map(|it| kept_anonymous(it, &content.spec))
+            .unwrap_or_default(),
+        spec: content.spec,
+        documents: content.documents,
+        images: content.images,
+        hashes,
+        applied_at: tx.now,
+        identity: tx.identity.clone(),
+        status: RevisionStatus::Active,
+        restored_from: content.restored_from,
+        failure: None,
+    };
+    let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
+    let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
+    tx.state.put(Deployment {
+        name: name.clone(),
+        revision: number,
+        previous: current.as_ref().map(|record| record.number),
+        scale,
+        deleting: None,
+        origin: origin.unwrap_or_default(),
+        updated_at: tx.now,
+    });
+    if let Some(current) = current {
+        end_revision(tx, &current, content.replaced);
+    }
+    inherit_counters(tx, &record.spec);
+    drop_rollouts(tx, &record.spec);
+    tx.state.put(record);
+    address::refresh(tx, &name);
+    prune_history(tx.state, &name);
+    tx.mark_changed(&name);
+    number
+}
+
+/// Computes the spec hash of every service.
+fn hashes(key: &str, content: &RevisionContent) -> BTreeMap<ServiceName, String> {
+    let services = content.spec.services.iter();
+    let hash = |service, image| spec_hash(key, &content.spec, service, image);
+    services
+        .filter_map(|(name, service)| {
+            Some((name.clone(), hash(service, content.images.get(name)?)))
+        })
+        .collect()
+}
+
+/// Returns the services that are assumed to still have anonymous volumes, because their image
+/// repository is unchanged.
+fn kept_anonymous(current: &RevisionRecord, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
+    let is_kept = |name: &&ServiceName| {
+        current.spec.services.get(*name).zip(spec.services.get(*name)).is_some_and(|(old, new)| {
+            !new.insists_on_start_first()
+                && repository(&old.container.image) == repository(&new.container.image)
+        })
+    };
+    current.with_anonymous_volumes.iter().filter(is_kept).cloned().collect()
+}
+
+/// Returns the scale overrides of services whose replica count in the manifest is unchanged.
+fn kept_scale(
+    scale: &BTreeMap<ServiceName, ScaleOverride>,
+    spec: &DeploymentSpec,
+) -> BTreeMap<ServiceName, ScaleOverride> {
+    let is_kept = |name: &ServiceName, over: &ScaleOverride| {
+        let mode = spec.services.get(name).map(|service| service.mode);
+        mode == Some(ServiceMode::Replicated { replicas: over.file })
+    };
+    scale.iter().filter(|(name, over)| is_kept(name, over)).map(|(n, o)| (n.clone(), *o)).collect()
+}
+
+fn end_revision(tx: &mut Tx<'_>, record: &RevisionRecord, status: RevisionStatus) {
+    let was_running = record.status == RevisionStatus::Active;
+    if was_running || status == RevisionStatus::RolledBack {
+        tx.state.put(RevisionRecord { status, ..record.clone() });
+    }
+}
+
+/// Continues the slot counter of a deleted service with the same replica ids, such as `a-b` + `c`
+/// and `a` + `b-c`, so that its ids are not reused.
+fn inherit_counters(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+    for service in spec.services.keys() {
+        let key = (spec.name.clone(), service.clone());
+        let prefix = format!("{}-{}", key.0, key.1);
+        let same_ids =
+            prefix.match_indices('-').map(|(at, _)| (prefix[..at].into(), prefix[at + 1..].into()));
+        let counters = same_ids.filter_map(|key: ServiceKey| tx.state.counters.get(&key));
+        let next = counters.copied().max().unwrap_or(0);
+        if next > tx.state.counters.get(&key).copied().unwrap_or(0) {
+            tx.state.put_counter(key, next);
+        }
+    }
+}
+
+/// Removes the rollouts of services that the new revision does not have.
+fn drop_rollouts(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+    let first = (spec.name.clone(), ServiceName::new(""));
+    let range = tx.state.rollouts.range(first..).take_while(|(key, _)| key.0 == spec.name);
+    let gone = range.filter(|(key, _)| !spec.services.contains_key(&key.1));
+    let gone: Vec<_> = gone.map(|(key, _)| key.clone()).collect();
+    for key in gone {
+        tx.state.take::<Rollout>(&key);
+    }
+}
+
+/// Removes revisions beyond the history limit, except the current one, the previous one, and any
+/// that an instance still runs.
+pub(super) fn prune_history(state: &mut State, name: &DeploymentName) {
+    let (Some(deployment), Some(cluster)) = (state.deployments.get(name), &state.cluster) else {
+        return;
+    };
+    let history = state.current(name).and_then(|record| record.spec.history);
+    let limit = history.unwrap_or(cluster.history_limit).max(1) as usize;
+    let numbers: Vec<Revision> = kept_revisions(state, name).collect();
+    let n_surplus = numbers.len().saturating_sub(limit);
+    if n_surplus == 0 {
+        return;
+    }
+    let mut needed: BTreeSet<Revision> = running_revisions(state, name);
+    needed.insert(deployment.revision);
+    needed.extend(deployment.previous);
+    for number in numbers.into_iter().take(n_surplus).filter(|number| !needed.contains(number)) {
+        state.take::<RevisionRecord>(&(name.clone(), number));
+    }
+}
+
+/// Returns the numbers of the retained revisions, oldest first.
+pub(super) fn kept_revisions<'a>(
+    state: &'a State,
+    name: &'a DeploymentName,
+) -> impl Iterator<Item = Revision> + use<'a> {
+    let range = state.revisions.range((name.clone(), Revision(0))..);
+    range.map(|(key, _)| key).take_while(move |key| key.0 == *name).map(|key| key.1)
+}
+
+fn running_revisions(state: &State, name: &DeploymentName) -> BTreeSet<Revision> {
+    let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
+    state.instances_by_revision.range(all).map(|((_, revision), _)| *revision).collect()
+}
+
+/// Summarises the changes, as in `add db; change web; remove cache`.
+fn summary(
+    current: Option<&RevisionRecord>,
+    content: &RevisionContent,
+    hashes: &BTreeMap<ServiceName, String>,
+) -> String {
+    if let Some(from) = content.restored_from {
+        return format!("restore revision {from}");
+    }
+    let Some(current) = current else { return "create".to_owned() };
+    let (old, new) = (&current.spec.services, &content.spec.services);
+    let names = |verb: &str, names: Vec<&ServiceName>| {
+        let names: Vec<&str> = names.into_iter().map(ServiceName::as_str).collect();
+        (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+    };
+    let both = || new.keys().filter(|name| old.contains_key(*name));
+    let is_replaced = |name: &&ServiceName| current.hashes.get(*name) != hashes.get(*name);
+    let is_adjusted = |name: &&ServiceName| !is_replaced(name) && old.get(*name) != new.get(*name);
+    let parts = [
+        names("add", new.keys().filter(|name| !old.contains_key(*name)).collect()),
+        names("change", both().filter(is_replaced).collect()),
+        names("adjust", both().filter(is_adjusted).collect()),
+        names("remove", old.keys().filter(|name| !new.contains_key(*name)).collect()),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    if parts.is_empty() {
+        return "no service changed".to_owned();
+    }
+    parts.join("; ")
+}

@@ -1,0 +1,27 @@
+//! Deliberate bugs that the simulator must detect (mutation testing). Compiled only with the
+//! `seeded-bugs` feature, never in the product.
+
+use std::cell::Cell;
+
+/// A typical bug of replicated state machines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InjectedBug {
+    /// A join token can be used more than once.
+    ReusableJoinToken,
+    /// Stored results are ignored, so a retry is applied again.
+    NoDeduplication,
+}
+
+thread_local! {
+    static BUG: Cell<Option<InjectedBug>> = const { Cell::new(None) };
+}
+
+/// Sets the bug for the current thread. It is a thread-local because `apply` deliberately takes no
+/// settings, which could differ between nodes.
+pub fn inject_bug(bug: Option<InjectedBug>) {
+    BUG.with(|cell| cell.set(bug));
+}
+
+pub(crate) fn is_injected(bug: InjectedBug) -> bool {
+    BUG.with(Cell::get) == Some(bug)
+}

@@ -1,0 +1,211 @@
+//! Client-side ACME rate limits. They are lower than those of Let's Encrypt, so that the CA's own
+//! limits are not reached.
+
+use crate::State;
+use jaco_model::entity::{AcmeOrder, CaKind};
+use jaco_model::name::registered_domain;
+use jaco_model::spec::{DeploymentSpec, TlsMode};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Sliding window for the orders of an account.
+pub(crate) const ORDERS_WINDOW: Millis = Millis::secs(3 * 3600);
+/// Sliding window for issued certificates.
+pub(crate) const CERTIFICATES_WINDOW: Millis = Millis::secs(7 * 86_400);
+/// Maximum orders per account and window.
+const ORDERS_MAX: usize = 250;
+/// Maximum certificates per registered domain and window.
+const CERTIFICATES_MAX: usize = 40;
+/// Maximum certificates per name and window.
+const DUPLICATES_MAX: usize = 4;
+/// Retry interval while running orders use up the budget, since they may still fail.
+const RETRY_INTERVAL: Millis = Millis::secs(60);
+
+/// Remaining budget of a domain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AcmeBudget {
+    /// Orders of the account within three hours.
+    pub orders: usize,
+    /// Certificates of the registered domain within a week.
+    pub certificates: usize,
+    /// Certificates of the same name within a week.
+    pub duplicates: usize,
+}
+
+/// Returns the remaining budget of a domain. `account` is (directory, contact).
+pub fn acme_budget(
+    state: &State,
+    account: &(String, String),
+    domain: &str,
+    now: WallMs,
+) -> AcmeBudget {
+    AcmeBudget {
+        orders: ORDERS_MAX.saturating_sub(orders(state, account, now).len()),
+        certificates: CERTIFICATES_MAX.saturating_sub(certificates(state, domain, now).len()),
+        duplicates: DUPLICATES_MAX.saturating_sub(duplicates(state, domain, now).len()),
+    }
+}
+
+/// Returns the earliest time at which the budget allows an order; at most `now` if it does already.
+/// Certificate limits apply only to production CAs.
+pub fn order_allowed_at(
+    state: &State,
+    account: &(String, String),
+    domain: &str,
+    kind: CaKind,
+    now: WallMs,
+) -> WallMs {
+    let by_orders = free_at(&orders(state, account, now), ORDERS_MAX, ORDERS_WINDOW);
+    if kind != CaKind::Production {
+        return by_orders.unwrap_or(now);
+    }
+    let registered = registered_domain(domain);
+    let counts = |order: &&std::sync::Arc<AcmeOrder>| {
+        order.kind == kind && order.counted && registered_domain(&order.domain) == registered
+    };
+    let n_live = state.acme_orders.values().filter(counts).count();
+    let issued = certificates(state, domain, now);
+    let by_live = (issued.len() + n_live >= CERTIFICATES_MAX)
+        .then(|| WallMs(now.0.saturating_add(RETRY_INTERVAL.0)));
+    [
+        by_orders,
+        by_live,
+        free_at(&issued, CERTIFICATES_MAX, CERTIFICATES_WINDOW),
+        free_at(&duplicates(state, domain, now), DUPLICATES_MAX, CERTIFICATES_WINDOW),
+    ]
+    .into_iter()
+    .flatten()
+    .max()
+    .unwrap_or(now)
+}
+
+/// Returns a warning for each registered domain for which the spec needs more certificates than
+/// this week's budget allows.
+pub fn budget_warnings(state: &State, spec: &DeploymentSpec, now: WallMs) -> Vec<Fault> {
+    let secured = spec.routes.iter().filter(|route| route.tls != TlsMode::Off);
+    let wildcards: BTreeSet<_> = secured.filter_map(|it| it.domain.strip_prefix("*.")).collect();
+    let mut wanted: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for route in spec.routes.iter().filter(|route| route.tls == TlsMode::Auto) {
+        let name = route.domain.as_str();
+        let (label, parent) = name.split_once('.').unwrap_or_default();
+        let is_issued = state.certificates.get(name).is_some_and(|known| known.issued.is_some());
+        if !is_issued && (label == "*" || !wildcards.contains(parent)) {
+            wanted.entry(registered_domain(name)).or_default().insert(name);
+        }
+    }
+    let warning = |(domain, names): (&str, BTreeSet<&str>)| {
+        // Simulate the orders one after another to find the time of the last one.
+        let mut times = certificates(state, domain, now);
+        for _ in &names {
+            times.push(free_at(&times, CERTIFICATES_MAX, CERTIFICATES_WINDOW).unwrap_or(now));
+        }
+        let last = times.pop().filter(|last| *last > now)?;
+        let message = format!(
+            "at Let's Encrypt, {domain} gets {CERTIFICATES_MAX} certificates a week, so the last \
+             of these routes gets its certificate not before {last}; a route for *.{domain} needs \
+             only one"
+        );
+        Some(Fault::new(ErrorCode::TooManyRequests, message).with("domain", domain))
+    };
+    wanted.into_iter().filter_map(warning).collect()
+}
+
+/// Returns the time at which the window allows another event, or `None` if it does already. `times`
+/// must be sorted.
+fn free_at(times: &[WallMs], limit: usize, window: Millis) -> Option<WallMs> {
+    let oldest = times.len().checked_sub(limit).and_then(|at| times.get(at))?;
+    Some(WallMs(oldest.0.saturating_add(window.0)))
+}
+
+fn recent(times: &[WallMs], window: Millis, now: WallMs) -> impl Iterator<Item = WallMs> + '_ {
+    times.iter().copied().filter(move |at| now.0.saturating_sub(at.0) < window.0)
+}
+
+fn orders(state: &State, account: &(String, String), now: WallMs) -> Vec<WallMs> {
+    let directory_state = state.acme_standings.get(account);
+    directory_state
+        .map_or_else(Vec::new, |known| recent(&known.orders, ORDERS_WINDOW, now).collect())
+}
+
+fn certificates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
+    let registered = registered_domain(domain);
+    let known = state.certificates.values();
+    let ours = known.filter(|known| registered_domain(&known.domain) == registered);
+    let mut times: Vec<WallMs> =
+        ours.flat_map(|known| recent(&known.counted, CERTIFICATES_WINDOW, now)).collect();
+    times.sort_unstable();
+    times
+}
+
+fn duplicates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
+    let known = state.certificates.get(domain);
+    known.map_or_else(Vec::new, |known| recent(&known.counted, CERTIFICATES_WINDOW, now).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::entity::{AcmeStanding, Certificate};
+    use std::sync::Arc;
+
+    const NOW: WallMs = WallMs(2_000_000_000_000);
+    const HOUR: u64 = 3_600_000;
+
+    fn ago(hours: u64) -> WallMs {
+        WallMs(NOW.0 - hours * HOUR)
+    }
+
+    fn account() -> (String, String) {
+        ("https://ca.example".to_owned(), String::new())
+    }
+
+    fn certified(state: &mut State, domain: &str, counted: Vec<WallMs>) {
+        let domain = domain.to_owned();
+        let known = Certificate { domain: domain.clone(), counted, ..Certificate::default() };
+        state.certificates.insert(domain, Arc::new(known));
+    }
+
+    fn wait(state: &State, domain: &str, kind: CaKind) -> u64 {
+        (order_allowed_at(state, &account(), domain, kind, NOW).0 - NOW.0) / HOUR
+    }
+
+    #[test]
+    fn orders_of_an_account_are_limited_in_three_hours() {
+        let mut state = State::default();
+        let mut orders = vec![ago(4); 40];
+        orders.extend([ago(2)].iter().chain(&vec![ago(1); 248]));
+        let directory_state = |orders: &[WallMs]| {
+            Arc::new(AcmeStanding { orders: orders.to_vec(), ..AcmeStanding::default() })
+        };
+        state.acme_standings.insert(account(), directory_state(&orders));
+        assert_eq!(wait(&state, "a.example", CaKind::Custom), 0);
+        assert_eq!(acme_budget(&state, &account(), "a.example", NOW).orders, 1);
+        orders.push(ago(1));
+        state.acme_standings.insert(account(), directory_state(&orders));
+        assert_eq!(wait(&state, "a.example", CaKind::Custom), 1, "until the one of two hours ago");
+    }
+
+    #[test]
+    fn certificates_of_a_registered_domain_are_limited_in_a_week() {
+        let mut state = State::default();
+        for n in 0..39 {
+            certified(&mut state, &format!("n{n}.example.com"), vec![ago(24 + n)]);
+        }
+        certified(&mut state, "old.example.com", vec![ago(24 * 8)]);
+        assert_eq!(wait(&state, "new.example.com", CaKind::Production), 0);
+        certified(&mut state, "example.com", vec![ago(1)]);
+        assert_eq!(wait(&state, "new.example.com", CaKind::Production), 7 * 24 - 62);
+        assert_eq!(wait(&state, "new.example.com", CaKind::Custom), 0);
+        assert_eq!(wait(&state, "new.example.org", CaKind::Production), 0);
+    }
+
+    #[test]
+    fn the_same_name_is_certified_four_times_a_week() {
+        let mut state = State::default();
+        certified(&mut state, "a.example", vec![ago(100), ago(90), ago(80)]);
+        assert_eq!(wait(&state, "a.example", CaKind::Production), 0);
+        certified(&mut state, "a.example", vec![ago(100), ago(90), ago(80), ago(70)]);
+        assert_eq!(wait(&state, "a.example", CaKind::Production), 68);
+        assert_eq!(acme_budget(&state, &account(), "a.example", NOW).duplicates, 0);
+    }
+}

@@ -1,0 +1,46 @@
+//! Tests that the feature level never decreases, and rises only if all nodes support it.
+
+use crate::fixture::{START, envelope, init, node};
+use jaco_model::command::{Command, Reply};
+use jaco_model::entity::{NodeFacts, NodeStatus};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_state::State;
+
+const DAY: u64 = 86_400_000;
+
+fn run(state: &mut State, at: u64, command: Command) -> Result<Reply, Fault> {
+    let index = state.applied_index + 1;
+    let envelope = envelope(index, at, command);
+    jaco_state::apply(state, index, &envelope).result
+}
+
+fn report(version: &str) -> Command {
+    Command::ReportNode {
+        node: NodeId::from("n1"),
+        status: NodeStatus::Ready,
+        facts: Box::new(NodeFacts { version: version.to_owned(), ..node("n1", "alpha").facts }),
+    }
+}
+
+#[test]
+fn the_level_waits_for_the_last_member_and_never_goes_back() {
+    let mut state = State::default();
+    run(&mut state, 0, init(10)).unwrap();
+    let raise = || Command::RaiseFeatureLevel { level: 2 };
+    run(&mut state, 1, report("v0.1.0")).unwrap();
+    let rejected = run(&mut state, 2, raise()).unwrap_err();
+    assert_eq!((rejected.code, rejected.detail("hosts")), (ErrorCode::VersionSkew, Some("alpha")));
+    assert!(rejected.message.contains("v0.2.0"), "{rejected}");
+    assert_eq!((state.feature_level(), state.level_rises_at()), (1, None));
+
+    run(&mut state, 3, report("v0.2.0")).unwrap();
+    run(&mut state, 500, report("v0.2.1")).unwrap();
+    assert_eq!(state.level_rises_at(), Some(WallMs(START + 3 + DAY)));
+    // After a restore, the delay counts from the time of the snapshot.
+    let restored = State::from_sections(&state.to_sections()).unwrap();
+    assert_eq!(restored.level_rises_at(), Some(WallMs(START + 500 + DAY)));
+
+    run(&mut state, 600, raise()).unwrap();
+    run(&mut state, 601, Command::RaiseFeatureLevel { level: 1 }).unwrap();
+    assert_eq!((state.feature_level(), state.level_rises_at()), (2, None));
+}
