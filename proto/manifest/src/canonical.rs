@@ -1,15 +1,15 @@
-//! A resolved compose document in the long forms that `docker compose config` prints.
+//! Normalises a resolved compose document to the long forms that `docker compose config` prints.
 //!
-//! The result loads to the same deployment again. For that, relative paths stay relative, and
-//! networks and volumes get no `name` that the file did not give them.
+//! The result must load to the same deployment. Relative paths therefore stay relative, and
+//! networks and volumes get no generated `name`.
 
 use crate::compile::units;
 use crate::load::Loaded;
 use crate::node::{Entry, Node, Position, Value};
 use serde_json::{Value as Json, json};
 
-/// The compose document with long forms, sorted keys and doubled dollar signs. Values that follow
-/// no form of their field stay as they are.
+/// Returns the compose document with long forms, sorted keys and `$` escaped as `$$`. Values with
+/// invalid syntax are left unchanged.
 pub fn canonical(loaded: &Loaded) -> Node {
     let Json::Object(mut root) = to_json(&loaded.compose) else { return loaded.compose.clone() };
     root.remove("version");
@@ -33,7 +33,8 @@ pub fn canonical(loaded: &Loaded) -> Node {
     to_node(&root.into())
 }
 
-/// A tree as JSON. Unquoted text becomes a number or a boolean if that keeps its spelling.
+/// Converts a tree to JSON. An unquoted scalar becomes a number or boolean if that preserves its
+/// spelling.
 pub fn to_json(node: &Node) -> Json {
     match &node.value {
         Value::Null => Json::Null,
@@ -50,6 +51,7 @@ fn to_node(json: &Json) -> Node {
         Json::Null => Value::Null,
         Json::Bool(_) | Json::Number(_) => Value::Scalar { text: json.to_string(), plain: true },
         Json::String(text) => {
+            // Quote strings that a YAML 1.1 parser would read as a boolean or a number.
             let words = ["true", "false", "yes", "no", "on", "off", "y", "n"];
             let is_number = text.trim_start_matches(['-', '+', '.']).starts_with(char::is_numeric);
             let plain = !is_number && !words.contains(&text.to_lowercase().as_str());
@@ -68,11 +70,12 @@ fn to_node(json: &Json) -> Node {
     Node { value, at }
 }
 
-/// Rewrites a network, volume, secret or config.
+/// Normalises a top-level network, volume, secret or config.
 fn declaration(value: &mut Json) {
     if value.is_null() {
         *value = json!({});
     }
+    // `external: {name: x}` is the legacy form of `name: x` with `external: true`.
     if let Some(name) = value["external"].get("name").cloned() {
         *value = with_defaults(value, &json!({ "name": name }));
         value["external"] = true.into();
@@ -80,7 +83,7 @@ fn declaration(value: &mut Json) {
     lengthen(value, &mut Vec::new());
 }
 
-/// Rewrites a value and all below it; `path` has the keys that lead there from the service.
+/// Recursively rewrites `value` to long forms. `path` is its key path within the service.
 fn lengthen(value: &mut Json, path: &mut Vec<String>) {
     if let Some(long) = long_form(value, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
         *value = long;
@@ -144,7 +147,7 @@ fn long_form(value: &Json, path: &[&str]) -> Option<Json> {
     }
 }
 
-/// A map, or a list of `key=value`, as a map of texts.
+/// Converts a map, or a list of `key=value`, to a map of strings.
 fn pairs(value: &Json) -> Option<Json> {
     if let Json::Object(map) = value {
         return Some(map.iter().map(|(key, it)| (key, text(it).unwrap_or_default())).collect());
@@ -156,7 +159,7 @@ fn pairs(value: &Json) -> Option<Json> {
     value.as_array()?.iter().filter(|item| *item != "").map(|item| text(item).map(pair)).collect()
 }
 
-/// A list of names, or a map by name, as a map with defaults.
+/// Converts a list of names, or a map by name, to a map with `defaults` filled in.
 fn names(value: &Json, defaults: &Json) -> Option<Json> {
     if let Json::Object(map) = value {
         return Some(map.iter().map(|(key, it)| (key, with_defaults(it, defaults))).collect());
@@ -164,7 +167,7 @@ fn names(value: &Json, defaults: &Json) -> Option<Json> {
     value.as_array()?.iter().map(|item| Some((text(item)?, defaults.clone()))).collect()
 }
 
-/// Either form of `extra_hosts` as a list of `host=address`.
+/// Converts either form of `extra_hosts` to a list of `host=address`.
 fn hosts(value: &Json) -> Option<Json> {
     let mut lines = Vec::new();
     for (host, addresses) in value.as_object().into_iter().flatten() {
@@ -181,7 +184,7 @@ fn hosts(value: &Json) -> Option<Json> {
 }
 
 fn ports(items: &[Json]) -> Option<Json> {
-    /// Most ports of one service that are written out.
+    /// A service with more ports than this keeps its short forms.
     const MOST: usize = 2_000;
     let defaults = json!({ "mode": "ingress", "protocol": "tcp" });
     let mut ports = Vec::new();
@@ -202,7 +205,7 @@ fn ports(items: &[Json]) -> Option<Json> {
     Some(ports.into())
 }
 
-/// The ports of one short form.
+/// Expands a short form, which may be a range, to one long form per port.
 fn port_range(short: &str) -> Option<Vec<Json>> {
     let range = |text: &str| {
         let (from, to) = text.split_once('-').unwrap_or((text, text));
@@ -259,7 +262,7 @@ fn with_defaults(value: &Json, defaults: &Json) -> Json {
     }
 }
 
-/// Any scalar as text.
+/// Returns a scalar of any type as a string.
 fn text(value: &Json) -> Option<String> {
     match value {
         Json::String(text) => Some(text.clone()),
@@ -268,6 +271,7 @@ fn text(value: &Json) -> Option<String> {
     }
 }
 
+/// Parses a number or boolean if it round-trips unchanged; otherwise returns a string.
 fn typed(written: &str) -> Json {
     let value = written.parse().ok().filter(|value| text(value).as_deref() == Some(written));
     value.unwrap_or_else(|| written.into())

@@ -1,12 +1,12 @@
-//! A tree of nodes as block YAML that reads back as the same tree.
+//! Serialises a tree to block YAML that parses back to the same tree.
 //!
-//! Used for the resolved documents that go to the server and for comparing revisions, so equal
-//! trees must give equal text. Comments, anchors and the original layout are not kept.
+//! The output is sent to the server and used to compare revisions, so equal trees must produce
+//! equal text. Comments, anchors and the original layout are not preserved.
 
 use crate::node::{Entry, Node, Value};
 use std::fmt::Write as _;
 
-/// The tree as a YAML document, with a line feed at the end.
+/// Serialises the tree to a YAML document that ends with a newline.
 pub fn emit(node: &Node) -> String {
     let mut out = String::new();
     match &node.value {
@@ -23,8 +23,8 @@ pub fn emit(node: &Node) -> String {
     out
 }
 
-/// Whether `text` reads back as the same plain scalar in block context. Careful rather than
-/// complete: what it refuses is written in quotes.
+/// Returns true if `text` can be written unquoted in block context. The check is conservative: a
+/// false negative only adds quotes.
 pub(crate) fn is_plain(text: &str) -> bool {
     let mut chars = text.chars();
     let starts_well = match chars.next() {
@@ -42,11 +42,12 @@ pub(crate) fn is_plain(text: &str) -> bool {
         && !text.chars().any(is_special)
 }
 
-/// Characters that only a double-quoted scalar can carry on one line.
+/// Returns true if `c` must be escaped in a double-quoted scalar to stay on one line.
 fn is_special(c: char) -> bool {
     c.is_control() || matches!(c, '\u{feff}' | '\u{2028}' | '\u{2029}')
 }
 
+/// Writes a block map. With `inline`, the first entry continues the current line after `- `.
 fn write_map(out: &mut String, entries: &[Entry], indent: usize, mut inline: bool) {
     for entry in entries {
         if !inline {
@@ -93,7 +94,7 @@ fn write_list(out: &mut String, items: &[Node], indent: usize, mut inline: bool)
     }
 }
 
-/// A scalar or an empty collection, up to the end of its last line.
+/// Writes a scalar or an empty collection, followed by a newline.
 fn write_leaf(out: &mut String, node: &Node, indent: usize) {
     match &node.value {
         Value::Null => out.push_str("null"),
@@ -106,7 +107,7 @@ fn write_leaf(out: &mut String, node: &Node, indent: usize) {
     out.push('\n');
 }
 
-/// Whether `text` is easier to read, and exact, as a literal block.
+/// Returns true if `text` has several lines and a literal block (`|`) represents it exactly.
 fn is_block(text: &str) -> bool {
     let body = text.strip_suffix('\n').unwrap_or(text);
     body.contains('\n')

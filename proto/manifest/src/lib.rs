@@ -1,8 +1,8 @@
-//! jaco.yaml and compose files to deployment specs, with positions in every error.
+//! Compiles compose files and jaco.yaml into deployment specs, with a position in every error.
 //!
-//! Two halves. Loading ([`node`] and what feeds it) turns files into one tree of nodes that know
-//! where they were written. Compiling turns that tree into a `jaco_model::spec::DeploymentSpec`
-//! and a fate for every field. Nothing here opens a file by itself: the caller gives a `Files`.
+//! [`load()`] turns the files into trees of [`node::Node`] that record source positions.
+//! [`compile()`] turns those trees into a `jaco_model::spec::DeploymentSpec` and reports the
+//! treatment of each field. The crate does no I/O: the caller supplies a [`Files`].
 
 #![forbid(unsafe_code)]
 

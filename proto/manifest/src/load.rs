@@ -1,9 +1,8 @@
-//! From a PATH to one compose tree and one overlay tree, with nothing left to look up.
+//! Loads a project into one self-contained compose tree and an optional overlay tree.
 //!
-//! This is the client's half of reading a manifest: it finds the files, replaces variables,
-//! resolves `extends`, `include`, `env_file`, `label_file` and profiles, and settles the
-//! deployment's name. What the fields mean is left to compiling, which the server repeats on the
-//! resolved documents.
+//! Loading runs only on the client. It finds the files, interpolates variables, resolves `extends`,
+//! `include`, `env_file`, `label_file` and profiles, and chooses the deployment name. Fields are
+//! interpreted by compilation, which the server repeats on the resolved documents.
 
 mod compose;
 mod env;
@@ -36,12 +35,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use variables::Project;
 
-/// What the command line says about the files. Relative paths start at `current_dir`.
+/// Command-line options for loading. Relative paths are resolved against `current_dir`.
 #[derive(Clone, Debug, Default)]
 pub struct LoadOptions {
     /// PATH: a directory, an overlay, a compose file, or `-` for standard input.
     pub path: PathBuf,
-    /// Where the caller is; absolute.
+    /// The caller's working directory; absolute.
     pub current_dir: PathBuf,
     /// `--compose`, in order.
     pub compose: Vec<PathBuf>,
@@ -66,36 +65,35 @@ pub struct LoadOptions {
 /// A deployment's files, resolved.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The deployment's name.
     pub name: NameChoice,
     /// The compose tree: a map, without `include`, `extends`, `env_file` and `label_file`.
     pub compose: Node,
     /// The overlay tree, a map, if there is one.
     pub overlay: Option<Node>,
-    /// The directory of the first compose file, where relative paths start; absolute.
+    /// Absolute directory of the first compose file; the base of relative paths.
     pub compose_dir: PathBuf,
-    /// The compose files that were named, absolute, in merge order; `-` for standard input.
+    /// Absolute paths of the compose files, in merge order; `-` for standard input.
     pub compose_files: Vec<PathBuf>,
     /// The overlay file, absolute.
     pub overlay_file: Option<PathBuf>,
     /// Services left out because none of their profiles is enabled, sorted.
     pub disabled_services: Vec<String>,
-    /// What interpolation used; `environment:` of secrets and configs reads it too.
+    /// The interpolation variables. Also the source for `environment:` of secrets and configs.
     pub variables: Variables,
     /// Warnings, and the names of all files that positions point into.
     pub problems: Problems,
-    /// Sentences for the user that are not about a fault.
+    /// Informational messages for the user.
     pub notices: Vec<String>,
 }
 
-/// The overlay before and after interpolation.
+/// The parsed jaco.yaml.
 #[derive(Debug)]
 struct Overlay {
     path: PathBuf,
     root: Node,
 }
 
-/// Reads and resolves a deployment's files. All faults are reported together, sorted.
+/// Reads and resolves a deployment's files. All errors are returned together, sorted by position.
 pub fn load(options: &LoadOptions, files: &dyn Files) -> Result<Loaded, Problems> {
     let mut session = Session::new(files, &options.current_dir);
     session.home = options.process_env.get("HOME").map(String::as_str);
@@ -134,12 +132,14 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     let overlay_root = overlay.as_ref().map(|overlay| &overlay.root);
     let enabled = profiles(options, &variables, overlay_root, &compose);
     session.used.insert(PROFILES.to_owned());
+    // Drop disabled services first, so that their env files need not exist.
     let disabled_services = drop_disabled(session, &mut compose, &enabled);
     fold::fold(session, &mut compose, &compose_dir, &variables);
     if options.routes_from_labels {
         let labels = Value::Scalar { text: "labels".to_owned(), plain: true };
         compose.set(&["x-jaco", "routes_from"], labels);
     }
+    // The server applies this limit when it parses the resolved document.
     if session::count(&compose) > MAX_NODES {
         let message = "more than 100 000 keys and values after `extends` and `include`";
         session.error(syntax(compose.at, message));
@@ -151,6 +151,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
             .push(format!("variables taken from the environment: {}", inherited.join(", ")));
     }
     note_unpublished(session, &compose);
+    // An unset variable can leave `name` empty; treat that as absent.
     if compose.get("name").and_then(Node::text) == Some("") {
         paths::take(&mut compose, "name");
     }
@@ -177,10 +178,10 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     })
 }
 
-/// The variable that enables profiles unless `--profile` does.
+/// The variable that lists the enabled profiles if `--profile` is not given.
 const PROFILES: &str = "COMPOSE_PROFILES";
 
-/// Profiles from the overlay, `x-jaco` and the command line.
+/// Collects the enabled profiles from the command line, the overlay and `x-jaco`.
 fn profiles(
     options: &LoadOptions,
     variables: &Variables,
@@ -202,7 +203,7 @@ fn texts(node: Option<&Node>) -> impl Iterator<Item = String> {
     node.into_iter().flat_map(Node::items).filter_map(Node::text).map(str::to_owned)
 }
 
-/// Removes the services none of whose profiles is enabled; their names, sorted.
+/// Removes the services that have profiles but no enabled one. Returns their names, sorted.
 fn drop_disabled(
     session: &mut Session<'_>,
     compose: &mut Node,
@@ -214,7 +215,7 @@ fn drop_disabled(
     let mut disabled = BTreeMap::new();
     services.retain(|service| {
         let wanted: Vec<String> = texts(service.value.get("profiles")).collect();
-        // docker compose enables the profile without a name when no other one is.
+        // docker compose enables the empty profile if no other profile is enabled.
         let is_on =
             |name: &String| enabled.contains(name) || (name.is_empty() && enabled.is_empty());
         let is_enabled = wanted.is_empty() || enabled.contains("*") || wanted.iter().any(is_on);
@@ -234,7 +235,8 @@ fn drop_disabled(
     names
 }
 
-/// Tells of ports without a host side, for which Docker would pick one.
+/// Adds a notice for ports without a host port. Docker would pick a random one; JACO does not
+/// publish them.
 fn note_unpublished(session: &mut Session<'_>, compose: &Node) {
     for service in compose.get("services").into_iter().flat_map(Node::entries) {
         let ports = service.value.get("ports").into_iter().flat_map(Node::items);

@@ -1,17 +1,21 @@
-//! Hides values that look secret before a document is shown.
+//! Redacts values that look secret before a document is shown.
 
 use crate::node::{Entry, Node, Value};
 
-/// What stands in place of a hidden value.
+/// The replacement for a redacted value.
+//~ REDACTED
 pub const MASKED: &str = "***";
 
-/// Replaces, in a compose document, the values of variables whose names look secret, passwords
-/// within addresses, and secrets that are written out. Returns whether anything was hidden.
+/// Redacts inline secrets, passwords in URLs, and variables whose names look secret in a compose
+/// document. Returns true if anything was redacted.
+//~ redact
 pub fn mask(document: &mut Node) -> bool {
+    // `|` rather than `||`, because both passes must run.
     mask_secrets(document) | mask_values(document, false)
 }
 
-/// Replaces only the secrets that are written out. Returns whether there were any.
+/// Redacts only inline secrets (`content`). Returns true if there were any.
+//~ redact_secrets
 pub fn mask_secrets(document: &mut Node) -> bool {
     let mut hidden = false;
     let secrets = entry_mut(document, "secrets").and_then(entries_mut);
@@ -22,13 +26,13 @@ pub fn mask_secrets(document: &mut Node) -> bool {
     hidden
 }
 
-/// Whether the value of this variable must not be shown.
+/// Returns true if the variable's name suggests that its value is secret.
 pub fn looks_secret(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     ["PASS", "SECRET", "TOKEN", "KEY"].iter().any(|word| name.contains(word))
 }
 
-/// Hides passwords in addresses and, among variables, `KEY: value` and `KEY=value`.
+/// Redacts passwords in URLs and, if `are_variables`, secret `KEY: value` and `KEY=value` entries.
 fn mask_values(node: &mut Node, are_variables: bool) -> bool {
     let is_secret = |name: &str| are_variables && looks_secret(name);
     let mut hidden = false;
@@ -49,7 +53,7 @@ fn mask_values(node: &mut Node, are_variables: bool) -> bool {
         }
         Value::Map(entries) => {
             for Entry { key, value, .. } in entries {
-                // Extensions hold the anchors that `environment` is made of.
+                // Extension fields often hold the anchors that `environment` refers to.
                 let has_variables = matches!(key.as_str(), "environment" | "args")
                     || (key.starts_with("x-") && key != "x-jaco");
                 if is_secret(key) && value.text().is_some() {
@@ -63,7 +67,7 @@ fn mask_values(node: &mut Node, are_variables: bool) -> bool {
     hidden
 }
 
-/// The text with the password of every `scheme://user:password@host` hidden.
+/// Redacts the password in every `scheme://user:password@host`.
 fn without_passwords(text: &str) -> String {
     let hide = |part: &str| {
         let (login, _) = part.split(char::is_whitespace).next()?.rsplit_once('@')?;

@@ -1,66 +1,60 @@
-//! A YAML document as a tree that remembers where each piece was written.
+//! A YAML tree with source positions.
 
 /// Index of a file in the list of sources of one load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileId(pub u16);
 
-/// Where a piece was written; line and column count from 1, column in characters.
+/// A position in a source file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// The file.
     pub file: FileId,
-    /// Line, from 1.
+    /// Counts from 1. Line 0 refers to the whole file.
     pub line: u32,
-    /// Column, from 1.
+    /// Counts characters, from 1.
     pub column: u32,
 }
 
-/// One value and where it starts.
+/// A YAML value with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// What it is.
     pub value: Value,
-    /// Where it starts. Values that came through an alias, a merge key, `extends` or `include`
-    /// keep the position where they were written.
+    /// Start of the value. Values copied by an alias, a merge key, `extends` or `include` keep
+    /// their original position.
     pub at: Position,
 }
 
-/// What a node is. Anchors, aliases and merge keys are resolved before.
+/// The content of a node, with anchors, aliases and merge keys already resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Nothing was written, or `null` or `~`.
+    /// An omitted value, `null` or `~`.
     Null,
-    /// Any other scalar, as text: the field it lands in decides what it means.
+    /// Any other scalar. The field that contains it determines its type.
     Scalar {
         /// The text, unescaped.
         text: String,
-        /// Written without quotes, so that `true` or `3` may be a boolean or a number.
+        /// True if unquoted, so that `true` or `3` may be a boolean or a number.
         plain: bool,
     },
-    /// A list.
     List(Vec<Node>),
-    /// A map in the order written; keys are unique.
+    /// Entries in source order, with unique keys.
     Map(Vec<Entry>),
 }
 
 /// One key of a map and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The key.
     pub key: String,
-    /// Where the key was written.
     pub key_at: Position,
-    /// The value.
     pub value: Node,
 }
 
 impl Node {
-    /// The value of one key, if this is a map that has it.
+    /// Returns the value of `key` if this is a map that contains it.
     pub fn get(&self, key: &str) -> Option<&Node> {
         self.entry(key).map(|entry| &entry.value)
     }
 
-    /// One key with its value, if this is a map that has it.
+    /// Returns the entry for `key` if this is a map that contains it.
     pub fn entry(&self, key: &str) -> Option<&Entry> {
         match &self.value {
             Value::Map(entries) => entries.iter().find(|entry| entry.key == key),
@@ -68,23 +62,23 @@ impl Node {
         }
     }
 
-    /// The text of a scalar.
+    /// Returns the text if this is a scalar.
     pub fn text(&self) -> Option<&str> {
         if let Value::Scalar { text, .. } = &self.value { Some(text) } else { None }
     }
 
-    /// The items of a list; none for anything else.
+    /// Returns the items of a list, or an empty slice for any other value.
     pub fn items(&self) -> &[Node] {
         if let Value::List(items) = &self.value { items } else { &[] }
     }
 
-    /// The entries of a map; none for anything else.
+    /// Returns the entries of a map, or an empty slice for any other value.
     pub fn entries(&self) -> &[Entry] {
         if let Value::Map(entries) = &self.value { entries } else { &[] }
     }
 
-    /// Writes a value at a path of keys, making the maps on the way, and returns the value before.
-    /// Nothing is written below a scalar or a list.
+    /// Sets the value at a key path, creating intermediate maps, and returns the previous value.
+    /// Does nothing if the path runs through a scalar or a list.
     pub fn set(&mut self, path: &[&str], value: Value) -> Option<Value> {
         let Some((key, rest)) = path.split_first() else {
             return Some(std::mem::replace(&mut self.value, value));
@@ -100,7 +94,7 @@ impl Node {
         entries.iter_mut().find(|entry| entry.key == *key)?.value.set(rest, value)
     }
 
-    /// Whether two trees hold the same, wherever each was written.
+    /// Returns true if both trees are equal, ignoring positions.
     pub fn same(&self, other: &Node) -> bool {
         match (&self.value, &other.value) {
             (Value::List(a), Value::List(b)) => {
@@ -114,12 +108,11 @@ impl Node {
         }
     }
 
-    /// Whether nothing was written here.
     pub fn is_null(&self) -> bool {
         self.value == Value::Null
     }
 
-    /// What the value is called in an error message: `a map`, `a list`, `text` or `nothing`.
+    /// Describes the value's type for error messages.
     pub fn kind(&self) -> &'static str {
         match self.value {
             Value::Null => "nothing",

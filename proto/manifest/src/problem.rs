@@ -1,30 +1,30 @@
-//! What is wrong with a manifest, where, and what to do about it.
+//! Manifest errors and warnings, with positions and suggestions.
 
 use crate::node::{FileId, Position};
 use jaco_model::{ErrorCode, Fault};
 use std::fmt;
 
-/// Why a value was refused, for `validation_failed`.
+/// The category of a `validation_failed` error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// No such key or value.
     Unknown,
-    /// Known, but not to be had here.
+    /// Valid in compose, but not supported.
     Unsupported,
-    /// A map where a list belongs, and the like.
+    /// Wrong type, such as a map instead of a list.
     Type,
-    /// Too small, too large, too many.
+    /// A value, length or count is out of range.
     Range,
-    /// Text that does not follow its grammar.
+    /// Invalid syntax.
     Format,
-    /// Missing.
+    /// A required value is missing.
     Required,
-    /// Two values that exclude each other.
+    /// Two values are mutually exclusive.
     Conflict,
 }
 
 impl Reason {
-    /// The word in `details.reason`.
+    /// Returns the value of `details.reason`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Reason::Unknown => "unknown",
@@ -38,30 +38,28 @@ impl Reason {
     }
 }
 
-/// The detail with the keys that a map may have.
+/// Key of the detail that lists a map's valid keys.
 const KNOWN: &str = "known";
 
-/// One fault or warning at one place of one file.
+/// An error or warning at a position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Where.
     pub at: Position,
     /// The field's path, such as `services.web.ports[1].published`; empty for the whole file.
     pub path: String,
-    /// The code.
     pub code: ErrorCode,
-    /// Why, for `validation_failed`.
+    /// Set for `validation_failed`.
     pub reason: Option<Reason>,
-    /// What is wrong, without position and path.
+    /// The description, without position and path.
     pub message: String,
     /// A known key or value close to what was written.
     pub suggestion: Option<String>,
-    /// Further details of the code's closed set, such as `service` or `modern_equivalent`.
+    /// Code-specific details, such as `service` or `modern_equivalent`.
     pub details: Vec<(&'static str, String)>,
 }
 
 impl Problem {
-    /// `validation_failed` at a place.
+    /// Creates a `validation_failed` problem.
     pub fn invalid(
         at: Position,
         path: impl Into<String>,
@@ -73,7 +71,6 @@ impl Problem {
         problem
     }
 
-    /// Any other code at a place.
     pub fn new(
         code: ErrorCode,
         at: Position,
@@ -91,28 +88,28 @@ impl Problem {
         }
     }
 
-    /// The same problem with a suggestion.
+    /// Sets the "did you mean" suggestion.
     #[must_use]
     pub fn suggest(mut self, suggestion: impl Into<String>) -> Problem {
         self.suggestion = Some(suggestion.into());
         self
     }
 
-    /// The same problem with one more detail.
+    /// Adds a detail.
     #[must_use]
     pub fn with(mut self, key: &'static str, value: impl fmt::Display) -> Problem {
         self.details.push((key, value.to_string()));
         self
     }
 
-    /// The same problem with the keys that the map may have, which end its text.
+    /// Adds the map's valid keys, which are printed at the end of the message.
     #[must_use]
     pub(crate) fn with_known(self, keys: impl fmt::Display) -> Problem {
         self.with(KNOWN, keys)
     }
 
-    /// As one line of text: `file:line:column: path: message (did you mean "x"?); known: x, y`.
-    /// Line 0 stands for the file as a whole and is left out.
+    /// Formats the problem as `file:line:column: path: message (did you mean "x"?); known: x, y`.
+    /// Line and column are omitted if the problem concerns the whole file.
     pub fn text(&self, file: &str) -> String {
         let Position { line, column, .. } = self.at;
         let mut text = match line {
@@ -133,7 +130,7 @@ impl Problem {
         text
     }
 
-    /// As a fault of the API.
+    /// Converts the problem to an API error.
     pub fn fault(&self, file: &str) -> Fault {
         let field = self.path.rsplit('.').next().unwrap_or_default();
         let mut fault = Fault::new(self.code, self.text(file)).with("file", file);
@@ -153,28 +150,27 @@ impl Problem {
     }
 }
 
-/// Faults and warnings of one run, and the names of the files they point into.
+/// The errors and warnings of one run, with the names of the files that they refer to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problems {
     /// File names as the user wrote them, by [`FileId`].
     pub files: Vec<String>,
-    /// What stops an apply.
+    /// Problems that prevent an apply.
     pub errors: Vec<Problem>,
-    /// What does not.
     pub warnings: Vec<Problem>,
 }
 
 impl Problems {
-    /// Most faults that one run reports.
+    /// Maximum number of errors, and of warnings, that one run reports.
     pub const MAX_REPORTED: usize = 50;
 
-    /// A file's name; `?` for one that is not in the list.
+    /// Returns a file's name, or `?` for an unknown id.
     pub fn file(&self, id: FileId) -> &str {
         self.files.get(usize::from(id.0)).map_or("?", String::as_str)
     }
 
-    /// Sorts by file, line and column, drops repeats, and cuts to [`Problems::MAX_REPORTED`].
-    /// The last problem of a list that was cut says so.
+    /// Sorts by position, removes duplicates and truncates to [`Problems::MAX_REPORTED`]. The last
+    /// problem of a truncated list mentions the truncation.
     pub fn finish(&mut self) {
         const CUT: &str = " (the list ends here; there are more)";
         for list in [&mut self.errors, &mut self.warnings] {
@@ -188,7 +184,7 @@ impl Problems {
         }
     }
 
-    /// All errors as faults of the API, in order.
+    /// Converts all errors to API errors, in order.
     pub fn faults(&self) -> Vec<Fault> {
         self.errors.iter().map(|problem| problem.fault(self.file(problem.at.file))).collect()
     }

@@ -1,8 +1,8 @@
-//! One YAML document as a tree of nodes, within fixed limits.
+//! Parses one YAML document into a tree, with limits on size and depth.
 //!
-//! Anchors, aliases and merge keys are resolved here; the merge tags of compose (`!reset`,
-//! `!override`) are kept beside the tree, by position. The limits hold before anything is copied,
-//! so that a small file cannot ask for much memory. What a field means is not known here.
+//! Anchors, aliases and merge keys are resolved here. Compose's merge tags (`!reset`, `!override`)
+//! are stored separately, by position. Limits are checked before anything is copied, so a small
+//! file cannot exhaust memory ("billion laughs"). Fields are not interpreted here.
 
 mod builder;
 mod repair;
@@ -15,31 +15,32 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-/// Largest document in bytes.
+/// Maximum size of a document in bytes.
 pub const MAX_BYTES: usize = 4 << 20;
-/// Most keys and values of one document, counted after aliases are expanded.
+/// Maximum number of keys and values in a document, after alias expansion.
 pub const MAX_NODES: usize = 100_000;
-/// Deepest nesting of maps and lists.
+/// Maximum nesting depth of maps and lists.
 pub const MAX_DEPTH: usize = 64;
-/// Most indicators (`,`, `:`, quotes, brackets and the like) between two events. A JSON document
-/// of [`MAX_NODES`] has about 300 000, and no config may be large enough to hold so many.
+/// Maximum number of indicators (`,`, `:`, quotes, brackets and so on) between two parser events. A
+/// JSON document with [`MAX_NODES`] has about 300,000, and an inline config is too small to reach
+/// the limit.
 const MAX_INDICATORS: usize = 6 * MAX_NODES;
-/// Documents up to this many bytes cannot make the parser hold much.
+/// Documents up to this size in bytes are too small to need [`Metered`].
 const MAX_UNMETERED: usize = 256 << 10;
-/// Most times that one document is repaired and read again.
+/// Maximum number of times that a document is repaired and parsed again.
 const MAX_REPAIRS: usize = 256;
 const NOT_UTF8: &str = "not UTF-8 text; save the file as UTF-8";
 const TOO_DENSE: &str = "more than 600 000 brackets, commas, colons and quotes in one value";
 const TOO_MANY_NODES: &str = "more than 100 000 keys and values after alias expansion";
-/// Longest key in characters; long enough for any label, short enough for a simple key.
+/// Maximum key length in characters: enough for any label, and within YAML's limit for simple keys.
 const MAX_KEY_CHARS: usize = 256;
 
-/// What a compose file says about how one value merges over an earlier one.
+/// A compose tag that controls how a value merges with an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// `!reset`: the field goes back to its default.
+    /// `!reset`: resets the field to its default.
     Reset,
-    /// `!override`: the value replaces the earlier one whole.
+    /// `!override`: replaces the earlier value entirely.
     Override,
 }
 
@@ -49,19 +50,19 @@ pub(crate) type Marks = BTreeMap<Position, Mark>;
 /// A parsed document.
 #[derive(Debug)]
 pub(crate) struct Parsed {
-    /// The tree; nothing at all for an empty document.
+    /// Null for an empty document.
     pub(crate) root: Node,
-    /// Its merge tags.
     pub(crate) marks: Marks,
 }
 
-/// Parses a document that is complete in itself: one the server got, or one that was stored.
-/// `file_name` is what faults call it. Merge tags mean nothing here and are refused.
+/// Parses a self-contained document, such as one that the server received or stored. `file_name` is
+/// used in errors. Merge tags are rejected.
 pub fn parse_document(text: &str, file_name: &str) -> Result<Node, Problems> {
     parse_document_of(text, &[file_name], FileId(0))
 }
 
-/// Parses one of several documents that belong together: `file` is its place in `file_names`.
+/// Like [`parse_document`], for one of several related documents. `file` is its index in
+/// `file_names`.
 pub fn parse_document_of(text: &str, file_names: &[&str], file: FileId) -> Result<Node, Problems> {
     let failed = |problem| Problems {
         files: file_names.iter().map(|name| (*name).to_owned()).collect(),
@@ -83,10 +84,12 @@ pub(crate) fn parse(bytes: &[u8], file: FileId) -> Result<Parsed, Problem> {
     let mut result = parse_strictly(&text, file);
     for round in 1..=MAX_REPAIRS {
         let Err(problem) = &result else { break };
+        // Each round parses the whole text again, so bound the total work.
         let repaired = repair::repair(&text, problem).filter(|_| round * text.len() <= MAX_BYTES);
         let Some((repaired, last_line)) = repaired else { break };
         let next = parse_strictly(&repaired, file);
-        // A quote or bracket that is never closed is best told where it first showed.
+        // If the repair did not help, keep the original error, which points at the unclosed quote
+        // or bracket.
         let is_futile =
             |next: &Problem| next.at.line <= last_line && repair::repair(&repaired, next).is_none();
         if next.as_ref().is_err_and(is_futile) {
@@ -139,10 +142,10 @@ fn drive<'t, T: Input>(
     Ok(builder.finish())
 }
 
-/// The characters of a large document, cut off when too many of them could be tokens.
+/// Iterates over a large document and stops early if too many characters could be tokens.
 ///
-/// The parser holds all tokens of a `[…]` or `{…}` in memory before it gives its first event, so
-/// the limit on nodes alone would come too late. A token there needs at least one indicator.
+/// The parser buffers all tokens of a `[…]` or `{…}` before it emits the first event, so the node
+/// limit alone would apply too late. Each such token needs at least one indicator.
 struct Metered<'t> {
     chars: std::str::Chars<'t>,
     meter: &'t Meter,
@@ -152,7 +155,7 @@ struct Metered<'t> {
 struct Meter {
     /// Indicators since the last event.
     indicators: Cell<usize>,
-    /// The parser got an end that is not the document's.
+    /// True if the input was ended early.
     is_cut: Cell<bool>,
 }
 
@@ -175,7 +178,8 @@ impl Iterator for Metered<'_> {
     }
 }
 
-/// The text of a file: size, encoding and binary content checked, a byte order mark dropped.
+/// Decodes a file as UTF-8 or UTF-16 and strips the byte order mark. Rejects oversized and binary
+/// files.
 pub(crate) fn decode(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem> {
     if bytes.len() > MAX_BYTES {
         let message = format!("file of {} bytes; the limit is 4 MiB", bytes.len());
@@ -217,13 +221,13 @@ fn end_of(file: FileId, text: &str) -> Position {
     position(file, text.matches('\n').count() + 1, column)
 }
 
-/// The parser counts lines from 1 but columns from 0.
+/// Converts a parser position, whose lines count from 1 and whose columns count from 0.
 fn position(file: FileId, line: usize, column: usize) -> Position {
     let clamp = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     Position { file, line: clamp(line.max(1)), column: clamp(column.saturating_add(1)) }
 }
 
-/// `parse_failed` at a place.
+/// Creates a `parse_failed` problem.
 pub(crate) fn syntax(at: Position, message: impl Into<String>) -> Problem {
     Problem::new(ErrorCode::ParseFailed, at, "", message)
 }

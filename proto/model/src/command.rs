@@ -1,7 +1,7 @@
-//! Everything that may change the replicated state.
+//! Commands: the changes to the replicated state that raft log entries carry.
 //!
-//! A command carries every time, random value and id it needs: applying it uses none of its own,
-//! so that every member reaches the same state.
+//! A command contains every timestamp, random value and id that it needs, so applying it is
+//! deterministic on all members.
 
 mod acme;
 mod report;
@@ -25,209 +25,159 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A command with who sent it, when, and the id that makes a retry harmless.
+/// A command with its sender, timestamp and idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     /// Chosen by the client, or by the proposer for its own commands.
     pub request_id: RequestId,
     /// Stamped by the proposer.
     pub at: WallMs,
-    /// Who asked.
+    /// The sender.
     pub identity: Identity,
     /// Name and id of the local user, for commands over the unix socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_user: Option<String>,
-    /// What to change.
     pub command: Command,
 }
 
-/// One change. Users send the first group, the scheduler and the nodes the second.
+/// A change to the replicated state, proposed by a user, the leader or a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum Command {
-    /// Makes the first member; refused in a state that has one.
+    /// Creates the cluster with its first member. Rejected if the cluster already exists.
     InitCluster(Box<InitCluster>),
-    /// A new revision of a deployment, or nothing when it equals the current one.
+    /// Creates a revision of a deployment, unless it equals the current revision.
     Apply(Box<ApplyDeployment>),
-    /// Content of an earlier revision as a new one.
+    /// Creates a revision with the content of an earlier one.
     Rollback(Rollback),
     /// Starts the removal of a deployment.
     Delete {
-        /// Which one.
         deployment: DeploymentName,
-        /// Whether its volumes go as well.
+        /// Also remove the deployment's volumes.
         volumes: bool,
     },
-    /// Numbers of replicas over those of the files.
+    /// Overrides the replica counts of the manifest.
     Scale {
-        /// Which deployment.
         deployment: DeploymentName,
-        /// Wanted replicas by service.
+        /// Desired replica count by service.
         services: BTreeMap<ServiceName, u32>,
     },
-    /// Replaces or restarts what matches, with the same spec.
+    /// Replaces or restarts the target's instances without changing the spec.
     Restart {
-        /// What to restart.
         target: RestartTarget,
         /// Restart the container instead of replacing it.
         in_place: bool,
     },
-    /// A right to join, once.
+    /// Creates a single-use join token.
     IssueJoinToken {
         /// SHA-256 of the secret, as hex.
         secret_hash: String,
-        /// When it ends.
         expires_at: WallMs,
     },
-    /// Begins the removal of a member; the leader ends it with `ForgetNode`.
-    RemoveNode {
-        /// Which one.
-        node: NodeId,
-        /// Whether its replicas move away first.
-        leaving: Leaving,
-    },
+    /// Starts the removal of a member. The leader completes it with `ForgetNode`.
+    RemoveNode { node: NodeId, leaving: Leaving },
 
-    /// A new member, by the leader in the joiner's name. Uses up the token.
+    /// Adds a member and consumes its join token. Proposed by the leader for the joining node.
     JoinNode(Box<JoinNode>),
-    /// A member whose log was lost goes on under a new raft id, by the leader in its name.
+    /// Assigns a new raft id to a member that lost its log. Proposed by the leader for that member.
     RejoinNode {
-        /// Which one.
         node: NodeId,
-        /// The id that is never used again. Another one than the member's: somebody was faster.
+        /// The id to retire. A mismatch with the member's current id indicates a concurrent rejoin.
         old_raft_id: u64,
-        /// The new id: random, not zero, never used.
+        /// The new id: random, non-zero and never used before.
         raft_id: u64,
     },
-    /// A certificate that the leader has signed; from now on its serial is accepted.
+    /// Records a node certificate that the leader signed, so that peers accept its serial.
     RecordCertificate {
-        /// Whose.
         node: NodeId,
-        /// Serial in hex, lower case.
+        /// Lower-case hex.
         serial: String,
     },
-    /// The authority of a cluster that was begun without one.
+    /// Sets the cluster CA of a cluster that was created without one.
     EstablishTrust(Trust),
-    /// The address plan of a cluster that was begun without one; nothing once there is one.
+    /// Sets the address plan of a cluster that was created without one. Otherwise a no-op.
     EstablishAddresses(Ipam),
-    /// From now on, members write what this feature level has. There is no way back: only programs that
-    /// know it can be members ([`crate::level`]).
-    RaiseFeatureLevel {
-        /// Which one.
-        level: u32,
-    },
-    /// The end of a removal: the raft group no longer has the member.
-    ForgetNode {
-        /// Which one.
-        node: NodeId,
-    },
-    /// The leader and its peers found a member down, or well again.
+    /// Raises the [feature level](crate::level). This is irreversible: from then on, only versions
+    /// that support the level can be members.
+    RaiseFeatureLevel { level: u32 },
+    /// Completes a removal after the member has left the raft group.
+    ForgetNode { node: NodeId },
+    /// Marks a node as down or up, as observed by the leader and its peers.
     SetLiveness {
-        /// Which one.
         node: NodeId,
-        /// Whether it is up.
         up: bool,
-        /// The member's liveness epoch plus one; another number means that something came between.
+        /// The node's liveness epoch plus one. Any other value means that the command is stale.
         epoch: u64,
-        /// The members that agree.
+        /// The nodes that confirm the observation.
         evidence: Vec<NodeName>,
     },
     /// Decisions of one scheduler pass, applied together.
     Schedule {
-        /// The log index of the state the pass looked at.
+        /// Log index of the state that the pass used.
         based_on: u64,
-        /// In order. A step whose subject changed meanwhile is dropped alone.
+        /// Applied in order. A step whose subject has changed since is dropped without affecting
+        /// the others.
         steps: Vec<Step>,
     },
-    /// One step of an automatic certificate, by the leader.
+    /// Records one step of the leader's ACME client.
     Acme(Box<AcmeStep>),
-    /// What people do with a member that stays one. Written from feature level 2 on.
-    ManageNode {
-        /// Which one.
-        node: NodeId,
-        /// What.
-        action: NodeAction,
-    },
-    /// Data that nobody needs any more. Written from feature level 2 on.
+    /// Cordons, uncordons, drains or labels a node. Requires feature level 2.
+    ManageNode { node: NodeId, action: NodeAction },
+    /// Removes an unused volume. Requires feature level 2.
     RemoveVolume {
-        /// The engine's name for it.
+        /// Name of the volume in the engine.
         name: String,
-        /// Only that of this node, which may be no member any more.
+        /// Restricts the removal to this node, which need not be a member any longer.
         node: Option<NodeId>,
     },
-    /// Keys of the configuration that hold for all nodes. Written from feature level 3 on.
+    /// Changes cluster-wide settings. Requires feature level 3.
     ChangeSettings {
-        /// New values, as in a file.
+        /// New values, in configuration file syntax.
         set: BTreeMap<String, String>,
-        /// Keys that each node decides again.
+        /// Keys that revert to each node's own configuration.
         remove: BTreeSet<String>,
     },
-    /// A secret, a config or a network of the cluster changes. Written from feature level 4 on.
-    ChangeResource {
-        /// The change.
-        change: ResourceChange,
-    },
-    /// A member changes the keyring. Written from feature level 4 on.
-    ChangeKeyring {
-        /// The member.
-        node: NodeId,
-        /// The change.
-        change: KeyringChange,
-    },
-    /// Cluster time ran ahead, as a majority of the voters' clocks says. Written from feature level
-    /// 2 on.
+    /// Changes a secret, config, network, image or credential. Requires feature level 4.
+    ChangeResource { change: ResourceChange },
+    /// Changes the keyring on behalf of `node`. Requires feature level 4.
+    ChangeKeyring { node: NodeId, change: KeyringChange },
+    /// Sets cluster time back after it ran ahead of a majority of the voters' clocks. Requires
+    /// feature level 2.
     SetClockBack {
-        /// The time from now on.
+        /// The new cluster time.
         to: WallMs,
     },
-    /// Something that happened on a node and belongs into the audit log.
+    /// Records a node's event in the audit log.
     Witness {
-        /// Which node says so.
         node: NodeId,
-        /// What happened.
         sight: Sight,
-        /// The particulars.
+        /// Payload of the audit event.
         facts: BTreeMap<String, String>,
     },
-    /// What a node says about itself.
-    ReportNode {
-        /// Which node.
-        node: NodeId,
-        /// Whether it may take work.
-        status: NodeStatus,
-        /// Its facts.
-        facts: Box<NodeFacts>,
-    },
-    /// What a node says about its instances and volumes.
+    /// Reports a node's own status and facts.
+    ReportNode { node: NodeId, status: NodeStatus, facts: Box<NodeFacts> },
+    /// Reports changes to a node's instances and volumes.
     Report {
-        /// Which node.
         node: NodeId,
         /// Instances whose state changed.
         instances: Vec<InstanceReport>,
-        /// Volumes made or removed.
+        /// Volumes that were created or removed.
         volumes: Vec<VolumeReport>,
     },
 }
 
-/// What people do with a member that stays one.
+/// An operator action on a node that does not change its membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum NodeAction {
-    /// It gets no new replicas.
+    /// Stops placing new replicas on the node.
     Cordon,
-    /// It takes work again; a drain ends.
+    /// Makes the node schedulable again and ends a drain.
     Uncordon,
-    /// Its replicas move away, and it gets none.
-    Drain {
-        /// What becomes of those that fit nowhere else.
-        drain: Drain,
-    },
-    /// Its labels change.
-    Label {
-        /// New values.
-        set: BTreeMap<String, String>,
-        /// Labels that go.
-        remove: BTreeSet<String>,
-    },
+    /// Cordons the node and moves its replicas away.
+    Drain { drain: Drain },
+    /// Sets and removes labels.
+    Label { set: BTreeMap<String, String>, remove: BTreeSet<String> },
 }
 
 impl Command {
@@ -265,24 +215,25 @@ impl Command {
     }
 }
 
-/// What a node may witness.
+/// An event that a node reports for the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+//~ NodeEvent
 pub enum Sight {
-    /// The packet filter is not known to work.
+    /// The firewall cannot be confirmed to work.
     IsolationUnavailable,
-    /// The packet filter was not what had been written.
+    /// The ruleset read back from the kernel differed from the one written.
     IsolationSelfTestFailed,
-    /// The packet filter was changed by somebody else and repaired.
+    /// Another process changed the ruleset, and it was repaired.
     IsolationRulesetReconciled,
-    /// The leader moves a replica off this overloaded node. Written from feature level 3 on.
+    /// The leader is moving a replica off this overloaded node. Requires feature level 3.
     RebalanceMoved,
-    /// The leader found no replica to move off this overloaded node. Written from feature level 3 on.
+    /// The leader found no replica to move off this overloaded node. Requires feature level 3.
     RebalanceSkipped,
 }
 
 impl Sight {
-    /// Its name in the audit log.
+    /// Returns the audit event type.
     pub const fn as_str(self) -> &'static str {
         match self {
             Sight::IsolationUnavailable => "isolation_unavailable",
@@ -297,9 +248,8 @@ impl Sight {
 /// The first command of every cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitCluster {
-    /// A UUID.
     pub cluster_id: ClusterId,
-    /// What people call the cluster.
+    /// Display name.
     pub name: String,
     /// Key of the spec hashes, 64 hex digits.
     pub hash_key: String,
@@ -307,7 +257,7 @@ pub struct InitCluster {
     pub history_limit: u32,
     /// The first member.
     pub node: Node,
-    /// The cluster's authority.
+    /// The cluster CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<Trust>,
     /// The address plan.
@@ -315,173 +265,123 @@ pub struct InitCluster {
     pub ipam: Option<Ipam>,
 }
 
-/// A node that wants to become a member.
+/// Payload of [`Command::JoinNode`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinNode {
     /// SHA-256 of the token's secret, as hex.
     pub secret_hash: String,
-    /// SHA-256 of the joiner's public key, as hex: a retry of the same joiner has the same.
+    /// SHA-256 of the joining node's public key, as hex. Identifies retries by the same node.
     pub key_digest: String,
-    /// The member as it begins; ids by the leader, facts by the joiner.
+    /// The initial node record. The leader assigns the ids; the joining node supplies the facts.
     pub node: Node,
 }
 
-/// A new revision.
+/// Payload of [`Command::Apply`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyDeployment {
-    /// What it means.
     pub spec: DeploymentSpec,
-    /// What the user wrote.
+    /// The documents from which `spec` was compiled.
     pub documents: Documents,
-    /// The image of each service, pinned.
+    /// The pinned image of each service.
     pub images: BTreeMap<ServiceName, ImagePin>,
-    /// Refuse unless this is the current revision; 0 means "does not exist yet".
+    /// Reject the command unless this is the current revision; 0 means "does not exist yet".
     pub expected_revision: Option<Revision>,
-    /// Where it was applied.
     pub origin: Origin,
-    /// Services whose containers are in a privileged class, for the audit log.
+    /// Privileged fields by service, for the audit log.
     pub privileged: BTreeMap<ServiceName, Vec<String>>,
 }
 
-/// A return to an earlier revision.
+/// Payload of [`Command::Rollback`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollback {
-    /// Which deployment.
     pub deployment: DeploymentName,
-    /// Which revision; `None` is the one before.
+    /// The revision to restore; `None` means the previous one.
     pub to: Option<Revision>,
-    /// Why, when the scheduler asks for it; the failed revision then ends as `rolled_back`.
+    /// The failure that triggered an automatic rollback. If set, the failed revision is marked
+    /// `rolled_back`.
     pub cause: Option<Fault>,
-    /// Refuse unless this is the current revision.
+    /// Reject the command unless this is the current revision.
     pub expected_revision: Option<Revision>,
 }
 
-/// What `jaco restart` acts on.
+/// The target of `jaco restart`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum RestartTarget {
     /// All replicas of a deployment.
-    Deployment {
-        /// Which one.
-        deployment: DeploymentName,
-    },
+    Deployment { deployment: DeploymentName },
     /// All replicas of a service.
-    Service {
-        /// Which deployment.
-        deployment: DeploymentName,
-        /// Which service.
-        service: ServiceName,
-    },
+    Service { deployment: DeploymentName, service: ServiceName },
     /// One replica.
-    Replica {
-        /// Which one.
-        replica: ReplicaId,
-    },
+    Replica { replica: ReplicaId },
 }
 
 /// One decision of the scheduler.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "step")]
 pub enum Step {
-    /// Makes a slot. An index must be the service's next one.
-    AddReplica {
-        /// Its name.
-        replica: ReplicaId,
-        /// The deployment.
-        deployment: DeploymentName,
-        /// The service.
-        service: ServiceName,
-        /// Which slot.
-        slot: Slot,
-    },
-    /// Makes the next generation of a slot on a node.
+    /// Creates a slot. An index must be the next one of the service.
+    AddReplica { replica: ReplicaId, deployment: DeploymentName, service: ServiceName, slot: Slot },
+    /// Creates the next instance of a slot on a node.
     Place {
-        /// The slot.
         replica: ReplicaId,
         /// Must be the slot's generation plus one.
         generation: Generation,
-        /// Where.
         node: NodeId,
-        /// The revision whose spec it runs; must be kept.
+        /// The revision to run; must still be in the history.
         revision: Revision,
     },
-    /// Wants an instance drained, stopped and removed.
-    Retire {
-        /// Which one.
-        instance: InstanceId,
-    },
+    /// Marks an instance to be drained, stopped and removed.
+    Retire { instance: InstanceId },
     /// Removes a slot that has no instance.
-    RemoveReplica {
-        /// Which one.
-        replica: ReplicaId,
-    },
-    /// Says why a slot has no instance it should have, or that it no longer waits.
+    RemoveReplica { replica: ReplicaId },
+    /// Records the reason why a slot is waiting for an instance.
     Explain {
-        /// Which slot.
         replica: ReplicaId,
-        /// Why; `None` clears it.
+        /// `None` clears the reason.
         waiting: Option<Fault>,
     },
-    /// Writes where a service's rollout stands.
-    SetRollout {
-        /// The whole new value.
-        rollout: Rollout,
-    },
-    /// Writes how a revision ended.
-    SettleRevision {
-        /// The deployment.
-        deployment: DeploymentName,
-        /// The revision.
-        revision: Revision,
-        /// How.
-        status: RevisionStatus,
-    },
-    /// Forgets a deployment that is being deleted and has no replica left.
-    Purge {
-        /// Which one.
-        deployment: DeploymentName,
-    },
-    /// Gives back the addresses of a scope on a node that has had no replica of it for a while.
-    ReleaseBlock {
-        /// Which scope.
-        scope: Scope,
-        /// Which node.
-        node: NodeId,
-    },
+    /// Replaces the rollout record of a service.
+    SetRollout { rollout: Rollout },
+    /// Sets the final status of a revision.
+    SettleRevision { deployment: DeploymentName, revision: Revision, status: RevisionStatus },
+    /// Removes a deployment that is being deleted and has no replicas left.
+    Purge { deployment: DeploymentName },
+    /// Releases the block of a scope on a node that has run no replica of the scope for a while.
+    ReleaseBlock { scope: Scope, node: NodeId },
 }
 
-/// What a command answered. Kept for a while, so that a retry gets the same answer.
+/// The result of a successful command. It is stored for a while, so that a retry gets the same
+/// reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "reply")]
 pub enum Reply {
-    /// Nothing to say.
+    /// Success without further data.
     Done,
-    /// The answer to `apply` and `rollback`.
+    /// Reply to `Apply` and `Rollback`.
     Revised {
-        /// The revision that should run now.
+        /// The current revision after the command.
         revision: Revision,
-        /// The one before, if any.
         previous: Option<Revision>,
         /// `false` when the files equal the current revision.
         changed: bool,
-        /// The revision whose content came back.
+        /// The revision whose content was restored.
         restored: Option<Revision>,
     },
-    /// The answer to `scale`: numbers before and after.
+    /// Reply to `Scale`.
     Scaled {
-        /// `(from, to)` by service.
+        /// Replica counts `(from, to)` by service.
         services: BTreeMap<ServiceName, (u32, u32)>,
     },
-    /// The answer to `JoinNode` and `RejoinNode`.
+    /// Reply to `JoinNode` and `RejoinNode`.
     Joined {
-        /// The member; that of the first time for a retry.
+        /// A retry returns the id assigned by the first attempt.
         node: NodeId,
-        /// Its raft id.
         raft_id: u64,
     },
-    /// The answer to `restart`: what will be replaced or restarted.
+    /// Reply to `Restart`.
     Restarted {
-        /// Instances.
+        /// The instances that will be replaced or restarted.
         instances: Vec<InstanceId>,
     },
 }

@@ -1,7 +1,7 @@
-//! What the replicated state holds: decisions of the leader and reports of the nodes.
+//! The records of the replicated state.
 //!
-//! One writer per field: users write revisions and scales, the scheduler writes replicas,
-//! instances' `desired` and rollouts, and the node that runs an instance writes its status.
+//! Each field has one writer. Users write revisions and scale overrides. The scheduler writes
+//! replicas, rollouts and `Instance::desired`. The node that runs an instance writes its status.
 
 mod acme;
 mod address;
@@ -44,18 +44,18 @@ use crate::{Identity, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// One line of the audit log, written in the same command as the change it describes.
+/// An audit log entry, written by the same command as the change that it describes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// A type of the closed list, such as `apply` or `scale`.
+    /// The event type, such as `apply` or `scale`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Who did it.
+    /// The identity that made the change.
     pub identity: Identity,
-    /// When, in cluster time.
+    /// Cluster time of the change.
     pub ts: WallMs,
     /// The log index of the change.
     pub raft_index: u64,
-    /// Flat facts; never a secret, a token or an environment value.
+    /// Details. Never contains a secret, a token or an environment value.
     pub payload: BTreeMap<String, String>,
 }

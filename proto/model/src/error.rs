@@ -1,4 +1,4 @@
-//! The closed table of error codes and the fault that carries one to a user.
+//! The table of error codes, and [`Fault`], the error type that users see.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -6,11 +6,10 @@ use std::fmt;
 
 macro_rules! error_codes {
     ($($variant:ident $text:literal $http:literal $exit:literal $retry:literal),+ $(,)?) => {
-        /// What went wrong, as a word that scripts may branch on.
+        /// A stable error code that scripts can branch on.
         ///
-        /// The table is closed: codes are added, never renamed or used for something else. HTTP
-        /// status, exit code and whether the same call may succeed later follow from the code
-        /// alone.
+        /// Codes may be added, but never renamed or repurposed. The code alone determines the HTTP
+        /// status, the exit code and whether a retry can succeed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ErrorCode {
             $(#[doc = concat!("`", $text, "`")] $variant),+
@@ -20,12 +19,12 @@ macro_rules! error_codes {
             /// Every code, in the order of the table.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant),+];
 
-            /// The code as it is written in answers, logs and scripts.
+            /// Returns the code as it appears in responses and logs.
             pub const fn as_str(self) -> &'static str {
                 match self { $(ErrorCode::$variant => $text),+ }
             }
 
-            /// HTTP status of an answer with this code; codes that only clients raise have 500.
+            /// Returns the HTTP status. Codes that only the client raises map to 500.
             pub const fn http_status(self) -> u16 {
                 match self { $(ErrorCode::$variant => $http),+ }
             }
@@ -35,7 +34,7 @@ macro_rules! error_codes {
                 match self { $(ErrorCode::$variant => $exit),+ }
             }
 
-            /// Whether the same call may succeed later unchanged.
+            /// Returns true if the same request may succeed later.
             pub const fn is_retryable(self) -> bool {
                 match self { $(ErrorCode::$variant => $retry),+ }
             }
@@ -43,6 +42,7 @@ macro_rules! error_codes {
     };
 }
 
+// Columns: variant, code, HTTP status, exit code, retryable.
 error_codes! {
     ClusterUninitialized "cluster_uninitialized" 503 1 false,
     ClusterAlreadyInitialized "cluster_already_initialized" 409 1 false,
@@ -140,7 +140,7 @@ impl Serialize for ErrorCode {
     }
 }
 
-/// A code this version does not know reads as [`ErrorCode::Internal`].
+/// Unknown codes, as sent by newer versions, deserialise to [`ErrorCode::Internal`].
 impl<'de> Deserialize<'de> for ErrorCode {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
@@ -149,32 +149,29 @@ impl<'de> Deserialize<'de> for ErrorCode {
     }
 }
 
-/// One failure as a user sees it: a code, a sentence, and flat details.
+/// A user-facing error with a code, a message and details.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// What scripts branch on.
     pub code: ErrorCode,
-    /// One sentence for people; may change between versions.
+    /// Human-readable description; may change between versions.
     pub message: String,
-    /// Keys of the closed table for this code, such as `file`, `line`, `path`, `hint`.
+    /// Code-specific details, such as `file`, `line`, `path` or `hint`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
 }
 
 impl Fault {
-    /// A fault without details.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Fault {
         Fault { code, message: message.into(), details: BTreeMap::new() }
     }
 
-    /// The same fault with one more detail.
+    /// Adds a detail.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl fmt::Display) -> Fault {
         self.details.insert(key.to_owned(), value.to_string());
         self
     }
 
-    /// One detail by its key.
     pub fn detail(&self, key: &str) -> Option<&str> {
         self.details.get(key).map(String::as_str)
     }

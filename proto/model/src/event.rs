@@ -1,36 +1,29 @@
-//! What applying a command changed, for those who watch.
+//! Events that the state machine emits to watchers when it applies a command.
 
 use crate::entity::{AuditEvent, InstanceState};
 use crate::{DeploymentName, Fault, InstanceId, NodeId};
 
-/// One change. Watchers use events to be fast; a full look at the state makes them right.
+/// A change notification. Events only reduce latency; for correctness, watchers must read the
+/// state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The cluster or one of its settings.
+    /// The cluster metadata or settings changed.
     ClusterChanged,
-    /// A member came, changed or went.
+    /// A node was added, changed or removed.
     NodeChanged(NodeId),
-    /// A deployment, its replicas or rollouts.
+    /// A deployment, its replicas or its rollouts changed.
     DeploymentChanged(DeploymentName),
-    /// An instance took a step in its life.
+    /// An instance changed state.
     InstanceChanged {
-        /// Which one.
         id: InstanceId,
-        /// The state before; `None` for a new one.
+        /// `None` for a new instance.
         from: Option<InstanceState>,
-        /// The state now.
         to: InstanceState,
     },
-    /// A certificate, or what is answered to the check of a domain.
-    CertificateChanged {
-        /// Which name.
-        domain: String,
-    },
-    /// A line was added to the audit log.
+    /// A domain's certificate or challenge response changed.
+    CertificateChanged { domain: String },
+    /// An entry was added to the audit log.
     Audited(AuditEvent),
-    /// A part of a command did not fit the state any more and was left out.
-    Dropped {
-        /// What and why.
-        fault: Fault,
-    },
+    /// Part of a command was stale and was skipped.
+    Dropped { fault: Fault },
 }

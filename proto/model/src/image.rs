@@ -1,4 +1,4 @@
-//! Image references and registries, each in one spelling.
+//! Normalisation of image references and registry addresses.
 
 use crate::name::repository;
 
@@ -7,9 +7,10 @@ pub const HUB: &str = "docker.io";
 /// The name of Docker Hub in Docker's `config.json` and in credential helpers.
 pub const HUB_INDEX: &str = "https://index.docker.io/v1/";
 
-/// The repository with its registry: `nginx:1` gives `docker.io/library/nginx`.
+/// Returns the fully qualified repository: `nginx:1` becomes `docker.io/library/nginx`.
 pub fn canonical_repository(reference: &str) -> String {
     let name = repository(reference);
+    // Docker's rule: the first segment is a registry only if it looks like a host.
     let with_host =
         name.split_once('/').filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost");
     let (host, path) = with_host.unwrap_or((HUB, name));
@@ -19,20 +20,20 @@ pub fn canonical_repository(reference: &str) -> String {
     }
 }
 
-/// The reference with its registry and tag: `nginx` gives `docker.io/library/nginx:latest`.
+/// Returns the fully qualified reference: `nginx` becomes `docker.io/library/nginx:latest`.
 pub fn canonical_reference(reference: &str) -> String {
     let version = &reference[repository(reference).len()..];
     canonical_repository(reference) + if version.is_empty() { ":latest" } else { version }
 }
 
-/// A canonical reference as Docker shows it.
+/// Shortens a canonical reference to the form that Docker displays.
 pub fn familiar(canonical: &str) -> &str {
     canonical
         .strip_prefix("docker.io/")
         .map_or(canonical, |it| it.strip_prefix("library/").unwrap_or(it))
 }
 
-/// `host[:port][/namespace…]` of a registry, however its address is written.
+/// Normalises a registry address to `host[:port][/namespace…]`.
 pub fn registry_key(address: &str) -> String {
     let address = address.split_once("://").map_or(address, |(_, rest)| rest).to_lowercase();
     let mut parts: Vec<_> = address
@@ -42,6 +43,7 @@ pub fn registry_key(address: &str) -> String {
         .split('/')
         .filter(|it| !it.is_empty())
         .collect();
+    // A lone `/v1` or `/v2` is the API version, not a namespace.
     if let [_, "v1" | "v2"] = parts[..] {
         parts.pop();
     }
@@ -54,17 +56,17 @@ pub fn registry_key(address: &str) -> String {
     parts.join("/")
 }
 
-/// The address under which Docker logs in to the registry of a key or a canonical repository.
+/// Returns Docker's login address for a registry key or canonical repository.
 pub fn server_address(key: &str) -> &str {
     key.split('/').next().filter(|host| *host != HUB).unwrap_or(HUB_INDEX)
 }
 
-/// Whether an image is below a [`registry_key`], by whole path segments.
+/// Returns true if a [`registry_key`] is a prefix of the image, comparing whole path segments.
 pub fn is_under(reference: &str, key: &str) -> bool {
     (canonical_repository(reference) + "/").starts_with(&format!("{key}/"))
 }
 
-/// An architecture as images name it. Kernels and people have names of their own.
+/// Converts a `uname` architecture to the name that images use.
 pub fn docker_arch(arch: &str) -> &str {
     match arch {
         "x86_64" => "amd64",

@@ -1,7 +1,8 @@
-//! The timing of a singleton's lease, which the node and the leader must agree on.
+//! Timing of singleton leases, on which the node and the leader must agree.
 //!
-//! A node renews its lease with a linearizable read that shows it up. So the last renewal began
-//! before the node was declared down, and each side can count on its own clock from there.
+//! A node renews its lease with a linearizable read that shows the node as up. The last renewal
+//! therefore started before the node was declared down, and each side can measure from there with
+//! its own clock.
 
 use std::time::Duration;
 

@@ -1,58 +1,58 @@
-//! Feature levels: which commands, fields and rules every member of a cluster knows.
+//! Feature levels: the commands, fields and rules that all members of a cluster support.
 //!
-//! The level is a fact of the cluster (`ClusterMeta::feature_level`). Members of several versions
-//! run together because nothing is written that needs a level above it, and because a changed rule
-//! of the state machine holds from its level on: one entry has one result on all of them.
+//! The level is stored in `ClusterMeta::feature_level`. Members can run different versions because
+//! nothing above the level is written, and a changed state machine rule applies only from its level
+//! on. Each log entry therefore has the same result on every member.
 //!
-//! | level | since | what came with it |
+//! | level | since | features |
 //! |---|---|---|
 //! | 1 | 0.1.0 | the first release |
-//! | 2 | 0.2.0 | `timeouts.min_rate` of routes; steps of cluster time that a majority agrees to; since when nodes are down; indexes of replicas used again; care of nodes and volumes |
+//! | 2 | 0.2.0 | `timeouts.min_rate` of routes; setting cluster time back; down times of nodes; reuse of replica indexes; node and volume management |
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
 //! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
 
 use crate::command::{Command, Sight};
 use crate::spec::{DnsMethod, RouteTimeouts};
 
-/// The newest level that this program knows.
+/// The highest level that this version supports.
 pub const NEWEST: u32 = 4;
 
-/// The first level at which every member knows [`Command::SetClockBack`].
+/// Enables [`Command::SetClockBack`].
 pub const CLOCK_STEPS_BACK: u32 = 2;
 
-/// The first level at which members note since when a node is down or back.
+/// Records the time at which a node goes down or comes back.
 pub const LIVENESS_TIMES: u32 = 2;
 
-/// The first level at which replicas take the lowest free index, and volumes know whose they are.
+/// Replicas take the lowest free index, and volumes record their slot.
 pub const INDEX_REUSE: u32 = 2;
 
-/// The first level at which instances say whether they run under a lease.
+/// Instances report whether they run under a lease.
 pub const LEASES: u32 = 3;
 
-/// The first level at which a revision keeps why it failed, and an apply tries a failed one again.
+/// Revisions record their failure, and an apply retries a failed revision.
 pub const RETRIES: u32 = 3;
 
-/// The first level at which every node holds a stop-first successor back until its turn.
+/// Nodes delay the start of a stop-first successor until its turn.
 pub const STAGING: u32 = 3;
 
-/// The first level at which instances say on which ports they listen.
+/// Instances report their listening ports.
 pub const LISTENING_PORTS: u32 = 3;
 
-/// The first level at which every member knows the audit events of the rebalancer.
+/// Enables the audit events of the rebalancer.
 pub const REBALANCING: u32 = 3;
 
-/// The first level at which slots have addresses, and every node translates them.
+/// Slots have virtual addresses, which every node translates.
 pub const SLOT_ADDRESSES: u32 = 3;
 
-/// The first level at which every node has a content store, and runs all that docker compose does.
+/// Enables the content store and full docker compose compatibility.
 pub const COMPOSE: u32 = 4;
 
-/// Programs by version: the first one that knows a level.
+/// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3), ((0, 4, 0), 4)];
 
-/// The newest level that a program of this version knows, such as `v0.2.0`. Versions that are not
-/// out yet know at least all that is known here.
+/// Returns the highest level that a version such as `v0.2.0` supports. Future versions map to
+/// [`NEWEST`].
 pub fn of_version(version: &str) -> u32 {
     let number = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
     let mut parts = number.split('.').map(|part| part.parse().unwrap_or(0));
@@ -62,13 +62,14 @@ pub fn of_version(version: &str) -> u32 {
     known.map_or(1, |(_, level)| *level)
 }
 
-/// The first version that knows a level; empty for one that is not known here.
+/// Returns the first version that supports `level`, or an empty string for an unknown level.
 pub fn first_version(level: u32) -> String {
     let known = SINCE.iter().find(|(_, known)| *known == level);
     known.map(|((major, minor, patch), _)| format!("v{major}.{minor}.{patch}")).unwrap_or_default()
 }
 
-/// The part of a command that members below a level would not understand, and that level.
+/// Returns the feature of `command` that requires the highest level, and that level. Returns `None`
+/// if every level supports the command.
 pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
     let apply = match command {
         Command::Apply(apply) => apply,
@@ -90,6 +91,7 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         }
         _ => return None,
     };
+    // The checks are ordered by descending level, so the first match is the strictest.
     if apply.spec.services.values().flat_map(|service| &service.ports).any(|port| port.is_shared())
     {
         return Some(("a service on port 80, 443 or 53", COMPOSE));

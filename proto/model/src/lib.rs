@@ -1,9 +1,9 @@
 //! Ids, specs, commands, entities and error codes shared by every part of JACO.
 //!
-//! This crate is data: what users want ([`spec`]), what the replicated state holds ([`entity`]),
-//! what may change it ([`command`]), what a change reports ([`event`]) and how failures are named
-//! ([`error`]). It knows no file format, no clock and no I/O. Maps are ordered everywhere, because
-//! the same value must serialise to the same bytes on every member.
+//! This crate defines data: desired state ([`spec`]), replicated records ([`entity`]), the commands
+//! that change them ([`command`]), change notifications ([`event`]), API bodies ([`view`]) and
+//! errors ([`error`]). It has no clock and does no I/O. All maps are ordered, because a value must
+//! serialise to the same bytes on every member.
 
 #![forbid(unsafe_code)]
 

@@ -1,21 +1,21 @@
-//! The measured load of a node. Samples travel with liveness probes, never through raft.
+//! The measured load of a node. Samples are sent in heartbeats, never through raft.
 
 use crate::{DeploymentName, ServiceName};
 use serde::{Deserialize, Serialize};
 
-/// One sample of a host, with everything that runs on it.
+/// A load sample of the whole host, including processes that JACO does not manage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeLoad {
     /// Milliseconds until the next sample.
     pub interval_ms: u64,
-    /// Processor time in use since the last sample, in thousandths of all cores.
+    /// CPU usage since the last sample, in thousandths of all cores.
     pub cpu_permille: u64,
     /// Memory in bytes.
     pub memory_total: u64,
-    /// Bytes that programs can get without swapping.
+    /// Bytes available without swapping.
     pub memory_available: u64,
-    /// The services that run there, the heaviest first; light ones may be left out.
+    /// The services on the node, heaviest first. Light services may be omitted.
     pub services: Vec<(DeploymentName, ServiceName, Footprint)>,
 }
 

@@ -1,12 +1,11 @@
-//! Names derived from other names, in one place, because users script against them.
+//! Naming rules for replicas, networks, volumes and domains. Users' scripts depend on these names.
 
 use crate::{DeploymentName, Generation, InstanceId, NodeName, ReplicaId, ServiceName};
 
-/// The interface of the mesh on every node. The packet filter, the engine's networks and the tunnel
-/// must mean the same one.
+/// Name of the WireGuard interface, shared by the mesh, the firewall and the engine's networks.
 pub const MESH_INTERFACE: &str = "wg-jaco";
 
-/// What the linux bridges of all our networks begin with; no other interface may.
+/// Name prefix reserved for the Linux bridges of JACO networks.
 pub const BRIDGE_PREFIX: &str = "jaco-";
 
 /// `<deployment>-<service>-<index>`.
@@ -23,53 +22,54 @@ pub fn global_replica_id(
     ReplicaId::new(format!("{deployment}-{service}-{node}"))
 }
 
-/// The next life of a replica; also its container's name.
+/// Returns the id of an instance, which is also the name of its container.
 pub fn instance_id(replica: &ReplicaId, generation: Generation) -> InstanceId {
     InstanceId { replica: replica.clone(), generation }
 }
 
-/// The Docker network of one (deployment, network).
+/// Returns the engine's name for a network of a deployment.
 pub fn network_name(deployment: &DeploymentName, network: &str) -> String {
     format!("jaco_{deployment}_{network}")
 }
 
-/// The Docker volume of one (deployment, volume key).
+/// Returns the engine's name for a volume of a deployment.
 pub fn volume_name(deployment: &DeploymentName, key: &str) -> String {
     format!("jaco_{deployment}_{key}")
 }
 
-/// An image reference without tag and digest.
+/// Strips the tag and digest from an image reference.
 pub fn repository(reference: &str) -> &str {
     let name = reference.split('@').next().unwrap_or_default();
     // A colon before the last slash belongs to the registry's port.
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
 }
 
-/// The domain of routes for hosts that nobody else routes.
+/// The route domain that matches every host without a route of its own.
 pub const ANY_HOST: &str = "*";
 
-/// Whether a wildcard such as `*.example.com` stands for a name: exactly one label more, no
-/// wildcard itself (RFC 9525, 6.3).
+/// Returns true if a wildcard such as `*.example.com` covers `name`. The `*` matches exactly one
+/// label, which must not be `*` itself (RFC 9525, 6.3).
 pub fn is_under_wildcard(name: &str, wildcard: &str) -> bool {
     let parent = name.split_once('.').filter(|(label, _)| *label != "*").map(|(_, parent)| parent);
     parent.is_some_and(|parent| wildcard.strip_prefix("*.") == Some(parent))
 }
 
-/// Where the record of a domain's DNS-01 challenge stands (RFC 8555 §8.4). A wildcard shares it with
-/// the domain above it.
+/// Returns the name of a domain's DNS-01 record (RFC 8555 §8.4). A wildcard uses the same name as
+/// its parent domain.
 pub fn challenge_name(domain: &str) -> String {
     format!("_acme-challenge.{}", domain.strip_prefix("*.").unwrap_or(domain))
 }
 
-/// Labels below a country's that are no registrant's.
+/// Second-level labels that act as public suffixes under country domains (`co.uk`).
 const SECOND_LEVELS: [&str; 19] = [
     "ac", "co", "com", "edu", "gob", "gov", "gv", "ltd", "me", "mil", "ne", "net", "nhs", "nom",
     "or", "org", "plc", "sch", "school",
 ];
 
-/// The domain that somebody registered, as far as its name tells: limits of authorities are by
-/// that. Without the list of public suffixes it may be too short, never too long by more than a
-/// registrant whose own name is one of the usual second levels.
+/// Approximates the registered domain (eTLD+1), by which CA rate limits are keyed.
+///
+/// Without the public suffix list the result may be too short. It is too long only if the
+/// registered name is itself a common second-level label.
 pub fn registered_domain(domain: &str) -> &str {
     let dots: Vec<usize> = domain.match_indices('.').map(|(at, _)| at).collect();
     let from = |nth: usize| dots.len().checked_sub(nth).and_then(|at| dots.get(at));
@@ -81,11 +81,11 @@ pub fn registered_domain(domain: &str) -> &str {
     if is_shared { tail(3) } else { two }
 }
 
-/// Names no deployment may have.
+/// Names that cannot be used for deployments.
 pub const RESERVED_DEPLOYMENTS: [&str; 4] = ["jaco", "internal", "tasks", "localhost"];
 
-/// Whether `name` is a legal deployment name: `[a-z0-9][a-z0-9_-]{0,39}` without `-` or `_` at
-/// the end, and not reserved.
+/// Returns true if `name` matches `[a-z0-9][a-z0-9_-]{0,39}`, does not end in `-` or `_`, and is
+/// not reserved.
 pub fn is_deployment_name(name: &str) -> bool {
     let bytes = name.as_bytes();
     let legal = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_';
@@ -97,8 +97,8 @@ pub fn is_deployment_name(name: &str) -> bool {
         && !RESERVED_DEPLOYMENTS.contains(&name)
 }
 
-/// The nearest legal deployment name: lower case, every other run of characters one `-`, at most
-/// 40 characters. `None` when nothing legal is left.
+/// Converts `text` to a deployment name: lower case, each run of illegal characters replaced by
+/// `-`, at most 40 characters. Returns `None` if the result is not valid.
 pub fn normalise_deployment_name(text: &str) -> Option<DeploymentName> {
     let mut name = String::new();
     for c in text.chars().flat_map(char::to_lowercase) {

@@ -1,7 +1,7 @@
-//! A certificate with its chain and key as users keep them: PEM blocks in one text, in any order.
+//! Parses a user-supplied PEM bundle: a certificate, its chain and its key, in any order.
 //!
-//! The text is stored as it was given. Whoever checks or serves it reads it here, so that the
-//! command line, the API and the proxy mean the same. Signatures and dates are not judged.
+//! The text is stored unchanged. The command line, the API and the proxy all parse it here, so they
+//! agree on its content. Signatures and validity dates are not verified.
 
 use crate::WallMs;
 use crate::name::is_under_wildcard;
@@ -15,24 +15,23 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Characters in a line of PEM (RFC 7468).
 const LINE: usize = 64;
 
-/// A certificate's word about itself.
+/// Metadata of a leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaf {
-    /// Names, in lower case.
+    /// DNS subject alternative names, in lower case.
     pub names: Vec<String>,
-    /// Its signer: the common name, else the organisation, else all of the name.
+    /// The issuer's common name, or else its organisation, or else its full name.
     pub issuer: String,
-    /// Since when it is valid.
     pub not_before: WallMs,
-    /// Until when it is valid.
     pub not_after: WallMs,
 }
 
 impl Leaf {
-    /// Reads it out of a parsed certificate.
+    /// Extracts the metadata from a parsed certificate.
     ///
     /// # Errors
-    /// When its names are damaged.
+    /// Fails if the subject alternative name extension is malformed.
+    //~ from_certificate
     pub fn of(certificate: &X509Certificate<'_>) -> Result<Leaf, String> {
         let names = certificate.subject_alternative_name().map_err(|error| error.to_string())?;
         let names = names.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
@@ -52,13 +51,13 @@ impl Leaf {
 /// A certificate that can be served.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PemBundle {
-    /// PEM, the certificate of the key first, then whoever signed the one before.
+    /// PEM, leaf first, each certificate followed by its issuer.
     pub chain: String,
     /// PEM: PKCS#8, PKCS#1 or SEC1.
     pub key: String,
     /// The first certificate.
     pub leaf: Leaf,
-    /// Oddities of the text, for people.
+    /// Non-fatal problems to show to the user.
     pub warnings: Vec<String>,
 }
 
@@ -68,26 +67,26 @@ impl std::fmt::Debug for PemBundle {
     }
 }
 
-/// One block of a text.
+/// One PEM block.
 struct Block<'t> {
     label: &'t str,
-    /// Lines of the usual length.
+    /// The block, re-wrapped to the standard line length.
     pem: String,
     der: Vec<u8>,
 }
 
-/// A certificate and its block.
+/// A parsed certificate with its PEM text.
 struct Member<'b> {
     pem: &'b str,
     parsed: X509Certificate<'b>,
 }
 
 impl PemBundle {
-    /// Reads a text with one key and at least one certificate. Blocks need no line of their own, and
-    /// what is between them does not matter.
+    /// Parses a text with one key and at least one certificate. Blocks need not be separated by
+    /// newlines, and text between blocks is ignored.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a message for the user if the bundle is malformed or the key matches no certificate.
     pub fn read(text: &str) -> Result<PemBundle, String> {
         let blocks = blocks(text)?;
         let key = the_key(&blocks)?;
@@ -100,18 +99,20 @@ impl PemBundle {
         members.dedup_by(|a, b| a.pem == b.pem);
         let leaf = leaf(&mut members, &key.der)?;
         let mut chain = vec![leaf];
+        // Follow the issuers upwards. Each certificate is used once, so cycles terminate.
         while let Some(at) = chain.last().and_then(|last| signer(&members, last)) {
             chain.push(members.remove(at));
         }
         Ok(PemBundle { key: key.pem.clone(), ..PemBundle::of(&chain, &members)? })
     }
 
-    /// Whether it is for a domain; a wildcard is for names one label below it.
+    /// Returns true if the certificate is valid for `domain`, directly or through a wildcard.
     pub fn covers(&self, domain: &str) -> bool {
         self.leaf.names.iter().any(|name| name == domain || is_under_wildcard(domain, name))
     }
 
-    /// Why it cannot serve a domain that it does not cover.
+    /// Returns the error message for a domain that the certificate does not cover.
+    //~ mismatch_message
     pub fn not_of(&self, domain: &str) -> String {
         format!("it is a certificate of {}, not of {domain}", self.leaf.names.join(", "))
     }
@@ -119,8 +120,8 @@ impl PemBundle {
     fn of(chain: &[Member<'_>], unused: &[Member<'_>]) -> Result<PemBundle, String> {
         let leaf = &chain.first().ok_or("it has no certificate")?.parsed;
         let mut warnings = Vec::new();
-        // Public authorities say where their intermediate is. One without that is a root of somebody's
-        // own, which clients have been given.
+        // Public CAs include the URL of their intermediate. Without one, the issuer is assumed to
+        // be a private root that clients already trust.
         if chain.len() == 1 && names_file_of_signer(leaf) && !is_signed_by(leaf, leaf) {
             warnings.push(format!(
                 "the certificate of \"{}\", who signed it, is missing: clients may not trust it; \
@@ -143,7 +144,8 @@ impl PemBundle {
     }
 }
 
-/// Whether it says where to get the certificate of its signer (RFC 5280, 4.2.2.1).
+/// Returns true if the certificate has a `caIssuers` URL (Authority Information Access, RFC 5280,
+/// 4.2.2.1).
 fn names_file_of_signer(certificate: &X509Certificate<'_>) -> bool {
     certificate.extensions().iter().any(|extension| match extension.parsed_extension() {
         ParsedExtension::AuthorityInfoAccess(access) => access
@@ -153,19 +155,20 @@ fn names_file_of_signer(certificate: &X509Certificate<'_>) -> bool {
     })
 }
 
-/// Seconds since the Unix epoch; before it is the epoch.
+/// Converts Unix seconds, clamping negative values to the epoch.
 fn moment(seconds: i64) -> WallMs {
     WallMs(u64::try_from(seconds).unwrap_or_default().saturating_mul(1_000))
 }
 
-/// A name as people know it.
+/// Returns the common name, or else the organisation, or else the full name.
 fn short(name: &x509_parser::x509::X509Name<'_>) -> String {
     let mut words = name.iter_common_name().chain(name.iter_organization());
     let word = words.find_map(|word| word.as_str().ok());
     word.map_or_else(|| name.to_string(), str::to_owned)
 }
 
-/// All blocks of a text. A block begins a line, or where the one before ends: others are comments.
+/// Extracts all PEM blocks. A block must start a line or directly follow another block; otherwise
+/// it is treated as commented out.
 fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
@@ -180,11 +183,11 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
         let (body, after) =
             after.split_once(&end).ok_or_else(|| format!("the PEM block {label} has no end"))?;
         rest = after;
-        // Parameters are in the key too.
+        // The key contains the same parameters.
         if label.ends_with("PARAMETERS") {
             continue;
         }
-        // Keys of old are encrypted under the same label, with headers (RFC 1421).
+        // Legacy encrypted keys have the ordinary label plus headers (RFC 1421).
         if label == "ENCRYPTED PRIVATE KEY" || body.contains("ENCRYPTED") {
             return Err("its key is encrypted: write it without a passphrase, as `openssl pkey` \
                         does"
@@ -221,7 +224,8 @@ fn the_key<'b, 't>(blocks: &'b [Block<'t>]) -> Result<&'b Block<'t>, String> {
     }
 }
 
-/// Takes the certificate of the key out of all: of several the one that is valid longest.
+/// Removes and returns the certificate that matches `key`. If several match, takes the one that
+/// expires last.
 fn leaf<'b>(members: &mut Vec<Member<'b>>, key: &[u8]) -> Result<Member<'b>, String> {
     if members.is_empty() {
         return Err("it has no certificate".to_owned());
@@ -231,14 +235,14 @@ fn leaf<'b>(members: &mut Vec<Member<'b>>, key: &[u8]) -> Result<Member<'b>, Str
         Some(public) => {
             member.parsed.public_key().subject_public_key.data.as_ref().ends_with(public)
         }
-        // The key does not tell. Whoever signed others is no leaf.
+        // The key has no public part. Accept any certificate that issued none of the others.
         None => members
             .iter()
             .enumerate()
             .all(|(other, signed)| other == *at || !is_signed_by(&signed.parsed, &member.parsed)),
     };
     let fitting = members.iter().enumerate().filter(is_leaf);
-    // Of equal ones the first.
+    // `max_by_key` returns the last maximum, so reverse to prefer the first.
     let end = |member: &Member<'_>| member.parsed.validity().not_after.timestamp();
     let found = fitting.rev().max_by_key(|(_, member)| end(member)).map(|(at, _)| at);
     let found =
@@ -246,7 +250,7 @@ fn leaf<'b>(members: &mut Vec<Member<'b>>, key: &[u8]) -> Result<Member<'b>, Str
     Ok(members.remove(found))
 }
 
-/// The place among the others of the one that signed a certificate.
+/// Returns the index of the issuer of `last`, unless `last` is self-signed.
 fn signer(members: &[Member<'_>], last: &Member<'_>) -> Option<usize> {
     if is_signed_by(&last.parsed, &last.parsed) {
         return None;
@@ -254,12 +258,13 @@ fn signer(members: &[Member<'_>], last: &Member<'_>) -> Option<usize> {
     members.iter().position(|member| is_signed_by(&last.parsed, &member.parsed))
 }
 
-/// Whether one names the other as its signer.
+/// Returns true if the issuer of `signed` is the subject of `signer`. The signature is not checked.
 fn is_signed_by(signed: &X509Certificate<'_>, signer: &X509Certificate<'_>) -> bool {
     signed.issuer().as_raw() == signer.subject().as_raw()
 }
 
-/// The part of a private key that its certificate ends with; `None` where the key leaves it out.
+/// Returns the public part of a DER private key, which is a suffix of the certificate's public key.
+/// Returns `None` if the key omits it.
 fn public_part(key: &[u8]) -> Option<&[u8]> {
     let (tag, inside, _) = element(key)?;
     let (_, _, rest) = element(inside).filter(|_| tag == SEQUENCE)?;
@@ -275,7 +280,7 @@ fn public_part(key: &[u8]) -> Option<&[u8]> {
         (_, _, mut rest) => {
             while let Some((tag, inside, after)) = element(rest) {
                 if tag == SEC1_PUBLIC_KEY {
-                    // A bit string begins with the number of bits that are left over.
+                    // The first byte of a BIT STRING is the number of unused bits.
                     return element(inside)?.1.get(1..);
                 }
                 rest = after;
@@ -289,10 +294,11 @@ const INTEGER: u8 = 0x02;
 const SEQUENCE: u8 = 0x30;
 const SEC1_PUBLIC_KEY: u8 = 0xa1;
 
-/// The first element of DER: its tag, its content, and what follows.
+/// Splits off the first DER element and returns its tag, its content and the remaining input.
 fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = der.split_first_chunk()?;
     let (length, rest) = match first {
+        // Long form: the low seven bits give the number of length bytes.
         0x80.. => {
             let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
             let add =

@@ -1,17 +1,15 @@
-//! "Did you mean": the known name that a mistyped one is closest to.
-//!
-//! One copy for manifests, the command line and the state machine, so that all of them suggest
-//! by the same rule.
+//! "Did you mean" suggestions based on edit distance, shared by manifests, the command line and the
+//! state machine.
 
-/// The candidate nearest to `text`, if it is near enough: within two edits, or a third of the
-/// text's length when that is more. Of several equally near the first one given is taken.
+/// Returns the candidate closest to `text` within two edits, or within a third of the text's length
+/// if that is more. Ties go to the first candidate.
 pub fn closest<'a>(text: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let limit = (text.chars().count() / 3).max(2);
     let mut best = None;
     for candidate in candidates {
         let distance = edit_distance(text, candidate);
         let nearer = best.is_none_or(|(nearest, _)| distance < nearest);
-        // A name that shares nothing with a short text is within its length in edits.
+        // Two short names can be within the limit without having anything in common.
         let shares = distance < candidate.chars().count();
         if distance <= limit && shares && nearer {
             best = Some((distance, candidate));
@@ -20,8 +18,8 @@ pub fn closest<'a>(text: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     best.map(|(_, candidate)| candidate)
 }
 
-/// The least number of characters to insert, remove, replace or swap with their neighbour to
-/// turn `a` into `b` (optimal string alignment).
+/// Returns the optimal string alignment distance: the minimum number of insertions, deletions,
+/// substitutions and adjacent transpositions that turn `a` into `b`.
 pub fn edit_distance(a: &str, b: &str) -> usize {
     let a: Vec<char> = a.chars().collect();
     let b: Vec<char> = b.chars().collect();

@@ -4,7 +4,7 @@
 pub const SLOT: &str = ".Task.Slot";
 /// The placeholder for the name of a replica's node.
 pub const HOSTNAME: &str = ".Node.Hostname";
-/// The start of the placeholder for one of `deploy.labels`.
+/// Prefix of the placeholders for `deploy.labels`.
 pub const LABEL_PREFIX: &str = ".Service.Labels.";
 /// All placeholders except labels.
 pub const PLACEHOLDERS: [&str; 9] = [
@@ -19,8 +19,8 @@ pub const PLACEHOLDERS: [&str; 9] = [
     ".Task.ID",
 ];
 
-/// Replaces each `{{ name }}` that `value` knows. Other braces stay: they belong to the templates of
-/// the program in the container.
+/// Replaces each `{{ name }}` for which `value` returns a string. Other braces are kept, because
+/// they may be templates of the program in the container.
 pub fn expand(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
     let mut parts = text.split("{{");
     let mut expanded = parts.next().unwrap_or_default().to_owned();

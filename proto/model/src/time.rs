@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
-/// A length of time in milliseconds.
+/// A duration in milliseconds.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -12,12 +12,11 @@ use std::time::Duration;
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// A duration of whole seconds.
     pub const fn secs(secs: u64) -> Millis {
         Millis(secs * 1_000)
     }
 
-    /// The same length as a standard duration.
+    /// Converts to a [`Duration`].
     pub const fn std(self) -> Duration {
         Duration::from_millis(self.0)
     }
@@ -42,7 +41,8 @@ impl fmt::Display for Millis {
     }
 }
 
-/// A moment in milliseconds since the Unix epoch, UTC. Prints as RFC 3339 with seconds.
+/// A timestamp in milliseconds since the Unix epoch. Displayed as RFC 3339 in UTC, in whole
+/// seconds.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -59,7 +59,7 @@ impl fmt::Display for WallMs {
 }
 
 impl WallMs {
-    /// Reads an RFC 3339 moment from 1970 on; fractions finer than milliseconds are dropped.
+    /// Parses an RFC 3339 timestamp from 1970 or later, truncated to milliseconds.
     pub fn parse_rfc3339(text: &str) -> Option<WallMs> {
         let (date, rest) = text.split_once(['T', 't', ' '])?;
         let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
@@ -87,7 +87,7 @@ impl WallMs {
     }
 }
 
-/// Three numbers with a separator between them.
+/// Parses exactly three numbers separated by `separator`.
 fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
     let mut parts = text.split(separator).map(|part| {
         let digits = !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -97,7 +97,7 @@ fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
     parts.next().is_none().then_some(three)
 }
 
-/// `Z`, `+02:00` or `-05:30` in seconds east of UTC.
+/// Parses `Z`, `+02:00` or `-05:30` into seconds east of UTC.
 fn zone_seconds(zone: &str) -> Option<i64> {
     if matches!(zone, "Z" | "z") {
         return Some(0);

@@ -1,10 +1,13 @@
-//! JSON shapes of the API: what answers and requests look like on the wire and with `-o json`.
+//! JSON bodies of API requests and responses, also printed by `-o json`.
 //!
-//! Keys are the compatibility surface: they are added, never renamed. Optional ones are left out
-//! when unset; lists are never null. One thing has one name everywhere; where an older key says the
-//! same it stays beside it. What is added to an answer has a default, because a daemon that was not
-//! restarted after an update does not send it, and what is added to a request is left out when
-//! unset, because that daemon refuses it.
+//! Compatibility rules:
+//!
+//! - Keys may be added but never renamed. A concept has the same key everywhere, and older keys
+//!   remain as aliases.
+//! - Optional keys are omitted when unset. Lists are never null.
+//! - A new response key needs a default, because a daemon that has not been restarted since an
+//!   update does not send it.
+//! - A new request key must be omitted when unset, because such a daemon rejects it.
 
 mod certificate;
 mod deploy;
@@ -44,12 +47,12 @@ pub use why::{WhyQuestion, WhyStep, WhyView};
 use crate::Fault;
 use serde::{Deserialize, Serialize};
 
-/// The body of every failed call.
+/// The body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// The fault; the first by position when there are several.
+    /// The error; the first by position if there are several.
     pub error: Fault,
-    /// All faults of a manifest, at most 50.
+    /// All errors of a manifest, at most 50.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<Fault>,
 }

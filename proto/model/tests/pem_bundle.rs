@@ -1,4 +1,4 @@
-//! Files that people make with `cat`, `openssl` and the mails of their authority.
+//! Tests with PEM bundles as users assemble them from `openssl` output and their CA's files.
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
@@ -13,7 +13,7 @@ struct Files {
     root: String,
     intermediate: String,
     leaf: String,
-    /// Of the same key, and over earlier.
+    /// A leaf for the same key that expires earlier.
     old: String,
     key: String,
 }
@@ -29,7 +29,7 @@ fn params(name: &str, is_authority: bool) -> CertificateParams {
     params
 }
 
-/// Says where the certificate of the signer is, as public authorities do (RFC 5280, 4.2.2.1).
+/// Builds the `caIssuers` extension that public CAs include (RFC 5280, 4.2.2.1).
 fn signer_at(url: &str) -> CustomExtension {
     let length = u8::try_from(url.len()).unwrap();
     let ca_issuers = [0x06, 8, 0x2b, 6, 1, 5, 5, 7, 0x30, 2];
@@ -68,7 +68,7 @@ fn read(parts: &[&str]) -> PemBundle {
     PemBundle::read(&parts.concat()).unwrap()
 }
 
-/// Without the differences that line ends make.
+/// Normalises line endings.
 fn plain(text: &str) -> String {
     text.replace('\r', "")
 }
@@ -131,7 +131,7 @@ fn what_clients_may_miss_and_what_nobody_needs_is_a_warning() {
     let lonely = read(&[leaf, key]).warnings;
     assert!(lonely.len() == 1 && lonely[0].contains("\"Between\""), "{lonely:?}");
     assert!(lonely[0].contains("add the intermediate certificate"), "{lonely:?}");
-    // As authorities send it: the root is with the clients.
+    // CAs usually omit the root, which clients already have.
     assert_eq!(read(&[leaf, intermediate, key]).warnings, Vec::<String>::new());
     let renewed = read(&[old, leaf, intermediate, root, key]);
     assert!(plain(&renewed.chain).starts_with(&plain(leaf)), "the one that is valid longest");

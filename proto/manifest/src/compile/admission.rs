@@ -1,19 +1,19 @@
-//! Admission: which parts of a service's effective configuration need privileges.
+//! Admission control: finds the fields of a service that need privileges ("gated" fields).
 //!
-//! One function over the resolved spec, used by validate, plan, apply, rollback and restore, so
-//! that no way of writing a thing gets around it.
+//! The check runs on the resolved spec, so no alternative syntax can bypass it. Validate, plan,
+//! apply, rollback and restore all use it.
 
 use jaco_model::spec::{
     Hook, Isolation, Mount, MountKind, NetworkMode, Security, ServiceSpec, VolumeSpec,
 };
 use std::collections::BTreeMap;
 
-/// The label that admits gated fields, with the exact text `true`.
+/// The label that allows gated fields. Its value must be exactly `true`.
 pub const ALLOW_LABEL: &str = "jaco.io/allow-privileged";
-/// Host directories that a service may bind freely unless the cluster says otherwise.
+/// Default of `admission.bind_paths`: host directories that can be bound without privileges.
 pub const DEFAULT_BIND_PATHS: [&str; 3] = ["/srv", "/mnt", "/media"];
 
-/// Docker's default set, and two that stay inside the container.
+/// Docker's default capabilities, plus `IPC_LOCK` and `SYS_NICE`.
 const FREE_CAPABILITIES: [&str; 16] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -32,10 +32,10 @@ const FREE_CAPABILITIES: [&str; 16] = [
     "SYS_CHROOT",
     "SYS_NICE",
 ];
-/// Free to read, never to write.
+/// Host paths that can be bound without privileges if the mount is read-only.
 const READABLE: [&str; 4] =
     ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/ssl/certs"];
-/// Gated whatever the cluster's free paths are.
+/// Host paths that need privileges regardless of `admission.bind_paths`.
 const NEVER_FREE: [&str; 11] = [
     "/proc",
     "/sys",
@@ -50,7 +50,7 @@ const NEVER_FREE: [&str; 11] = [
     "/usr/local/bin/jaco",
 ];
 
-/// The gated fields of one service, sorted, as users write them; empty needs no privileges.
+/// Returns the sorted compose names of the fields of `service` that need privileges.
 pub fn gated_fields(
     service: &ServiceSpec,
     volumes: &BTreeMap<String, VolumeSpec>,
@@ -110,7 +110,7 @@ fn gated_security(security: &Security, fields: &mut Vec<String>) {
     }
 }
 
-/// Whether a kernel parameter belongs to the container alone.
+/// Returns true if the sysctl affects only the container's namespaces.
 fn is_namespaced(sysctl: &str) -> bool {
     ["net.", "kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|start| sysctl.starts_with(start))
         || sysctl == "kernel.sem"
@@ -139,6 +139,7 @@ fn gated_mount(
 }
 
 fn is_free_bind(source: &str, read_only: bool, free_paths: &[String]) -> bool {
+    // Normalise first, so that `/srv/../etc` does not pass as being under `/srv`.
     let path = lexical(source);
     let under = |root: &str| {
         path == root || path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'))
@@ -151,7 +152,7 @@ fn is_free_bind(source: &str, read_only: bool, free_paths: &[String]) -> bool {
     !never && free_paths.iter().any(|root| under(root.trim_end_matches('/')))
 }
 
-/// The path without `.`, `..` and doubled slashes. Symbolic links are the node's to resolve.
+/// Removes `.`, `..` and repeated slashes. Symbolic links can only be resolved on the node.
 pub(super) fn lexical(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
@@ -166,7 +167,7 @@ pub(super) fn lexical(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Options of the local driver that reach the host's files.
+/// Returns true if these options of the `local` volume driver expose host files.
 fn binds_a_host_path(options: &BTreeMap<String, String>) -> bool {
     let option = |key: &str| options.get(key).map(String::as_str).unwrap_or_default();
     let network = matches!(option("type"), "nfs" | "nfs4" | "cifs");

@@ -1,4 +1,4 @@
-//! The run of one compilation, in the order of the contract.
+//! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
 use super::admission::{ALLOW_LABEL, gated_fields};
 use super::cx::{Cx, Fields, Item, Place, Spot};
@@ -56,6 +56,7 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let mut extension = top::decode_extension(cx, &fields);
     let written = top::written_name(cx, &overlay, &extension, &fields);
     let named = top::deployment_name(cx, input.name, written.as_ref(), input.directory);
+    // Continue with a placeholder name, so that the remaining errors are reported too.
     let (name, name_derived) = named.unwrap_or_else(|| (DeploymentName::new("unnamed"), false));
     let mut declared = networks::decode_declared(cx, &fields);
     let mut volumes = volumes::decode_declared(cx, &fields, &name);
@@ -63,6 +64,7 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let mut drafts = decode_services(cx, input, &fields);
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
     networks::resolve_builtin(cx, &mut declared, &mut drafts);
+    // This must precede `complete_draft`, which sets another default restart policy.
     graph::let_awaited_services_end(&mut drafts);
     port_checks::share_with_daemon(cx, &mut drafts);
     drafts.iter_mut().for_each(|draft| complete(cx, input, &name, &objects, draft));
@@ -90,7 +92,7 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let from_labels = overlay.routes_from_labels || extension.routes_from_labels;
     let routes = super::route_labels::add(cx, routes, from_labels, &services, input.compose);
     let routes = route_checks::check(cx, routes, &services, &objects, acme, &mut secrets);
-    let acme_dns = providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
+    let acme_dns = merge_dns_providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
     port_checks::check(cx, &services);
     check_names(cx, &name, &services);
     let places = services.iter().map(|draft| (draft.name.clone(), draft.place.clone())).collect();
@@ -113,8 +115,8 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     Compiled { spec, name_derived, places, wanted, wanted_configs, builds }
 }
 
-/// Adds what a service takes from outside its own map: the name of a built image, secrets and configs,
-/// and the cluster's defaults.
+/// Fills in the parts of a service that come from outside its own map: the name of a built image,
+/// secrets and configs, and the cluster's defaults.
 fn complete(
     cx: &mut Cx,
     input: &Input<'_>,
@@ -125,6 +127,7 @@ fn complete(
     if draft.container.image.is_empty() {
         draft.container.image = format!("{name}-{}", draft.name).to_ascii_lowercase();
     }
+    // Keyed by target, so that the last of several files with the same target wins.
     let mut files = BTreeMap::new();
     for reference in &draft.objects {
         input.site.require_level(cx, &reference.place, "a secret or config of a service");
@@ -134,8 +137,8 @@ fn complete(
     input.site.settle_defaults(cx, draft, input.look);
 }
 
-/// Those of jaco.yaml over those of `x-jaco`, with their secrets taken.
-fn providers(
+/// Merges the DNS providers (jaco.yaml overrides `x-jaco`) and collects their secrets.
+fn merge_dns_providers(
     cx: &mut Cx,
     overlay: &mut Cluster,
     extension: &mut Cluster,
@@ -154,7 +157,7 @@ fn providers(
     providers
 }
 
-/// `include`, `env_file` and the like are the client's to resolve.
+/// Rejects `include`, `env_file` and other keys that the client should have resolved.
 fn refuse_unresolved(cx: &mut Cx, input: &Input<'_>) {
     let mut leftovers = Problems::default();
     crate::check_resolved(input.compose, &mut leftovers);
@@ -167,6 +170,7 @@ fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<D
     let mut folded: BTreeMap<String, String> = BTreeMap::new();
     cx.containers = super::security::containers(item.node);
     for (key, place, value) in item.entries(cx) {
+        // Service names become DNS names, which are case-insensitive.
         if let Some(other) = folded.insert(key.to_ascii_lowercase(), key.to_owned()) {
             let message = format!("differs from service {other} only by case");
             cx.fail(&place, Reason::Conflict, message);
@@ -185,7 +189,8 @@ fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<D
     drafts
 }
 
-/// jaco.yaml over a service's own `x-jaco` over the top-level `x-jaco`.
+/// Merges service options. Precedence, highest first: jaco.yaml, the service's `x-jaco`, the
+/// top-level `x-jaco`.
 fn merge_options(
     cx: &mut Cx,
     drafts: &mut [Draft],
@@ -215,7 +220,7 @@ fn merge_options(
     }
 }
 
-/// Routes by source, the strongest first.
+/// Returns the routes grouped by source, highest precedence first.
 fn route_sources(
     drafts: &mut [Draft],
     overlay: &mut Cluster,
@@ -230,7 +235,8 @@ fn route_sources(
     vec![std::mem::take(&mut overlay.routes), own, std::mem::take(&mut extension.routes)]
 }
 
-/// `links: [db:database]` gives db one more name on the networks that both are on.
+/// For `links: [db:database]`, adds the alias `database` to `db` on the networks that both services
+/// join.
 fn add_link_aliases(services: &Services<'_>, specs: &mut BTreeMap<ServiceName, ServiceSpec>) {
     let mut aliases: BTreeMap<&ServiceName, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
     for draft in services.iter() {
@@ -253,7 +259,8 @@ fn add_link_aliases(services: &Services<'_>, specs: &mut BTreeMap<ServiceName, S
     }
 }
 
-/// Services that share a namespace live on one node, so they must agree on where that is.
+/// Checks that services sharing a namespace have the same replica count and placement, because they
+/// must run on the same node.
 fn check_groups(cx: &mut Cx, services: &Services<'_>, specs: &BTreeMap<ServiceName, ServiceSpec>) {
     for draft in services.iter() {
         for join in &draft.joins {
@@ -280,13 +287,14 @@ fn check_groups(cx: &mut Cx, services: &Services<'_>, specs: &BTreeMap<ServiceNa
 fn check_names(cx: &mut Cx, deployment: &DeploymentName, services: &Services<'_>) {
     for draft in services.iter() {
         let id = jaco_model::name::replica_id(deployment, &draft.name, 0);
+        // A DNS label has at most 63 bytes (RFC 1035, 2.3.4).
         if id.as_str().len() > 63 {
             cx.warn(&draft.place, format!("replica {id} is too long for a DNS name of its own"));
         }
     }
 }
 
-/// Declared networks, and the implicit one if a service is on it.
+/// Returns the declared networks, plus the implicit network if a service joins it.
 fn used_networks(
     declared: BTreeMap<String, Spot<NetworkSpec>>,
     specs: &BTreeMap<ServiceName, ServiceSpec>,
@@ -300,7 +308,8 @@ fn used_networks(
     networks
 }
 
-/// The label half of admission; the token half is the server's.
+/// Returns the gated fields of each service, and checks for [`ALLOW_LABEL`] if the cluster requires
+/// it. Authorising the caller is left to the server.
 fn admit(
     cx: &mut Cx,
     input: &Input<'_>,

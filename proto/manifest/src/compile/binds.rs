@@ -1,4 +1,4 @@
-//! Host paths as mounts. Relative ones are settled later, all together (`project_paths.rs`).
+//! Decodes bind mounts. Relative sources are resolved later, in `project_paths.rs`.
 
 use super::cx::{Cx, Place};
 use super::mounts::MountDraft;
@@ -9,7 +9,7 @@ use jaco_model::spec::{Mount, MountKind};
 pub(super) const PROPAGATION: [&str; 6] =
     ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
-/// A bind as written.
+/// A bind mount before defaults are applied.
 #[derive(Debug, Default)]
 pub(super) struct Bind {
     pub(super) source: String,
@@ -21,7 +21,7 @@ pub(super) struct Bind {
     pub(super) selinux: Option<String>,
 }
 
-/// Whether a mount source is a path and not the name of a volume.
+/// Returns true if a mount source is a path rather than a volume name.
 pub(super) fn is_path(source: &str) -> bool {
     source.starts_with(['/', '.', '~', '\\']) || source.contains('/')
 }
@@ -29,6 +29,7 @@ pub(super) fn is_path(source: &str) -> bool {
 pub(super) fn decode(cx: &mut Cx, place: &Place, bind: Bind) -> Option<MountDraft> {
     let Bind { source, target, read_only, create_host_path, propagation, recursive, selinux } =
         bind;
+    // Loading has already expanded every `~` that it could.
     if source.starts_with(['~', '\\']) {
         fail(cx, place, format!("{source}: this path cannot be resolved; write an absolute one"));
         return None;
@@ -54,7 +55,7 @@ pub(super) fn fail(cx: &mut Cx, place: &Place, message: String) {
     cx.push(Problem::new(ErrorCode::BindMountInvalid, place.at, &place.path, message));
 }
 
-/// A relative path without `.`, and with `..` only at its start.
+/// Normalises a relative path: removes `.` and keeps `..` only at the start.
 fn normalise(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {

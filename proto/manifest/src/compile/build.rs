@@ -1,4 +1,4 @@
-//! `build` of a service, as arguments of `docker build`.
+//! Translates a service's `build` into arguments for `docker build`.
 
 use super::cx::{Cx, Fields, Item};
 use super::schema::{Schema, compose, h, s, w};
@@ -35,7 +35,7 @@ const BUILD: Schema = compose(&[
     w("ulimits", BY_HAND),
 ]);
 
-/// The keys that are a flag of `docker build`, once for each value.
+/// Compose keys and their `docker build` flags. The flag is repeated for each value.
 const FLAGS: [(&str, &str); 17] = [
     ("additional_contexts", "build-context"),
     ("args", "build-arg"),
@@ -56,16 +56,16 @@ const FLAGS: [(&str, &str); 17] = [
     ("target", "target"),
 ];
 
-/// The way to build one image.
+/// Parameters for building one image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Build {
     /// A directory relative to the compose file, or a URL.
     pub context: String,
     /// Relative to the context.
     pub dockerfile: Option<String>,
-    /// The text of a Dockerfile that is written out.
+    /// Content of an inline Dockerfile.
     pub dockerfile_inline: Option<String>,
-    /// Further arguments of `docker build`.
+    /// Additional arguments for `docker build`.
     pub flags: Vec<String>,
 }
 
@@ -91,7 +91,7 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Build> {
     })
 }
 
-/// One value, those of a list, or the entries of a map as `key=value`.
+/// Flattens a scalar, list or map into flag values. Map entries become `key=value`.
 fn values(cx: &mut Cx, item: &Item<'_>) -> Vec<String> {
     if !item.is_map() {
         return item.one_or_more_strings(cx);

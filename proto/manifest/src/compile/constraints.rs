@@ -30,7 +30,7 @@ fn constraint(cx: &mut Cx, item: &Item<'_>) -> Option<Constraint> {
     let (key, value) = (key.trim(), value.trim());
     let key = constraint_key(cx, item, key)?;
     let lower = value.to_ascii_lowercase();
-    // Swarm compares without case, and calls architectures as `uname` does.
+    // Swarm compares case-insensitively and uses the architecture names of `uname`.
     let value = match (&key, lower.as_str()) {
         (ConstraintKey::Arch, "x86_64") => "amd64",
         (ConstraintKey::Arch, "aarch64") => "arm64",
@@ -60,7 +60,7 @@ fn constraint_key(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<ConstraintK
     })
 }
 
-/// The label of `node.labels.<label>` or `engine.labels.<label>`.
+/// Extracts the label from `node.labels.<label>` or `engine.labels.<label>`.
 fn label(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<String> {
     let after = |prefix: &str| {
         let (head, label) = key.split_at_checked(prefix.len())?;
@@ -91,7 +91,7 @@ fn preference(cx: &mut Cx, item: &Item<'_>) -> Option<Preference> {
     let spread = item.map(cx, &PREFERENCE).require(cx, "spread")?;
     let text = spread.word(cx)?;
     let label = label(cx, &spread, &text);
-    // Replicas are spread over nodes anyway. Swarm passes over anything else, too.
+    // Spreading over nodes is the default and needs no warning. Swarm also ignores other keys.
     if label.is_none() && !matches!(text.as_str(), "node.id" | "node.hostname") {
         cx.warn(&spread.place, format!("ignored: expected node.labels.<label>, got \"{text}\""));
     }

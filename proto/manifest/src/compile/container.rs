@@ -1,4 +1,5 @@
-//! Fields of a service that go to Docker as they are: process, identity, files of /etc, hooks.
+//! Decodes the service fields that are passed to Docker unchanged: image, process, user, hosts and
+//! DNS, hooks and logging.
 
 use super::cx::{Cx, Fields, Item};
 use super::schema::{Schema, compose, g, h};
@@ -14,8 +15,8 @@ const LOGGING: Schema = compose(&[h("driver"), h("options")]);
 /// Default of `stop_grace_period`.
 const STOP_GRACE: Millis = Millis::secs(10);
 
-/// Decodes what needs no other part of the file; mounts, networks, health, resources and
-/// security are decoded elsewhere.
+/// Decodes the self-contained fields. Mounts, networks, healthcheck, resources and security have
+/// their own modules.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> ContainerSpec {
     check_isolation(cx, fields);
     ContainerSpec {
@@ -126,7 +127,7 @@ fn environment(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
     environment
 }
 
-/// User labels; those in the name space of the system are dropped.
+/// Decodes `labels`, dropping those with the reserved prefix `jaco.` (except `jaco.io/`).
 fn labels(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
     let Some(item) = fields.get("labels") else { return BTreeMap::new() };
     let mut labels = item.pairs(cx);
@@ -143,20 +144,22 @@ fn labels(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
 fn hostname(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
     let sample = super::templates::sample(cx, &item.place, &text)?;
-    // The engine takes any text, and media servers show it as their name.
+    // Deliberately lenient: the engine accepts any string, and media servers use the hostname as a
+    // display name.
     if sample.len() > 253 || sample.contains(char::is_control) {
         cx.fail(&item.place, Reason::Format, format!("\"{text}\" is not a hostname"));
     }
     Some(text)
 }
 
-/// `host:address`, `host=address`, or a map; a host may have several addresses.
+/// Decodes a list of `host:address` or `host=address`, or a map. A host may have several addresses.
 fn extra_hosts(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
     let Some(item) = fields.get("extra_hosts") else { return Vec::new() };
     let mut hosts = Vec::new();
     if item.is_list() {
         for entry in item.filled(cx) {
             let Some(text) = entry.text(cx) else { continue };
+            // Try `=` first, because IPv6 addresses contain colons.
             let pair = text.split_once('=').or_else(|| text.split_once(':'));
             let Some((host, address)) = pair else {
                 let message = format!("expected host:address, got \"{text}\"");
@@ -203,7 +206,7 @@ fn dns(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
     servers
 }
 
-/// Six pairs of hex digits.
+/// Decodes a MAC address and normalises it to lower case with colons.
 pub(super) fn mac_address(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
     let parts: Vec<&str> = text.split([':', '-']).collect();
@@ -216,7 +219,7 @@ pub(super) fn mac_address(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     Some(parts.join(":").to_ascii_lowercase())
 }
 
-/// `SIGTERM`, `TERM` or a number.
+/// Decodes a signal written as `SIGTERM`, `TERM` or a number.
 fn signal(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     const NAMES: [&str; 31] = [
         "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",

@@ -1,4 +1,4 @@
-//! What decoding collects, and the cursor it moves over the tree.
+//! The decoding context, which collects diagnostics, and cursors over the YAML tree.
 
 use super::schema::{Key, Schema, Treatment};
 use super::suggest::nearest;
@@ -7,20 +7,19 @@ use crate::{Problem, Problems, Reason};
 use jaco_model::ErrorCode;
 use std::collections::BTreeMap;
 
-/// What became of one field that was written.
+/// A field present in the manifest and its treatment, as printed by `jaco validate -v`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
     /// The field's path, such as `services.web.image`.
     pub path: String,
-    /// What becomes of it.
     pub treatment: Treatment,
-    /// A remark; empty for most.
+    /// Explanation of the treatment; usually empty.
     pub note: &'static str,
-    /// Where its key was written.
+    /// Position of the key.
     pub at: Position,
 }
 
-/// Faults, warnings, features of later versions, and the fates of fields.
+/// Collects the diagnostics and side outputs of one compilation.
 #[derive(Debug, Default)]
 pub(super) struct Cx {
     pub(super) errors: Vec<Problem>,
@@ -32,38 +31,39 @@ pub(super) struct Cx {
     pub(super) uploads: BTreeMap<String, super::Upload>,
     /// Services by their `container_name`.
     pub(super) containers: BTreeMap<String, String>,
+    /// Ports and mounts counted against [`EXPANDED_MAX`] so far.
     expanded: usize,
     overflowed: bool,
 }
 
 #[cfg(test)]
 thread_local! {
-    /// Every map that was read, with its known keys.
+    /// Every map that was decoded, with its schema.
     pub(super) static MAPS: std::cell::RefCell<Vec<(Place, Schema)>> = const {
         std::cell::RefCell::new(Vec::new())
     };
 }
 
-/// Names that a suggestion is looked for among.
+/// Maximum number of candidates searched for a suggestion.
 pub(super) const CANDIDATES_MAX: usize = 1_000;
-/// Ports and copied mounts of one deployment.
+/// Maximum number of ports and inherited mounts in one deployment.
 const EXPANDED_MAX: usize = 10_000;
 
-/// A place to point at.
+/// The position and field path that a diagnostic refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) at: Position,
     pub(super) path: String,
 }
 
-/// A decoded value that still knows where it was written.
+/// A decoded value with its source location.
 #[derive(Clone, Debug)]
 pub(super) struct Spot<T> {
     pub(super) value: T,
     pub(super) place: Place,
 }
 
-/// One value of the tree with its path.
+/// A YAML node with its source location.
 #[derive(Clone, Debug)]
 pub(super) struct Item<'n> {
     pub(super) node: &'n Node,
@@ -95,8 +95,8 @@ impl Cx {
         self.notices.push(format!("{}: {message}", place.path));
     }
 
-    /// The candidate nearest to a word. Faults far beyond what one run reports get none, because
-    /// a hostile document could make the comparisons take minutes.
+    /// Returns the candidate closest to `word`. Gives up once there are far more errors than will
+    /// be reported, because the comparisons could take minutes on a hostile document.
     pub(super) fn nearest<'c>(
         &self,
         word: &str,
@@ -106,13 +106,13 @@ impl Cx {
         if self.is_reported() { nearest(word, candidates) } else { None }
     }
 
-    /// Whether the next fault may be among those that are reported.
+    /// Returns true if the next error is likely to be shown to the user.
     fn is_reported(&self) -> bool {
         self.errors.len() < 2 * Problems::MAX_REPORTED
     }
 
-    /// Takes from the number of ports and mounts that short notations may expand to; `false`
-    /// when it is used up.
+    /// Counts `count` ports or mounts against [`EXPANDED_MAX`]. Returns false if the limit is
+    /// exceeded, which is reported once.
     pub(super) fn expand(&mut self, place: &Place, count: usize) -> bool {
         self.expanded = self.expanded.saturating_add(count);
         let fits = self.expanded <= EXPANDED_MAX;
@@ -124,13 +124,13 @@ impl Cx {
         fits
     }
 
-    /// Notes a feature that this version validates but does not run.
+    /// Records the use of a feature that is validated but not implemented.
     pub(super) fn later(&mut self, place: &Place, what: &str) {
         let message = format!("{what} is not in this version yet");
         self.later.push(Problem::invalid(place.at, &place.path, Reason::Unsupported, message));
     }
 
-    /// A word outside a closed list.
+    /// Reports a value that is not one of `words`.
     pub(super) fn unknown_word(&mut self, place: &Place, word: &str, words: &[&str]) {
         let message = format!("unknown value \"{word}\", expected one of {}", words.join(", "));
         let mut problem = Problem::invalid(place.at, &place.path, Reason::Unknown, message);
@@ -149,6 +149,7 @@ impl Cx {
             note: key.note,
             at: place.at,
         });
+        // An empty or false value has no effect, so it needs no diagnostic.
         let is_off = is_blank(&entry.value) || matches!(entry.value.text(), Some("" | "false"));
         if is_off && !key.legacy {
             return;
@@ -168,7 +169,7 @@ impl Cx {
         let mut problem = Problem::invalid(place.at, &place.path, Reason::Unknown, "unknown field");
         if self.is_reported() {
             problem.suggestion = schema.suggestion(key);
-            // A long list beside the right key would only hide it.
+            // A long list of keys would bury the suggestion.
             let is_listed = schema.is_short() || problem.suggestion.is_none();
             if is_listed {
                 problem = problem.with_known(schema.known(key));
@@ -201,7 +202,8 @@ impl<'n> Item<'n> {
         Item { node, place: Place { at: node.at, path: String::new() } }
     }
 
-    /// A map with known keys. Anything else is reported and reads as an empty map.
+    /// Checks a map's keys against `schema`. A scalar or list is reported and treated as an empty
+    /// map.
     pub(super) fn map(&self, cx: &mut Cx, schema: &Schema) -> Fields<'n> {
         #[cfg(test)]
         MAPS.with_borrow_mut(|maps| maps.push((self.place.clone(), *schema)));
@@ -227,7 +229,7 @@ impl<'n> Item<'n> {
         cx.push(problem);
     }
 
-    /// The entries of a map whose keys the user chooses, with the place of each key.
+    /// Returns key, key location and value of each entry in a map with user-defined keys.
     pub(super) fn entries(&self, cx: &mut Cx) -> Vec<(&'n str, Place, Item<'n>)> {
         match &self.node.value {
             Value::Map(entries) => entries.iter().map(|entry| self.entry(entry)).collect(),
@@ -246,7 +248,7 @@ impl<'n> Item<'n> {
         (&entry.key, key, value)
     }
 
-    /// The elements of a list; a lone scalar is reported.
+    /// Returns the elements of a list. A scalar or map is reported.
     pub(super) fn list(&self, cx: &mut Cx) -> Vec<Item<'n>> {
         match &self.node.value {
             Value::List(nodes) => self.elements(nodes),
@@ -258,7 +260,7 @@ impl<'n> Item<'n> {
         }
     }
 
-    /// The elements of a list, or the one value itself.
+    /// Returns the elements of a list, or a single value as a list of one.
     pub(super) fn one_or_many(&self) -> Vec<Item<'n>> {
         match &self.node.value {
             Value::List(nodes) => self.elements(nodes),
@@ -292,14 +294,14 @@ impl<'n> Item<'n> {
         matches!(self.node.value, Value::List(_))
     }
 
-    /// The value with its place.
+    /// Attaches this item's location to `value`.
     pub(super) fn spot<T>(&self, value: T) -> Spot<T> {
         Spot::new(value, &self.place)
     }
 }
 
 impl<'n> Fields<'n> {
-    /// The value of a key; nothing written counts as absent.
+    /// Returns the value of `key`. Null counts as absent.
     pub(super) fn get(&self, key: &str) -> Option<Item<'n>> {
         let node = self.node.get(key).filter(|node| !node.is_null())?;
         Some(Item { node, place: Place { at: node.at, path: join(&self.place.path, key) } })
@@ -309,7 +311,7 @@ impl<'n> Fields<'n> {
         self.get(key).is_some()
     }
 
-    /// Reports a key that must be there.
+    /// Like `get`, but reports an error if the key is absent.
     pub(super) fn require(&self, cx: &mut Cx, key: &str) -> Option<Item<'n>> {
         let found = self.get(key);
         if found.is_none() {
@@ -319,13 +321,12 @@ impl<'n> Fields<'n> {
         found
     }
 
-    /// Whether anything at all was written.
     pub(super) fn is_empty(&self) -> bool {
         is_blank(self.node)
     }
 }
 
-/// Nothing, an empty list or an empty map.
+/// Returns true for null, an empty list or an empty map.
 fn is_blank(node: &Node) -> bool {
     match &node.value {
         Value::Null => true,

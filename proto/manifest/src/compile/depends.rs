@@ -1,4 +1,4 @@
-//! `depends_on` and `links` of a service.
+//! Decodes `depends_on` and `links` of a service.
 
 use super::cx::{Cx, Fields, Item, Place, Spot};
 use super::schema::{Schema, compose, h};
@@ -14,7 +14,7 @@ const CONDITIONS: [(&str, Condition); 3] = [
     ("service_completed_successfully", Condition::ServiceCompletedSuccessfully),
 ];
 
-/// The condition as users write it.
+/// Returns the compose spelling of a condition.
 pub(super) fn condition_word(condition: Condition) -> &'static str {
     let word = CONDITIONS.iter().find(|(_, other)| *other == condition);
     word.map_or("service_started", |(word, _)| word)
@@ -34,7 +34,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<Dependency>> 
     entries.iter().map(|(name, place, value)| dependency(cx, name, place, value)).collect()
 }
 
-/// The plain dependency of the list form.
+/// Returns the default dependency, which the list form of `depends_on` implies.
 pub(super) fn started(service: &str) -> Dependency {
     Dependency {
         service: ServiceName::new(service),

@@ -1,4 +1,4 @@
-//! `deploy` and `restart` of a service.
+//! Decodes `deploy` and `restart` of a service.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::schema::{Schema, compose, h, s};
@@ -39,7 +39,7 @@ const UPDATE: Schema = compose(&[
     h("parallelism"),
 ]);
 const RESTART: Schema = compose(&[h("condition"), h("delay"), h("max_attempts"), h("window")]);
-/// The words of Swarm, and those of `restart`, which docker compose takes here as well.
+/// Swarm's values, plus the values of `restart`, which docker compose also accepts here.
 const CONDITIONS: [(&str, RestartCondition); 6] = [
     ("any", RestartCondition::Any),
     ("on-failure", RestartCondition::OnFailure),
@@ -49,7 +49,7 @@ const CONDITIONS: [(&str, RestartCondition); 6] = [
     ("no", RestartCondition::None),
 ];
 
-/// What `deploy.mode` says.
+/// The value of `deploy.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mode {
     #[default]
@@ -181,7 +181,7 @@ fn limits(cx: &mut Cx, item: &Item<'_>) -> Limits {
     limits
 }
 
-/// A limit in bytes; 0 and -1 are none.
+/// Decodes a memory limit in bytes. 0 and -1 mean unlimited.
 pub(super) fn memory_limit(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
     item.text(cx).filter(|text| *text != "-1")?;
     let bytes = item.size(cx).filter(|bytes| *bytes != 0)?;
@@ -226,7 +226,7 @@ fn policy(cx: &mut Cx, item: &Item<'_>) -> Policy {
     }
 }
 
-/// Defaults: any end restarts, after a second, without limit.
+/// Returns the default policy for `condition`: a delay of one second and unlimited attempts.
 pub(super) fn default_restart(condition: RestartCondition) -> RestartPolicy {
     RestartPolicy {
         condition,
@@ -246,7 +246,7 @@ fn restart_policy(cx: &mut Cx, item: &Item<'_>) -> RestartPolicy {
     policy
 }
 
-/// The service's own `restart`.
+/// Decodes the service-level `restart`.
 pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<RestartPolicy> {
     let item = service.unless_empty(cx, "restart")?;
     let text = item.text(cx)?;
@@ -257,7 +257,7 @@ pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<Restar
     let condition = match word {
         "always" | "unless-stopped" | "any" => RestartCondition::Any,
         "on-failure" => RestartCondition::OnFailure,
-        // The unquoted word is a boolean in older YAML and reaches us as that.
+        // YAML 1.1 tools read an unquoted `no` as a boolean and may write it back as `false`.
         "no" | "none" | "false" | "off" => RestartCondition::None,
         _ => {
             let words = ["no", "always", "on-failure", "unless-stopped"];

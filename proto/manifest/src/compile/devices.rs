@@ -1,4 +1,4 @@
-//! Host devices and devices asked for by capability.
+//! Decodes host device mappings and device requests such as GPUs.
 
 use super::cx::{Cx, Fields, Item};
 use super::schema::{Schema, compose, h};
@@ -25,6 +25,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, resources: &mut Resources
 fn decode_device(cx: &mut Cx, item: &Item<'_>, resources: &mut Resources) {
     if !item.is_map() {
         let Some(text) = item.word(cx) else { return };
+        // A Container Device Interface (CDI) name, such as `nvidia.com/gpu=all`.
         if !text.starts_with('/') && text.contains('=') {
             return resources.device_requests.push(DeviceRequest {
                 driver: Some("cdi".to_owned()),
@@ -68,7 +69,7 @@ fn mapping(
     Some(DeviceMapping { source, target, permissions })
 }
 
-/// `all`, or a list of requests whose capability is `gpu` unless given.
+/// Decodes `gpus`: `all`, or a list of requests whose capability defaults to `gpu`.
 fn gpus(cx: &mut Cx, item: &Item<'_>) -> Vec<DeviceRequest> {
     if item.is_scalar() {
         let all = DeviceRequest {
@@ -85,7 +86,7 @@ fn gpus(cx: &mut Cx, item: &Item<'_>) -> Vec<DeviceRequest> {
     requests
 }
 
-/// One request of `gpus` or `deploy.resources.reservations.devices`.
+/// Decodes one entry of `gpus` or `deploy.resources.reservations.devices`.
 pub(super) fn request(cx: &mut Cx, item: &Item<'_>) -> DeviceRequest {
     let fields = item.map(cx, &REQUEST);
     let device_ids = fields.strings(cx, "device_ids");
@@ -95,6 +96,7 @@ pub(super) fn request(cx: &mut Cx, item: &Item<'_>) -> DeviceRequest {
     }
     DeviceRequest {
         driver: fields.word_unless_empty(cx, "driver"),
+        // Without a count or ids, all devices (-1) are requested.
         count: count.or(device_ids.is_empty().then_some(-1)),
         device_ids,
         capabilities: fields.strings(cx, "capabilities"),

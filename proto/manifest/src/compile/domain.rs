@@ -1,7 +1,6 @@
-//! Domains of routes: the ASCII form that the proxy compares with `Host`, its form for messages,
-//! and names that no certificate authority accepts.
+//! Validates route domains and converts them to the ASCII form that the proxy compares with `Host`.
 //!
-//! International names follow UTS 46 without transitional mappings, as browsers do.
+//! Internationalised names follow UTS 46 without transitional mappings, as browsers do.
 
 use super::cx::{Cx, Item};
 use crate::Reason;
@@ -10,10 +9,10 @@ use jaco_model::name::ANY_HOST;
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-/// Bytes of the longest label (RFC 1035, 2.3.4).
+/// Maximum length of a label in bytes (RFC 1035, 2.3.4).
 const LABEL_MAX: usize = 63;
 
-/// A host name in lower case ASCII without the trailing dot, `*.` and one, or `*`.
+/// Decodes a hostname, `*.<hostname>` or `*` to lower-case ASCII without a trailing dot.
 pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
     match parse(&text) {
@@ -78,19 +77,19 @@ fn label_fault(label: &str, is_written: bool) -> Option<Cow<'static, str>> {
     (!is_label).then_some("each label has 1 to 63 letters, digits or dashes".into())
 }
 
-/// The ASCII form of a host name; one that is ASCII stays as it is. `None` for characters that UTS
-/// 46 forbids.
+/// Converts a hostname to ASCII (Punycode); ASCII input is returned unchanged. Returns `None` if it
+/// contains characters that UTS 46 forbids.
 pub(super) fn ascii(host: &str) -> Option<Cow<'_, str>> {
     if host.is_ascii() {
         return Some(host.into());
     }
-    // A wildcard is not a label, and would break the rules for names written from right to left.
+    // Strip the wildcard, which would violate the bidi rule for right-to-left names.
     let (star, bare) = host.strip_prefix("*.").map_or(("", host), |bare| ("*.", bare));
     let ascii = idna::domain_to_ascii_cow(bare.as_bytes(), AsciiDenyList::EMPTY).ok()?;
     Some(format!("{star}{ascii}").into())
 }
 
-/// The domain for messages: an international name with both of its forms.
+/// Formats a domain for messages. Internationalised names are shown in both Unicode and ASCII.
 pub(super) fn shown(domain: &str) -> Cow<'_, str> {
     let (star, bare) = domain.strip_prefix("*.").map_or(("", domain), |bare| ("*.", bare));
     match idna::domain_to_unicode(bare) {
@@ -99,7 +98,7 @@ pub(super) fn shown(domain: &str) -> Cow<'_, str> {
     }
 }
 
-/// The reason why no certificate authority accepts the domain, if there is one.
+/// Returns the reason why no CA would issue a certificate for the domain, if any.
 pub(super) fn uncertifiable(domain: &str) -> Option<&'static str> {
     let bare = domain.strip_prefix("*.").unwrap_or(domain);
     if bare.contains('_') {

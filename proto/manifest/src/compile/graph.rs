@@ -1,4 +1,5 @@
-//! Which service needs which: dependencies, links and shared namespaces, without cycles.
+//! Checks the dependency graph of services (`depends_on`, links, shared namespaces and
+//! `volumes_from`) for unknown targets and cycles.
 
 use super::cx::{Cx, Place, Spot};
 use super::depends::{condition_word, started};
@@ -10,11 +11,13 @@ use jaco_model::spec::{Condition, Dependency, RestartCondition};
 use jaco_model::{ErrorCode, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The dependencies of one service that a spec keeps: absent optional ones are dropped.
+/// Returns the checked dependencies of a service. Optional dependencies on absent services are
+/// dropped.
 pub(super) fn dependencies(cx: &mut Cx, draft: &Draft, services: &Services<'_>) -> Vec<Dependency> {
     let mut kept: BTreeMap<ServiceName, Dependency> = BTreeMap::new();
     let links =
         draft.links.iter().map(|link| Spot::new(started(link.value.service.as_str()), &link.place));
+    // Links come last, so that an explicit `depends_on` keeps its condition.
     for spot in draft.depends_on.iter().cloned().chain(links) {
         if !kept.contains_key(&spot.value.service) && check(cx, draft, &spot, services) {
             kept.insert(spot.value.service.clone(), spot.value);
@@ -23,6 +26,7 @@ pub(super) fn dependencies(cx: &mut Cx, draft: &Draft, services: &Services<'_>) 
     kept.into_values().collect()
 }
 
+/// Reports an invalid dependency. Returns true if the dependency is kept.
 fn check(cx: &mut Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Services<'_>) -> bool {
     let dependency = &spot.value;
     let target = &dependency.service;
@@ -60,7 +64,7 @@ fn check(cx: &mut Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Service
     true
 }
 
-/// Gives `restart: on-failure` to a service without `restart` whose completion another one waits for.
+/// Defaults `restart` to `on-failure` for services whose completion another service waits for.
 pub(super) fn let_awaited_services_end(drafts: &mut [Draft]) {
     let dependencies = drafts.iter().flat_map(|draft| &draft.depends_on).map(|spot| &spot.value);
     let awaited = dependencies.filter(|it| it.condition == Condition::ServiceCompletedSuccessfully);
@@ -107,7 +111,7 @@ pub(super) fn check_joins(cx: &mut Cx, draft: &Draft, services: &Services<'_>) {
     }
 }
 
-/// Reports `unknown_service` with the nearest name.
+/// Reports `unknown_service` and suggests the closest name.
 pub(super) fn unknown_service(cx: &mut Cx, name: &str, place: &Place, services: &Services<'_>) {
     let message = if services.is_disabled(&ServiceName::new(name)) {
         format!("service \"{name}\" is disabled by its profiles")
@@ -151,9 +155,10 @@ pub(super) fn check_cycles(cx: &mut Cx, services: &Services<'_>) {
     }
 }
 
-/// Strips services that need nothing of the rest; what remains leads into a cycle.
+/// Finds a cycle and the location of the edge that closes it.
 fn find_cycle<'d>(edges: &mut Edges<'d>) -> Option<(Vec<&'d ServiceName>, &'d Place)> {
     strip_leaves(edges);
+    // Every remaining service has an outgoing edge, so any walk runs into a cycle.
     let mut at = *edges.keys().next()?;
     let mut walked: Vec<&ServiceName> = Vec::new();
     let mut seen = BTreeSet::new();
@@ -167,7 +172,7 @@ fn find_cycle<'d>(edges: &mut Edges<'d>) -> Option<(Vec<&'d ServiceName>, &'d Pl
     Some((walked.split_off(start), place?))
 }
 
-/// Removes, again and again, what no longer needs anything that is left; linear in the edges.
+/// Repeatedly removes services without remaining dependencies (Kahn's algorithm).
 fn strip_leaves(edges: &mut Edges<'_>) {
     let mut needed_by: BTreeMap<&ServiceName, Vec<&ServiceName>> = BTreeMap::new();
     let mut needs: BTreeMap<&ServiceName, usize> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Docker's healthcheck of a service.
+//! Decodes a service's Docker `healthcheck`.
 
 use super::cx::{Cx, Fields, Item};
 use super::schema::{Schema, compose, h, hn};

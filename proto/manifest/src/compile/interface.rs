@@ -1,7 +1,7 @@
-//! The list of what manifests may say; see `tests/interface`.
+//! Compatibility test for the keys that manifests accept; see `tests/interface`.
 //!
-//! A manifest that has every map is read, and the known keys of each map are listed, with types and
-//! defaults where the tables have them.
+//! Compiles a manifest that contains every kind of map and lists the keys of each schema, with
+//! types and defaults if the schema has them.
 
 use super::cx::MAPS;
 use super::schema::{Key, Schema, Treatment};
@@ -13,10 +13,10 @@ use std::collections::BTreeSet;
 
 const FILES: [&str; 2] = ["compose.yaml", "jaco.yaml"];
 
-/// Maps that are the same wherever they stand.
+/// Maps that have the same schema at every path.
 const SHARED: [&str; 2] = ["probe", "routes[]"];
 
-/// Names that users choose begin with `any`.
+/// A manifest with every kind of map. User-defined names start with `any`.
 const COMPOSE: &str = "
 services:
   any:
@@ -86,7 +86,7 @@ x-jaco:
   services: [{<<: *options}, {probe: *tcp}, {probe: *grpc}, {probe: *exec}]
 ";
 
-/// Every map of a manifest: its file, its path and its keys.
+/// Returns the file, path and schema of every kind of map.
 pub(super) fn maps() -> Vec<(&'static str, String, Schema)> {
     let read = |file| parse_document_of(COMPOSE, &FILES, FileId(file)).unwrap();
     let (document, other) = (read(0), read(1));
@@ -112,7 +112,7 @@ fn keys_of_manifests_stay() {
     check("manifests.txt", lines);
 }
 
-/// A part of a path without what users choose: `any2` is `*`, `ports[0]` is `ports[]`.
+/// Generalises a path segment: `any2` becomes `*`, and `ports[0]` becomes `ports[]`.
 fn general(part: &str) -> String {
     if part.starts_with("any") {
         return "*".to_owned();

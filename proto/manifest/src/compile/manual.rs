@@ -1,6 +1,6 @@
-//! Keeps `docs/manual/compose-fields.md` in step with the key tables: the page is made of them.
+//! Generates `docs/manual/compose-fields.md` from the schemas and checks that it is up to date.
 //!
-//! The forms of a field are those that `testdata/compose` compares with docker compose.
+//! The forms listed for a field are those that `testdata/compose` compares with docker compose.
 
 use super::schema::{Key, Treatment};
 use super::{interface, service_keys};
@@ -13,23 +13,23 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/compo
 const INTRODUCTION: &str = "\
 # Compose fields
 
-The treatment of each field of a compose file, made from the program's own tables.
-`jaco validate -v` prints the same for your files. A test compares each form in this list with the
-result of `docker compose config`; `text` includes numbers and booleans.
+This page lists how JACO treats each field of a compose file. It is generated from the source.
+`jaco validate -v` prints the treatment of the fields in your own files. Every form listed here is
+tested against the output of `docker compose config`; `text` includes numbers and booleans.
 
 | treatment | meaning |
 |---|---|
-| honoured | does what it says |
-| resolved | used up by the command line; the daemon never sees it |
-| no effect | accepted; it has no meaning here |
-| ignored | a warning says why |
-| privileged | named by `plan` and `apply`, and audited |
-| refused | an error; the note says what to do instead |
+| honoured | supported |
+| resolved | resolved by the command line before the files are sent to the daemon |
+| no effect | accepted silently, because it does not apply to JACO |
+| ignored | accepted with a warning that gives the reason |
+| privileged | supported; listed by `plan` and `apply`, and recorded in the audit log |
+| refused | rejected with an error; the note gives an alternative |
 
 Keys that start with `x-` are allowed at every level and ignored, except `x-jaco`.
 ";
 
-/// Accepted fields that docker compose 2.40 refuses.
+/// Fields that JACO accepts and docker compose 2.40 rejects.
 const UNKNOWN_TO_COMPOSE: [&str; 3] =
     ["secrets.*.content", "services.*.build.no_cache_filter", "services.*.name"];
 
@@ -74,7 +74,7 @@ fn page() -> String {
     page
 }
 
-/// The keys of compose files by path, without old spellings and `x-jaco`.
+/// Returns all compose keys by path, except legacy keys and `x-jaco`.
 fn fields() -> BTreeMap<String, &'static Key> {
     let maps = interface::maps().into_iter().filter(|(file, ..)| *file == "compose.yaml");
     let keys = maps.flat_map(|(_, path, schema)| {
@@ -98,7 +98,7 @@ fn cases() -> Vec<Node> {
     documents
 }
 
-/// The forms that the values at a path have in some documents.
+/// Lists the forms (text, map, list of …) that the value at `path` takes in `documents`.
 fn forms(documents: &[Node], path: &str) -> String {
     let mut nodes: Vec<&Node> = documents.iter().collect();
     for part in path.replace("[]", ".[]").split('.') {
@@ -118,7 +118,7 @@ fn forms(documents: &[Node], path: &str) -> String {
     Vec::from_iter(forms).join(", ")
 }
 
-/// The note; that of a gated field is the same for all.
+/// Returns the key's note, which defaults to "always" for gated fields.
 fn note(key: &Key) -> &'static str {
     match key.treatment {
         Treatment::Gated if key.note.is_empty() => "always",

@@ -1,9 +1,14 @@
-//! Compiling: from the resolved trees to a deployment spec and a fate for every field.
+//! Compiles resolved YAML trees into a deployment spec.
 //!
-//! Decoding reads every map against a closed table of keys and never stops at a fault; drafts
-//! keep the places of whatever is checked later; resolving applies precedence and defaults; the
-//! cross checks run last. The same code runs in the client and on the server, so that an offline
-//! pass means the same online. Nothing here looks at the world except through [`Input::look`].
+//! `pipeline.rs` runs three phases:
+//!
+//! 1. Decode: check each map against its schema and build drafts that keep source locations. Errors
+//!    are collected and do not stop decoding.
+//! 2. Resolve: apply precedence and defaults.
+//! 3. Cross-check services, routes and ports.
+//!
+//! Client and server run the same code, so offline validation agrees with the server. The file
+//! system is accessed only through [`Input::path_kind`].
 
 mod admission;
 mod assemble;
@@ -77,38 +82,41 @@ use jaco_model::spec::{DeploymentSpec, SecretText};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// What to compile.
+/// The input of [`compile()`].
 #[derive(Clone)]
 pub struct Input<'a> {
     /// The compose document after merge and interpolation.
     pub compose: &'a Node,
     /// jaco.yaml after interpolation.
     pub overlay: Option<&'a Node>,
-    /// File names by their ids in positions.
+    /// File names, indexed by the file id of a position.
     pub files: Vec<String>,
     /// `--name`.
     pub name: Option<&'a str>,
-    /// Name of the directory of the first compose file, for a deployment that names itself
-    /// nowhere.
+    /// Name of the first compose file's directory; the fallback for the deployment name.
     pub directory: Option<&'a str>,
-    /// The cluster.
+    //~ cluster
     pub site: Site<'a>,
-    /// The kind of file at a path relative to the compose file; `None` for a client that did not say.
+    /// Returns the kind of file at a path relative to the compose file. `None` if the client sent
+    /// no file information.
+    //~ path_kind
     pub look: Option<&'a dyn Fn(&str) -> PathKind>,
-    /// Services that no enabled profile asks for.
+    /// Services that are disabled by their profiles.
     pub disabled: BTreeSet<String>,
     /// `admission.bind_paths` of the cluster.
     pub bind_paths: Vec<String>,
     /// `admission.require_label` of the cluster.
     pub requires_label: bool,
-    /// Content of secrets that routes refer to, as far as it is known; see [`Outcome::wanted`].
+    /// Content of the secrets that routes refer to, if already read; see
+    /// [`Outcome::needed_secrets`].
     pub secrets: BTreeMap<String, SecretText>,
-    /// Content of configs that routes refer to, likewise; see [`Outcome::wanted_configs`].
+    /// Content of the configs that routes refer to, if already read; see
+    /// [`Outcome::needed_configs`].
     pub configs: BTreeMap<String, String>,
 }
 
 impl<'a> Input<'a> {
-    /// A document without overlay, with the defaults of a cluster.
+    /// Creates an input without an overlay and with default cluster settings.
     pub fn new(compose: &'a Node, files: Vec<String>) -> Input<'a> {
         Input {
             compose,
@@ -138,43 +146,47 @@ impl fmt::Debug for Input<'_> {
     }
 }
 
-/// What came out.
+/// The result of [`compile()`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// The spec; `None` as soon as there is one error.
+    /// `None` if there is any error.
     pub spec: Option<DeploymentSpec>,
-    /// Whether the name came from a directory and not from a file or flag.
+    /// True if the name was derived from the directory rather than set by a file or flag.
     pub name_derived: bool,
     /// Errors and warnings.
     pub problems: Problems,
-    /// Sentences for the user that are not about a fault.
+    /// Informational messages for the user.
     pub notices: Vec<String>,
-    /// Domains and paths of routes from labels that the old proxy's own configuration may have guarded.
+    /// Domain and path of each route translated from labels that the original proxy's own
+    /// configuration may have restricted.
     pub unconfirmed_routes: Vec<(String, String)>,
-    /// What became of each field, in the order of the files.
+    /// The treatment of each field, in source order.
     pub fields: Vec<Field>,
-    /// What is valid and what this version does not run: `validate` passes, `apply` refuses.
+    /// Uses of features that are valid but not implemented: `validate` accepts them and `apply`
+    /// rejects them.
+    //~ unimplemented
     pub not_in_version: Vec<Problem>,
     /// Secrets that routes refer to and that only the client can read.
+    //~ needed_secrets
     pub wanted: BTreeMap<String, ObjectSource>,
-    /// Configs whose content the spec needs likewise, and where the client finds it.
+    /// Configs that routes refer to and that only the client can read.
+    //~ needed_configs
     pub wanted_configs: BTreeMap<String, ObjectSource>,
-    /// Gated fields of each service that has some.
+    /// Gated fields, for each service that has any.
     pub privileged: BTreeMap<ServiceName, Vec<String>>,
-    /// The content that services mount and only the client has, by the name of its source.
+    /// Mounted content that the client must upload, by source name.
     pub uploads: BTreeMap<String, Upload>,
-    /// The services that say how their image is built.
+    /// Build parameters of the services that have `build`.
     pub builds: BTreeMap<ServiceName, Build>,
 }
 
 /// Content that the client sends before an apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upload {
-    /// Its origin.
     pub source: UploadSource,
-    /// The position that names it.
+    /// Position of the field that refers to the content.
     pub at: Position,
-    /// The field's path there.
+    /// Path of that field.
     pub field: String,
 }
 

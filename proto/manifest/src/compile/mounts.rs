@@ -1,4 +1,4 @@
-//! What a service mounts: `volumes`, `tmpfs` and `volumes_from`.
+//! Decodes the mounts of a service: `volumes`, `tmpfs` and `volumes_from`.
 
 use super::binds;
 use super::cx::{Cx, Fields, Item, Place, Spot};
@@ -28,7 +28,7 @@ const TMPFS: Schema = compose(&[h("mode"), h("size")]);
 const IMAGE: Schema = compose(&[h("subpath")]);
 const EXTENSION: Schema = closed(&[h("seed")]);
 
-/// Options that the engine gives every tmpfs.
+/// Options that the engine sets on every tmpfs.
 const TMPFS_DEFAULTS: [&str; 5] = ["defaults", "rw", "noexec", "nosuid", "nodev"];
 const TMPFS_OPTIONS: [&str; 18] = [
     "ro",
@@ -51,20 +51,21 @@ const TMPFS_OPTIONS: [&str; 18] = [
     "strictatime",
 ];
 
-/// A mount, and what it asks of the deployment's volumes.
+/// A decoded mount with the details needed to resolve it later.
 #[derive(Clone, Debug)]
 pub(super) struct MountDraft {
     pub(super) mount: Mount,
     /// The source, if it was written relative to the compose file.
     pub(super) project_path: Option<String>,
-    /// A bind without `create_host_path`.
+    /// True for a bind mount that does not set `create_host_path`.
     pub(super) creates_by_default: bool,
     /// Labels for the named volume.
     pub(super) labels: BTreeMap<String, String>,
 }
 
 impl MountDraft {
-    /// Returns whether it binds data of the project for writing, also a single file such as a database.
+    /// Returns true for a writable bind of a project path, including a single file such as a
+    /// database.
     pub(super) fn writes_in_place(&self) -> bool {
         self.project_path.is_some() && self.mount.bind_source().is_some() && !self.mount.read_only
     }
@@ -86,7 +87,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<MountDraft>> 
     for entry in fields.get("tmpfs").map(|item| item.one_or_many()).unwrap_or_default() {
         mounts.extend(tmpfs_line(cx, &entry).map(|mount| entry.spot(mount.into())));
     }
-    // Of two mounts on one target the later one counts, as in docker compose.
+    // If several mounts have the same target, the last one wins, as in docker compose.
     let last: BTreeMap<_, _> = mounts
         .iter()
         .map(|spot: &Spot<MountDraft>| (spot.value.mount.target.clone(), spot.clone()))
@@ -164,6 +165,7 @@ impl ShortOptions {
         for option in text.split(',').filter(|option| !option.is_empty()) {
             match option {
                 "ro" => options.read_only = true,
+                // The consistency options apply only to Docker Desktop.
                 "rw" | "cached" | "delegated" | "consistent" => {}
                 "z" | "Z" => options.selinux = Some(option.to_owned()),
                 "nocopy" => options.no_copy = true,
@@ -311,7 +313,7 @@ fn tmpfs_line(cx: &mut Cx, item: &Item<'_>) -> Option<Mount> {
     Some(Mount { kind: MountKind::Tmpfs { size, mode, options: others }, target, read_only: false })
 }
 
-/// An absolute path in the container, other than its root.
+/// Validates a mount target: an absolute path other than `/`.
 fn target(cx: &mut Cx, place: &Place, path: &str) -> Option<String> {
     let trimmed = path.trim_end_matches('/');
     if !path.starts_with('/') {

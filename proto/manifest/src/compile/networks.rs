@@ -1,4 +1,4 @@
-//! Networks: how a service attaches, and what the top level declares.
+//! Decodes top-level `networks`, and `networks` and `network_mode` of a service.
 
 use super::container::mac_address;
 use super::cx::{Cx, Fields, Item, Place, Spot};
@@ -41,10 +41,10 @@ const NETWORK: Schema = compose(&[
 ]);
 const EXTENSION: Schema = closed(&[h("block_prefix"), h("shared")]);
 
-/// The network of services that name none.
+/// Key of the implicit network, which services without `networks` join.
 pub(super) const DEFAULT: &str = "_default";
 
-/// `default` is how compose files name the implicit network.
+/// Maps `default`, the compose name of the implicit network, to [`DEFAULT`].
 pub(super) fn canonical_key(key: &str) -> &str {
     if key == "default" { DEFAULT } else { key }
 }
@@ -70,6 +70,7 @@ pub(super) fn decode_mode(
         "none" => NetworkMode::None,
         "host" => NetworkMode::Host,
         _ if is_default => NetworkMode::Networks,
+        // `joined_service` has already reported the error.
         _ if text.starts_with("container:") || text.starts_with("service:") => {
             NetworkMode::Networks
         }
@@ -102,7 +103,7 @@ pub(super) fn decode_attachments(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<N
     attachments
 }
 
-/// A plain attachment to one network.
+/// Returns an attachment with default options.
 pub(super) fn named(key: &str) -> NetworkAttachment {
     NetworkAttachment { network: canonical_key(key).to_owned(), ..NetworkAttachment::default() }
 }
@@ -119,7 +120,7 @@ fn attachment(cx: &mut Cx, key: &str, item: &Item<'_>) -> NetworkAttachment {
     }
 }
 
-/// Decodes the top level's `networks`.
+/// Decodes top-level `networks`.
 pub(super) fn decode_declared(
     cx: &mut Cx,
     root: &Fields<'_>,
@@ -167,7 +168,8 @@ fn declared(cx: &mut Cx, key: &str, place: &Place, item: &Item<'_>) -> NetworkSp
     }
 }
 
-/// An external network as `<owner>/<network>`, checked as far as that can be done without a cluster.
+/// Qualifies a bare external network name as `<owner>/<network>` and checks the syntax of other
+/// names. Only the cluster can check that the network exists.
 fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
     const FORM: &str = "expected the name of a network of the cluster, or <deployment>/<network>";
     if builtin(&name).is_some() {
@@ -189,7 +191,7 @@ fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
     name
 }
 
-/// The mode that one of Docker's own networks stands for.
+/// Returns the network mode equivalent to one of Docker's built-in networks.
 fn builtin(name: &str) -> Option<NetworkMode> {
     match name {
         "host" => Some(NetworkMode::Host),
@@ -199,7 +201,7 @@ fn builtin(name: &str) -> Option<NetworkMode> {
     }
 }
 
-/// Turns attachments to Docker's own networks into the `network_mode` of the same name.
+/// Replaces attachments to Docker's built-in networks with the equivalent `network_mode`.
 pub(super) fn resolve_builtin(
     cx: &mut Cx,
     declared: &mut BTreeMap<String, Spot<NetworkSpec>>,
@@ -207,6 +209,7 @@ pub(super) fn resolve_builtin(
 ) {
     let mode_of = |network: &Spot<NetworkSpec>| builtin(network.value.external.as_deref()?);
     for draft in drafts.iter_mut().filter(|it| it.container.network_mode == NetworkMode::Networks) {
+        // The implicit network may itself be declared as one of the built-in networks.
         if draft.networks.is_empty() {
             draft.networks.push(Spot::new(named(DEFAULT), &draft.place));
         }
@@ -223,13 +226,15 @@ pub(super) fn resolve_builtin(
                 }
             }
         }
+        // Several attachments may have been mapped to the implicit network.
         let mut seen = BTreeSet::new();
         draft.networks.retain(|spot| seen.insert(spot.value.network.clone()));
     }
     declared.retain(|_, network| mode_of(network).is_none());
 }
 
-/// `true`, or the old map with a name. Outer `None`: not external.
+/// Decodes `external`: a boolean, or the legacy map with a name. Returns `None` if not external,
+/// otherwise the optional legacy name.
 pub(super) fn external(cx: &mut Cx, item: &Item<'_>) -> Option<Option<String>> {
     const EXTERNAL: Schema = compose(&[h("name")]);
     if item.is_map() {
@@ -247,7 +252,7 @@ fn check_driver(cx: &mut Cx, fields: &Fields<'_>) {
     }
 }
 
-/// The prefix of the network's blocks, if it asks for one, and who else may join.
+/// Decodes `block_prefix` and `shared` from a network's `x-jaco`.
 fn decode_extension(cx: &mut Cx, fields: &Fields<'_>) -> (Option<u8>, Sharing) {
     let Some(item) = fields.get("x-jaco") else { return (None, Sharing::Nobody) };
     let fields = item.map(cx, &EXTENSION);
@@ -256,7 +261,7 @@ fn decode_extension(cx: &mut Cx, fields: &Fields<'_>) -> (Option<u8>, Sharing) {
     (prefix.and_then(|prefix| u8::try_from(prefix).ok()), shared)
 }
 
-/// `true`, or a list of deployments.
+/// Decodes `shared`: a boolean or a list of deployments.
 fn sharing(cx: &mut Cx, item: &Item<'_>) -> Sharing {
     if !item.is_list() {
         return match item.boolean(cx) {

@@ -1,4 +1,4 @@
-//! Secrets and configs: what the top level declares and what services refer to.
+//! Decodes secrets and configs ("objects"): top-level declarations and references from services.
 
 use super::cx::{CANDIDATES_MAX, Cx, Fields, Item, Place, Spot};
 use super::networks::external;
@@ -25,15 +25,15 @@ const KEYS: &[Key] = &[
 const OBJECT: Schema = compose(KEYS);
 const REFERENCE: Schema = compose(&[h("gid"), h("mode"), h("source"), h("target"), h("uid")]);
 
-/// One name under `secrets` or `configs` of a service.
+/// One entry of a service's `secrets` or `configs`.
 #[derive(Clone, Debug)]
 pub(super) struct Reference {
-    /// Its name is the compose key.
+    /// `object.name` is the compose key.
     object: ObjectRef,
     target: Option<String>,
 }
 
-/// Names of the declared objects.
+/// The top-level secrets and configs, by compose key.
 #[derive(Debug, Default)]
 pub(super) struct Declared {
     secrets: BTreeMap<String, Object>,
@@ -42,25 +42,25 @@ pub(super) struct Declared {
 
 #[derive(Debug)]
 struct Object {
-    /// `None` for an external one, and when it is wrong.
+    /// `None` if the object is external or its declaration is invalid.
     source: Option<ObjectSource>,
-    /// Its name in the cluster, if it is external.
+    /// Name in the cluster; used only for external objects.
     name: String,
     place: Place,
 }
 
-/// Where the content of a secret or config comes from.
+/// The source of a secret's or config's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ObjectSource {
-    /// This file, beside the compose file unless it is absolute.
+    /// A path, absolute or relative to the compose file.
     File(String),
-    /// This variable of the caller's environment.
+    /// The name of a variable in the caller's environment.
     Environment(String),
-    /// Written out in the compose file.
+    /// Inline content from the compose file.
     Content(String),
 }
 
-/// Decodes the top level's `secrets` and `configs`.
+/// Decodes top-level `secrets` and `configs`.
 pub(super) fn decode_declared(cx: &mut Cx, root: &Fields<'_>) -> Declared {
     Declared {
         secrets: objects(cx, root, "secrets", Kind::Secret),
@@ -91,6 +91,7 @@ fn declared(cx: &mut Cx, kind: Kind, key: &str, place: &Place, item: &Item<'_>) 
     let file = fields.word(cx, "file").map(ObjectSource::File);
     let variable = fields.word(cx, "environment").map(ObjectSource::Environment);
     let content = fields.string(cx, "content").map(ObjectSource::Content);
+    // Labels are validated but not stored.
     fields.pairs(cx, "labels");
     match (external, sources.as_slice()) {
         (true, []) | (false, [_]) => {}
@@ -147,7 +148,8 @@ fn reference(cx: &mut Cx, kind: Kind, item: &Item<'_>) -> Option<Reference> {
 }
 
 impl Declared {
-    /// The file that a reference mounts, unless it is not declared.
+    /// Resolves a reference to a file mount and records its upload. Returns `None` if the object is
+    /// not declared.
     pub(super) fn mount(&self, cx: &mut Cx, reference: &Spot<Reference>) -> Option<FileMount> {
         let Reference { mut object, target } = reference.value.clone();
         self.require(cx, object.kind, &object.name, &reference.place);
@@ -167,10 +169,11 @@ impl Declared {
                 Upload::new(UploadSource::Object(value), &declared.place),
             );
         }
+        // The daemon fills in the content id after the upload.
         Some(FileMount { source, content: ContentId::new(""), target, read_only: true })
     }
 
-    /// The origin of a declared secret or config; `None` for an external one.
+    /// Returns the source of a declared secret or config, or `None` if it is external.
     pub(super) fn source_of(&self, kind: Kind, name: &str) -> Option<&ObjectSource> {
         self.of(kind).get(name)?.source.as_ref()
     }
@@ -186,7 +189,7 @@ impl Declared {
         }
     }
 
-    /// Whether an object is declared; if not, it is reported.
+    /// Returns true if the object is declared; otherwise reports an error.
     pub(super) fn require(&self, cx: &mut Cx, kind: Kind, name: &str, place: &Place) -> bool {
         let declared = self.of(kind);
         let code = match kind {
@@ -196,19 +199,12 @@ impl Declared {
         if declared.contains_key(name) {
             return true;
         }
-        let word = kind.as_str();
-        let names: Vec<&str> = declared.keys().map(String::as_str).take(CANDIDATES_MAX).collect();
-        let message = format!("{word} \"{name}\" is not declared{}", listing(&names));
-        let mut problem = Problem::new(code, place.at, &place.path, message)
-            .with(word, name)
-            .with_declared(&names);
-        problem.suggestion = cx.nearest(name, names);
-        cx.push(problem);
+        cx.undeclared(code, kind.as_str(), name, place, declared.keys());
         false
     }
 }
 
-/// Names that one message lists.
+/// Maximum number of names listed in one message.
 const LISTED_MAX: usize = 20;
 
 fn joined(names: &[&str]) -> String {
@@ -218,14 +214,25 @@ fn joined(names: &[&str]) -> String {
     }
 }
 
-/// `, declared: a, b`, or nothing.
-pub(super) fn listing(names: &[&str]) -> String {
-    if names.is_empty() { String::new() } else { format!(", declared: {}", joined(names)) }
-}
-
-impl Problem {
-    /// The same problem with the names that would have been right, if there are any.
-    pub(super) fn with_declared(self, names: &[&str]) -> Problem {
-        if names.is_empty() { self } else { self.with("declared", joined(names)) }
+impl Cx {
+    /// Reports a reference to an undeclared network, volume, secret or config.
+    pub(super) fn undeclared<'d>(
+        &mut self,
+        code: ErrorCode,
+        kind: &'static str,
+        name: &str,
+        place: &Place,
+        declared: impl Iterator<Item = &'d String>,
+    ) {
+        let names: Vec<&str> = declared.map(String::as_str).take(CANDIDATES_MAX).collect();
+        let message = format!("{kind} \"{name}\" is not declared");
+        let mut problem = Problem::new(code, place.at, &place.path, message).with(kind, name);
+        if !names.is_empty() {
+            let list = joined(&names);
+            problem.message.push_str(&format!(", declared: {list}"));
+            problem = problem.with("declared", list);
+        }
+        problem.suggestion = self.nearest(name, names);
+        self.push(problem);
     }
 }

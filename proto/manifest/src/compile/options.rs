@@ -1,4 +1,4 @@
-//! What only a cluster has: the per-service keys of jaco.yaml and of `x-jaco`.
+//! Decodes the JACO-specific options of a service, from jaco.yaml or `x-jaco`.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::schema::{Schema, closed, h, r};
@@ -48,7 +48,7 @@ const UPDATE: Schema = closed(&[h("max_unavailable")]);
 const NODE_LOSS: Schema = closed(&[h("action"), h("grace")]);
 const PARTITION: Schema = closed(&[h("action"), h("grace")]);
 
-/// Every key as written; `None` was not written.
+/// The options from one source. `None` means not set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Options {
     pub(super) replicas: Option<Spot<u32>>,
@@ -71,7 +71,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// Field by field, the first source that sets one wins.
+    /// Fills each unset field from `lower`.
     pub(super) fn or(self, lower: Options) -> Options {
         Options {
             replicas: self.replicas.or(lower.replicas),
@@ -99,7 +99,7 @@ impl Options {
     }
 }
 
-/// Decodes the keys that both places share.
+/// Decodes the keys that jaco.yaml and `x-jaco` have in common.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Options {
     let placements = [
         ("spread", PlacementPolicy::Spread),
@@ -175,14 +175,15 @@ fn node_loss(cx: &mut Cx, item: &Item<'_>) -> Option<NodeLossPolicy> {
     Some(NodeLossPolicy { action: fields.require(cx, "action")?.choice(cx, &actions)?, grace })
 }
 
-/// The grace of `partition: {action: stop}`; `None` for `run`.
+/// Returns the grace period of `partition: {action: stop}`, or `None` for `run`.
 fn partition_grace(cx: &mut Cx, item: &Item<'_>) -> Option<Millis> {
     let fields = item.map(cx, &PARTITION);
     if fields.choice(cx, "action", &[("run", false), ("stop", true)]) != Some(true) {
+        // The value is unused, but still validated.
         fields.duration(cx, "grace");
         return None;
     }
-    // With less, every election would stop the replicas.
+    // With less than 5 s, every leader election would stop the replicas.
     let range = Millis::secs(5)..=Millis::secs(86_400);
     let written = fields.get("grace").and_then(|grace| grace.duration_in(cx, range));
     written.or(Some(Millis::secs(30)))

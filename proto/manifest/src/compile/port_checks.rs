@@ -1,4 +1,4 @@
-//! Host ports: reserved ones, those shared with the daemon, and two publishers of one.
+//! Checks host ports: reserved ports, ports shared with the daemon, and conflicts.
 
 use super::cx::{Cx, Place, Spot};
 use super::service::Draft;
@@ -7,7 +7,7 @@ use crate::Problem;
 use jaco_model::ErrorCode;
 use jaco_model::spec::{NetworkMode, PortMode, PortSpec, Protocol};
 
-/// API, peers and WireGuard.
+/// Ports of the join API, the peer transport and WireGuard.
 const RESERVED: [u16; 3] = [7000, 7001, 51820];
 
 struct Claim<'d> {
@@ -86,16 +86,18 @@ pub(super) fn check(cx: &mut Cx, services: &Services<'_>) {
     }
 }
 
-/// The host ports a service takes; in the host's own network that is every port it names.
+/// Returns the host ports that a service occupies. With `network_mode: host`, unpublished ports
+/// count too.
 fn claims_of(draft: &Draft) -> Vec<Claim<'_>> {
     let host = draft.container.network_mode == NetworkMode::Host;
     let port = |spot: &Spot<PortSpec>| spot.value.published.or(host.then_some(spot.value.target));
     draft.ports.iter().filter_map(|spot| Some(Claim { draft, spot, port: port(spot)? })).collect()
 }
 
-/// `mode: host` ports of different services may live on different nodes.
+/// Returns true if two claims of the same port and protocol conflict.
 fn overlap(a: &Claim<'_>, b: &Claim<'_>) -> bool {
     let host = |claim: &Claim<'_>| claim.spot.value.mode == PortMode::Host;
+    // Different services with `mode: host` can be placed on different nodes.
     let apart = a.draft.name != b.draft.name && host(a) && host(b);
     let addresses = match (a.spot.value.host_ip, b.spot.value.host_ip) {
         (Some(a), Some(b)) => a == b || a.is_unspecified() || b.is_unspecified(),

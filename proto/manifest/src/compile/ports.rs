@@ -1,4 +1,4 @@
-//! `ports` of a service: short and long form, ranges expanded.
+//! Decodes `ports` of a service, in short and long form, and expands ranges.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::schema::{Schema, closed, compose, h};
@@ -22,7 +22,7 @@ const PORT: Schema = compose(&[
 ]);
 const EXTENSION: Schema =
     closed(&[h("idle_timeout"), h("lb"), h("max_connections"), h("proxy_protocol")]);
-/// More ports than that in one entry are a mistake.
+/// Maximum size of a port range. Larger ranges are assumed to be mistakes.
 const RANGE_MAX: usize = 1_024;
 
 type Range = RangeInclusive<u16>;
@@ -35,6 +35,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<PortSpec>> {
         let expanded = if entry.is_map() { long(cx, &entry) } else { short(cx, &entry) };
         ports.extend(expanded.unwrap_or_default().into_iter().map(|port| entry.spot(port)));
     }
+    // Drop repeated entries, which would otherwise be reported as a port conflict.
     let mut seen = BTreeSet::new();
     ports.retain(|Spot { value: port, .. }| {
         port.published.is_none()
@@ -185,10 +186,11 @@ fn address(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<Ipv4Addr> {
     }
 }
 
-/// A label of an SRV record.
+/// Decodes a port name, which becomes a label of an SRV record.
 fn name(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    // The label's leading underscore takes one of its 63 bytes.
     if text.len() > 62 || !text.chars().all(legal) || text.starts_with('-') || text.ends_with('-') {
         cx.warn(&item.place, "ignored: an SRV record needs a name of letters, digits and dashes");
         return None;
@@ -196,7 +198,7 @@ fn name(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     Some(text)
 }
 
-/// `x-jaco` of a port.
+/// Decodes `x-jaco` of a port.
 fn options(cx: &mut Cx, fields: &Fields<'_>, protocol: Protocol) -> PortOptions {
     let Some(item) = fields.get("x-jaco") else { return PortOptions::default() };
     let fields = item.map(cx, &EXTENSION);

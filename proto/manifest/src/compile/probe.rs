@@ -1,4 +1,4 @@
-//! Native probes: `probe` of jaco.yaml and x-jaco.
+//! Decodes `probe` of jaco.yaml and `x-jaco`: health checks that the node runs itself.
 
 use super::cx::{Cx, Fields, Item};
 use super::schema::{Key, Schema, closed, h};
@@ -18,6 +18,7 @@ const COMMON: [Key; 10] = [
     h("tcp"),
     h("timeout"),
 ];
+/// `COMMON`, plus `readiness` and `liveness`.
 const SPLIT_KEYS: [Key; 12] = {
     let mut keys = [h("liveness"); 12];
     let mut index = 0;
@@ -36,7 +37,7 @@ const TCP: Schema = closed(&[h("port")]);
 const GRPC: Schema = closed(&[h("port"), h("service")]);
 const EXEC: Schema = closed(&[h("command")]);
 
-/// Decodes a probe. A sub-block takes what it does not set from the block around it.
+/// Decodes a probe. `readiness` and `liveness` inherit unset keys from the enclosing map.
 pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeSpec> {
     let fields = item.map(cx, &SPLIT);
     let blocks = ["readiness", "liveness"].map(|key| fields.get(key));
@@ -62,7 +63,7 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeSpec> {
 #[derive(Clone, Default)]
 struct Draft {
     check: Option<ProbeCheck>,
-    /// A check was written, though it may have been faulty.
+    /// True if a check was specified, even an invalid one.
     named: bool,
     interval: Option<Millis>,
     start_interval: Option<Millis>,
@@ -122,7 +123,7 @@ impl Draft {
     }
 }
 
-/// The check, and whether one was named at all.
+/// Returns the check, and a flag that is true if one was specified.
 fn check(cx: &mut Cx, fields: &Fields<'_>) -> (Option<ProbeCheck>, bool) {
     let named: Vec<_> = ["http", "tcp", "grpc", "exec"]
         .into_iter()
@@ -187,7 +188,7 @@ fn http(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeCheck> {
     }))
 }
 
-/// `200-399`, or one status.
+/// Decodes a status range such as `200-399`, or a single status.
 fn status(cx: &mut Cx, item: &Item<'_>) -> Option<(u16, u16)> {
     let text = item.text(cx)?;
     let (from, to) = text.split_once('-').unwrap_or((text, text));

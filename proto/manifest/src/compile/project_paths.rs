@@ -1,11 +1,11 @@
-//! Mounts of paths beside the compose file.
+//! Resolves mounts whose source is relative to the compose file.
 //!
-//! | the path | becomes |
+//! | source | result |
 //! |---|---|
-//! | has a volume from an earlier version | that volume |
-//! | a directory or data file that a service may write, or one in or around such a directory | a bind, in place |
-//! | the same, when the project's directory is not on a node | a volume, if it is empty |
-//! | any other file or directory | content that travels with the apply |
+//! | a path that an earlier apply turned into a volume | that volume |
+//! | a writable directory or data file, or a path inside or above one | a bind mount, in place |
+//! | the same, if the project directory is not on a node | a volume, if the path is empty |
+//! | any other file or directory | content uploaded with the apply |
 
 use super::admission::lexical;
 use super::binds::fail;
@@ -18,10 +18,11 @@ use jaco_model::{ContentId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Endings of files that programs keep their data in.
+/// Suffixes of files in which programs store data.
 const DATA_FILES: [&str; 9] =
     [".aof", ".dat", ".duckdb", ".rdb", ".db", ".log", ".sqlite", ".sqlite3", "acme.json"];
-/// Endings that mark a missing path as a file. A dot alone does not: `./example.com`, `./conf.d`.
+/// Suffixes that identify a missing path as a file. A dot is not enough, because `./example.com`
+/// and `./conf.d` are directories.
 const FILES: [&str; 17] = [
     ".cfg",
     ".cnf",
@@ -45,18 +46,19 @@ const FILES: [&str; 17] = [
 /// The mounted paths of one project.
 pub(super) struct ProjectPaths<'a> {
     input: &'a Input<'a>,
-    /// The place of the project's data, if the current revision has one.
+    /// Node and directory where an earlier revision bound the project's data.
     earlier: Option<&'a BoundPath>,
-    /// The paths that stay volumes.
+    /// Paths that an earlier apply turned into volumes.
     legacy: BTreeSet<String>,
-    /// The paths with data, made absolute.
+    /// Absolute paths that hold writable data.
     written: BTreeSet<String>,
-    /// The paths that are bound in place, by the source of their bind.
+    /// Relative paths that are bound in place, keyed by absolute bind source.
     bound: BTreeMap<String, String>,
 }
 
 impl<'a> ProjectPaths<'a> {
-    /// Settles each relative mount of `drafts`. `is_declared` knows the keys of the top level's volumes.
+    /// Resolves every relative mount of `drafts`. `is_declared` tests for the key of a top-level
+    /// volume.
     pub(super) fn settle(
         cx: &mut Cx,
         input: &'a Input<'a>,
@@ -75,11 +77,12 @@ impl<'a> ProjectPaths<'a> {
             written,
             bound,
         };
+        // Classify all paths first: a writable mount affects every other mount that overlaps it.
         for Spot { value, .. } in drafts.iter().flat_map(|draft| &draft.mounts) {
             let Some(path) = &value.project_path else { continue };
             let (kind, key, was_bound) = (paths.kind(path), slug(path), before.contains_key(path));
             let is_file = matches!(kind, PathKind::File(_));
-            // An empty file was made with `touch` for a program to fill.
+            // An empty file is assumed to have been created with `touch` for a program to write to.
             let holds_data =
                 !is_file || was_bound || kind == PathKind::File(0) || ends_in(path, &DATA_FILES);
             let has_moved_on =
@@ -102,7 +105,7 @@ impl<'a> ProjectPaths<'a> {
         paths
     }
 
-    /// Rewrites one mount, or returns the travelling file that takes its place.
+    /// Rewrites one mount, or returns the uploaded file that replaces it.
     fn settle_one(
         &mut self,
         cx: &mut Cx,
@@ -150,8 +153,8 @@ impl<'a> ProjectPaths<'a> {
         None
     }
 
-    /// Keeps each service on the node with the paths that it binds, and with it those whose namespaces
-    /// it joins.
+    /// Pins services that bind project paths, and the services whose namespaces they join, to the
+    /// node that has those paths.
     pub(super) fn pin(&self, drafts: &[Draft], specs: &mut BTreeMap<ServiceName, ServiceSpec>) {
         let node = self.earlier.map(|it| &it.node).or(self.input.site.node.as_ref());
         let Some((node, directory)) = node.zip(self.directory()) else { return };
@@ -175,7 +178,7 @@ impl<'a> ProjectPaths<'a> {
         for ServiceSpec { placement, .. } in
             specs.values_mut().filter(|spec| pinned.contains(&spec.name))
         {
-            // A service that the file places elsewhere binds the same path there, as with Swarm.
+            // A service that the manifest places elsewhere binds the same path there, as in Swarm.
             if placement.policy != PlacementPolicy::Global
                 && member.is_none_or(|it| placement.admits(it))
             {
@@ -184,15 +187,15 @@ impl<'a> ProjectPaths<'a> {
         }
     }
 
-    /// Returns whether a path is, lies in or contains one with data.
+    /// Returns true if the path equals, is inside or contains a path with writable data.
     fn is_written(&self, absolute: &str) -> bool {
         let below = format!("{}/", absolute.trim_end_matches('/'));
         Path::new(absolute).ancestors().any(|it| self.written.contains(&*it.to_string_lossy()))
             || self.written.range(below.clone()..).next().is_some_and(|it| it.starts_with(&below))
     }
 
-    /// The project's directory on a node. An apply from another checkout must not move a database to an
-    /// empty directory, so the first one stays.
+    /// Returns the project directory on the node. The directory of the first apply is kept, so that
+    /// an apply from another checkout does not point a database at an empty directory.
     fn directory(&self) -> Option<&'a str> {
         let site = &self.input.site;
         self.earlier
@@ -219,7 +222,7 @@ fn to_volume(cx: &mut Cx, place: &Place, draft: &mut MountDraft, path: &str) {
     draft.mount.kind = MountKind::Volume { volume, no_copy: false, subpath: None };
 }
 
-/// A volume key made of a path: `./data/db` is `data-db`.
+/// Derives a volume key from a path: `./data/db` becomes `data-db`.
 fn slug(path: &str) -> String {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let slug: String = path.chars().map(|c| if legal(c) { c } else { '-' }).collect();

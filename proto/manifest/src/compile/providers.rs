@@ -1,4 +1,4 @@
-//! `acme_dns` of a deployment: who publishes the answers to DNS-01 challenges of its routes.
+//! Decodes `acme_dns`: the DNS providers that publish a deployment's DNS-01 challenge records.
 
 use super::cx::{Cx, Fields, Item, Place, Spot};
 use super::schema::{Schema, closed, h};
@@ -37,14 +37,14 @@ const ROUTE53: Schema = closed(&[
     h("type"),
     h("zone_id"),
 ]);
-/// Longest wait for a record: an order has no longer life.
+/// Upper bound of `propagation`; equal to the lifetime of an ACME order.
 const PROPAGATION_MAX: Millis = Millis::secs(3_600);
-/// Port of name servers.
+/// Default port of a resolver.
 const PORT: u16 = 53;
-/// Longest name of a provider.
+/// Maximum length of a provider name.
 const NAME_MAX: usize = 63;
 
-/// A provider, and the secret that it needs the content of.
+/// A DNS provider and the name of the secret with its credentials.
 #[derive(Clone, Debug)]
 pub(super) struct Provider {
     pub(super) provider: DnsProvider,
@@ -60,7 +60,7 @@ enum Kind {
     Exec,
 }
 
-/// Decodes all providers; those with faults are left out.
+/// Decodes all providers. Invalid providers are reported and skipped.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, Provider> {
     let Some(item) = fields.get("acme_dns") else { return BTreeMap::new() };
     let mut providers = BTreeMap::new();
@@ -86,6 +86,7 @@ fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
         ("webhook", Kind::Webhook),
         ("exec", Kind::Exec),
     ];
+    // `type` selects the schema, so it is read before the keys are checked.
     let Some(node) = item.node.get("type") else {
         if item.is_map() || item.node.is_null() {
             cx.fail(&item.place, Reason::Required, "type is required");

@@ -1,9 +1,9 @@
-//! From drafts to specs: precedence, defaults, and rules that span fields of one service.
+//! Turns a service draft into a spec: applies precedence and defaults, and checks rules that span
+//! several fields.
 
-use super::cx::{CANDIDATES_MAX, Cx, Place, Spot};
+use super::cx::{Cx, Place, Spot};
 use super::deploy::{Policy, default_restart};
 use super::networks;
-use super::objects::listing;
 use super::options::Options;
 use super::service::Draft;
 use crate::{Problem, Reason};
@@ -18,13 +18,13 @@ use std::collections::BTreeMap;
 
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
 
-/// What the rest of the file declares.
+/// The deployment's top-level networks and volumes.
 pub(super) struct World<'a> {
     pub(super) networks: &'a BTreeMap<String, Spot<NetworkSpec>>,
     pub(super) volumes: &'a BTreeMap<String, VolumeSpec>,
 }
 
-/// The facts that several defaults of a service follow from.
+/// Properties of a service from which several defaults are derived.
 struct Facts {
     mode: ServiceMode,
     local_volume: bool,
@@ -83,7 +83,7 @@ fn value<T: Clone>(spot: &Option<Spot<T>>) -> Option<T> {
     spot.as_ref().map(|spot| spot.value.clone())
 }
 
-/// `deploy.restart_policy`, else `restart`, else any end restarts.
+/// Returns `deploy.restart_policy` if set, otherwise `restart`, otherwise "always restart".
 pub(super) fn restart(draft: &Draft) -> RestartPolicy {
     let written = draft.deploy.restart.clone().or_else(|| draft.restart.clone());
     written.unwrap_or_else(|| default_restart(RestartCondition::Any))
@@ -117,11 +117,12 @@ impl Facts {
             host_port: draft.ports.iter().any(host_port),
             host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),
+            // A single replica on network storage must not overlap with its replacement.
             singleton: value(&options.singleton).unwrap_or(alone && !shared.is_empty()),
         }
     }
 
-    /// What the old replica must let go of before a new one can start.
+    /// Names a resource that the old instance must release before a new instance can start.
     fn exclusive(&self) -> Option<&'static str> {
         [
             (self.local_volume, "a local volume"),
@@ -135,11 +136,12 @@ impl Facts {
         .find_map(|(holds, what)| holds.then_some(what))
     }
 
-    /// What has its data on one node waits for it. A folder of the host may be the same on all
-    /// nodes, such as a network file system: then the file says `reschedule`, and a grace stands
-    /// for that.
+    /// Resolves `on_node_loss`. By default, a service with node-local data waits for its node.
     fn node_loss(&self, written: Option<NodeLossPolicy>) -> NodeLossPolicy {
         match written {
+            // An explicit `reschedule` declares that the host directory is the same on all nodes
+            // (NFS, for example). The spec encodes this as `grace` being set; see
+            // `ServiceSpec::data_folder`.
             Some(policy) if self.host_folder && policy.action == NodeLossAction::Reschedule => {
                 NodeLossPolicy { grace: policy.grace.or(Some(Millis(0))), ..policy }
             }
@@ -246,6 +248,7 @@ fn policy(
         Some(_) => UpdateOrder::StopFirst,
         None => UpdateOrder::StartFirst,
     };
+    // An impossible start-first falls back to the default; `check_orders` warns about it.
     let is_possible = |order: &&Spot<_>| {
         order.value == UpdateOrder::StopFirst || !(facts.local_volume || facts.host_port)
     };
@@ -273,7 +276,7 @@ fn policy(
     }
 }
 
-/// Tells where a written start-first is impossible.
+/// Reports an explicit `start-first` that cannot be honoured.
 fn check_orders(cx: &mut Cx, draft: &Draft, options: &Options, facts: &Facts) {
     for policy in [&draft.deploy.update, &draft.deploy.rollback] {
         let Some(order) = policy.order.as_ref() else { continue };
@@ -292,6 +295,7 @@ fn check_orders(cx: &mut Cx, draft: &Draft, options: &Options, facts: &Facts) {
     }
 }
 
+/// Defaults the `Host` header of HTTP probes to the service name.
 fn named_probe(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
     let mut probe = probe.clone();
     for probe in [&mut probe.readiness, &mut probe.liveness].into_iter().flatten() {
@@ -332,6 +336,7 @@ fn attachments(
     spots.retain(|spot| is_declared(cx, spot, world));
     let mut attachments: Vec<_> = spots.into_iter().map(|spot| spot.value).collect();
     attachments.sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| a.network.cmp(&b.network)));
+    // Containers are named after their replica, so `container_name` becomes a DNS alias.
     let alias = draft.container_name.as_ref().filter(|name| *name != draft.name.as_str());
     for attachment in attachments.iter_mut().filter(|_| alias.is_some()) {
         attachment.aliases.extend(alias.cloned());
@@ -346,13 +351,6 @@ fn is_declared(cx: &mut Cx, spot: &Spot<NetworkAttachment>, world: &World<'_>) -
     if key == networks::DEFAULT || world.networks.contains_key(key) {
         return true;
     }
-    let names: Vec<&str> = world.networks.keys().map(String::as_str).take(CANDIDATES_MAX).collect();
-    let message = format!("network \"{key}\" is not declared{}", listing(&names));
-    let Place { at, path } = &spot.place;
-    let mut problem = Problem::new(ErrorCode::UnknownNetwork, *at, path, message)
-        .with("network", key)
-        .with_declared(&names);
-    problem.suggestion = cx.nearest(key, names);
-    cx.push(problem);
+    cx.undeclared(ErrorCode::UnknownNetwork, "network", key, &spot.place, world.networks.keys());
     false
 }

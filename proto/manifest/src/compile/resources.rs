@@ -1,4 +1,4 @@
-//! Limits and reservations: `deploy.resources` first, then the service's own older fields.
+//! Decodes resource limits and reservations. `deploy.resources` overrides the service-level fields.
 
 use super::cx::{Cx, Fields, Item};
 use super::deploy::{Deploy, memory_limit};
@@ -62,7 +62,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, deploy: &Deploy) -> Resou
     resources
 }
 
-/// `deploy.resources` wins over the older field; a difference draws a warning.
+/// Prefers the value from `deploy.resources`, and warns if the service-level field differs.
 fn prefer<T: PartialEq>(
     cx: &mut Cx,
     fields: &Fields<'_>,
@@ -92,7 +92,7 @@ fn memory_swap(cx: &mut Cx, fields: &Fields<'_>) -> Option<i64> {
     if item.text(cx)? == "-1" { Some(-1) } else { item.size(cx) }
 }
 
-/// A number of microseconds, or a duration.
+/// Decodes a number of microseconds, or a duration.
 fn microseconds(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Option<i64> {
     let item = fields.get(key)?;
     if item.text(cx)?.parse::<i64>().is_ok() {
@@ -101,7 +101,7 @@ fn microseconds(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Option<i64> {
     i64::try_from(item.duration(cx)?.0.checked_mul(1_000)?).ok()
 }
 
-/// `0-2,4`.
+/// Decodes a CPU list such as `0-2,4`.
 fn cpuset(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     let text = item.word(cx)?;
     let number = |text: &str| text.parse::<u16>().ok();
@@ -157,6 +157,7 @@ fn ulimit(cx: &mut Cx, name: &str, item: &Item<'_>) -> Option<Ulimit> {
     let fields = item.map(cx, &ULIMIT);
     let soft = fields.require(cx, "soft")?.int(cx, -1..=i64::MAX)?;
     let hard = fields.require(cx, "hard")?.int(cx, -1..=i64::MAX)?;
+    // -1 means unlimited.
     if hard != -1 && (soft > hard || soft == -1) {
         cx.fail(&item.place, Reason::Conflict, format!("soft limit {soft} is above hard {hard}"));
     }

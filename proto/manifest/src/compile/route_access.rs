@@ -1,4 +1,4 @@
-//! Who may use a route: passwords, networks, rates.
+//! Decodes the access control of a route: basic auth, IP allow and deny lists, and rate limits.
 
 use super::cx::{Cx, Item, Place, Spot};
 use super::route_headers::is_token;
@@ -12,13 +12,14 @@ use jaco_model::spec::{BasicAuth, RateKey, RateLimit};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The users that are written out, and the secret that has them instead.
+/// Decodes `basic_auth`. Also returns the name of the secret with the password file, if any.
 pub(super) fn basic_auth(
     cx: &mut Cx,
     item: &Item<'_>,
 ) -> (Option<BasicAuth>, Option<Spot<String>>) {
     let fields = item.map(cx, &AUTH);
     let realm = fields.word(cx, "realm").unwrap_or_default();
+    // The realm is sent as a quoted string in `WWW-Authenticate`.
     if realm.chars().any(|c| c.is_control() || c == '"' || c == '\\' || !c.is_ascii()) {
         let message = "a realm has printable ASCII characters without quotes";
         cx.fail(&item.place, Reason::Format, message);
@@ -33,7 +34,7 @@ pub(super) fn basic_auth(
     (Some(BasicAuth { realm, users, forward }), secret)
 }
 
-/// A list of `{name, hash}` or of `name:hash`, or a map from name to hash.
+/// Decodes a list of `{name, hash}` or `name:hash`, or a map from name to hash.
 fn users(cx: &mut Cx, item: &Item<'_>) -> BTreeMap<String, String> {
     let mut users = BTreeMap::new();
     if item.is_map() && !is_one_user(item) {
@@ -52,7 +53,8 @@ fn users(cx: &mut Cx, item: &Item<'_>) -> BTreeMap<String, String> {
     users
 }
 
-/// Whether a map is a user whose list was forgotten, and not users named `name` and `hash`.
+/// Returns true if the map is a single `{name, hash}` entry rather than two users called `name` and
+/// `hash`.
 fn is_one_user(item: &Item<'_>) -> bool {
     let name = item.node.get("name").map(|node| &node.value);
     item.node.get("hash").is_some()
@@ -100,7 +102,7 @@ fn check_hash(cx: &mut Cx, place: &Place, hash: &str) {
     }
 }
 
-/// Lines of `name:hash`, as htpasswd writes them. The number of the line that is none otherwise.
+/// Parses an htpasswd file (`name:hash` lines). The error is the number of the first invalid line.
 pub(super) fn password_file(text: &str) -> Result<BTreeMap<String, String>, usize> {
     let mut users = BTreeMap::new();
     for (index, line) in text.lines().map(str::trim).enumerate() {
@@ -118,19 +120,19 @@ fn is_hash(text: &str) -> bool {
     ["$2a$", "$2b$", "$2y$", "$argon2id$"].iter().any(|start| text.starts_with(start))
 }
 
-/// Whether a hash lacks some of its parts, so that it matches no password.
+/// Returns true if a hash is incomplete and therefore matches no password.
 pub(super) fn is_cut(hash: &str) -> bool {
     let parts: Vec<&str> = hash.split('$').collect();
     is_hash(hash)
         && match parts.as_slice() {
             ["", "argon2id", .., salt, hash] => salt.is_empty() || hash.is_empty(),
-            // Algorithm, cost, then 22 characters of salt and 31 of the hash.
+            // bcrypt: algorithm, cost, then 22 characters of salt and 31 of hash.
             ["", _, _, rest] => rest.len() != 53,
             _ => true,
         }
 }
 
-/// A list of addresses or CIDR blocks, or one.
+/// Decodes one or more addresses or CIDR blocks.
 pub(super) fn networks(cx: &mut Cx, item: Option<&Item<'_>>) -> Vec<IpNet> {
     let mut made = Vec::new();
     for entry in item.map(Item::one_or_many).unwrap_or_default() {
@@ -149,8 +151,8 @@ pub(super) fn networks(cx: &mut Cx, item: Option<&Item<'_>>) -> Vec<IpNet> {
     made
 }
 
-/// IPv4 blocks that are written as IPv6 (`::ffff:10.0.0.0/104`) as IPv4: the proxy compares clients
-/// with these.
+/// Converts an IPv4-mapped block (`::ffff:10.0.0.0/104`) to IPv4, the form in which the proxy
+/// compares client addresses.
 fn unmapped(network: IpNet) -> IpNet {
     let IpNet::V6(six) = network else { return network };
     let four = six.addr().to_ipv4_mapped().zip(six.prefix_len().checked_sub(96));

@@ -1,4 +1,4 @@
-//! Routes against services, secrets and each other.
+//! Checks routes against services, secrets and each other.
 
 use super::cx::{Cx, Spot};
 use super::domain::shown;
@@ -13,10 +13,11 @@ use jaco_model::ErrorCode;
 use jaco_model::spec::{NetworkMode, RouteSpec, RouteTarget, UpstreamProtocol};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Routes of one source; sources come with the strongest first.
+/// The routes from one source, such as jaco.yaml.
 pub(super) type Source = Vec<Route>;
 
-/// Merges the sources by (domain, path), checks what is left, and gives it sorted.
+/// Merges `sources` (highest precedence first) by domain and path, checks the routes and returns
+/// them sorted.
 pub(super) fn check(
     cx: &mut Cx,
     sources: Vec<Source>,
@@ -27,6 +28,8 @@ pub(super) fn check(
 ) -> Vec<RouteSpec> {
     let mut kept: Vec<Route> = Vec::new();
     for source in sources {
+        // Only earlier sources override a route. Duplicates within a source are kept, so that
+        // `check_unique` reports them.
         let stronger: BTreeSet<(String, String)> = kept.iter().map(key).collect();
         for route in source {
             if !stronger.contains(&key(&route)) {
@@ -67,7 +70,8 @@ pub(super) fn check(
     specs
 }
 
-/// Whether `tls` is a word for yes or no, and no secret's name; then it is reported.
+/// Reports a `tls` value that is a boolean rather than the name of a secret. Returns true if it
+/// did.
 fn check_boolean(cx: &mut Cx, objects: &Declared, tls: &Spot<String>) -> bool {
     let meant = match tls.value.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => "auto",
@@ -140,7 +144,7 @@ fn check_tls(cx: &mut Cx, routes: &[Route], acme: bool) {
     }
 }
 
-/// What a service says is spoken at its port (`app_protocol`).
+/// Returns the upstream protocol that the target port's `app_protocol` declares.
 fn spoken(services: &Services<'_>, target: &RouteTarget) -> UpstreamProtocol {
     let ports = services.enabled(&target.service).into_iter().flat_map(|draft| &draft.ports);
     let mut ports = ports.filter(|port| port.value.target == target.port);

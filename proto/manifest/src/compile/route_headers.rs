@@ -1,4 +1,4 @@
-//! Header rules of a route.
+//! Decodes the header rules of a route.
 
 use super::cx::{Cx, Item, Place};
 use super::route_keys::{HEADERS, RULES};
@@ -7,7 +7,7 @@ use jaco_model::spec::HeaderRules;
 
 const PLACEHOLDERS: [&str; 4] = ["client_ip", "host", "scheme", "request_id"];
 
-/// Headers that belong to one connection (RFC 9110, 7.6.1), and those the proxy needs itself.
+/// Hop-by-hop headers (RFC 9110, 7.6.1) and other headers that the proxy manages.
 const OF_THE_PROXY: [&str; 10] = [
     "connection",
     "content-length",
@@ -21,7 +21,7 @@ const OF_THE_PROXY: [&str; 10] = [
     "upgrade",
 ];
 
-/// Rules for requests, and for answers.
+/// Returns the request rules and the response rules.
 pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> (HeaderRules, HeaderRules) {
     let fields = item.map(cx, &HEADERS);
     let mut of = |key: &str| match fields.get(key) {
@@ -53,7 +53,7 @@ fn rules(cx: &mut Cx, item: &Item<'_>, of_answers: bool) -> HeaderRules {
     made
 }
 
-/// Refuses what would end a header or be no text in one.
+/// Rejects control characters, which could end the header, and non-ASCII characters.
 pub(super) fn check_text(cx: &mut Cx, item: &Item<'_>, text: &str) {
     if text.chars().any(char::is_control) {
         cx.fail(&item.place, Reason::Format, "a header has no control characters");
@@ -62,8 +62,7 @@ pub(super) fn check_text(cx: &mut Cx, item: &Item<'_>, text: &str) {
     }
 }
 
-/// Refuses names in braces that nothing is put in for. Other text in braces, such as JSON, is sent
-/// as it is.
+/// Rejects unknown `{placeholder}` names. Other text in braces, such as JSON, is sent unchanged.
 pub(super) fn check_placeholders(cx: &mut Cx, item: &Item<'_>, text: &str, known: &[&str]) {
     let names = text.split('{').skip(1).filter_map(|rest| rest.split_once('}'));
     let is_name =
@@ -75,7 +74,7 @@ pub(super) fn check_placeholders(cx: &mut Cx, item: &Item<'_>, text: &str, known
     }
 }
 
-/// Whether a text is a token of HTTP (RFC 9110, 5.6.2).
+/// Returns true if `text` is an HTTP token (RFC 9110, 5.6.2).
 pub(super) fn is_token(text: &str) -> bool {
     let legal = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     !text.is_empty() && text.chars().all(legal)

@@ -1,7 +1,7 @@
-//! Every key of a route and of the maps within it, with type, default and effect.
+//! Schemas of a route and its nested maps, with the type, default and effect of each key.
 //!
-//! `docs/manual/routes.md` prints these tables (`route_manual.rs`). The decoders are in `routes.rs`
-//! and `route_*.rs`.
+//! `routes_doc.rs` generates the tables in `docs/manual/routes.md` from these schemas. The decoders
+//! are in `routes.rs` and `route_*.rs`.
 
 use super::schema::{Schema, closed, h, o, r};
 
@@ -82,7 +82,7 @@ pub(super) const ROUTE: Schema = Schema {
     ])
 };
 
-/// What Traefik, Caddy, nginx and Kubernetes call it.
+/// Keys of Traefik, Caddy, nginx and Kubernetes with their JACO equivalents, for suggestions.
 const SYNONYMS: &[(&str, &str)] = &[
     ("add_header", "headers.response.set"),
     ("affinity", "sticky"),
@@ -219,7 +219,7 @@ pub(super) const MAINTENANCE: Schema = Schema {
     ])
 };
 
-/// `maintenance.body` from a file, which this version does not run.
+/// `maintenance.body` read from a file; validated but not implemented.
 pub(super) const BODY: Schema = closed(&[h("file")]);
 
 pub(super) const STICKY: Schema = Schema {

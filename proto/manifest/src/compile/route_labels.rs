@@ -1,7 +1,9 @@
-//! Routes from what services say to Traefik, caddy-docker-proxy and nginx-proxy.
+//! Translates labels and variables for Traefik, caddy-docker-proxy and nginx-proxy into routes.
 //!
-//! A reader for each proxy makes candidates, in the keys that a user would write. This file settles
-//! which of them become routes, so that no request reaches a service past a guard that it had.
+//! One reader per proxy produces candidates, expressed in ordinary route keys. This module selects
+//! the candidates that become routes. No request may bypass a guard (basic auth, IP list, rate
+//! limit) that the original proxy enforced. Tested in
+//! `actors/ingress/core/tests/request/labels.rs`.
 
 mod caddy;
 mod candidate;
@@ -20,10 +22,11 @@ use candidate::{Candidate, Labelled, Scheme};
 use jaco_model::name::{ANY_HOST, is_under_wildcard};
 use std::collections::BTreeSet;
 
-/// Candidates of one deployment; each is compared with all others.
+/// Maximum number of candidates per deployment, because comparing them is quadratic.
 const CANDIDATES_MAX: usize = 1_000;
 
-/// Adds the routes of labels as the weakest source or, unless they are wanted, a notice.
+/// Appends the routes from labels as the source with the lowest precedence. If the translation is
+/// not enabled, only adds a notice that suggests it.
 pub(super) fn add(
     cx: &mut Cx,
     mut sources: Vec<Source>,
@@ -63,7 +66,7 @@ fn offer(cx: &mut Cx, all: &[Labelled<'_>], written: &[&Route]) {
     }
 }
 
-/// Repeats each candidate that names no host for the hosts of the others.
+/// Adds a copy of each host-less candidate for every host that another candidate names.
 fn with_hosts<'d>(found: &[Candidate<'d>]) -> Vec<Candidate<'d>> {
     let hosts: BTreeSet<&String> = found.iter().flat_map(|it| &it.host).collect();
     let repeated = found.iter().filter(|it| it.host.is_none()).flat_map(|it| {
@@ -94,6 +97,8 @@ fn settle(cx: &mut Cx, candidates: &[Candidate<'_>], written: &[&Route]) -> Vec<
             }
         }
     }
+    // Requests for a rejected candidate could fall through to a broader route that lacks its
+    // guards, so they are blocked with 403.
     for one in refused {
         let all = || made.iter().chain(written.iter().copied());
         let is_exposed = all().any(|route| would_take(route, one));
@@ -110,8 +115,9 @@ fn settle(cx: &mut Cx, candidates: &[Candidate<'_>], written: &[&Route]) -> Vec<
     made
 }
 
-/// Whether a candidate for HTTPS stands for this one too: its route leads plain requests there. One
-/// for both schemes may have guarded HTTPS as well, and stays if it has a guard.
+/// Returns true if an HTTPS candidate with the same host and path replaces this one; its route
+/// redirects plain HTTP. A guarded candidate for both schemes is kept, because its guard may have
+/// applied to HTTPS too.
 fn has_secure_twin(one: &Candidate<'_>, candidates: &[Candidate<'_>]) -> bool {
     let mut secure = candidates.iter().filter(|it| it.scheme == Scheme::Https && !it.is_implied);
     let yields = match one.scheme {
@@ -124,14 +130,14 @@ fn has_secure_twin(one: &Candidate<'_>, candidates: &[Candidate<'_>]) -> bool {
 
 enum Verdict {
     Made(Box<Route>),
-    /// Another candidate got all its requests, and goes on getting them.
+    /// Another candidate received all of its requests and still does.
     Unreachable(String),
-    /// Its requests must reach no service.
+    /// The candidate cannot be translated, so its requests must not reach any service.
     Refused(String),
 }
 
-/// Here the longest path wins, and in Traefik the highest priority: a candidate stands where both
-/// agree.
+/// Decides whether a candidate becomes a route. JACO selects the longest path and Traefik the
+/// highest priority, so a candidate is accepted only if both rules agree.
 fn judge(one: &Candidate<'_>, rivals: &[&Candidate<'_>]) -> Verdict {
     let stronger = rivals.iter().filter(|it| it.outranks(one)).max_by_key(|it| it.priority);
     let route = one.route();
@@ -149,7 +155,7 @@ fn judge(one: &Candidate<'_>, rivals: &[&Candidate<'_>]) -> Verdict {
     }
 }
 
-/// Whether a route would get requests of a candidate that has none of its own.
+/// Returns true if `route` would receive the requests of a candidate that has no route.
 fn would_take(route: &Route, one: &Candidate<'_>) -> bool {
     let domain = &route.domain.value;
     let serves =
@@ -157,7 +163,8 @@ fn would_take(route: &Route, one: &Candidate<'_>) -> bool {
     one.host.as_ref().is_some_and(serves) && one.path.starts_with(&route.path.value)
 }
 
-/// A domain has one TLS mode: that of its written routes, else `off` if it was only ever plain.
+/// Sets the TLS mode, which must be uniform per domain: the mode of the domain's explicit routes,
+/// or `off` if all its candidates are HTTP-only.
 fn settle_tls(route: &mut Route, rivals: &[&Candidate<'_>], written: &[&Route]) {
     let domain = &route.domain;
     let mut own =

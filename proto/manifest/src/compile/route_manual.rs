@@ -1,7 +1,7 @@
-//! Keeps `docs/manual/routes.md` in step with the key tables of routes, and its examples true.
+//! Checks `docs/manual/routes.md` against the route schemas and compiles its examples.
 //!
-//! The page is written by hand except for its tables: each stands below a comment that names its
-//! keys. `UPDATE_GOLDEN=1` writes the tables, and what the examples compile to.
+//! The page is hand-written except for its tables, each of which follows an HTML comment that lists
+//! its keys. `UPDATE_GOLDEN=1` rewrites the tables and the compiled examples.
 
 use super::route_keys::ROUTE;
 use super::schema::{Key, Schema, Treatment};
@@ -14,7 +14,7 @@ use std::fmt::Write;
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/routes.md");
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/manual/routes.txt");
 
-/// What the examples refer to. A secret of which only the file's name is known counts as there.
+/// The compose file that the examples refer to. The secret files do not have to exist.
 const COMPOSE: &str = "
 services: {web: {image: web}, api: {image: api}}
 secrets: {staff: {file: ./staff}, shop-cert: {file: ./cert}, key: {file: ./key}}
@@ -34,7 +34,7 @@ fn the_manual_lists_every_key_of_a_route() {
     assert_eq!(listed, all, "each key is in exactly one table");
 }
 
-/// The page with the tables that its comments ask for. The paths of their keys are added.
+/// Returns the page with regenerated tables, and appends the paths of their keys to `listed`.
 fn with_tables(page: &str, listed: &mut Vec<String>) -> String {
     let mut out = String::new();
     let mut lines = page.lines().peekable();
@@ -70,7 +70,7 @@ fn inner(path: &str) -> &'static Schema {
     names.fold(first, |schema, name| key(schema, name).unwrap())
 }
 
-/// All keys that may be written, by path.
+/// Returns all accepted keys by path.
 fn paths(schema: &Schema, above: &str) -> BTreeMap<String, &'static Key> {
     let mut found = BTreeMap::new();
     for key in schema.keys.iter().filter(|key| key.treatment == Treatment::Honoured) {
@@ -137,7 +137,7 @@ fn defaults_of_the_manual_are_those_of_the_program() {
     assert!(compared >= 20, "only {compared} defaults were compared");
 }
 
-/// An example as jaco.yaml: all routes, or options of one.
+/// Wraps an example, either a `routes` list or the options of one route, as a jaco.yaml.
 fn overlay(example: &str) -> String {
     if example.starts_with("routes:") {
         return example.to_owned();
@@ -166,7 +166,7 @@ fn compiled(overlay: &str) -> Outcome {
     compile(&input)
 }
 
-/// Each value of all routes by its path.
+/// Flattens all routes into a map from path to value.
 fn options(outcome: &Outcome) -> BTreeMap<String, String> {
     fn flatten(value: &Value, path: &str, out: &mut BTreeMap<String, String>) {
         match value {
@@ -184,7 +184,7 @@ fn options(outcome: &Outcome) -> BTreeMap<String, String> {
     out
 }
 
-/// `routes[0].headers` as `routes.headers`.
+/// Turns `routes[0].headers` into `routes.headers`.
 fn without_indices(path: &str) -> String {
     let mut parts = path.split('[');
     let first = parts.next().unwrap_or_default().to_owned();

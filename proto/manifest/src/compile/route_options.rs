@@ -1,4 +1,4 @@
-//! Options of a route, checked in full. Their keys are in `route_keys.rs`.
+//! Decodes and validates the options of a route. The schemas are in `route_keys.rs`.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::route_access as access;
@@ -14,26 +14,25 @@ use jaco_model::spec::{
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// Longest page of a route, in bytes.
+/// Maximum size of an error or maintenance page, in bytes.
 pub(super) const PAGE_MAX: usize = 64 << 10;
 
-/// What was written, and what it refers to.
+/// The decoded options and the secrets and configs that they refer to.
 #[derive(Debug, Default)]
 pub(super) struct Decoded {
     pub(super) options: RouteOptions,
-    /// The route answers by itself: a redirect, or maintenance that is on.
+    /// True if the proxy responds itself, with a redirect or a maintenance page.
     pub(super) answers: bool,
-    /// What is spoken at the service's port, if it is written.
+    /// `upstream_protocol`, if set.
     pub(super) protocol: Option<UpstreamProtocol>,
-    /// Whether the certificate of an https service is checked.
+    /// Verify the certificate of an HTTPS upstream.
     pub(super) verify: bool,
-    /// The secret with names and passwords.
+    /// Name of the secret that holds the htpasswd file.
     pub(super) password_file: Option<Spot<String>>,
-    /// Names of the configs with the pages of some statuses.
+    /// Status and config name of each error page.
     pub(super) pages: Vec<(u16, Spot<String>)>,
 }
 
-/// Checks every option of a route.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Decoded {
     let mut decoded = Decoded::default();
     if let Some(item) = fields.get("redirect") {
@@ -78,7 +77,7 @@ fn small(cx: &mut Cx, fields: &Fields<'_>, decoded: &mut Decoded) {
     let protocols = [
         ("http", UpstreamProtocol::Http),
         ("h2c", UpstreamProtocol::H2c),
-        // As `app_protocol` says it.
+        // The spelling used by `app_protocol`.
         ("http2", UpstreamProtocol::H2c),
         ("https", UpstreamProtocol::Https),
         ("grpc", UpstreamProtocol::Grpc),
@@ -94,7 +93,7 @@ fn small(cx: &mut Cx, fields: &Fields<'_>, decoded: &mut Decoded) {
     options.compress = fields.boolean(cx, "compress").unwrap_or_default();
     options.body_limit =
         fields.size(cx, "body_limit").and_then(|n| u64::try_from(n).ok()).filter(|n| *n > 0);
-    // An unquoted `off` is a boolean in older YAML and reaches us as that.
+    // YAML 1.1 tools read an unquoted `off` as a boolean and may write it back as `false`.
     let logs = [
         ("off", AccessLog::Off),
         ("false", AccessLog::Off),
@@ -111,7 +110,7 @@ fn small(cx: &mut Cx, fields: &Fields<'_>, decoded: &mut Decoded) {
     options.tls_pending_refuse = pending.unwrap_or_default();
 }
 
-/// A duration that is sent in seconds: a part of one would be none.
+/// Decodes a duration that is sent in whole seconds, and warns if it rounds down to 0.
 fn whole_seconds(cx: &mut Cx, item: &Item<'_>) -> Option<Millis> {
     let duration = item.duration(cx)?;
     if (1..1_000).contains(&duration.0) {
@@ -156,7 +155,7 @@ fn redirect(cx: &mut Cx, item: &Item<'_>) -> Option<Redirect> {
     }
     headers::check_text(cx, &target, text);
     headers::check_placeholders(cx, &target, text, &["host", "path", "scheme"]);
-    // Where the address has the path already, nobody wants it twice.
+    // If the target contains `{path}`, appending the path would duplicate it.
     made.keep_path = said.unwrap_or(!text.contains("{path}"));
     if made.keep_path && text.contains("{path}") {
         let message = "the path comes twice, by {path} and by keep_path; write keep_path: false";
@@ -168,7 +167,7 @@ fn redirect(cx: &mut Cx, item: &Item<'_>) -> Option<Redirect> {
     Some(made)
 }
 
-/// A URL or path with the host in its ASCII form and the rest encoded, as `Location` needs it.
+/// Converts the host to ASCII and percent-encodes the rest, as the `Location` header requires.
 fn ascii_url(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();
@@ -181,7 +180,7 @@ fn ascii_url(text: &str) -> String {
     format!("{scheme}{host}{}", route_path::encoded(path))
 }
 
-/// `None` when it is off.
+/// Returns `None` if maintenance is disabled.
 fn maintenance(cx: &mut Cx, item: &Item<'_>) -> Option<Maintenance> {
     let mut made =
         Maintenance { status: 503, retry_after: Millis::secs(300), body: None, allow: Vec::new() };
@@ -209,7 +208,7 @@ fn maintenance(cx: &mut Cx, item: &Item<'_>) -> Option<Maintenance> {
 }
 
 fn sticky(cx: &mut Cx, item: &Item<'_>) -> Option<Sticky> {
-    // A cookie without a name gets that of its route.
+    // `Route::spec` replaces an empty cookie name with one derived from the route.
     let mut made = Sticky { cookie: String::new(), ttl: Millis(0), same_site: SameSite::Lax };
     if !item.is_map() {
         return item.boolean(cx).unwrap_or_default().then_some(made);
@@ -228,7 +227,7 @@ fn sticky(cx: &mut Cx, item: &Item<'_>) -> Option<Sticky> {
     Some(made)
 }
 
-/// `lb`: the name of a policy, or a map.
+/// Decodes `lb`: the name of a policy, or a map.
 fn load_balancer(cx: &mut Cx, item: &Item<'_>) -> LoadBalancing {
     let mut made = LoadBalancing::default();
     if !item.is_map() {
@@ -296,7 +295,7 @@ fn methods(cx: &mut Cx, fields: &Fields<'_>) -> BTreeSet<String> {
     made
 }
 
-/// A map from a status to the name of a config.
+/// Decodes a map from status to config name.
 fn error_pages(cx: &mut Cx, item: &Item<'_>) -> Vec<(u16, Spot<String>)> {
     let mut pages = Vec::new();
     for (written, place, value) in item.entries(cx) {

@@ -1,9 +1,10 @@
-//! Paths of routes, in the form that requests have them.
+//! Validates route paths and percent-encodes them to match request paths.
 
 use super::cx::{Cx, Item};
 use crate::Reason;
 
-/// An absolute prefix without query and `..`; `/` is every path.
+/// Decodes an absolute path prefix without a query or `..`. `/` becomes the empty prefix, which
+/// matches every path.
 pub(super) fn decode(cx: &mut Cx, item: &Item<'_>, by_characters: bool) -> Option<String> {
     let text = item.text(cx)?;
     let fault = if !text.is_empty() && !text.starts_with('/') {
@@ -24,11 +25,12 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>, by_characters: bool) -> Optio
                        everything below it";
         cx.warn(&item.place, message);
     }
+    // A trailing slash is significant only with `path_match: characters`.
     Some(encoded(if by_characters && text != "/" { text } else { text.trim_end_matches('/') }))
 }
 
-/// The text with the escapes that a browser makes (WHATWG URL, path percent-encode set); what is
-/// escaped already stays.
+/// Percent-encodes `text` as browsers do (WHATWG URL, path percent-encode set). Existing escapes
+/// are kept.
 pub(super) fn encoded(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {

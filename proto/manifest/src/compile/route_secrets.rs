@@ -1,8 +1,8 @@
-//! Secrets and configs that routes refer to: certificates with keys, names with passwords, pages;
-//! and what providers of DNS sign with.
+//! Resolves the secrets and configs that routes and DNS providers refer to: certificates, password
+//! files, error pages and credentials.
 //!
-//! Only the client can read their files. It learns here which it needs, and sends their content
-//! beside the documents; the server finds it there.
+//! Only the client can read their files. Compiling reports which ones are needed, and the client
+//! sends their content to the server with the documents.
 
 use super::cx::{Cx, Spot};
 use super::objects::{Declared, Kind, ObjectSource};
@@ -14,16 +14,16 @@ use jaco_model::pem_bundle::PemBundle;
 use jaco_model::spec::SecretText;
 use std::collections::BTreeMap;
 
-/// What routes took and still need.
+/// Tracks the secrets and configs that routes use.
 pub(super) struct RouteSecrets<'a> {
-    /// Content by name, as far as it is known.
+    /// Content of the secrets supplied by the caller, by name.
     known: &'a BTreeMap<String, SecretText>,
     configs: &'a BTreeMap<String, String>,
     /// Content that goes into the spec.
     pub(super) used: BTreeMap<String, SecretText>,
-    /// What the client has to read.
+    /// Secrets that the client has to read.
     pub(super) wanted: BTreeMap<String, ObjectSource>,
-    /// The same of configs.
+    /// Configs that the client has to read.
     pub(super) wanted_configs: BTreeMap<String, ObjectSource>,
 }
 
@@ -36,7 +36,7 @@ impl<'a> RouteSecrets<'a> {
         RouteSecrets { known, configs, used, wanted, wanted_configs }
     }
 
-    /// The text of a config that is a page.
+    /// Returns the content of the config that holds an error page.
     pub(super) fn page(
         &mut self,
         cx: &mut Cx,
@@ -64,7 +64,7 @@ impl<'a> RouteSecrets<'a> {
         Some(text)
     }
 
-    /// The certificate of a domain with its chain and key, for the spec.
+    /// Checks that the secret holds a certificate and key for `domain`, and adds it to the spec.
     pub(super) fn certificate(
         &mut self,
         cx: &mut Cx,
@@ -88,7 +88,7 @@ impl<'a> RouteSecrets<'a> {
                 return cx.push(problem.with("reason", reason));
             }
         };
-        // Once, however many routes have it.
+        // Warn once per secret, not once per route.
         if self.used.insert(secret.clone(), text).is_none() {
             for warning in bundle.warnings {
                 cx.warn(&name.place, format!("secret \"{secret}\": {warning}"));
@@ -96,7 +96,7 @@ impl<'a> RouteSecrets<'a> {
         }
     }
 
-    /// What a provider of DNS needs, for the spec.
+    /// Adds the credentials of a DNS provider to the spec.
     pub(super) fn credentials(&mut self, cx: &mut Cx, objects: &Declared, name: &Spot<String>) {
         let Some(text) = self.content(cx, objects, name) else { return };
         if text.reveal().trim().is_empty() {
@@ -106,7 +106,7 @@ impl<'a> RouteSecrets<'a> {
         self.used.insert(name.value.clone(), text);
     }
 
-    /// Names and hashes of a password file.
+    /// Returns the users and hashes of a password file.
     pub(super) fn users(
         &mut self,
         cx: &mut Cx,

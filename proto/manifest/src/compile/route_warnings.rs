@@ -1,6 +1,7 @@
-//! Values of routes that are valid and have no effect, or fail when a request comes.
+//! Warns about route options that are valid but have no effect or fail at request time.
 //!
-//! Each is a warning: files with them have been accepted, and some do what they are for in part.
+//! These are not errors, because existing manifests must stay valid and some of the options work in
+//! part.
 
 use super::cx::Cx;
 use super::domain;
@@ -10,13 +11,14 @@ use crate::Reason;
 use jaco_model::spec::{RouteSpec, SameSite, Sticky, TlsMode, UpstreamProtocol};
 use std::collections::BTreeSet;
 
-/// Statuses of errors that the proxy itself sends for a route, besides that of maintenance.
+/// Error statuses that the proxy generates itself, apart from the maintenance status.
 const OWN_ERRORS: [u16; 12] = [400, 401, 403, 405, 408, 413, 417, 429, 501, 502, 503, 504];
 
-/// Longest path of a redirect that is followed: it is compared once for each of its segments.
+/// Maximum length of a redirect path that is checked for loops. The check costs one lookup per
+/// segment.
 const TARGET_MAX: usize = 1024;
 
-/// Warns about one route, which has become `spec`.
+/// Adds the warnings for `route`, which was compiled to `spec`.
 pub(super) fn check(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
     for (key, is_idle, why) in idle(spec) {
         if let Some(place) = route.written.get(key).filter(|_| is_idle) {
@@ -27,7 +29,7 @@ pub(super) fn check(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
     check_pages(cx, route, spec);
 }
 
-/// Options that have no effect beside others, by key.
+/// Returns `(key, has no effect, warning)` for each option that depends on other options.
 fn idle(spec: &RouteSpec) -> [(&'static str, bool, &'static str); 7] {
     let options = &spec.options;
     let is_plain = spec.tls == TlsMode::Off;
@@ -68,11 +70,11 @@ fn idle(spec: &RouteSpec) -> [(&'static str, bool, &'static str); 7] {
     ]
 }
 
-/// Users who can never log in.
+/// Warns about users who can never log in.
 fn check_users(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
     let Some(auth) = &spec.options.basic_auth else { return };
     let Some(place) = route.written.get("basic_auth") else { return };
-    // Without its content, a file has no users yet.
+    // A password file that has not been read yet also yields no users.
     if auth.users.is_empty() && route.password_file.is_none() {
         cx.warn(place, "there is no user, so nobody can log in");
     }
@@ -81,7 +83,7 @@ fn check_users(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
     }
 }
 
-/// Pages that are never sent: they do not replace errors of the service.
+/// Warns about error pages that are never sent. Pages replace only the proxy's own errors.
 fn check_pages(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
     let Some(place) = route.written.get("error_pages") else { return };
     let own = spec.options.maintenance.as_ref().map(|made| made.status);
@@ -116,8 +118,8 @@ pub(super) fn check_names(cx: &mut Cx, routes: &[Route], specs: &[RouteSpec]) {
     }
 }
 
-/// Reports redirects that lead to the route that they come from. The plainest form of it has always
-/// been refused.
+/// Reports redirect loops. A redirect to exactly the route's own address is an error; other loops
+/// are warnings.
 pub(super) fn check_loops(cx: &mut Cx, routes: &[Route], specs: &[RouteSpec]) {
     let all = specs.iter().map(|spec| (spec.domain.as_str(), spec.path.as_str())).collect();
     for (route, spec) in routes.iter().zip(specs) {
@@ -133,7 +135,7 @@ pub(super) fn check_loops(cx: &mut Cx, routes: &[Route], specs: &[RouteSpec]) {
     }
 }
 
-/// Whether a client that is sent elsewhere comes to the same route again.
+/// Returns true if the redirect target matches the same route again.
 fn leads_back(spec: &RouteSpec, all: &BTreeSet<(&str, &str)>) -> bool {
     let Some(redirect) = &spec.options.redirect else { return false };
     let to = redirect.to.replace("{path}", &spec.path).replace("{host}", &spec.domain);
@@ -141,12 +143,12 @@ fn leads_back(spec: &RouteSpec, all: &BTreeSet<(&str, &str)>) -> bool {
     let (scheme, rest) = to.split_once("://").unwrap_or(("{scheme}", to));
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let is_here = host.is_empty() || host == spec.domain;
-    // HTTPS for a route without it is what a proxy in front does.
+    // If the route has no TLS, HTTPS must be served by an external proxy, so this is not a loop.
     let is_served = scheme != "https" || spec.tls != TlsMode::Off;
     if !is_here || !is_served || path.len() > TARGET_MAX {
         return false;
     }
-    // The longest path that is a route's takes the request.
+    // Find the route with the longest matching prefix.
     let mut prefix = path.trim_end_matches('/');
     while !all.contains(&(&spec.domain, prefix)) {
         let Some(at) = prefix.rfind('/') else { return false };

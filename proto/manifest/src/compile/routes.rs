@@ -1,4 +1,4 @@
-//! Routes: which requests go to which port of which service.
+//! Decodes routes, which map a domain and path to a port of a service.
 
 use super::cx::{Cx, Fields, Item, Place, Spot};
 use super::route_keys::ROUTE;
@@ -11,7 +11,7 @@ use jaco_model::spec::{
 use jaco_model::{DeploymentName, ServiceName, name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What other routes and services are checked against.
+/// A decoded route with the source locations that the cross checks need.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     pub(super) domain: Spot<String>,
@@ -19,27 +19,27 @@ pub(super) struct Route {
     pub(super) service: Option<Spot<ServiceName>>,
     pub(super) tls: Option<Spot<String>>,
     pub(super) port: Option<u16>,
-    /// `None` takes what the service says of the port.
+    /// `None` uses the `app_protocol` of the service's port.
     pub(super) protocol: Option<UpstreamProtocol>,
     pub(super) verify: bool,
     pub(super) challenge: Challenge,
     pub(super) shared_with: BTreeSet<DeploymentName>,
     pub(super) options: RouteOptions,
-    /// The secret with names and passwords.
+    /// Name of the secret that holds the htpasswd file.
     pub(super) password_file: Option<Spot<String>>,
-    /// Names of the configs with the pages of some statuses.
+    /// Status and config name of each error page.
     pub(super) pages: Vec<(u16, Spot<String>)>,
-    /// Places of the keys that were written.
+    /// Locations of the keys that are set explicitly.
     pub(super) written: BTreeMap<&'static str, Place>,
 }
 
 impl Route {
-    /// The secret with its own certificate.
+    /// Returns the name of the secret that holds a custom certificate.
     pub(super) fn certificate(&self) -> Option<&Spot<String>> {
         self.tls.as_ref().filter(|tls| !matches!(tls.value.as_str(), "auto" | "off"))
     }
 
-    /// What the proxy gets. `acme` says what a route without `tls` means.
+    /// Builds the spec. `tls` defaults to `auto` if `acme` is true, otherwise to `off`.
     pub(super) fn spec(&self, acme: bool) -> RouteSpec {
         let tls = match self.tls.as_ref().map(|tls| tls.value.as_str()) {
             Some("auto") => TlsMode::Auto,
@@ -82,7 +82,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Route> {
     item.list(cx).iter().filter_map(|item| route(cx, item, None)).collect()
 }
 
-/// Decodes the `routes` of a service's own `x-jaco`, which name no service.
+/// Decodes the `routes` in a service's `x-jaco`, which implicitly target that service.
 pub(super) fn decode_of_service(
     cx: &mut Cx,
     fields: &Fields<'_>,
@@ -92,7 +92,7 @@ pub(super) fn decode_of_service(
     item.list(cx).iter().filter_map(|item| route(cx, item, Some(service))).collect()
 }
 
-/// Decodes one route; one with an `owner` names no service.
+/// Decodes one route. If `owner` is given, the route must not set `service`.
 pub(super) fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -> Option<Route> {
     let fields = item.map(cx, &ROUTE);
     let named = fields.get("service");
@@ -133,7 +133,7 @@ pub(super) fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -
     })
 }
 
-/// A route leads to a port of a service, or answers by itself.
+/// Returns the port. `service` and `port` are required unless the proxy responds itself.
 fn check_target(cx: &mut Cx, fields: &Fields<'_>, has_service: bool, answers: bool) -> Option<u16> {
     let port = fields.get("port");
     let number = port.as_ref().and_then(|item| item.port(cx));
@@ -149,7 +149,7 @@ fn check_target(cx: &mut Cx, fields: &Fields<'_>, has_service: bool, answers: bo
     number
 }
 
-/// Deployments that may add to this domain.
+/// Decodes the deployments that may add routes to this domain.
 fn shared_with(cx: &mut Cx, fields: &Fields<'_>) -> BTreeSet<DeploymentName> {
     let mut made = BTreeSet::new();
     for entry in fields.get("shared_with").map(|item| item.one_or_many()).unwrap_or_default() {
@@ -164,7 +164,7 @@ fn shared_with(cx: &mut Cx, fields: &Fields<'_>) -> BTreeSet<DeploymentName> {
     made
 }
 
-/// No certificate is for every name.
+/// Decodes `tls`. It is always `off` for the domain `*`, because no certificate covers every name.
 fn tls(cx: &mut Cx, fields: &Fields<'_>, domain: &str, of: &Item<'_>) -> Option<Spot<String>> {
     let said = fields.get("tls").and_then(|item| Some(item.spot(item.word(cx)?)));
     if domain != name::ANY_HOST {
@@ -177,8 +177,8 @@ fn tls(cx: &mut Cx, fields: &Fields<'_>, domain: &str, of: &Item<'_>) -> Option<
     Some(of.spot("off".to_owned()))
 }
 
-/// How the authority checks the domain: a wildcard by DNS, others by HTTP where nothing is said. A
-/// provider without a name is the only one that there is.
+/// Decodes the ACME challenge type. The default is DNS-01 for wildcards and HTTP-01 otherwise. An
+/// empty provider name selects the only configured provider.
 fn challenge(cx: &mut Cx, fields: &Fields<'_>, domain: &str) -> Challenge {
     let is_wildcard = domain.starts_with("*.");
     let unsaid = if is_wildcard { Challenge::Dns(String::new()) } else { Challenge::Http };
@@ -201,8 +201,8 @@ fn challenge(cx: &mut Cx, fields: &Fields<'_>, domain: &str) -> Challenge {
     }
 }
 
-/// The name of a route's cookie, another one for each route: routes of one domain see the cookies
-/// of each other. Letters that a name may not have are escaped.
+/// Derives the default name of the sticky cookie, escaping illegal characters. The name is unique
+/// per route, because routes of a domain receive each other's cookies.
 fn cookie_name(domain: &str, path: &str) -> String {
     let mut name = "jaco_lb_".to_owned();
     for byte in domain.bytes().chain(path.bytes()) {

@@ -1,6 +1,7 @@
-//! Scalars and small collections of them, read the way their field needs.
+//! Typed accessors for scalars, and for lists and maps of scalars.
 //!
-//! Interpolated text has no YAML type, so a number in quotes is a number where one is expected.
+//! Interpolated text has no YAML type, so a quoted number is accepted where a number is expected.
+//! Accessors report an invalid value to the context and return `None` or skip it.
 
 use super::cx::{Cx, Fields, Item};
 use super::units;
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 impl<'n> Item<'n> {
-    /// Any scalar as text.
+    /// Returns the text of any scalar.
     pub(super) fn text(&self, cx: &mut Cx) -> Option<&'n str> {
         match &self.node.value {
             Value::Scalar { text, .. } => Some(text),
@@ -26,7 +27,7 @@ impl<'n> Item<'n> {
         self.text(cx).map(str::to_owned)
     }
 
-    /// Text that must not be empty.
+    /// Returns a string that must not be blank.
     pub(super) fn word(&self, cx: &mut Cx) -> Option<String> {
         let text = self.text(cx)?;
         if text.trim().is_empty() {
@@ -36,7 +37,7 @@ impl<'n> Item<'n> {
         Some(text.to_owned())
     }
 
-    /// `true`, `false`, and the words older compose files use for them.
+    /// Accepts `true`, `false` and the YAML 1.1 spellings that older compose files use.
     pub(super) fn boolean(&self, cx: &mut Cx) -> Option<bool> {
         let text = self.text(cx)?;
         match text.to_ascii_lowercase().as_str() {
@@ -50,7 +51,6 @@ impl<'n> Item<'n> {
         }
     }
 
-    /// A whole number within a range.
     pub(super) fn int(&self, cx: &mut Cx, range: RangeInclusive<i64>) -> Option<i64> {
         let text = self.text(cx)?;
         let Ok(number) = text.parse::<i64>() else {
@@ -66,17 +66,15 @@ impl<'n> Item<'n> {
         Some(number)
     }
 
-    /// A count, at most a million.
+    /// Parses an integer between `min` and one million.
     pub(super) fn count(&self, cx: &mut Cx, least: i64) -> Option<u32> {
         u32::try_from(self.int(cx, least..=1_000_000)?).ok()
     }
 
-    /// A port, 1 to 65535.
     pub(super) fn port(&self, cx: &mut Cx) -> Option<u16> {
         u16::try_from(self.int(cx, 1..=65_535)?).ok()
     }
 
-    /// A duration with its unit.
     pub(super) fn duration(&self, cx: &mut Cx) -> Option<Millis> {
         let text = self.text(cx)?;
         let parsed = units::duration(text);
@@ -92,7 +90,6 @@ impl<'n> Item<'n> {
         parsed
     }
 
-    /// A duration within a range.
     pub(super) fn duration_in(&self, cx: &mut Cx, range: RangeInclusive<Millis>) -> Option<Millis> {
         let duration = self.duration(cx)?;
         if !range.contains(&duration) {
@@ -104,13 +101,13 @@ impl<'n> Item<'n> {
         Some(duration)
     }
 
-    /// A size in bytes.
+    /// Parses a size into bytes.
     pub(super) fn size(&self, cx: &mut Cx) -> Option<i64> {
         let text = self.text(cx)?;
         self.parsed(cx, text, units::size(text), "a size such as 512m or 1g")
     }
 
-    /// Cores in billionths.
+    /// Parses a number of cores into billionths of a core. Zero means unlimited and yields `None`.
     pub(super) fn nano_cpus(&self, cx: &mut Cx) -> Option<i64> {
         let text = self.text(cx)?;
         let nano =
@@ -118,13 +115,13 @@ impl<'n> Item<'n> {
         Some(nano).filter(|nano| *nano > 0)
     }
 
-    /// A share between 0 and 1 in parts per million.
+    /// Parses a ratio between 0 and 1 into parts per million.
     pub(super) fn ppm(&self, cx: &mut Cx) -> Option<u32> {
         let text = self.text(cx)?;
         self.parsed(cx, text, units::ppm(text), "a number between 0 and 1")
     }
 
-    /// Permission bits. A bare `444` is decimal in YAML and hardly ever meant so.
+    /// Parses permission bits. Warns about a value such as `444`, which YAML reads as decimal.
     pub(super) fn file_mode(&self, cx: &mut Cx) -> Option<u32> {
         let text = self.text(cx)?;
         let mode = self.parsed(cx, text, units::file_mode(text), "permission bits such as 0444")?;
@@ -143,7 +140,7 @@ impl<'n> Item<'n> {
         value
     }
 
-    /// One word of a closed list.
+    /// Looks the text up in `words` and returns the associated value.
     pub(super) fn choice<T: Copy>(&self, cx: &mut Cx, words: &[(&str, T)]) -> Option<T> {
         let text = self.text(cx)?;
         let found = words.iter().find(|(word, _)| *word == text).map(|(_, value)| *value);
@@ -154,22 +151,20 @@ impl<'n> Item<'n> {
         found
     }
 
-    /// The elements of a list without the empty ones, which unset variables leave behind.
+    /// Returns the elements of a list except empty strings, which unset variables produce.
     pub(super) fn filled(&self, cx: &mut Cx) -> Vec<Item<'n>> {
         self.list(cx).into_iter().filter(|item| item.node.text() != Some("")).collect()
     }
 
-    /// A list of texts.
     pub(super) fn strings(&self, cx: &mut Cx) -> Vec<String> {
         self.list(cx).iter().filter_map(|item| item.string(cx)).collect()
     }
 
-    /// A list of texts, or one text.
     pub(super) fn one_or_more_strings(&self, cx: &mut Cx) -> Vec<String> {
         self.one_or_many().iter().filter_map(|item| item.string(cx)).collect()
     }
 
-    /// A command: a list as it is, a text split like a shell does.
+    /// Decodes a command: a list of arguments, or a string that is split as by a shell.
     pub(super) fn command(&self, cx: &mut Cx) -> Option<Vec<String>> {
         if self.is_list() {
             return Some(self.strings(cx));
@@ -188,7 +183,7 @@ impl<'n> Item<'n> {
         }
     }
 
-    /// A map, or a list of `key=value`. A key without a value reads as empty.
+    /// Decodes a map or a list of `key=value`. A missing value becomes the empty string.
     pub(super) fn pairs(&self, cx: &mut Cx) -> BTreeMap<String, String> {
         if self.is_list() {
             return self.filled(cx).iter().filter_map(|item| item.pair(cx)).collect();
@@ -237,7 +232,7 @@ impl<'n> Fields<'n> {
         self.get(key)?.word(cx)
     }
 
-    /// A field for which empty text means the default, as `user: ${RUN_AS:-}` gives it.
+    /// Like `get`, but treats an empty string, as from `user: ${RUN_AS:-}`, as absent.
     pub(super) fn unless_empty(&self, cx: &mut Cx, key: &str) -> Option<Item<'n>> {
         self.get(key).filter(|item| !item.is_scalar() || item.text(cx) != Some(""))
     }

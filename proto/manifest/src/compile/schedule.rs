@@ -1,4 +1,4 @@
-//! Jobs and schedules: checked in full, run by no version yet.
+//! Validates `job` and cron `schedule`. Running them is not implemented.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::schema::{Schema, closed, h};
@@ -11,7 +11,7 @@ const MONTHS: &[&str] =
     &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Decodes `schedule` and the keys that only make sense with it.
+/// Decodes `schedule` and the keys that require it.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Option<Spot<()>> {
     let schedule = fields.get("schedule");
     for key in ["schedule_timezone", "concurrency", "starting_deadline"] {
@@ -55,7 +55,7 @@ fn check_timezone(cx: &mut Cx, item: &Item<'_>) {
     }
 }
 
-/// Five fields, or one of four words.
+/// Validates a five-field cron expression or one of [`MACROS`].
 fn check_cron(text: &str) -> Result<(), String> {
     if text.starts_with('@') {
         let known = MACROS.contains(&text);
@@ -93,6 +93,7 @@ fn is_cron_part(part: &str, least: u32, most: u32, names: &[&str]) -> bool {
     let value = |text: &str| {
         let lower = text.to_ascii_lowercase();
         let named = names.iter().position(|name| *name == lower);
+        // Months count from 1, weekdays from 0.
         let named = named
             .and_then(|index| u32::try_from(index).ok())
             .map(|index| if most == 12 { index + 1 } else { index });

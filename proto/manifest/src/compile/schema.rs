@@ -1,12 +1,12 @@
-//! Closed key tables: which keys a map may have and what becomes of each.
+//! Schemas: the keys that each kind of map accepts, and the treatment of each key.
 //!
-//! One table per kind of map is the only list of keys: it refuses unknown ones, names the known
-//! ones (`suggest.rs`), and is what `jaco validate -v` and the pages of the manual print.
+//! The schemas are the only list of keys. They drive the rejection of unknown keys, suggestions
+//! (`suggest.rs`), `jaco validate -v` and the generated pages of the manual.
 
-/// What becomes of a field.
+/// The way JACO handles a manifest field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Treatment {
-    /// Honoured.
+    /// Supported.
     Honoured,
     /// Resolved by the client before anything is sent.
     Client,
@@ -14,14 +14,14 @@ pub enum Treatment {
     Silent,
     /// Ignored with a warning.
     Ignored,
-    /// Honoured behind admission.
+    /// Supported, subject to admission control.
     Gated,
-    /// Refused.
+    /// Rejected with an error.
     Refused,
 }
 
 impl Treatment {
-    /// The word that `jaco validate -v` prints.
+    /// Returns the name that `jaco validate -v` prints.
     pub const fn as_str(self) -> &'static str {
         match self {
             Treatment::Honoured => "honoured",
@@ -39,17 +39,17 @@ impl Treatment {
 pub(super) struct Key {
     pub(super) name: &'static str,
     pub(super) treatment: Treatment,
-    /// Why it is ignored or refused and what to do instead; the modern spelling of a legacy key;
-    /// the effect of an option.
+    /// For an ignored or refused key, the reason and an alternative. For a legacy key, its
+    /// replacement. For an option, its effect.
     pub(super) note: &'static str,
     pub(super) legacy: bool,
     /// Type of the value, for the manual.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the page of the manual"))]
     pub(super) kind: &'static str,
-    /// Default as the manual says it; a value that can be written stands in backticks.
+    /// Default value, for the manual. Literal values are in backticks.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the page of the manual"))]
     pub(super) default: &'static str,
-    /// Keys of the map that the value is or may be.
+    /// Schema of the value, if it can be a map.
     pub(super) inner: Option<&'static Schema>,
 }
 
@@ -57,18 +57,18 @@ pub(super) struct Key {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schema {
     pub(super) keys: &'static [Key],
-    /// Whether `x-…` keys are allowed, as everywhere in compose files.
+    /// True if `x-…` extension keys are allowed.
     pub(super) extensions: bool,
-    /// Keys of other products, and the path of the key that does the same here.
+    /// Keys of other products, each with the path of the equivalent JACO key.
     pub(super) synonyms: &'static [(&'static str, &'static str)],
 }
 
-/// A map of a compose file.
+/// Creates a schema that allows `x-…` keys, as every map of a compose file does.
 pub(super) const fn compose(keys: &'static [Key]) -> Schema {
     Schema { keys, extensions: true, synonyms: &[] }
 }
 
-/// A map of jaco.yaml or x-jaco.
+/// Creates a schema without extension keys, for jaco.yaml and `x-jaco`.
 pub(super) const fn closed(keys: &'static [Key]) -> Schema {
     Schema { keys, extensions: false, synonyms: &[] }
 }
@@ -77,7 +77,7 @@ const fn key(name: &'static str, treatment: Treatment, note: &'static str) -> Ke
     Key { name, treatment, note, legacy: false, kind: "", default: "", inner: None }
 }
 
-/// Honoured option with its type, its default and its effect.
+/// An honoured key with its type, default and effect for the manual.
 pub(super) const fn o(
     name: &'static str,
     kind: &'static str,
@@ -87,48 +87,42 @@ pub(super) const fn o(
     Key { kind, default, ..key(name, Treatment::Honoured, effect) }
 }
 
-/// Honoured.
 pub(super) const fn h(name: &'static str) -> Key {
     key(name, Treatment::Honoured, "")
 }
 
-/// Honoured, with a remark.
 pub(super) const fn hn(name: &'static str, note: &'static str) -> Key {
     key(name, Treatment::Honoured, note)
 }
 
-/// Resolved by the client.
 pub(super) const fn c(name: &'static str) -> Key {
     key(name, Treatment::Client, "")
 }
 
-/// Accepted without effect.
 pub(super) const fn s(name: &'static str) -> Key {
     key(name, Treatment::Silent, "")
 }
 
-/// Ignored with a warning.
 pub(super) const fn w(name: &'static str, why: &'static str) -> Key {
     key(name, Treatment::Ignored, why)
 }
 
-/// Honoured behind admission.
 pub(super) const fn g(name: &'static str) -> Key {
     key(name, Treatment::Gated, "")
 }
 
-/// Refused: why, and what to do instead.
+/// A rejected key. `why` gives the reason and an alternative.
 pub(super) const fn r(name: &'static str, why: &'static str) -> Key {
     key(name, Treatment::Refused, why)
 }
 
-/// A spelling of an old file format and its modern one.
+/// A rejected key of a legacy compose format, with its replacement.
 pub(super) const fn legacy(name: &'static str, modern: &'static str) -> Key {
     Key { legacy: true, ..key(name, Treatment::Refused, modern) }
 }
 
 impl Key {
-    /// The same key with the keys of its value.
+    /// Sets the schema of the key's value.
     pub(super) const fn with(self, inner: &'static Schema) -> Key {
         Key { inner: Some(inner), ..self }
     }
@@ -139,7 +133,7 @@ impl Schema {
         self.keys.iter().find(|key| key.name == name)
     }
 
-    /// The keys that may be written.
+    /// Returns the names of all keys that are not refused.
     pub(super) fn usable(&self) -> impl Iterator<Item = &'static str> {
         let usable = |key: &&Key| key.treatment != Treatment::Refused;
         self.keys.iter().filter(usable).map(|key| key.name)

@@ -1,4 +1,4 @@
-//! Capabilities, namespaces and kernel parameters of a service.
+//! Decodes the capabilities, namespaces and sysctls of a service.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::service::Join;
@@ -8,7 +8,7 @@ use jaco_model::ServiceName;
 use jaco_model::spec::{Isolation, Security};
 use std::collections::BTreeMap;
 
-/// Decodes the walls around a container; what weakens them is judged by admission.
+/// Decodes the security settings. `admission.rs` decides which of them need privileges.
 pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, joins: &mut Vec<Spot<Join>>) -> Security {
     Security {
         privileged: fields.boolean(cx, "privileged").unwrap_or_default(),
@@ -27,7 +27,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, joins: &mut Vec<Spot<Join
     }
 }
 
-/// Upper case without the `CAP_` that some write.
+/// Decodes capability names to upper case without the optional `CAP_` prefix.
 fn capabilities(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Vec<String> {
     let Some(item) = fields.get(key) else { return Vec::new() };
     item.filled(cx).iter().filter_map(|item| capability(cx, item)).collect()
@@ -69,8 +69,9 @@ fn isolation(
         ("none", Isolation::None),
         ("host", Isolation::Host),
     ];
-    // A process namespace cannot be offered or left out, only be one's own or another's.
+    // Of these values, `pid` supports only `host`.
     let words = if key == "pid" { &words[3..] } else { words };
+    // `joined_service` has already reported the error.
     if text.starts_with("container:") || text.starts_with("service:") {
         return Isolation::Default;
     }
@@ -85,13 +86,14 @@ fn isolation(
     }
 }
 
-/// The services of a file by their `container_name`.
+/// Maps each `container_name` to its service.
 pub(super) fn containers(services: &Node) -> BTreeMap<String, String> {
     let named = |it: &Entry| Some((it.value.get("container_name")?.text()?.into(), it.key.clone()));
     services.entries().iter().filter_map(named).collect()
 }
 
-/// Reads `service:<name>`, and `container:<name>` with a `container_name` of this deployment.
+/// Resolves `service:<name>`, or `container:<name>` with a `container_name` of this deployment, and
+/// records the join.
 pub(super) fn joined_service(
     cx: &mut Cx,
     item: &Item<'_>,

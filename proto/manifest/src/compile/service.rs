@@ -1,4 +1,4 @@
-//! One compose service: a draft that still knows where each cross-checked part was written.
+//! Decodes one compose service into a draft, which keeps source locations for the cross checks.
 
 use super::cx::{Cx, Fields, Item, Place, Spot};
 use super::deploy::Deploy;
@@ -17,7 +17,7 @@ use jaco_model::spec::{ContainerSpec, Dependency, NetworkAttachment, PortSpec, R
 pub(super) struct Draft {
     pub(super) name: ServiceName,
     pub(super) place: Place,
-    /// Everything that needs no other part of the file.
+    /// The container settings that do not depend on other parts of the manifest.
     pub(super) container: ContainerSpec,
     pub(super) networks: Vec<Spot<NetworkAttachment>>,
     /// `network_mode`, `ipc` and `pid` with `service:<name>`.
@@ -36,7 +36,8 @@ pub(super) struct Draft {
     pub(super) routes: Vec<Route>,
     pub(super) container_name: Option<String>,
     pub(super) build: Option<super::Build>,
-    /// Nothing marks it as a server or as a service of Swarm, which restarts after any end.
+    /// True if the service may be a one-off task: it has no ports or healthcheck, and no `deploy`
+    /// section (Swarm restarts after every exit).
     pub(super) may_complete: bool,
 }
 

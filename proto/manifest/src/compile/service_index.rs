@@ -1,4 +1,4 @@
-//! The services of one file by name, and which of them profiles leave out.
+//! Index of a deployment's services by name, and the services that profiles disable.
 
 use super::service::Draft;
 use jaco_model::ServiceName;

@@ -1,4 +1,4 @@
-//! Every key of a compose service.
+//! The schema of a compose service: every key and its treatment.
 
 use super::schema::{Key, Schema, c, compose, g, h, hn, legacy, r, s, w};
 

@@ -10,24 +10,26 @@ use jaco_model::spec::{BoundPath, DeploymentSpec, MountKind, RestartCondition};
 use jaco_model::{ErrorCode, NodeName, level};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Facts of the cluster. The default is a new one that the project's directory is not on.
+/// The cluster state that compilation depends on. The default is a new cluster in which no node has
+/// the project directory.
 #[derive(Clone, Debug)]
+//~ ClusterContext
 pub struct Site<'a> {
-    /// Its feature level.
+    /// The cluster's feature level.
     pub level: u32,
-    /// The project's directory, if a node has it.
+    /// The project directory, if it is on a node.
     pub directory: Option<&'a str>,
-    /// That node.
+    /// The node that has `directory`.
     pub node: Option<NodeName>,
     /// The deployment's current revision.
     pub current: Option<&'a DeploymentSpec>,
-    /// The paths that the newest revision with any has bound in place.
+    /// Paths bound in place, from the newest revision that has any.
     pub bound: BTreeMap<&'a String, &'a BoundPath>,
-    /// All members.
+    /// All nodes of the cluster.
     pub nodes: Vec<&'a Node>,
     /// The keys of the volumes that the deployment has or had.
     pub volumes: BTreeSet<String>,
-    /// Paths are bound in `directory` even if the current revision has them elsewhere.
+    /// `--rebind`: bind paths in `directory` even if the current revision binds them elsewhere.
     pub rebinds: bool,
 }
 
@@ -51,7 +53,7 @@ impl Site<'_> {
         self.level >= level::COMPOSE
     }
 
-    /// Refuses a feature that older members cannot run. Returns whether it may be used.
+    /// Returns true if the feature level allows `feature`; otherwise reports an error.
     pub(super) fn require_level(&self, cx: &mut Cx, place: &Place, feature: &str) -> bool {
         if !self.is_current() {
             let (needed, version) = (level::COMPOSE, level::first_version(level::COMPOSE));
@@ -63,7 +65,8 @@ impl Site<'_> {
         self.is_current()
     }
 
-    /// Settles the defaults that differ between feature levels: all members must compile a file alike.
+    /// Applies the defaults that depend on the feature level, so that nodes of different versions
+    /// compile a manifest identically.
     pub(super) fn settle_defaults(
         &self,
         cx: &mut Cx,
@@ -71,7 +74,8 @@ impl Site<'_> {
         look: Option<&dyn Fn(&str) -> PathKind>,
     ) {
         let running = self.current.and_then(|spec| spec.services.get(&draft.name));
-        // A worker that ends after some jobs may rely on the default that it was deployed with.
+        // Keep the policy of a deployed service: a worker that exits after some jobs may rely on
+        // being restarted.
         let restarts_always =
             running.is_some_and(|it| it.restart.condition == RestartCondition::Any);
         if self.is_current() && draft.may_complete && !restarts_always {
@@ -88,14 +92,14 @@ impl Site<'_> {
                     let path = spot.value.project_path.as_ref();
                     *create_host_path = match before.map(|it| &it.kind) {
                         _ if !self.is_current() => false,
-                        // No container is replaced for this default.
+                        // Keep the deployed value, because changing it would replace the container.
                         Some(MountKind::Bind { source: old, create_host_path, .. })
                             if !self.rebinds
                                 && path.map_or(old == source, |it| self.bound.contains_key(it)) =>
                         {
                             *create_host_path
                         }
-                        // A path with content must not turn up empty on another node.
+                        // A path that has content must not be created empty on another node.
                         _ => {
                             draft.deploy.is_global() && path.is_none()
                                 || !look.is_some_and(|look| {

@@ -1,8 +1,7 @@
-//! Mounts of all services against the declared volumes.
+//! Resolves the mounts of all services against the declared volumes, including `volumes_from`.
 
-use super::cx::{CANDIDATES_MAX, Cx, Place, Spot};
+use super::cx::{Cx, Spot};
 use super::mounts::MountDraft;
-use super::objects::listing;
 use super::service::Draft;
 use super::service_index::Services;
 use super::volumes;
@@ -11,7 +10,7 @@ use jaco_model::spec::{FileMount, FileSource, Mount, MountKind, VolumeSpec};
 use jaco_model::{DeploymentName, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All volumes of a deployment: declared ones, and those made of relative paths.
+/// Returns the declared volumes plus the volumes derived from relative paths.
 pub(super) fn volumes(
     cx: &mut Cx,
     deployment: &DeploymentName,
@@ -40,13 +39,14 @@ pub(super) fn volumes(
     volumes
 }
 
-/// Two places must never share one volume because their names happen to look alike.
+/// Returns the error for a path whose derived volume key is already in use. Unrelated mounts must
+/// never share a volume by accident.
 fn taken(spot: &Spot<MountDraft>, path: &str, key: &str) -> Problem {
     let message = format!("./{path}: would become the volume {key}, which is another one already");
     Problem::new(ErrorCode::BindMountInvalid, spot.place.at, &spot.place.path, message)
 }
 
-/// The mounts of one service, with those it copies by `volumes_from`.
+/// Returns the mounts of a service, including those inherited through `volumes_from`.
 pub(super) fn mounts(
     cx: &mut Cx,
     draft: &Draft,
@@ -57,6 +57,7 @@ pub(super) fn mounts(
         check_declared(cx, spot, volumes);
     }
     let mut mounts: Vec<Mount> = draft.mounts.iter().map(|spot| spot.value.mount.clone()).collect();
+    // The service's own mounts take precedence over inherited mounts with the same target.
     let mut targets: BTreeSet<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
     targets.extend(draft.container.files.iter().map(|file| file.target.clone()));
     for from in &draft.volumes_from {
@@ -75,7 +76,7 @@ pub(super) fn mounts(
     mounts
 }
 
-/// The project files that a service copies by `volumes_from`.
+/// Returns the project files that a service inherits through `volumes_from`.
 pub(super) fn inherited_files(
     cx: &mut Cx,
     draft: &Draft,
@@ -103,15 +104,7 @@ pub(super) fn inherited_files(
 
 fn check_declared(cx: &mut Cx, spot: &Spot<MountDraft>, volumes: &BTreeMap<String, VolumeSpec>) {
     let MountKind::Volume { volume, .. } = &spot.value.mount.kind else { return };
-    if volumes.contains_key(volume) {
-        return;
+    if !volumes.contains_key(volume) {
+        cx.undeclared(ErrorCode::UnknownVolume, "volume", volume, &spot.place, volumes.keys());
     }
-    let names: Vec<&str> = volumes.keys().map(String::as_str).take(CANDIDATES_MAX).collect();
-    let message = format!("volume \"{volume}\" is not declared{}", listing(&names));
-    let Place { at, path } = &spot.place;
-    let mut problem = Problem::new(ErrorCode::UnknownVolume, *at, path, message)
-        .with("volume", volume)
-        .with_declared(&names);
-    problem.suggestion = cx.nearest(volume, names);
-    cx.push(problem);
 }

@@ -1,13 +1,14 @@
-//! Suggestions for a word that is unknown: the nearest known one, and the list of known keys.
+//! "Did you mean" suggestions and lists of known keys, for errors about unknown keys and values.
 
 use super::schema::Schema;
+use jaco_model::suggest::edit_distance;
 
-/// Keys that one message lists.
+/// Maximum number of keys listed in one message.
 const LISTED_MAX: usize = 12;
 
 impl Schema {
-    /// The key that was probably meant by an unknown one. Spellings such as `stripPath`, keys of
-    /// other products and keys of an inner map go before typing errors.
+    /// Suggests a key for an unknown `word`. Tries, in order: another spelling (`stripPath`), a key
+    /// of another product, a key of a nested map, a typo.
     pub(super) fn suggestion(&self, word: &str) -> Option<String> {
         let plain = plain(word);
         let same = |name: &&str| self::plain(name) == plain;
@@ -20,7 +21,7 @@ impl Schema {
         self.inner_key(&plain).or_else(|| nearest(word, self.usable()))
     }
 
-    /// The path of the only inner map's key with this name.
+    /// Returns the path of the nested key with this name, if there is exactly one.
     fn inner_key(&self, plain: &str) -> Option<String> {
         let maps = self.keys.iter().filter_map(|key| Some((key.name, key.inner?)));
         let mut paths = maps.flat_map(|(name, inner)| {
@@ -30,7 +31,7 @@ impl Schema {
         paths.next().filter(|_| paths.next().is_none())
     }
 
-    /// The known keys as one text: all of a short list, of a long one those most like `word`.
+    /// Formats the known keys. A long list is truncated to the keys most similar to `word`.
     pub(super) fn known(&self, word: &str) -> String {
         let mut names: Vec<&str> = self.usable().collect();
         if names.len() <= LISTED_MAX {
@@ -42,19 +43,20 @@ impl Schema {
         format!("{} and {others} others", names.join(", "))
     }
 
-    /// Whether a message can list all keys.
+    /// Returns true if a message can list all keys.
     pub(super) fn is_short(&self) -> bool {
         self.usable().count() <= LISTED_MAX
     }
 }
 
-/// Letters and digits alone: `basicAuth`, `basic-auth` and `basic_auth` are the same word.
+/// Keeps only letters and digits, in lower case, so that `basicAuth`, `basic-auth` and `basic_auth`
+/// compare equal.
 fn plain(word: &str) -> String {
     word.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 
-/// The candidate closest to `word`: the same but for capitals, or within two edits, or within a
-/// third of the candidate's length, and never so far that nothing of the word is left.
+/// Returns the candidate closest to `word`. A candidate qualifies if it differs only in case, or by
+/// at most two edits or a third of its length. The edits must leave part of the word intact.
 pub(super) fn nearest<'c>(
     word: &str,
     candidates: impl IntoIterator<Item = &'c str>,
@@ -75,26 +77,10 @@ pub(super) fn nearest<'c>(
     candidates.into_iter().filter_map(near).min().map(|(_, candidate)| candidate.to_owned())
 }
 
-/// Edits between two words: insert, delete, replace, or swap of two neighbours.
+/// Returns the edit distance of the first 64 characters, which bounds the quadratic cost.
 fn distance(a: &str, b: &str) -> usize {
-    const LONGEST: usize = 64;
-    let a: Vec<char> = a.chars().take(LONGEST).collect();
-    let b: Vec<char> = b.chars().take(LONGEST).collect();
-    let mut before: Vec<usize> = Vec::new();
-    let mut above: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, y) in b.iter().enumerate() {
-            let replace = above[j] + usize::from(x != y);
-            let mut best = replace.min(above[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut above, row);
-    }
-    above[b.len()]
+    let head = |text: &str| text.chars().take(64).collect::<String>();
+    edit_distance(&head(a), &head(b))
 }
 
 #[cfg(test)]

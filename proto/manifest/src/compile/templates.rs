@@ -1,4 +1,5 @@
-//! Docker's service templates in host names and volume names. The node fills in what differs by replica.
+//! Handles Docker service templates in hostnames and volume names. Per-replica placeholders are
+//! expanded later, on the node.
 
 use super::cx::{Cx, Place, Spot};
 use super::service::Draft;
@@ -9,7 +10,8 @@ use jaco_model::spec::{MountKind, VolumeSpec};
 use jaco_model::template::{HOSTNAME, LABEL_PREFIX, PLACEHOLDERS, SLOT, expand};
 use std::collections::BTreeMap;
 
-/// The text with a sample for each placeholder; `None`, with an error, if one is unknown.
+/// Replaces each placeholder with a sample value for validation. Reports an unknown placeholder and
+/// returns `None`.
 pub(super) fn sample(cx: &mut Cx, place: &Place, text: &str) -> Option<String> {
     let filled = expand(text, |name| {
         (PLACEHOLDERS.contains(&name) || name.starts_with(LABEL_PREFIX)).then(|| "x".to_owned())
@@ -19,7 +21,8 @@ pub(super) fn sample(cx: &mut Cx, place: &Place, text: &str) -> Option<String> {
     None
 }
 
-/// Gives each service a volume of its own for a declared one whose name has a template.
+/// Expands templated volume names. A name that depends on the service yields one volume per
+/// service.
 pub(super) fn settle(
     cx: &mut Cx,
     site: &Site<'_>,
@@ -40,7 +43,7 @@ pub(super) fn settle(
             let Some(Spot { value, place }) = templated.get(key) else { continue };
             site.require_level(cx, place, "a template");
             let name = expand(&value.name, |name| match name {
-                // Swarm's spelling, so that the volumes of a stack are found again.
+                // Use Swarm's naming, so that the existing volumes of a stack are reused.
                 ".Service.Name" | ".Service.ID" => Some(format!("{deployment}_{}", draft.name)),
                 _ => draft.deploy.labels.get(name.strip_prefix(LABEL_PREFIX)?).cloned(),
             });

@@ -1,4 +1,4 @@
-//! Top-level keys: of the compose file, of its `x-jaco`, and of jaco.yaml.
+//! Decodes the top-level keys of the compose file, its `x-jaco`, and jaco.yaml.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::options::{self, Options};
@@ -9,7 +9,7 @@ use crate::{Problem, Reason};
 use jaco_model::{DeploymentName, name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The compose file.
+/// Top-level keys of a compose file.
 pub(super) const COMPOSE: Schema = compose(&[
     h("configs"),
     c("include"),
@@ -45,7 +45,7 @@ macro_rules! cluster_keys {
 
 const OVERLAY: Schema = cluster_keys!(c("compose"));
 const EXTENSION: Schema = cluster_keys!();
-/// What jaco.yaml or the top-level `x-jaco` says.
+/// The content of jaco.yaml or of the top-level `x-jaco`.
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
     pub(super) deployment: Option<Spot<String>>,
@@ -53,9 +53,9 @@ pub(super) struct Cluster {
     pub(super) routes: Vec<Route>,
     pub(super) routes_from_labels: bool,
     pub(super) services: Vec<(Spot<String>, Options)>,
-    /// Providers of DNS-01 by name.
+    /// DNS-01 providers by name.
     pub(super) providers: BTreeMap<String, Provider>,
-    /// What a route without `tls` gets.
+    /// If false, routes default to `tls: off`.
     pub(super) acme: Option<bool>,
     pub(super) acme_email: Option<String>,
 }
@@ -66,7 +66,7 @@ pub(super) fn decode_overlay(cx: &mut Cx, item: &Item<'_>) -> Cluster {
     decode(cx, &fields)
 }
 
-/// Decodes the compose file's own `x-jaco`.
+/// Decodes the compose file's top-level `x-jaco`.
 pub(super) fn decode_extension(cx: &mut Cx, compose: &Fields<'_>) -> Cluster {
     let Some(item) = compose.get("x-jaco") else { return Cluster::default() };
     let fields = item.map(cx, &EXTENSION);
@@ -74,6 +74,7 @@ pub(super) fn decode_extension(cx: &mut Cx, compose: &Fields<'_>) -> Cluster {
 }
 
 fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Cluster {
+    // The client consumes these keys, so only their types are checked here.
     for key in ["environment", "exclude", "compose", "profiles"] {
         fields.one_or_more_strings(cx, key);
     }
@@ -122,7 +123,7 @@ fn email(cx: &mut Cx, fields: &Fields<'_>, acme: bool) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// The deployment's name, and whether it was derived from a directory.
+/// Returns the deployment name, and true if it was derived from the directory.
 pub(super) fn deployment_name(
     cx: &mut Cx,
     flag: Option<&str>,
@@ -160,7 +161,7 @@ pub(super) fn deployment_name(
     None
 }
 
-/// The name to use, by precedence: jaco.yaml, `x-jaco`, then compose's own `name`.
+/// Returns the name set in the manifest. Precedence: jaco.yaml, `x-jaco`, compose's `name`.
 pub(super) fn written_name(
     cx: &mut Cx,
     overlay: &Cluster,
@@ -171,7 +172,7 @@ pub(super) fn written_name(
     overlay.deployment.clone().or_else(|| extension.deployment.clone()).or(native)
 }
 
-/// A v1 compose file has its services at the top level.
+/// Reports a v1 compose file, which has its services at the top level. Returns true if it is one.
 pub(super) fn check_v1(cx: &mut Cx, root: &Item<'_>) -> bool {
     let crate::node::Value::Map(entries) = &root.node.value else { return false };
     let looks_like_service =

@@ -1,8 +1,9 @@
-//! Texts with a unit: durations, sizes, cores, file modes; and the split of a command line.
+//! Parsers for durations, sizes, CPU counts, file modes, port and device short forms, and command
+//! lines.
 
 use jaco_model::Millis;
 
-/// `1h30m`, `500ms`, `1.5s`, `7d`, or a lone `0`.
+/// Parses a duration such as `1h30m`, `500ms`, `1.5s` or `7d`. Only `0` may omit the unit.
 pub fn duration(text: &str) -> Option<Millis> {
     if text == "0" {
         return Some(Millis(0));
@@ -29,7 +30,8 @@ pub fn duration(text: &str) -> Option<Millis> {
     u64::try_from(total_ns / 1_000_000).ok().map(Millis)
 }
 
-/// `1g`, `512m`, `10MiB`, `1.5gb`, or bytes. Units are powers of 1024, as Docker reads them.
+/// Parses a size such as `1g`, `512m`, `10MiB`, `1.5gb` or plain bytes. Units are powers of 1024,
+/// as in Docker.
 pub(crate) fn size(text: &str) -> Option<i64> {
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(lower.len());
@@ -47,18 +49,18 @@ pub(crate) fn size(text: &str) -> Option<i64> {
     i64::try_from(scaled(number, 1 << shift)?).ok()
 }
 
-/// `0.5` cores in billionths.
+/// Parses a number of cores, such as `0.5`, into billionths of a core.
 pub(super) fn nano_cpus(text: &str) -> Option<i64> {
     i64::try_from(scaled(text, 1_000_000_000)?).ok()
 }
 
-/// A share from 0 to 1 in parts per million.
+/// Parses a ratio between 0 and 1 into parts per million.
 pub(super) fn ppm(text: &str) -> Option<u32> {
     let ppm = scaled(text, 1_000_000)?;
     u32::try_from(ppm).ok().filter(|ppm| *ppm <= 1_000_000)
 }
 
-/// `0444`, `0o444`: octal. Anything else is decimal, as in YAML.
+/// Parses permission bits. `0444` and `0o444` are octal; anything else is decimal, as in YAML.
 pub(super) fn file_mode(text: &str) -> Option<u32> {
     let octal =
         text.strip_prefix("0o").or_else(|| text.strip_prefix('0').filter(|t| !t.is_empty()));
@@ -77,7 +79,7 @@ fn number_and_unit(text: &str) -> Option<(&str, &str, &str)> {
     Some((number, unit, tail))
 }
 
-/// A decimal number times a whole one, without the rounding of floats.
+/// Multiplies a decimal string by `factor` in integer arithmetic, which avoids float rounding.
 fn scaled(number: &str, factor: u128) -> Option<u128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits = |text: &str| text.len() <= 18 && text.bytes().all(|b| b.is_ascii_digit());
@@ -90,7 +92,7 @@ fn scaled(number: &str, factor: u128) -> Option<u128> {
     Some(parts.checked_mul(factor)? / places)
 }
 
-/// Address, published port, target and protocol of `[[address:]published:]target[/protocol]`.
+/// Splits `[[address:]published:]target[/protocol]` into its four parts.
 pub(crate) fn split_port(text: &str) -> [&str; 4] {
     let (numbers, protocol) = text.rsplit_once('/').unwrap_or((text, ""));
     let (host, target) = numbers.rsplit_once(':').unwrap_or(("", numbers));
@@ -98,7 +100,7 @@ pub(crate) fn split_port(text: &str) -> [&str; 4] {
     [address, published, target, if protocol.is_empty() { "tcp" } else { protocol }]
 }
 
-/// Source, target and permissions of `source[:target][:permissions]`.
+/// Splits `source[:target][:permissions]` into its three parts, with defaults.
 pub(crate) fn split_device(text: &str) -> Option<[&str; 3]> {
     Some(match *text.split(':').collect::<Vec<_>>() {
         [source] | [source, ""] => [source, source, "rwm"],
@@ -109,11 +111,11 @@ pub(crate) fn split_device(text: &str) -> Option<[&str; 3]> {
     })
 }
 
-/// A command line in words.
+/// A command line split into arguments.
 #[derive(Debug)]
 pub(crate) struct Split {
     pub(crate) words: Vec<String>,
-    /// A warning, where the words may not be the ones that were meant.
+    /// Set if the result may differ from what the user intended.
     pub(crate) warning: Option<&'static str>,
 }
 
@@ -124,12 +126,10 @@ const KEEPS_OPERATOR: &str = "an unquoted ; & | < or > stays in its word, while 
 const KEEPS_BACKSLASH: &str = "a backslash in double quotes stays, while docker compose drops it; \
                                double it, or write a list";
 
-/// Why a command line cannot be split into words.
+/// A syntax error in a command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SplitError {
-    /// A quote is opened and never closed.
     OpenQuote(char),
-    /// The last character escapes nothing.
     TrailingBackslash,
 }
 
@@ -142,8 +142,8 @@ impl std::fmt::Display for SplitError {
     }
 }
 
-/// Splits like a POSIX shell: blanks, both quotes and backslashes; nothing is expanded.
-/// An operator that stands alone ends the command, as with docker compose.
+/// Splits a command line like a POSIX shell, honouring quotes and backslashes but expanding
+/// nothing. A standalone operator ends the command, as in docker compose.
 pub(crate) fn split_command(line: &str) -> Result<Split, SplitError> {
     const OPERATORS: [&str; 10] = ["&&", "||", "&", "|", ";", "<", ">", ">>", "2>", "2>&1"];
     let (mut words, mut warning) = (Vec::new(), None);
@@ -198,7 +198,7 @@ fn double_quoted(
             '\\' => match chars.next() {
                 Some(c @ ('"' | '\\' | '$' | '`')) => word.push(c),
                 Some('\n') => {}
-                // The end of a continued line that YAML has folded.
+                // A line continuation whose newline YAML has folded into a space.
                 Some(' ') if word.ends_with(' ') => word.push(' '),
                 Some(c) => {
                     *warning = Some(KEEPS_BACKSLASH);

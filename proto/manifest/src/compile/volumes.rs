@@ -1,4 +1,4 @@
-//! The top level's `volumes`.
+//! Decodes top-level `volumes`.
 
 use super::cx::{Cx, Fields, Item, Spot};
 use super::networks::external;
@@ -36,7 +36,7 @@ pub(super) fn decode_declared(
     volumes
 }
 
-/// The volume of a key that nobody configured.
+/// Returns a local volume with default settings.
 pub(super) fn plain(deployment: &DeploymentName, key: &str) -> VolumeSpec {
     VolumeSpec {
         name: name::volume_name(deployment, key),

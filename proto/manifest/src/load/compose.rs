@@ -1,4 +1,4 @@
-//! One compose model out of one or more files: interpolation, `include`, `extends`, merging.
+//! Combines one or more compose files into one tree: interpolation, `include`, `extends`, merging.
 
 use super::extends::extend;
 use super::include::include;
@@ -10,16 +10,18 @@ use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Reason};
 use std::path::{Path, PathBuf};
 
-/// Where the relative paths of some files start, where those of the result do, and the variables.
+/// The base directories and variables for loading a group of files.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope<'s> {
+    /// Base of the relative paths in these files.
     pub(crate) directory: &'s Path,
+    /// Base of the relative paths in the result.
     pub(crate) target: &'s Path,
     pub(crate) variables: &'s Variables,
 }
 
-/// Reads and merges `files`, which `field` names. `None` when one of them has a fault that hides
-/// the rest; other faults are only recorded.
+/// Reads and merges `files`, which are referenced by `field`. Returns `None` if a file cannot be
+/// read or parsed; other errors are only recorded.
 pub(crate) fn load_compose(
     session: &mut Session<'_>,
     files: &[(PathBuf, Position)],
@@ -33,6 +35,7 @@ pub(crate) fn load_compose(
         let Scope { directory, target, variables } = *scope;
         let root = read_compose(session, path, *at, field, directory, target, variables);
         let Some(mut root) = root else {
+            // Continue, so that errors in the other files are reported too.
             is_whole = false;
             continue;
         };
@@ -48,7 +51,7 @@ pub(crate) fn load_compose(
     Some(result)
 }
 
-/// Reads one compose file: variables replaced, paths rewritten, nothing else resolved.
+/// Reads one compose file, interpolates its variables and rebases its relative paths.
 pub(crate) fn read_compose(
     session: &mut Session<'_>,
     path: &Path,
@@ -68,14 +71,14 @@ pub(crate) fn read_compose(
         return None;
     }
     for_each_entry(&mut root, "services", |service| type_scalars(session, service));
-    // Names of environment files are read before there are variables.
+    // `x-jaco.environment` names the files that define the variables, so it is not interpolated.
     session.interpolate(&mut root, variables, "x-jaco.environment");
     rewrite(session, &mut root, directory, target);
     Some(root)
 }
 
-/// Writes unquoted booleans among variables and labels in lower case, as docker compose does.
-/// Numbers keep their spelling, because `UMASK: 022` never means 18.
+/// Lower-cases unquoted booleans in `environment` and `labels`, as docker compose does. Numbers
+/// keep their spelling, because `UMASK: 022` never means 18.
 fn type_scalars(session: &mut Session<'_>, service: &mut Entry) {
     for field in ["environment", "labels"] {
         for_each_entry(&mut service.value, field, |entry| {

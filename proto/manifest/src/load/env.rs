@@ -1,4 +1,4 @@
-//! The format of environment and label files.
+//! Parser for the `.env` format of environment and label files.
 
 use super::interpolate::{Variables, expand};
 use crate::node::{FileId, Position};
@@ -6,23 +6,24 @@ use crate::problem::{Problem, Problems};
 use crate::yaml::syntax;
 use std::collections::BTreeSet;
 
-/// Most bytes that the values of one file may grow to by references.
+/// Maximum total size of a file's values after variable expansion, in bytes.
 const MAX_VALUES: usize = 4 << 20;
 
-/// Longest key in bytes: what a YAML key may have, since these become such keys.
+/// Maximum key length in bytes. Matches the limit on YAML keys, which these keys become.
 const MAX_KEY: usize = 256;
 
-/// White space within a line; text copied from a web page has no-break spaces.
+/// Whitespace within a line. Includes the no-break space, which is common in text copied from web
+/// pages.
 const BLANKS: [char; 3] = [' ', '\t', '\u{a0}'];
 
-/// How values are written.
+/// The syntax variant of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EnvFormat {
-    /// Quotes, comments and references.
+    /// Supports quotes, comments and variable references.
     Usual,
     /// Everything after `=` up to the end of the line is the value.
     Raw,
-    /// As [`EnvFormat::Usual`], but keys may be label names.
+    /// Like [`EnvFormat::Standard`], but keys may be label names.
     Labels,
 }
 
@@ -31,11 +32,11 @@ pub(crate) enum EnvFormat {
 pub(crate) struct EnvEntry {
     pub(crate) key: String,
     pub(crate) value: String,
-    /// Where the key stands.
+    /// Position of the key.
     pub(crate) at: Position,
 }
 
-/// Reads all entries in order; the variables they refer to go to `used`, faults to `problems`.
+/// Parses all entries in order. Referenced variables are added to `used` and errors to `problems`.
 pub(crate) fn parse_env(
     text: &str,
     file: FileId,
@@ -44,6 +45,7 @@ pub(crate) fn parse_env(
     used: &mut BTreeSet<String>,
     problems: &mut Problems,
 ) -> Vec<EnvEntry> {
+    // Normalise CRLF, or lone CR if the file has no LF at all.
     let text = text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n");
     let mut reader = Reader {
         rest: &text,
@@ -78,14 +80,14 @@ struct Reader<'a> {
     file: FileId,
     format: EnvFormat,
     outer: &'a Variables,
-    /// Earlier keys of this file, under `outer`.
+    /// Variables visible to references: earlier entries of this file, overridden by `outer`.
     seen: Variables,
     used: &'a mut BTreeSet<String>,
     room: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// The entry of the current line, if it has one. Leaves the rest of its last line.
+    /// Parses the entry on the current line, if any. Does not consume the rest of its last line.
     fn entry(&mut self, problems: &mut Problems) -> Result<Option<EnvEntry>, Box<Problem>> {
         self.skip_blanks();
         if self.at_end_or_comment() {
@@ -111,6 +113,7 @@ impl<'a> Reader<'a> {
             if !self.at_end_or_comment() {
                 return Err(Box::new(syntax(at, format!("expected `=` after {key}"))));
             }
+            // A bare `KEY` takes its value from the outer variables.
             self.used.insert(key.to_owned());
             return Ok(self.outer.get(key).map(|value| EnvEntry {
                 key: key.to_owned(),
@@ -186,7 +189,7 @@ impl<'a> Reader<'a> {
             .map_err(|failure| Box::new(syntax(at, failure.message)))?;
         self.used.extend(expanded.used);
         if !expanded.unset.is_empty() {
-            // Without the name, which may be the end of a password.
+            // Omit the variable name: it may be part of a password that contains `$`.
             let message =
                 "a variable in this value is not set and becomes empty; single quotes keep a `$`";
             problems.warnings.push(syntax(at, message));
@@ -216,7 +219,7 @@ impl<'a> Reader<'a> {
         Position { file: self.file, line: self.line, column: self.column }
     }
 
-    /// Takes the next `len` bytes, which end at a character.
+    /// Consumes `len` bytes, which must end on a character boundary.
     fn advance(&mut self, len: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at(len);
         for c in taken.chars() {
@@ -236,7 +239,8 @@ fn unterminated(at: Position) -> Box<Problem> {
     Box::new(syntax(at, "a quote without its closing quote"))
 }
 
-/// Up to the end of the line or to a `#` that a blank precedes.
+/// Returns the length of an unquoted value, which ends at the line end or at a `#` after
+/// whitespace.
 fn unquoted_len(text: &str, line_end: usize) -> usize {
     let bytes = text.as_bytes();
     let is_comment =
@@ -244,7 +248,7 @@ fn unquoted_len(text: &str, line_end: usize) -> usize {
     (0..line_end).find(is_comment).unwrap_or(line_end)
 }
 
-/// The offset of the first `'` that no backslash escapes.
+/// Returns the offset of the first unescaped `'`.
 fn single_quoted_len(text: &str) -> Option<usize> {
     let mut is_escaped = false;
     text.bytes().position(|byte| {
@@ -254,7 +258,7 @@ fn single_quoted_len(text: &str) -> Option<usize> {
     })
 }
 
-/// The template of a double-quoted value and the offset of the closing quote.
+/// Unescapes a double-quoted value. Also returns the offset of the closing quote.
 fn double_quoted(text: &str) -> Option<(String, usize)> {
     let mut out = String::new();
     let mut chars = text.char_indices().peekable();
@@ -270,6 +274,7 @@ fn double_quoted(text: &str) -> Option<(String, usize)> {
                     't' => "\t",
                     '"' => "\"",
                     '\\' => "\\",
+                    // Interpolation turns `$$` into a literal `$`.
                     _ => "$$",
                 });
             }

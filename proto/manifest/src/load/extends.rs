@@ -1,4 +1,4 @@
-//! `extends`: a service that starts from another one, of the same file or another.
+//! Resolves `extends`, by which a service inherits from a service in the same or another file.
 
 use super::compose::read_compose;
 use super::files::resolve;
@@ -12,7 +12,7 @@ use jaco_model::ErrorCode;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Longest chain of services that extend each other.
+/// Maximum length of an `extends` chain.
 const MAX_CHAIN: usize = 32;
 
 /// Resolves every `extends` of one compose document, which was read from `path`.
@@ -51,7 +51,8 @@ pub(crate) fn extend(
         if let Some(node) = finished.remove(&entry.key) {
             entry.value = node;
         } else {
-            // The fault is recorded; without the key the rest of the service is still checked.
+            // The error is already recorded. Remove the key so that the rest of the service is
+            // still checked.
             take(&mut entry.value, "extends");
         }
     });
@@ -63,9 +64,9 @@ struct Extender<'e, 'a> {
     main: &'e Path,
     base_dir: &'e Path,
     variables: &'e Variables,
-    /// Services as written, by file; a file that cannot be read has none.
+    /// Unresolved services by file. An unreadable file maps to an empty set.
     services: BTreeMap<PathBuf, BTreeMap<String, Node>>,
-    /// Services with everything they extend; `None` for those with a fault.
+    /// Cache of resolved services; `None` if resolving failed.
     done: BTreeMap<(PathBuf, String), Option<Node>>,
 }
 
@@ -80,7 +81,8 @@ impl Extender<'_, '_> {
         self.services.insert(path.to_owned(), services);
     }
 
-    /// One service with all it extends. `chain` holds the services that wait for it.
+    /// Returns a service merged over its bases. `chain` holds the services being resolved, for
+    /// cycle detection.
     fn resolve(
         &mut self,
         path: &Path,
@@ -132,7 +134,7 @@ impl Extender<'_, '_> {
         }
         let known = self.services.get(&base_path);
         if !known.is_some_and(|services| services.contains_key(&base_name)) {
-            // A file that could not be read has its fault already.
+            // An unreadable file has already been reported.
             if known.is_some_and(|services| !services.is_empty()) {
                 let shown = self.session.display(&base_path);
                 let message = format!("{shown} has no service {base_name}");
@@ -146,7 +148,7 @@ impl Extender<'_, '_> {
         Some(merge(base, own, &mut at_service, &self.session.marks))
     }
 
-    /// File, service and position that an `extends` names.
+    /// Returns the file and service that an `extends` refers to, and the position of the reference.
     fn target(
         &mut self,
         path: &Path,
@@ -178,7 +180,7 @@ impl Extender<'_, '_> {
         Some((resolve(&directory, Path::new(&file)), service, at))
     }
 
-    /// A service of a chain; with its file where that is another one than the first.
+    /// Formats a service for an error message, with its file unless that is the main file.
     fn shown(&self, file: &Path, name: &str) -> String {
         if file == self.main {
             return name.to_owned();

@@ -1,34 +1,31 @@
-//! What loading asks of a file system, and one in memory.
+//! The file system abstraction used by loading, and an in-memory implementation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-/// What a path names.
+/// The type of file at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
-    /// Nothing.
     Missing,
     /// A regular file, or a link to one.
     File,
     /// A directory, or a link to one.
     Directory,
-    /// A socket, a device, a pipe.
+    /// A socket, device or pipe.
     Other,
 }
 
-/// The files of one load. Paths are absolute and free of `.` and `..`, except `-`, which reads
-/// the standard input.
+/// Read-only file access. Paths are absolute and contain no `.` or `..`, except for `-`, which is
+/// standard input.
 pub trait Files {
-    /// All bytes of a file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
-    /// What a path names; links are followed.
+    /// Returns the type of file at `path`, following links.
     fn kind(&self, path: &Path) -> io::Result<FileKind>;
-    /// Whether a directory has no entries.
     fn is_dir_empty(&self, path: &Path) -> io::Result<bool>;
 }
 
-/// Files in memory: for the server, which has no files, and for tests.
+/// An in-memory file system, for tests and other callers without real files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemFiles {
     files: BTreeMap<PathBuf, Vec<u8>>,
@@ -36,7 +33,7 @@ pub struct MemFiles {
 }
 
 impl MemFiles {
-    /// Adds a file and the directories above it.
+    /// Adds a file and its parent directories.
     pub fn add(&mut self, path: impl AsRef<Path>, content: impl Into<Vec<u8>>) {
         let path = path.as_ref();
         if let Some(parent) = path.parent() {
@@ -45,7 +42,7 @@ impl MemFiles {
         self.files.insert(path.to_owned(), content.into());
     }
 
-    /// Adds a directory and those above it.
+    /// Adds a directory and its parents.
     pub fn add_directory(&mut self, path: impl AsRef<Path>) {
         self.directories.extend(path.as_ref().ancestors().map(Path::to_owned));
     }
@@ -70,8 +67,8 @@ impl Files for MemFiles {
     }
 }
 
-/// `base` and `path` joined, with `.` and `..` taken out by their names alone. Links are not
-/// followed: the same manifest must mean the same on every machine.
+/// Joins `base` and `path`, and removes `.` and `..` lexically. Links are not followed, so that a
+/// manifest means the same on every machine.
 pub(crate) fn resolve(base: &Path, path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for component in base.join(path).components() {
@@ -88,7 +85,8 @@ pub(crate) fn resolve(base: &Path, path: &Path) -> PathBuf {
     clean
 }
 
-/// `path` as seen from the directory `base`, both absolute and clean; starts with `./` or `../`.
+/// Returns `path` relative to `base`, starting with `./` or `../`. Both must be absolute and
+/// normalised.
 pub(crate) fn relative(path: &Path, base: &Path) -> String {
     let mut above = 0;
     let mut base = base;

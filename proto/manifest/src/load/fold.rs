@@ -1,4 +1,5 @@
-//! `env_file` and `label_file` folded into the service, and variables without a value filled in.
+//! Inlines `env_file`, `label_file` and seccomp profiles into services, and fills in environment
+//! variables that have no value.
 
 use super::env::{EnvEntry, EnvFormat};
 use super::extends::text_of;
@@ -12,7 +13,7 @@ use crate::problem::{Problem, Reason};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Folds the files of every service; relative paths start at `directory`.
+/// Inlines the files of every service. Relative paths are resolved against `directory`.
 pub(crate) fn fold(
     session: &mut Session<'_>,
     root: &mut Node,
@@ -33,10 +34,11 @@ struct Folder<'f, 'a> {
     variables: &'f Variables,
 }
 
-/// One item of `env_file`.
+/// One entry of `env_file` or `label_file`.
 struct Wanted {
     path: PathBuf,
-    /// Relative, on the standard input: refused already, and not to be looked for.
+    /// True for a relative path in a manifest from standard input. It has already been reported and
+    /// must not be read.
     is_lost: bool,
     at: Position,
     field: String,
@@ -67,7 +69,7 @@ impl Folder<'_, '_> {
         }
     }
 
-    /// Puts the content of a seccomp profile in place of its path, as the engine wants it.
+    /// Replaces the path of a seccomp profile with its content, which the engine API expects.
     fn inline_profile(&mut self, option: &mut Node, field: &str) {
         let path =
             option.text().and_then(|it| it.strip_prefix("seccomp")?.strip_prefix([':', '=']));
@@ -161,7 +163,8 @@ impl Folder<'_, '_> {
         Some(wanted(text, at, required, format))
     }
 
-    /// Puts what the files hold under the keys that `node` has at `to` already.
+    /// Merges the entries of the files into the field `to` of `node`. Existing keys take
+    /// precedence.
     fn fold_into(
         &mut self,
         node: &mut Node,
@@ -170,7 +173,8 @@ impl Folder<'_, '_> {
         wanted: Vec<Wanted>,
     ) {
         let mut folded: BTreeMap<String, (String, Position)> = BTreeMap::new();
-        // References see the project's variables first, then the service's own, then earlier files.
+        // Lookup order for references: project variables, the service's `environment`, earlier
+        // files.
         let mut outer = written(node.get("environment"));
         outer.extend(self.variables.clone());
         for file in wanted {
@@ -193,7 +197,7 @@ impl Folder<'_, '_> {
         let mut entries = match explicit.value {
             Value::Map(entries) => entries,
             Value::Null => Vec::new(),
-            // Neither form of the field: left alone, for the schema to refuse.
+            // The field is malformed. Put it back so that compilation reports it.
             value @ (Value::Scalar { .. } | Value::List(_)) => {
                 let value = Node { value, at: explicit.at };
                 return put(node, Entry { key: to.to_owned(), key_at, value });
@@ -222,7 +226,8 @@ impl Folder<'_, '_> {
             .unwrap_or_default()
     }
 
-    /// Gives `KEY` without a value the variable of that name, and leaves it out if there is none.
+    /// Sets each `KEY` without a value from the variable of that name, or removes it if the
+    /// variable is unset.
     fn fill(&mut self, environment: &mut Node) {
         match &mut environment.value {
             Value::Map(entries) => entries.retain_mut(|entry| {
@@ -253,7 +258,7 @@ impl Folder<'_, '_> {
     }
 }
 
-/// The variables that a service's `environment` gives a value.
+/// Returns the entries of a service's `environment` that have a value.
 fn written(environment: Option<&Node>) -> Variables {
     let Some(Value::Map(entries)) =
         environment.map(|node| pairs(node.clone(), Bare::Variable).value)

@@ -1,4 +1,4 @@
-//! `include`: other compose files whose resources join this one's.
+//! Resolves `include`, which imports the resources of other compose files.
 
 use super::compose::{Scope, load_compose};
 use super::files::resolve;
@@ -11,12 +11,13 @@ use crate::problem::{Problem, Reason};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The sections that are taken over; the rest of an included file is its own.
+/// The sections that are imported. All other keys of an included file are dropped.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
-/// Deepest chain of files that include each other.
+/// Maximum nesting depth of `include`.
 const MAX_CHAIN: usize = 16;
 
-/// Reads what `root` includes and adds it. `chain` holds the files that are being read.
+/// Merges the files that `root` includes into it. `chain` holds the files being read, for cycle
+/// detection.
 pub(crate) fn include(
     session: &mut Session<'_>,
     root: &mut Node,
@@ -104,7 +105,7 @@ fn paths(
     node.and_then(|node| files(session, node, field)).filter(|paths| !paths.is_empty())
 }
 
-/// One path or a list of them, relative to the file that they are written in.
+/// Decodes one or more paths and resolves them relative to the file that contains them.
 pub(crate) fn files(
     session: &mut Session<'_>,
     node: &Node,
@@ -132,7 +133,7 @@ pub(crate) fn files(
     Some(paths)
 }
 
-/// Adds the resources of an included document; the including file's own values go over them.
+/// Adds the resources of an included document. Values of the including file take precedence.
 fn import(session: &mut Session<'_>, root: &mut Node, mut included: Node) {
     if let Some(extension) = included.entry("x-jaco") {
         let message = "x-jaco of an included file has no effect";

@@ -1,17 +1,17 @@
-//! `$VAR` and `${VAR…}` in one text.
+//! Expands `$VAR` and `${VAR…}` in a string.
 //!
-//! Works on text that YAML has already decoded, so a value can change what a scalar says but
-//! never the structure around it. Only the branch that is taken is expanded, as in a shell.
+//! Expansion runs after YAML parsing, so a value can change a scalar but never the document's
+//! structure. Only the branch that is taken is expanded, as in a shell.
 
 use std::collections::BTreeMap;
 
-/// Deepest nesting of forms: `${A:-${B:-…}}`.
+/// Maximum nesting depth, as in `${A:-${B:-…}}`.
 const MAX_DEPTH: usize = 16;
 
 /// Values by variable name.
 pub type Variables = BTreeMap<String, String>;
 
-/// An expanded text.
+/// The result of [`expand`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expanded {
     pub(crate) text: String,
@@ -21,23 +21,23 @@ pub(crate) struct Expanded {
     pub(crate) used: Vec<String>,
 }
 
-/// Why a text cannot be expanded.
+/// An interpolation error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// Byte offset of the `$` of the faulty form.
+    /// Byte offset of the `$` that starts the failing expression.
     pub(crate) offset: usize,
     pub(crate) message: String,
     pub(crate) variable: Option<String>,
 }
 
-/// Expands `text`; the result may have at most `room` bytes.
+/// Expands `text`, and fails if the result grows beyond `max_bytes`.
 pub(crate) fn expand(text: &str, variables: &Variables, room: usize) -> Result<Expanded, Failure> {
     let mut expander = Expander { variables, room, unset: Vec::new(), used: Vec::new() };
     let text = expander.run(text, 0, 0)?;
     Ok(Expanded { text, unset: expander.unset, used: expander.used })
 }
 
-/// How many bytes at the start of `text` form a variable name; 0 for none.
+/// Returns the length of the variable name at the start of `text`, or 0 if there is none.
 pub(crate) fn name_len(text: &str) -> usize {
     let legal = |(at, b): (usize, u8)| {
         b == b'_' || b.is_ascii_alphabetic() || (at > 0 && b.is_ascii_digit())
@@ -87,6 +87,7 @@ impl Expander<'_> {
                 }
                 tail
             } else {
+                // Any other `$`, as in `$(date)` or `$1`, is literal.
                 out.push('$');
                 after
             };
@@ -98,7 +99,7 @@ impl Expander<'_> {
         Ok(out)
     }
 
-    /// What stands between the braces of `${…}`.
+    /// Evaluates the body of `${…}`.
     fn form(&mut self, body: &str, dollar: usize, depth: usize) -> Result<String, Failure> {
         if depth > MAX_DEPTH {
             let message = format!("forms nested deeper than {MAX_DEPTH} levels");
@@ -108,6 +109,7 @@ impl Expander<'_> {
         if name.is_empty() {
             return Err(failure(dollar, "`${` needs a name of letters, digits and `_`"));
         }
+        // With a colon, an empty variable is treated as unset.
         let (or_empty, rest) = match rest.strip_prefix(':') {
             Some(rest) => (true, rest),
             None => (false, rest),
@@ -157,8 +159,8 @@ fn failure(offset: usize, message: impl Into<String>) -> Failure {
     Failure { offset, message: message.into(), variable: None }
 }
 
-/// Splits what follows `${` at the brace that closes it. Plain braces count too, so that a
-/// default may be a JSON object.
+/// Splits the text after `${` at the matching brace. Plain braces are balanced too, so that a
+/// default can be a JSON object.
 fn split_at_brace(text: &str) -> Option<(&str, &str)> {
     let mut open = 0_usize;
     for (at, b) in text.bytes().enumerate() {

@@ -1,4 +1,4 @@
-//! Which files a PATH means.
+//! Finds the compose files and the overlay for the PATH argument.
 
 use super::files::{FileKind, resolve};
 use super::include::files;
@@ -22,21 +22,21 @@ const OVERRIDE_NAMES: [&str; 4] = [
 /// The files of one deployment.
 #[derive(Debug)]
 pub(crate) struct Located {
-    /// In merge order, each with the place that names it; never empty.
+    /// The compose files in merge order, each with the position that refers to it; never empty.
     pub(crate) compose: Vec<(PathBuf, Position)>,
     pub(crate) overlay: Option<Overlay>,
     /// The directory whose `COMPOSE_FILE` named the files.
     pub(crate) listed_in: Option<PathBuf>,
 }
 
-/// What PATH itself turned out to be.
+/// The PATH argument, classified.
 enum Given {
     Directory(PathBuf),
     Compose(PathBuf),
     Overlay(PathBuf),
 }
 
-/// Finds the files. `None`, with faults recorded, when there is nothing to load.
+/// Finds the files. Records an error and returns `None` if there is nothing to load.
 pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option<Located> {
     let given = given(session, options)?;
     let from_flag = |path: &PathBuf| resolve(session.current_dir(), path);
@@ -51,7 +51,7 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
     let overlay_path = match (&given, flag_overlay) {
         (Given::Overlay(path), None) => Some(path.clone()),
         (_, Some(path)) => Some(path),
-        // Standard input has no directory to look around in.
+        // Standard input has no directory in which to search for an overlay.
         (Given::Compose(path), None) if path == Path::new(STDIN) => None,
         (Given::Directory(_) | Given::Compose(_), None) => {
             first_of(session, &directory, &OVERLAY_NAMES)
@@ -79,7 +79,7 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
     };
     note_overrides(session, &compose);
     if is_broken {
-        // Without the overlay the variables are unknown; what can be said is whether it is YAML.
+        // Without the overlay the variables are unknown, so only the YAML syntax can be checked.
         for (path, at) in &compose {
             session.document(path, *at, "");
         }
@@ -110,7 +110,7 @@ fn given(session: &mut Session<'_>, options: &LoadOptions) -> Option<Given> {
     }
 }
 
-/// The nearest project above the current directory, if that is none itself.
+/// Searches the parent directories for a project if the current directory has none.
 fn project_above(session: &mut Session<'_>, options: &LoadOptions, path: &Path) -> Option<PathBuf> {
     if path != options.current_dir || !options.compose.is_empty() || options.overlay.is_some() {
         return None;
@@ -129,7 +129,7 @@ fn has_any(session: &Session<'_>, directory: &Path, names: &[&str]) -> bool {
     names.iter().any(|name| session.kind(&directory.join(name)) == FileKind::File)
 }
 
-/// The files of `COMPOSE_FILE`, unless the overlay names files or variables itself.
+/// Returns the files in `COMPOSE_FILE`, unless the overlay sets `compose` or `environment`.
 fn listed(
     session: &mut Session<'_>,
     options: &LoadOptions,
@@ -141,7 +141,7 @@ fn listed(
     }
     let paths = variables::compose_files(session, options, directory);
     let Some(first) = paths.first() else { return paths };
-    // The first file's directory names the deployment, and with it the volumes.
+    // The first file's directory determines the deployment name, and thus the volume names.
     if first.parent() != Some(directory) && has_any(session, directory, &COMPOSE_NAMES) {
         let notice = "COMPOSE_FILE leads to another project and is ignored; use --compose";
         session.notices.push(notice.to_owned());
@@ -152,8 +152,8 @@ fn listed(
     paths
 }
 
-/// Compose has a map of services, an overlay a list of them. A file without services is told by
-/// the keys that only an overlay has, or by its name.
+/// Returns true if the document is an overlay: `services` is a list in an overlay and a map in a
+/// compose file. Without `services`, overlay-only keys or the file name decide.
 fn is_overlay(root: &Node, path: &Path) -> bool {
     match root.get("services").map(|node| &node.value) {
         Some(Value::List(_)) => true,
@@ -180,7 +180,7 @@ fn read_overlay(session: &mut Session<'_>, path: PathBuf) -> Option<Overlay> {
     Some(Overlay { path, root })
 }
 
-/// The compose files that the overlay names, or the one in the directory.
+/// Returns the compose files that the overlay lists, or else the default file in `directory`.
 fn beside(
     session: &mut Session<'_>,
     overlay: Option<&Overlay>,
@@ -204,7 +204,7 @@ fn beside(
     None
 }
 
-/// The first of `names` in the directory; a warning names the others.
+/// Returns the first of `names` that exists in `directory`, and warns if others exist too.
 fn first_of(session: &mut Session<'_>, directory: &Path, names: &[&str]) -> Option<PathBuf> {
     let paths = names.iter().map(|name| directory.join(name));
     let mut found = paths.filter(|path| session.kind(path) == FileKind::File).collect::<Vec<_>>();
@@ -221,8 +221,8 @@ fn first_of(session: &mut Session<'_>, directory: &Path, names: &[&str]) -> Opti
     Some(first)
 }
 
-/// Compose loads an override file by itself; a cluster must not depend on one that happens to
-/// lie there.
+/// Adds a notice for unused override files. docker compose loads them automatically, but a
+/// deployment must not depend on a file that merely happens to exist.
 fn note_overrides(session: &mut Session<'_>, compose: &[(PathBuf, Position)]) {
     let Some(directory) = compose.first().and_then(|(path, _)| path.parent()) else {
         return;

@@ -1,8 +1,8 @@
-//! One compose tree over another, by the rules of compose.
+//! Merges compose trees by the rules of the compose specification.
 //!
-//! Maps merge key by key. Lists append, except that items which mean the same thing (a volume at
-//! one target, a port, a secret) replace each other; a few lists, such as `command`, are replaced
-//! whole. `!reset` drops a field, `!override` replaces it whole.
+//! Maps merge by key. Lists are appended, but an item replaces an earlier item with the same
+//! identity (mount target, port, secret). A few lists, such as `command`, are replaced entirely.
+//! `!reset` removes a field and `!override` replaces it entirely.
 
 use crate::compile::units::split_port;
 use crate::emit::emit;
@@ -10,7 +10,7 @@ use crate::node::{Entry, Node, Position, Value};
 use crate::yaml::{Mark, Marks};
 use std::collections::BTreeMap;
 
-/// Merges `over` over `base`. `path` is where both stand: empty for documents.
+/// Merges `over` into `base`. `path` is the key path of both nodes; it is empty for documents.
 pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Marks) -> Node {
     if marks.get(&over.at) == Some(&Mark::Override) {
         return over;
@@ -36,7 +36,8 @@ pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Mark
             Node { value: Value::List(merge_lists(base, over, key)), at }
         }
         (value @ (Value::Map(_) | Value::List(_)), Value::Null) => Node { value, at },
-        // Under `environment` and `labels` a key without a value has a meaning of its own.
+        // Null keeps the base value, except in `environment` and `labels`, where it is a value
+        // itself.
         (value, Value::Null) if !is_pair(path) => Node { value, at },
         (_, value) => Node { value, at: over.at },
     }
@@ -46,7 +47,7 @@ fn is_pair(path: &[String]) -> bool {
     path.split_last().is_some_and(|(_, parent)| matches!(rule(parent), Rule::Pairs(_)))
 }
 
-/// Removes what is tagged `!reset`, after all merging.
+/// Removes the nodes tagged `!reset`. Call this after all merging.
 pub(crate) fn drop_resets(node: &mut Node, marks: &Marks) {
     let stays = |node: &Node| marks.get(&node.at) != Some(&Mark::Reset);
     match &mut node.value {
@@ -62,29 +63,30 @@ pub(crate) fn drop_resets(node: &mut Node, marks: &Marks) {
     }
 }
 
-/// What a `KEY` without a value stands for.
+/// The meaning of a `KEY` without a value.
 #[derive(Clone, Copy)]
 pub(crate) enum Bare {
     /// The variable of that name, filled in later.
     Variable,
-    /// Empty text.
+    /// The empty string.
     Empty,
 }
 
-/// How the value at one path merges.
+/// The merge strategy for one key path.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// Maps merge, lists append without repeats, anything else is replaced.
+    /// Maps merge, lists append without duplicates, and anything else is replaced.
     Usual,
-    /// The later value wins whole.
+    /// The later value replaces the earlier one entirely.
     Replace,
     /// A map, or a list of `KEY=value`.
     Pairs(Bare),
     /// A map, or a list of its keys.
     Names,
-    /// A list, or one item of it; items with the same key replace each other.
+    /// A list or a single item. Items for which the function returns the same key replace each
+    /// other.
     Items(fn(&Node) -> String),
-    /// As usual, once values of two forms are brought into one.
+    /// Like `Standard`, after the function has converted both values to the same form.
     Forms(fn(Node) -> Node),
 }
 
@@ -117,7 +119,7 @@ fn rule(path: &[String]) -> Rule {
     }
 }
 
-/// Options of one logging driver mean nothing to another.
+/// Returns true if two `logging` maps name different drivers, whose options must not be mixed.
 fn drivers_differ(path: &[String], base: &[Entry], over: &[Entry]) -> bool {
     let driver = |entries: &[Entry]| {
         entries.iter().find(|entry| entry.key == "driver").map(|entry| emit(&entry.value))
@@ -184,7 +186,8 @@ fn merge_lists(base: Vec<Node>, over: Vec<Node>, key: fn(&Node) -> String) -> Ve
     result
 }
 
-/// A list of `KEY=value` as a map. A list with other things in it stays, for the schema to refuse.
+/// Converts a list of `KEY=value` to a map. A list with non-scalar items is returned unchanged, for
+/// compilation to report.
 pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
     let Value::List(items) = &node.value else {
         return node;
@@ -217,7 +220,7 @@ pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
     Node { value: Value::Map(entries), at: node.at }
 }
 
-/// A list of names as a map from name to what compose takes for a bare name.
+/// Converts a list of names to a map from name to the default options.
 fn names(node: Node, path: &[String]) -> Node {
     let Value::List(items) = &node.value else {
         return node;
@@ -246,7 +249,7 @@ fn started(at: Position) -> Value {
     Value::Map(vec![Entry { key: "condition".to_owned(), key_at: at, value }])
 }
 
-/// A map of hosts as a list of `host=address`.
+/// Converts a map of hosts to a list of `host=address`.
 fn host_lines(node: Node) -> Node {
     let Value::Map(entries) = node.value else { return node };
     let mut lines = Vec::new();
@@ -259,7 +262,7 @@ fn host_lines(node: Node) -> Node {
     Node { value: Value::List(lines), at: node.at }
 }
 
-/// A directory as `{context: <directory>}`.
+/// Converts the short form of `build` to `{context: <directory>}`.
 fn build_map(value: Node) -> Node {
     if value.text().is_none() {
         return value;
@@ -268,7 +271,7 @@ fn build_map(value: Node) -> Node {
     Node { value: Value::Map(vec![Entry { key: "context".to_owned(), key_at: at, value }]), at }
 }
 
-/// A lone item as a list of one.
+/// Wraps a scalar in a list.
 fn one_item(node: Node) -> Node {
     match node.value {
         Value::Scalar { .. } => {
@@ -283,7 +286,7 @@ fn whole(node: &Node) -> String {
     emit(node)
 }
 
-/// A field of a long form as text; empty when absent.
+/// Returns a field of a long form, or the empty string if it is absent.
 fn field<'n>(node: &'n Node, key: &str) -> &'n str {
     node.get(key).and_then(Node::text).unwrap_or_default()
 }
@@ -292,7 +295,7 @@ fn port_key(node: &Node) -> String {
     port_parts(node).join(" ")
 }
 
-/// Address, published port, target and protocol of a port in either form.
+/// Returns the address, published port, target and protocol of a port in either form.
 pub(super) fn port_parts(node: &Node) -> [&str; 4] {
     node.text().map(split_port).unwrap_or_else(|| {
         let protocol = Some(field(node, "protocol")).filter(|p| !p.is_empty()).unwrap_or("tcp");
@@ -316,14 +319,11 @@ fn volume_key(node: &Node) -> String {
 fn device_key(node: &Node) -> String {
     match &node.value {
         Value::Scalar { .. } => volume_key(node),
-        Value::Null | Value::List(_) | Value::Map(_) => {
-            let target = field(node, "target");
-            if target.is_empty() { field(node, "source").to_owned() } else { target.to_owned() }
-        }
+        Value::Null | Value::List(_) | Value::Map(_) => object_key(node),
     }
 }
 
-/// Where a secret or config appears in the container, or its name.
+/// Identifies a secret or config by its target, or else by its name.
 fn object_key(node: &Node) -> String {
     match &node.value {
         Value::Scalar { text, .. } => text.clone(),

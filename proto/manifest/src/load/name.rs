@@ -1,4 +1,4 @@
-//! The name of the deployment.
+//! Chooses the deployment name.
 
 use super::LoadOptions;
 use super::extends::text_of;
@@ -9,16 +9,16 @@ use jaco_model::DeploymentName;
 use jaco_model::name::{is_deployment_name, normalise_deployment_name};
 use std::path::Path;
 
-/// A deployment's name and where it came from.
+/// The chosen deployment name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameChoice {
-    /// The name.
     pub name: DeploymentName,
-    /// Written by the user, on the command line or in a file; else made from a directory's name.
+    /// True if set by a flag or in a file; false if derived from the directory name.
     pub explicit: bool,
 }
 
-/// The first name of: flag, overlay, `x-jaco`, compose, directory. A bad one is a fault.
+/// Takes the first name from `--name`, the overlay, `x-jaco`, compose's `name` and the directory.
+/// An invalid name is an error.
 pub(crate) fn choose(
     session: &mut Session<'_>,
     options: &LoadOptions,
@@ -50,13 +50,13 @@ pub(crate) fn choose(
     Some(NameChoice { name, explicit: false })
 }
 
-/// A project's name as docker compose makes it: in lower case, without what it does not allow.
+/// Normalises a project name as docker compose does: lower case, without illegal characters.
 pub(super) fn of_project(text: &str) -> String {
     let illegal = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_');
     text.to_ascii_lowercase().replace(illegal, "").trim_start_matches(['-', '_']).to_owned()
 }
 
-/// Compose's own `name` as a deployment name, if it gives one.
+/// Converts compose's `name` to a valid deployment name if possible.
 fn fitted(name: String) -> String {
     if is_deployment_name(&name) {
         return name;
@@ -79,7 +79,7 @@ fn explicit(session: &mut Session<'_>, name: &str, at: Position, path: &str) -> 
     None
 }
 
-/// The compose file as a whole.
+/// Returns the position that refers to the compose file as a whole.
 fn nowhere(compose: &Node) -> Position {
     Position { file: compose.at.file, line: 0, column: 0 }
 }

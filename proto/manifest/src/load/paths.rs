@@ -1,15 +1,15 @@
-//! Relative paths of one file, rewritten to start at the deployment's directory.
+//! Rebases the relative paths of a file onto the project directory.
 //!
-//! A piece that came through `extends`, `include` or an environment file of another directory
-//! would otherwise lose where its paths start.
+//! Without this, paths merged in from another directory through `extends` or `include` would be
+//! resolved against the wrong base.
 
 use super::files::{relative, resolve};
 use super::session::Session;
 use crate::node::{Entry, Node, Value};
 use std::path::Path;
 
-/// Rewrites the paths of a compose document whose relative paths start at `from`, so that they
-/// start at `to`, and expands `~`. On the standard input relative paths are refused instead.
+/// Rebases the relative paths of a compose document from `from` to `to`, and expands `~`. Relative
+/// paths are rejected in a document from standard input.
 pub(crate) fn rewrite(session: &mut Session<'_>, root: &mut Node, from: &Path, to: &Path) {
     let mut rewriter = Rewriter { session, from, to };
     for_each_entry(root, "services", |service| rewriter.service(service));
@@ -55,20 +55,21 @@ impl Rewriter<'_, '_> {
         }
     }
 
-    /// A context, or a map with one.
+    /// Rebases a build context, given directly or as `context`.
     fn build(&mut self, node: &mut Node, path: &str) {
+        // Make the default context explicit, so that it is rebased too.
         if !node.entries().is_empty() && node.get("context").is_none() {
             node.set(&["context"], Value::Scalar { text: ".".to_owned(), plain: true });
         }
         if let Some(context) = get_mut(node, "context") {
             self.build(context, path);
         } else if node.text().is_some_and(|it| !it.contains(':')) {
-            // With a colon it would be the address of a repository.
+            // A context with a colon is a repository URL.
             self.file(node, path);
         }
     }
 
-    /// A path, or a map with a `path`.
+    /// Rebases a path, given directly or as `path`.
     fn file_item(&mut self, node: &mut Node, path: &str) {
         match get_mut(node, "path") {
             Some(inner) => self.file(inner, &format!("{path}.path")),
@@ -98,7 +99,7 @@ impl Rewriter<'_, '_> {
         }
     }
 
-    /// A scalar that is a path as a whole.
+    /// Rebases a scalar that consists of a path.
     fn file(&mut self, node: &mut Node, path: &str) {
         let at = node.at;
         if let Value::Scalar { text, .. } = &mut node.value
@@ -132,7 +133,7 @@ pub(crate) fn for_each_entry(root: &mut Node, key: &str, mut act: impl FnMut(&mu
     }
 }
 
-/// The value of one key, to change it.
+/// Returns the value of `key` if `node` is a map that contains it.
 pub(crate) fn get_mut<'n>(node: &'n mut Node, key: &str) -> Option<&'n mut Node> {
     match &mut node.value {
         Value::Map(entries) => {
@@ -142,7 +143,7 @@ pub(crate) fn get_mut<'n>(node: &'n mut Node, key: &str) -> Option<&'n mut Node>
     }
 }
 
-/// Takes one key out of a map.
+/// Removes `key` from a map and returns its entry.
 pub(crate) fn take(node: &mut Node, key: &str) -> Option<Entry> {
     match &mut node.value {
         Value::Map(entries) => {

@@ -1,11 +1,11 @@
-//! What a document that is sent to the server may no longer hold.
+//! Checks that a document sent to the server has no keys left that refer to local files.
 
 use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Problems};
 use jaco_model::ErrorCode;
 
-/// Refuses `include`, `extends`, `env_file` and `label_file`: only the client can resolve them,
-/// because only the client has the files.
+/// Rejects `include`, `extends`, `env_file` and `label_file`. Only the client has the files to
+/// resolve them.
 pub fn check_resolved(compose: &Node, problems: &mut Problems) {
     let leftover = |at: Position, path: String, field: &str| {
         let message = "only files can resolve this; apply with `jaco apply`".to_owned();

@@ -1,4 +1,4 @@
-//! What one load has read so far: sources, faults, merge tags and the budgets that bound it.
+//! The state of one load: file cache, diagnostics, merge tags and resource limits.
 
 use super::env::{EnvEntry, EnvFormat, parse_env};
 use super::files::{FileKind, Files};
@@ -12,24 +12,25 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// The path that means the standard input.
+/// The path that denotes standard input.
 pub(crate) const STDIN: &str = "-";
-/// Most files of one load.
+/// Maximum number of files per load.
 const MAX_SOURCES: usize = 512;
-/// Most nodes that `extends`, `include` and environment files may copy in one load.
+/// Maximum number of nodes that `extends`, `include` and environment files may copy per load.
 const MAX_COPIED: usize = 4 * MAX_NODES;
-/// Most bytes that interpolation may produce in one load.
+/// Maximum number of bytes that interpolation may produce per load.
 const MAX_EXPANDED: usize = 16 << 20;
-/// Faults kept for sorting. Past it the 50 that are shown may not be the very first ones.
+/// Maximum number of errors or warnings kept for sorting. Beyond this, the 50 that are shown may
+/// not be the first by position.
 const MAX_KEPT: usize = 1000;
 
 /// One file that was read.
 #[derive(Debug)]
 struct Source {
     path: PathBuf,
-    /// Its content; nothing when it was only named, not read.
+    /// `None` if the file was referenced but not read.
     text: Option<Rc<str>>,
-    /// Byte offsets of its lines, made when a fault first needs one.
+    /// Byte offsets of the line starts, computed when a diagnostic first needs them.
     lines: Option<Vec<usize>>,
 }
 
@@ -71,7 +72,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// A session over the same files, whose faults nobody hears of.
+    /// Creates a session over the same files whose diagnostics are discarded.
     pub(crate) fn scratch(&self) -> Session<'a> {
         Session::new(self.files, self.current_dir)
     }
@@ -88,7 +89,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// `validation_failed` with the reason `format`.
+    /// Reports `validation_failed` with the reason `format`.
     pub(crate) fn refuse(
         &mut self,
         at: Position,
@@ -98,7 +99,7 @@ impl<'a> Session<'a> {
         self.error(Problem::invalid(at, path, Reason::Format, message));
     }
 
-    /// Refuses the keys of a map that are not in `known`; `true` when there are none.
+    /// Reports the keys of a map that are not in `known`. Returns true if all keys are known.
     pub(crate) fn only_keys(&mut self, node: &Node, path: &str, known: &[&str]) -> bool {
         let Value::Map(entries) = &node.value else {
             return true;
@@ -114,13 +115,13 @@ impl<'a> Session<'a> {
         is_clean
     }
 
-    /// A file's path as users see it: relative to where they are if it is below.
+    /// Formats a path for messages, relative to the working directory if it is inside it.
     pub(crate) fn display(&self, path: &Path) -> String {
         let shown = path.strip_prefix(self.current_dir).unwrap_or(path);
         if shown.as_os_str().is_empty() { ".".to_owned() } else { shown.display().to_string() }
     }
 
-    /// Where relative paths in a file start: its directory.
+    /// Returns the directory against which the relative paths in `file` are resolved.
     pub(crate) fn directory_of(&self, file: FileId) -> PathBuf {
         let path = self.sources.get(usize::from(file.0)).map(|source| source.path.as_path());
         path.and_then(Path::parent)
@@ -129,7 +130,7 @@ impl<'a> Session<'a> {
             .to_owned()
     }
 
-    /// Whether a piece came from the standard input, where relative paths have no meaning.
+    /// Returns true if `file` is standard input, where relative paths are not allowed.
     pub(crate) fn is_stdin(&self, file: FileId) -> bool {
         self.sources.get(usize::from(file.0)).is_some_and(|source| source.path == Path::new(STDIN))
     }
@@ -138,12 +139,12 @@ impl<'a> Session<'a> {
         self.current_dir
     }
 
-    /// What a path names; a fault counts as nothing being there.
+    /// Returns the type of file at `path`. An I/O error counts as missing.
     pub(crate) fn kind(&self, path: &Path) -> FileKind {
         self.files.kind(path).unwrap_or(FileKind::Missing)
     }
 
-    /// A place in no particular line of a file that need not have been read.
+    /// Returns a position that refers to a whole file, which need not have been read.
     pub(crate) fn place(&mut self, path: &Path) -> Position {
         let file = match self.by_path.get(path) {
             Some(file) => *file,
@@ -152,7 +153,7 @@ impl<'a> Session<'a> {
         Position { file, line: 0, column: 0 }
     }
 
-    /// Reads a text file that `at` names; a fault is recorded there, or in the file itself.
+    /// Reads a text file. I/O errors are reported at `at`, encoding errors in the file itself.
     pub(crate) fn text(
         &mut self,
         path: &Path,
@@ -179,7 +180,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Reads an environment or label file, whose references see `outer` before its own lines.
+    /// Reads an environment or label file. References resolve to `outer` before the file's own
+    /// entries.
     pub(crate) fn env_file(
         &mut self,
         (path, at): &(PathBuf, Position),
@@ -222,7 +224,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Parses a YAML file that `at` names. Reading it again gives a copy.
+    /// Parses the YAML file referenced at `at`. Repeated calls return a copy of the cached tree.
     pub(crate) fn document(&mut self, path: &Path, at: Position, field: &str) -> Option<Node> {
         if let Some(file) = self.by_path.get(path)
             && let Some(node) = self.parsed.get(file).cloned()
@@ -243,14 +245,16 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Pays for a copy of `node`; `false`, with a fault, when the load has copied too much.
+    /// Counts a copy of `node` against [`MAX_COPIED`]. Reports an error and returns false if the
+    /// limit is exceeded.
     pub(crate) fn charge(&mut self, node: &Node) -> bool {
         self.charge_nodes(count(node), node.at)
     }
 
-    /// As [`Session::charge`], for nodes that are about to be made.
+    /// Like [`Session::charge`], for nodes that are about to be created.
     pub(crate) fn charge_nodes(&mut self, nodes: usize, at: Position) -> bool {
         let Some(left) = self.copies_left.checked_sub(nodes) else {
+            // Report only the first overrun.
             if self.copies_left > 0 {
                 self.error(syntax(at, "`extends`, `include` or `env_file` copy too much"));
             }
@@ -283,7 +287,8 @@ impl<'a> Session<'a> {
                 if text.contains('$')
                     && let Some(expanded) = self.expanded(text, node.at, path, variables)
                 {
-                    // Quotes around a variable only shield it from YAML: `"${N}"` may be a number.
+                    // Quotes around a variable only protect it from the YAML parser: `"${N}"` may
+                    // be a number.
                     *plain = crate::emit::is_plain(&expanded);
                     *text = expanded;
                 }
@@ -342,9 +347,10 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Where the `$` at byte `offset` of a decoded scalar stands in its file. Decoding keeps the
-    /// order of `$`s, so the n-th one of the value is the n-th one after the scalar's start,
-    /// whatever the style; only one that was written as an escape is missed.
+    /// Returns the source position of the `$` at byte `offset` of a decoded scalar.
+    ///
+    /// In every scalar style, the n-th `$` of the value is the n-th `$` after the scalar's start in
+    /// the source. Only a `$` written as an escape sequence is missed.
     fn dollar_at(&mut self, start: Position, text: &str, offset: usize) -> Position {
         if self.problems.errors.len() + self.problems.warnings.len() >= MAX_KEPT {
             return start;
@@ -382,7 +388,7 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Keys and values of a tree, itself included.
+/// Counts the keys and values of a tree, including the root.
 pub(crate) fn count(node: &Node) -> usize {
     match &node.value {
         Value::Null | Value::Scalar { .. } => 1,

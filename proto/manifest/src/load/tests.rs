@@ -1,5 +1,5 @@
-//! Golden scripts in `testdata/load`: files and a command line, then what loading makes of them.
-//! `UPDATE_GOLDEN=1` rewrites what comes after `----`.
+//! Runs the golden scripts in `testdata/load`: a command line and files, then the expected result.
+//! `UPDATE_GOLDEN=1` rewrites the part after `----`.
 
 use super::files::resolve;
 use super::*;
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// Where every case runs.
+/// The working directory of every case.
 const HERE: &str = "/home/u/shop";
 
 fn options(line: &str) -> LoadOptions {

@@ -1,4 +1,4 @@
-//! The variables of interpolation: environment files, the caller's process, and `--env`.
+//! Collects the interpolation variables from env files, the process environment and `--env`.
 
 use super::env::EnvFormat;
 use super::extends::text_of;
@@ -17,16 +17,17 @@ use std::path::{Path, PathBuf};
 
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
-/// The variables of a project, and the names of those that the caller's process gave.
+/// The variables of a project.
 pub(super) struct Project {
     pub(super) variables: Variables,
+    /// Names of the variables taken from the process environment.
     pub(super) inherited: BTreeSet<String>,
     /// `COMPOSE_PROJECT_NAME`, if the user set it.
     pub(super) name: Option<String>,
 }
 
-/// Reads all sources, later ones over earlier ones. `None` if a file cannot be read: every variable
-/// would be reported missing, and hide the cause.
+/// Reads all sources of variables. Returns `None` if a file cannot be read, because reporting every
+/// variable as unset would hide the cause.
 pub(super) fn read(
     session: &mut Session<'_>,
     options: &LoadOptions,
@@ -39,7 +40,8 @@ pub(super) fn read(
     let named = overlay
         .map(|node| (node, "environment"))
         .or(extension.map(|node| (node, "x-jaco.environment")));
-    // A project that names its environment gives the same result in every shell.
+    // A project that sets `environment` ignores the process environment, so that it loads
+    // identically in every shell.
     let mut outer = if named.is_some() { Variables::new() } else { options.process_env.clone() };
     let flags = flags(session, options, directory);
     let inherited = outer.keys().filter(|key| !flags.contains_key(*key)).cloned().collect();
@@ -59,7 +61,8 @@ pub(super) fn read(
     Some(Project { variables, inherited, name })
 }
 
-/// The variables of some files, later ones over earlier ones, and `outer` over them all.
+/// Reads variables from `files`. Later files override earlier ones, and `outer` overrides all of
+/// them.
 pub(super) fn read_under(
     session: &mut Session<'_>,
     files: &[(PathBuf, Position)],
@@ -92,7 +95,8 @@ pub(super) fn default_env_file(
     vec![(path, at)]
 }
 
-/// The compose files before interpolation. Their faults are reported when they are read for their content.
+/// Parses the compose files without interpolation. Errors are discarded here, because loading
+/// reports them later.
 fn roots(session: &mut Session<'_>, located: &Located) -> Vec<Node> {
     let before = session.problems.errors.len();
     let roots =
@@ -130,8 +134,8 @@ fn project_name(roots: &[Node], variables: &Variables, directory: &Path) -> Opti
     }
 }
 
-/// The files that `COMPOSE_FILE` lists for a directory. Faults of environment files are reported
-/// when they are read for interpolation.
+/// Returns the files that `COMPOSE_FILE` lists for a directory. Errors in env files are discarded
+/// here and reported when the files are read for interpolation.
 pub(super) fn compose_files(
     session: &Session<'_>,
     options: &LoadOptions,
@@ -143,7 +147,7 @@ pub(super) fn compose_files(
         files = default_env_file(&mut session, directory);
     }
     let mut outer = options.process_env.clone();
-    // The shell's setting is about the directory that the shell is in.
+    // `COMPOSE_FILE` from the process environment applies only to the working directory.
     outer.retain(|key, _| key != "COMPOSE_FILE" || directory == options.current_dir);
     let variables = read_under(&mut session, &files, "", &outer).unwrap_or(outer);
     let get = |key: &str| variables.get(key).map(String::as_str).filter(|text| !text.is_empty());

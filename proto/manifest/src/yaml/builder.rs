@@ -1,7 +1,7 @@
-//! Parser events to nodes: keys, aliases, merge keys and the limits.
+//! Builds the tree from parser events, resolving aliases and merge keys and enforcing the limits.
 //!
-//! Every key and value costs one of [`MAX_NODES`]; an alias costs the size of what it stands for,
-//! paid before the copy is made. What anchors keep for later copies has a budget of its own.
+//! Each key and value counts against [`MAX_NODES`]. An alias counts as the size of its target and
+//! is checked before the copy is made. Anchored values have a separate limit.
 
 use super::{MAX_DEPTH, MAX_KEY_CHARS, MAX_NODES, Mark, Marks, Parsed, TOO_MANY_NODES, syntax};
 use crate::emit::is_plain;
@@ -10,18 +10,18 @@ use crate::problem::Problem;
 use saphyr_parser::{ScalarStyle, Tag};
 use std::collections::{BTreeMap, HashSet};
 
-/// Most nodes that anchors may keep for later aliases.
+/// Maximum number of nodes stored for anchors.
 const MAX_ANCHORED: usize = 4 * MAX_NODES;
-/// The namespace of the tags that YAML itself defines.
+/// Prefix of the standard YAML tags.
 const CORE: &str = "tag:yaml.org,2002:";
 
-/// A finished value with what it costs to copy it.
+/// A finished node with its size.
 #[derive(Clone, Debug)]
 struct Piece {
     node: Node,
-    /// Keys and values in it, itself included.
+    /// Number of keys and values, including the node itself.
     size: usize,
-    /// Levels of maps and lists in it.
+    /// Nesting depth of maps and lists.
     height: usize,
 }
 
@@ -44,7 +44,7 @@ enum Kind {
 #[derive(Debug, Default)]
 struct MapFrame {
     entries: Vec<Entry>,
-    /// What `<<` brought in; explicit keys win over it whether they come before or after.
+    /// Entries from `<<`. Explicit keys override them regardless of order.
     merged: Vec<Entry>,
     keys: HashSet<String>,
     key: Option<Key>,
@@ -57,7 +57,7 @@ struct Key {
     is_merge: bool,
 }
 
-/// What a tag does to the value it stands before.
+/// The effect of a tag on its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cast {
     AsWritten,
@@ -93,7 +93,7 @@ impl Builder {
         }
     }
 
-    /// A document begins; only one may.
+    /// Handles the start of a document. Only one document is allowed.
     pub(super) fn document(&mut self, at: Position) -> Result<(), Problem> {
         self.documents += 1;
         if self.documents > 1 {
@@ -135,6 +135,8 @@ impl Builder {
     }
 
     pub(super) fn alias(&mut self, anchor: usize, at: Position) -> Result<(), Problem> {
+        // The parser rejects unknown anchors, so a missing one belongs to a value that is still
+        // open.
         let Some(piece) = self.anchors.get(&anchor) else {
             return Err(syntax(at, "the alias stands inside the value it refers to"));
         };
@@ -171,7 +173,7 @@ impl Builder {
         self.open(anchor, tag, at, Kind::Map(MapFrame::default()))
     }
 
-    /// The innermost map or list ends.
+    /// Closes the innermost map or list.
     pub(super) fn end(&mut self) -> Result<(), Problem> {
         let Some(frame) = self.frames.pop() else {
             return Ok(());
@@ -220,7 +222,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Whether the next scalar is a key.
+    /// Returns true if the next scalar is a key.
     fn wants_key(&self) -> bool {
         match self.frames.last().map(|frame| &frame.kind) {
             Some(Kind::Map(map)) => map.key.is_none(),
@@ -286,6 +288,7 @@ impl Builder {
     }
 
     fn keep_anchor(&mut self, anchor: usize, piece: &Piece) -> Result<(), Problem> {
+        // The parser uses id 0 for values without an anchor.
         if anchor == 0 {
             return Ok(());
         }
@@ -325,7 +328,7 @@ impl Builder {
         Ok((cast, None))
     }
 
-    /// The path of the map that is being read, for a duplicate key.
+    /// Returns the path of the current map, for the duplicate key error.
     fn path(&self) -> String {
         let mut path = String::new();
         let outer = self.frames.split_last().map_or(&[][..], |(_, outer)| outer);
@@ -344,8 +347,8 @@ impl Builder {
     }
 }
 
-/// The entries of a map, or of each map of a list, under `<<`. Earlier maps of a list win, which
-/// follows from the order because the first entry of a key is the one that is kept.
+/// Appends the entries of a `<<` value: a map or a list of maps. Earlier maps take precedence,
+/// because only the first entry for each key is kept.
 fn merge_into(merged: &mut Vec<Entry>, node: Node) -> Result<(), Problem> {
     let at = node.at;
     match node.value {
@@ -370,8 +373,8 @@ fn null_piece(at: Position) -> Piece {
 }
 
 fn scalar_piece(at: Position, text: &str, plain: bool) -> Piece {
-    // Text that cannot be written back without quotes is no number and no boolean either, so
-    // nothing is lost by treating it as quoted, and every tree survives being written and read.
+    // Text that needs quotes when emitted cannot be a number or boolean. Treating it as quoted
+    // loses nothing and lets every tree round-trip.
     let value = Value::Scalar { text: text.to_owned(), plain: plain && is_plain(text) };
     Piece { node: Node { value, at }, size: 1, height: 0 }
 }

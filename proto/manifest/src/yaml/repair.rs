@@ -1,13 +1,14 @@
-//! Spellings that YAML 1.2 forbids and docker compose reads, rewritten where the parser stops.
+//! Repairs syntax that YAML 1.2 forbids but docker compose accepts.
 //!
-//! A repair keeps every line's number and every value; columns in a repaired line may move.
+//! A repair preserves line numbers and values. Columns in a repaired line may shift.
 
 use crate::problem::Problem;
 
-/// One step of added indentation.
+/// Indentation added by one repair.
 const PAD: &str = "        ";
 
-/// The document with the place of a fault rewritten, and the last line that this touches.
+/// Rewrites the text at the error. Returns the new document and the last line changed, or `None` if
+/// the error cannot be repaired.
 pub(super) fn repair(text: &str, problem: &Problem) -> Option<(String, u32)> {
     let (line, column) = (problem.at.line as usize, problem.at.column as usize);
     let start: usize = text.split_inclusive('\n').take(line - 1).map(str::len).sum();
@@ -15,6 +16,7 @@ pub(super) fn repair(text: &str, problem: &Problem) -> Option<(String, u32)> {
     let (before, rest) = text.split_at(start + offset);
     let is_in_brackets =
         before.trim_end().ends_with(['[', '{', ',']) || rest.starts_with([']', '}']);
+    // saphyr-parser identifies its errors only by message.
     let (old, new) = match problem.message.as_str() {
         "invalid indentation"
         | "invalid indentation in flow construct"
@@ -56,7 +58,8 @@ fn quoted(text: &str) -> Option<&str> {
     None
 }
 
-/// Names a no-break space, which nobody can see, where one stands in for a blank before a fault.
+/// Extends the error message if an invisible no-break space replaces a space at or before the
+/// error.
 pub(super) fn explain(text: &str, mut problem: Problem) -> Problem {
     let is_suspect = |line: &str| {
         let line = line.trim_start_matches([' ', '-']);

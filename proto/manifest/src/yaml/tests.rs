@@ -1,11 +1,11 @@
-//! What the parser accepts and refuses, and that nothing makes it panic.
+//! Tests of accepted and rejected YAML, the limits, and the absence of panics.
 
 use super::*;
 use crate::emit::emit;
 use crate::node::Value;
 use proptest::prelude::*;
 
-/// The document as YAML without anchors, or its fault.
+/// Parses and re-emits the document, or returns the error text.
 fn check(text: &str) -> String {
     match parse(text.as_bytes(), FileId(0)) {
         Ok(parsed) => emit(&parsed.root),
@@ -113,7 +113,7 @@ fn depth_and_size_are_limited() {
     for open in ["[", "{a: ", "? ", "&a [", "!!seq [", "{? "] {
         assert!(check(&open.repeat(100_000)).starts_with("f:"), "{open}");
     }
-    // Depth that only aliases make.
+    // The limit is exceeded only after alias expansion.
     let chained = format!("- &a {}\n- &b {}*a {}\n", nested(40), "[".repeat(30), "]".repeat(30));
     assert!(check(&chained).contains("nested deeper"));
     let flat: String = (0..MAX_NODES).map(|n| format!("k{n}: \n")).collect();
@@ -133,7 +133,7 @@ fn bombs_stop_at_the_budget() {
     for bomb in [aliases, merges] {
         assert!(check(&bomb).contains("more than 100 000"), "{}", check(&bomb));
     }
-    // Anchors inside anchors, never used: what is kept is bounded too.
+    // Nested anchors are limited even if no alias uses them.
     let kept = format!("{}{}{}", "&b [".repeat(60), "1, ".repeat(30_000), "]".repeat(60));
     assert!(check(&kept).contains("too much content under anchors"));
 }

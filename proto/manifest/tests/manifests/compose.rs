@@ -1,5 +1,5 @@
-//! Projects of `testdata/compose` against `docker compose config`: the same long forms, and the
-//! same services from the files, from its output and from ours.
+//! Compares the projects in `testdata/compose` with `docker compose config`. The long forms must
+//! match, and the original files and both outputs must compile to the same services.
 
 use crate::support::{Case, PROJECT, compile_loaded, describe};
 use jaco_lab::Program;
@@ -35,7 +35,7 @@ fn differences(case: &Case) -> Result<String, String> {
     let (loaded, spec) = resolve(case.files(), None)?;
     let ours = canonical(&loaded);
     let mut printed = lines(&to_json(&parse_document(&theirs, "config").unwrap()));
-    // The names that docker compose makes up for the engine's objects.
+    // Ignore the network and volume names that docker compose generates.
     printed.retain(|line| !line.contains(&format!(".name = {}_", loaded.name.name)));
     let mut text = String::new();
     for (title, ours, other) in [
@@ -66,7 +66,7 @@ fn compose_config(case: &Case) -> Result<String, String> {
     Ok(String::from_utf8(output.stdout).unwrap().replace(project.to_str().unwrap(), "."))
 }
 
-/// Loads a project, or a printed document in its place, and compiles its services.
+/// Loads the project, or `printed` if given, and compiles its services.
 fn resolve(mut files: MemFiles, printed: Option<&str>) -> Result<(Loaded, Lines), String> {
     let mut options = LoadOptions {
         path: PROJECT.into(),

@@ -1,4 +1,4 @@
-//! Manifests of `testdata`, good and broken, through the whole pipeline.
+//! Golden tests that load and compile the manifests in `testdata/good` and `testdata/broken`.
 
 use crate::support::{Case, compile_loaded, describe, load_project};
 use jaco_manifest::{Loaded, Outcome, emit, parse_document};
@@ -49,7 +49,8 @@ fn good_manifests_compile_to_their_specs() {
     assert!(faults.is_empty(), "{} differ:\n{}", faults.len(), faults.join("\n"));
 }
 
-/// The client's outcome; the server must read the same from the documents that are sent.
+/// Compiles a case as the client does, and checks that the server derives the same spec from the
+/// emitted documents.
 fn good(case: &Case) -> Outcome {
     let files = case.files();
     let loaded = load_project(&files).unwrap_or_else(|problems| {
@@ -62,7 +63,7 @@ fn good(case: &Case) -> Outcome {
         &Loaded { compose, overlay, disabled_services: Vec::new(), ..loaded },
         &files,
     );
-    // What this version does not run is refused by apply, so the server never sees it.
+    // `apply` rejects unimplemented features, so the server never receives them.
     if outcome.not_in_version.is_empty() {
         assert_eq!(server.spec, outcome.spec, "{}: the server reads another spec", case.name());
     }

@@ -1,4 +1,4 @@
-//! Whole manifests through loading and compiling.
+//! Integration tests that load and compile whole manifests.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 

@@ -1,11 +1,11 @@
-//! Damaged manifests never panic: they compile, or say where they are wrong.
+//! Mutated and hostile manifests must compile or report a positioned error, and never panic.
 
 use crate::support::{Case, compile_loaded, load_project};
 use jaco_manifest::{Input, canonical, compile, parse_document};
 use proptest::prelude::*;
 use std::fmt::Write as _;
 
-/// One careless edit of a text.
+/// A random mutation of a manifest.
 #[derive(Clone, Debug)]
 enum Edit {
     DropLine(usize),
@@ -114,10 +114,11 @@ proptest! {
     }
 }
 
-/// About as many as the loader's limit on nodes lets through.
+/// Close to the maximum that the loader's node limit allows.
 const LINES: usize = 9_000;
 
-/// Shapes whose careless handling is quadratic: a slow one shows up in the runner's summary.
+/// Compiles inputs on which a naive implementation is quadratic. A regression shows up as a slow
+/// test in the runner's summary.
 #[test]
 fn hostile_shapes_stay_cheap() {
     for (name, text) in hostile() {

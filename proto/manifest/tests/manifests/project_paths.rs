@@ -1,4 +1,4 @@
-//! Relative mounts, on new clusters and on those with a past.
+//! Tests of relative mounts, for new deployments and for deployments with earlier revisions.
 
 use crate::support::{PROJECT, compile_for, load_project};
 use jaco_manifest::{MemFiles, Outcome, Site};

@@ -1,7 +1,7 @@
-//! Golden cases: one file holds the documents of a deployment and what is said about them.
+//! Support for golden cases. One file holds a deployment's documents and the expected output.
 //!
-//! A case is text with sections that start at `=== <path>`; the last one, `=== expected`, is what
-//! the case is compared with and what `UPDATE_GOLDEN=1` rewrites.
+//! Each section starts with `=== <path>`. The last section, `=== expected`, is compared with the
+//! result, or rewritten if `UPDATE_GOLDEN=1` is set.
 
 use jaco_manifest::{
     FileKind, Files, Input, LoadOptions, Loaded, MemFiles, Outcome, PathKind, Problem, Problems,
@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The directory that the documents of a case stand in.
+/// The directory that contains the documents of a case.
 pub(crate) const PROJECT: &str = "/project/app";
 
 /// One case on disk.
@@ -45,12 +45,12 @@ impl Case {
         Case { path, documents, expected: expected.map(|(_, text)| text).unwrap_or_default() }
     }
 
-    /// The file name without its ending.
+    /// Returns the file name without its extension.
     pub(crate) fn name(&self) -> String {
         self.path.file_stem().unwrap().to_string_lossy().into_owned()
     }
 
-    /// Compares, or rewrites when `UPDATE_GOLDEN` is set. The fault, if there is one.
+    /// Compares `actual` with the expected output, or rewrites the case if `UPDATE_GOLDEN` is set.
     pub(crate) fn check(&self, actual: &str) -> Result<(), String> {
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             let mut text = String::new();
@@ -82,7 +82,7 @@ impl Case {
     }
 }
 
-/// Loads what stands in [`PROJECT`].
+/// Loads the project in [`PROJECT`].
 pub(crate) fn load_project(files: &MemFiles) -> Result<Loaded, Problems> {
     let options = LoadOptions {
         path: PROJECT.into(),
@@ -93,7 +93,7 @@ pub(crate) fn load_project(files: &MemFiles) -> Result<Loaded, Problems> {
     load(&options, files)
 }
 
-/// Compiles what was loaded, as the client does.
+/// Compiles a loaded project as the client does.
 pub(crate) fn compile_loaded(loaded: &Loaded, files: &MemFiles) -> Outcome {
     compile_for(
         loaded,
@@ -119,13 +119,13 @@ pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, site: Site<'_>) -> 
     input.look = Some(&look);
     input.site = site;
     input.bind_paths.push("/project".to_owned());
-    // The stricter setting, under which the broken cases show each gated field.
+    // With this setting, the broken cases report each gated field.
     input.requires_label = true;
     input.disabled = loaded.disabled_services.iter().cloned().collect();
     compile(&input)
 }
 
-/// All problems as the text of a golden file.
+/// Formats all problems for a golden file.
 pub(crate) fn describe(problems: &Problems, later: &[Problem]) -> String {
     let mut text = String::new();
     for problem in &problems.errors {

@@ -1,194 +1,148 @@
-//! What the leader writes about automatic certificates: one step each, before the next request.
+//! ACME progress that the leader commits before it sends the next request to the CA.
 
 use crate::WallMs;
 use crate::entity::{CaKind, ClockSuspicion, RenewalAdvice};
 use crate::spec::{Challenge, SecretText};
 use serde::{Deserialize, Serialize};
 
-/// One step, by the leader of a term. A step of an earlier term than the last one about the same
-/// thing is refused, unless it brings the certificate of the order that is still the current one.
+/// One ACME step, tagged with the leader's term.
+///
+/// A step is rejected if a later term has already written to the same record, unless it delivers
+/// the certificate of the current order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeStep {
     /// Raft term of the leader.
     pub term: u64,
-    /// What happened.
     pub change: AcmeChange,
 }
 
-/// What a step writes.
+/// The state change of an [`AcmeStep`].
+///
+/// Accounts are identified by `directory` (the CA's directory URL) and `contact` (an email address
+/// or empty). `order` is the URL of the order that the step belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "change")]
 pub enum AcmeChange {
-    /// An account was made. Refused when there is one already.
+    /// An account was created. Rejected if one already exists.
     Account {
-        /// Directory of its authority.
         directory: String,
-        /// Mail address or empty.
         contact: String,
         /// URL of the account.
         url: String,
-        /// What the client needs to sign in its name.
+        /// Credentials for signing requests with this account.
         credentials: SecretText,
     },
-    /// An account could not be made.
+    /// Account creation failed.
     AccountFailed {
-        /// Directory of the authority.
         directory: String,
-        /// Mail address or empty.
         contact: String,
-        /// What the authority says.
+        /// The CA's error message.
         detail: String,
-        /// When the next try is.
         retry_at: WallMs,
     },
-    /// The authority's clock and ours differ too much, or do no more. Refused when that is known.
+    /// Sets or clears the clock skew against the CA. Rejected if that is already recorded.
     Clock {
-        /// Directory of the authority.
         directory: String,
-        /// Mail address or empty.
         contact: String,
-        /// What the clocks said.
+        /// `None` if the clocks agree again.
         suspicion: Option<ClockSuspicion>,
     },
-    /// The authority does not know an account any more.
+    /// The account no longer exists at the CA.
     AccountLost {
-        /// Directory of its authority.
         directory: String,
-        /// Mail address or empty.
         contact: String,
-        /// URL of the account that is meant.
+        /// URL of the lost account.
         url: String,
     },
-    /// The authority wants no more orders of an account for a while.
+    /// The CA asked to pause new orders for this account.
     Hold {
-        /// Directory of the authority.
         directory: String,
-        /// Mail address or empty.
         contact: String,
-        /// Until when. Refused when it is on hold for longer already.
+        /// The step is rejected if the account is already on hold for longer.
         until: WallMs,
     },
-    /// An order is about to be asked for. Refused while the domain has one.
+    /// Starts an order. Rejected if the domain already has one.
     Begin {
-        /// For which name.
         domain: String,
-        /// Directory of the authority.
         directory: String,
-        /// Mail address or empty.
         contact: String,
-        /// Which kind of authority.
         kind: CaKind,
-        /// How the authority checks the domain.
         #[serde(default)]
         challenge: Challenge,
-        /// Id of the certificate that it replaces.
+        /// ARI id of the certificate that the order replaces.
         #[serde(default)]
         replaces: Option<String>,
-        /// Whether it is looked first if the domain can be validated at all.
+        /// Check that the domain can be validated before contacting the CA.
         #[serde(default)]
         preflight: bool,
-        /// Whether it counts against the authority's limits; refused when they are used up.
+        /// True if the order counts against the CA's rate limits. It is rejected if they are
+        /// exhausted.
         #[serde(default)]
         counted: bool,
     },
-    /// The domain can be validated, as far as can be told before.
-    Preflighted {
-        /// For which name.
-        domain: String,
-    },
-    /// The authority wants the order without the certificate that it would replace.
-    NotReplacing {
-        /// For which name.
-        domain: String,
-    },
-    /// The authority wants to hear nothing of the order for a while.
+    /// The preflight check passed.
+    Preflighted { domain: String },
+    /// The CA rejected `replaces`, so the order continues without it.
+    NotReplacing { domain: String },
+    /// The CA asked to pause requests for this order.
     Wait {
-        /// For which name.
         domain: String,
-        /// URL of the order, if it has one.
+        /// `None` if the order has no URL yet.
         order: Option<String>,
-        /// Until when.
         until: WallMs,
     },
-    /// The order exists.
+    /// The CA created the order.
     Ordered {
-        /// For which name.
         domain: String,
-        /// Where it is.
+        /// URL of the order.
         url: String,
     },
-    /// The challenge is known and every node may answer it.
+    /// Stores the challenge, so that every node can respond to it.
     Challenge {
-        /// For which name.
         domain: String,
-        /// Which order.
         order: String,
-        /// Where the challenge is.
+        /// URL of the challenge.
         url: String,
-        /// Its token.
         token: String,
-        /// What to answer.
+        /// The HTTP-01 response body.
         key_authorisation: String,
-        /// What to publish instead, for an order by DNS-01.
+        /// The TXT record value, for DNS-01.
         #[serde(default)]
         record: Option<String>,
     },
-    /// The authority was told to look, or needs not.
-    Validating {
-        /// For which name.
-        domain: String,
-        /// Which order.
-        order: String,
-    },
-    /// The domain is proven; this key is the one to be certified.
+    /// Validation was requested from the CA, or is not needed.
+    Validating { domain: String, order: String },
+    /// The domain is validated. Stores the private key for the certificate.
     Finalizing {
-        /// For which name.
         domain: String,
-        /// Which order.
         order: String,
         /// PKCS#8, PEM.
         key: SecretText,
     },
-    /// The certificate is there.
+    /// The certificate was issued.
     Issued {
-        /// For which name.
         domain: String,
-        /// Of which order.
         order: String,
         /// PEM, leaf first.
         chain: String,
-        /// Valid from.
         not_before: WallMs,
-        /// Valid until.
         not_after: WallMs,
     },
-    /// The order came to nothing.
+    /// The order failed.
     Failed {
-        /// For which name.
         domain: String,
-        /// URL of the order, if it had one.
+        /// `None` if the order had no URL yet.
         order: Option<String>,
         /// See [`crate::entity::CertificateFailure::class`].
         class: String,
-        /// For people.
+        /// Human-readable description.
         detail: String,
-        /// When the next try is.
         retry_at: WallMs,
     },
-    /// The authority's advice about the renewal of a certificate.
-    Advice {
-        /// For which name.
-        domain: String,
-        /// Of which certificate, and what.
-        advice: RenewalAdvice,
-    },
-    /// The record of an order that has ended is not published any more, or never will be.
-    RecordRemoved {
-        /// For which name.
-        domain: String,
-        /// Of which challenge.
-        token: String,
-    },
-    /// Ended tokens go, and certificates that no route has asked for in a week.
+    /// Stores the CA's renewal information (ARI, RFC 9773).
+    Advice { domain: String, advice: RenewalAdvice },
+    /// The DNS-01 record of a finished order was removed, or was never published.
+    RecordRemoved { domain: String, token: String },
+    /// Removes expired tokens, and certificates that no route has used for a week.
     Sweep,
 }

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 /// One transition of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceReport {
-    /// The instance.
     pub id: InstanceId,
-    /// Its new state.
+    /// The new state.
     pub state: InstanceState,
-    /// The reason for that state, if it needs one.
+    /// The error that caused the state, if any.
     pub fault: Option<Fault>,
     /// The container, once created.
     pub container_id: Option<String>,
@@ -20,38 +19,37 @@ pub struct InstanceReport {
     pub addresses: BTreeMap<String, String>,
     /// Restarts so far.
     pub restarts: u32,
-    /// Code of the last end of the process.
+    /// Exit code of the last run.
     pub exit_code: Option<i64>,
-    /// The `in_place` number the container has been restarted for.
+    /// The last `in_place` restart counter that the node has acted on.
     pub in_place_done: u64,
     /// The time of the transition, by the node's clock.
     pub at: WallMs,
     /// The first start of the container.
     pub started_at: Option<WallMs>,
-    /// The last time it was found healthy or ready.
+    /// Time of the last successful health or readiness check.
     pub last_health_at: Option<WallMs>,
-    /// The node stops it when the node's [lease](crate::lease) expires.
+    /// True if the node stops the instance when its [lease](crate::lease) expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
-    /// The TCP ports it was seen to open, if it has no health check.
+    /// TCP ports that the instance was observed to listen on, if it has no health check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listening: Vec<u16>,
-    /// Its container has anonymous volumes that pass to its successor.
+    /// True if the container has anonymous volumes, which the next instance inherits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_anonymous_volumes: bool,
 }
 
-/// A volume made or removed on the reporting node.
+/// A volume that was created or removed on the reporting node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeReport {
-    /// The engine's name for it.
+    /// Name of the volume in the engine.
     pub name: String,
-    /// The deployment that made it.
+    /// The deployment that created the volume.
     pub deployment: DeploymentName,
     /// Compose key within the deployment.
     pub key: String,
-    /// Driver.
     pub driver: String,
-    /// `false` once it is gone.
+    /// False if the volume was removed.
     pub present: bool,
 }

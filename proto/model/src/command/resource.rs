@@ -1,4 +1,4 @@
-//! Changes of secrets, configs, networks of the cluster, images, credentials and the keyring.
+//! Changes to secrets, configs, cluster-owned networks, images, credentials and the keyring.
 
 use crate::entity::{
     ClusterNetwork, Credential, CredentialKey, KeyringMember, ObjectKey, StoredImage,
@@ -7,67 +7,57 @@ use crate::{ContentId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A user's change of something that several deployments may use.
+/// A change to a resource that several deployments may share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceChange {
-    /// Makes a secret or config.
-    CreateObject {
-        /// Its full name.
-        key: ObjectKey,
-        /// Its value.
-        content: ContentId,
-        /// User labels.
-        labels: BTreeMap<String, String>,
-    },
-    /// Gives a secret or config a new value.
+    /// Creates a secret or config.
+    CreateObject { key: ObjectKey, content: ContentId, labels: BTreeMap<String, String> },
+    /// Sets a new value for a secret or config.
     RotateObject {
-        /// Its full name.
         key: ObjectKey,
-        /// The new value.
         content: ContentId,
-        /// Each deployment that uses it gets a revision with the new value.
+        /// Create a revision with the new value for each deployment that uses the object.
         roll: bool,
     },
     /// Removes a secret or config.
     RemoveObject {
-        /// Its full name.
         key: ObjectKey,
-        /// Also if a kept revision uses it.
+        /// Remove the object even if a retained revision uses it.
         force: bool,
     },
-    /// Makes a network of the cluster.
+    /// Creates a cluster-owned network.
     CreateNetwork(ClusterNetwork),
-    /// Removes the network of this name.
+    /// Removes a cluster-owned network by name.
     RemoveNetwork(String),
-    /// Records an image, and moves its references to it.
+    /// Records an image and points its references at it.
     StoreImage(StoredImage),
-    /// Takes a reference from its image. The image goes too if nothing else names or runs it.
+    /// Removes an image reference, and the image too if it is then neither referenced nor in use.
     RemoveImageName(String),
-    /// Removes the images with these digests, if no kept revision runs any of them.
+    /// Removes the images with these digests, provided that no retained revision uses any of them.
     RemoveImages(Vec<String>),
     /// Adds or replaces a credential.
     StoreCredential(Credential),
-    /// Removes a credential, if it is there.
+    /// Removes a credential if it exists.
     RemoveCredential(CredentialKey),
 }
 
-/// A member's change of the keyring.
+/// A node's change to the keyring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyringChange {
-    /// Publishes the public half of its own seal key.
+    /// Publishes the node's public seal key.
     Enrol(String),
-    /// Gives the present keys to members that lack them.
+    /// Shares the current data keys with nodes that lack them.
     Share(WrappedKeys),
-    /// Adds a data key, and drops every entry that is not named.
+    /// Adds a data key and drops the entries of all nodes that are not listed.
     Rotate(WrappedKeys),
 }
 
-/// The data keys, wrapped for some members.
+/// The data keys, wrapped for a set of nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrappedKeys {
-    /// The keyring's generation that the change was made for.
+    /// The keyring generation on which the change is based.
     pub based_on: u32,
     /// The new entries.
     pub members: BTreeMap<NodeId, KeyringMember>,

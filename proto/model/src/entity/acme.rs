@@ -1,86 +1,85 @@
-//! Automatic certificates: how we stand with authorities, orders under way, and what is answered
-//! to their checks. What comes out is in `certificate`.
+//! ACME state: accounts, orders in progress and challenge responses. Issued certificates are in
+//! `certificate.rs`.
 
 use crate::WallMs;
 use crate::spec::{Challenge, SecretText};
 use serde::{Deserialize, Serialize};
 
-/// An account at an authority. Its key is (directory, contact).
+/// An account at an ACME CA, keyed by (directory, contact).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeAccount {
-    /// URL of the authority's directory.
+    /// The CA's directory URL.
     pub directory: String,
-    /// Mail address; empty without one.
+    /// Email address; may be empty.
     pub contact: String,
     /// URL of the account.
     pub url: String,
-    /// What the client needs to sign in the account's name.
+    /// Credentials for signing requests with this account.
     pub credentials: SecretText,
-    /// Until when no order of this account is begun: the authority asked for it.
+    /// No order starts before this time, at the CA's request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_until: Option<WallMs>,
     /// Raft term of the leader that wrote it last.
     pub term: u64,
 }
 
-/// What is remembered of an authority beside the account there, and when there is none. Its key is
-/// (directory, contact).
+/// State about an ACME CA that exists with or without an account, keyed by (directory, contact).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+//~ AcmeDirectoryState
 pub struct AcmeStanding {
-    /// URL of the authority's directory.
+    /// The CA's directory URL.
     pub directory: String,
-    /// Mail address; empty without one.
+    /// Email address; may be empty.
     pub contact: String,
-    /// Why there is no account; `None` when there is one or none was asked for.
+    /// The last failure to create an account; `None` if one exists or none was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<AccountFailure>,
-    /// While the authority's clock and ours differ too much, nothing is ordered there.
+    /// No orders are placed with the CA while this is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockSuspicion>,
-    /// When orders were begun that count against its limits, oldest first; those of the last three
-    /// hours.
+    /// Start times of the rate-limited orders of the last three hours, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orders: Vec<WallMs>,
     /// Raft term of the leader that wrote it last.
     pub term: u64,
 }
 
-/// Why an account could not be made.
+/// A failure to create an ACME account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountFailure {
-    /// What the authority says.
+    /// The CA's error message.
     pub detail: String,
-    /// Failures in a row.
+    /// Number of consecutive failures.
     pub attempts: u32,
-    /// When the first of them was.
+    /// Time of the first of these failures.
     pub since: WallMs,
-    /// When the next try is.
     pub retry_at: WallMs,
 }
 
-/// An authority's clock and cluster time differ by more than ten minutes.
+/// A difference of more than ten minutes between a CA's clock and cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+//~ CaClockSkew
 pub struct ClockSuspicion {
-    /// What the authority's clock said.
+    /// The time according to the CA.
     pub authority: WallMs,
-    /// What cluster time was then.
+    /// Cluster time at the same moment.
     pub cluster: WallMs,
 }
 
-/// Which kind of authority an order goes to.
+/// The kind of ACME CA that an order is placed with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaKind {
-    /// A rehearsal: what comes out is thrown away.
+    /// The staging CA, for a trial run whose certificate is discarded.
     Staging,
-    /// The public authority.
+    /// The public production CA.
     Production,
-    /// One that the operator named.
+    /// A CA configured by the operator.
     Custom,
 }
 
 impl CaKind {
-    /// Its name in views, logs and the audit log.
+    /// Returns the name used in API responses, logs and the audit log.
     pub const fn as_str(self) -> &'static str {
         match self {
             CaKind::Staging => "staging",
@@ -90,19 +89,19 @@ impl CaKind {
     }
 }
 
-/// How far an order has come. Every step is written here before the next request is sent.
+/// The progress of an order. Each state is committed before the next request is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "state")]
 pub enum OrderState {
-    /// It is looked whether the domain can be validated at all; the authority knows nothing yet.
+    /// Checking that the domain can be validated. The CA has not been contacted yet.
     Preflight,
-    /// It may be asked for, or its challenge looked up once it has a URL.
+    /// Creating the order at the CA or, once it has a URL, fetching its challenge.
     Ordering,
-    /// The answer to the challenge is in the state.
+    /// The challenge response is in the replicated state.
     ChallengeReady,
-    /// The authority was told to look.
+    /// Validation was requested from the CA.
     Validating,
-    /// The key exists, the certificate may be asked for.
+    /// The private key exists and the certificate can be requested.
     Finalizing {
         /// PKCS#8, PEM.
         key: SecretText,
@@ -110,7 +109,7 @@ pub enum OrderState {
 }
 
 impl OrderState {
-    /// Its name in views and in the audit log.
+    /// Returns the name used in API responses and the audit log.
     pub const fn as_str(&self) -> &'static str {
         match self {
             OrderState::Preflight => "preflight",
@@ -122,43 +121,38 @@ impl OrderState {
     }
 }
 
-/// The one live order of a domain.
+/// An order in progress. A domain has at most one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeOrder {
-    /// For which name.
     pub domain: String,
-    /// URL of the authority's directory.
+    /// The CA's directory URL.
     pub directory: String,
-    /// Which account at it.
+    /// Identifies the account, together with `directory`.
     pub contact: String,
-    /// Which kind of authority that is.
     pub kind: CaKind,
-    /// How the authority checks the domain.
     #[serde(default, skip_serializing_if = "is_default")]
     pub challenge: Challenge,
-    /// Id (RFC 9773 §4.1) of the certificate that it replaces.
+    /// ARI id (RFC 9773 §4.1) of the certificate that the order replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
-    /// Whether it counts against the authority's limits.
+    /// True if the order counts against the CA's rate limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub counted: bool,
-    /// How far it is.
     pub state: OrderState,
-    /// Where it is at the authority, once known.
+    /// URL of the order, once the CA has created it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// Where its challenge is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub challenge_url: Option<String>,
     /// The challenge's token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// No request about it is sent before: the authority asked for it.
+    /// No request for this order is sent before this time, at the CA's request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before: Option<WallMs>,
-    /// Which try this is, from 1.
+    /// Attempt number, from 1.
     pub attempt: u32,
-    /// When it began, in cluster time. It is given up an hour later.
+    /// Start in cluster time. The order is abandoned after one hour.
     pub started_at: WallMs,
     /// Raft term of the leader that wrote it last.
     pub term: u64,
@@ -168,31 +162,30 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// What `/.well-known/acme-challenge/<token>` of a domain answers, or what stands in its zone. Its
-/// key is (domain, token).
+/// The response to an HTTP-01 or DNS-01 challenge, keyed by (domain, token).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChallengeToken {
-    /// Of which name.
     pub domain: String,
-    /// Last part of the path.
+    /// Last segment of `/.well-known/acme-challenge/<token>`.
     pub token: String,
-    /// The answer's body; empty when there is a record instead.
+    /// The HTTP-01 response body; empty for DNS-01.
     pub key_authorisation: String,
-    /// What is published instead of being answered; removed there before it goes here.
+    /// The DNS-01 record. It is removed from the zone before this token is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<ChallengeRecord>,
-    /// Log index of the command that wrote it: who has applied that can answer.
+    /// Log index of the command that stored the token. A node can respond once it has applied this
+    /// index.
     pub index: u64,
-    /// When it ends; `None` while its order lives.
+    /// `None` while the order is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<WallMs>,
 }
 
-/// The TXT record of a DNS-01 challenge. Its name is that of [`crate::name::challenge_name`].
+/// The TXT record of a DNS-01 challenge, named by [`crate::name::challenge_name`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChallengeRecord {
-    /// Which provider publishes it.
+    /// Name of the DNS provider that publishes the record.
     pub provider: String,
-    /// Its text (RFC 8555 §8.4).
+    /// The record's value (RFC 8555 §8.4).
     pub value: String,
 }

@@ -1,5 +1,5 @@
-//! The address plan: one pool, one block of it for each network on each node that uses it, and an
-//! address of the mesh for each member.
+//! IP address management (IPAM): the pool, one block per network and node, and one mesh address per
+//! node.
 
 use super::Slot;
 use crate::spec::{DeploymentSpec, NetworkMode, PortSpec, Protocol, ServiceSpec};
@@ -15,11 +15,10 @@ pub const DEFAULT_NETWORK: &str = "default";
 /// Compose key of the implicit network in specs and in the engine's names.
 pub const IMPLICIT_KEY: &str = "_default";
 
-/// The owner of networks that belong to the cluster, which every deployment may join. No deployment
-/// can have this name.
+/// The reserved deployment name that owns cluster-owned networks, which every deployment may join.
 pub const CLUSTER_OWNER: &str = "jaco";
 
-/// One network of one deployment: containers of a scope reach each other, scopes never do.
+/// One network of one deployment. Containers can reach each other only within a scope.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Scope {
     /// The deployment that owns the network.
@@ -29,18 +28,18 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// The network of the cluster with this name.
+    /// Returns the scope of a cluster-owned network.
     pub fn of_cluster(name: &str) -> Scope {
         Scope::new(DeploymentName::new(CLUSTER_OWNER), name)
     }
 
-    /// The scope of a deployment's own network, by either spelling of the implicit one.
+    /// Returns the scope of a deployment's network. Accepts both spellings of the implicit network.
     pub fn new(deployment: DeploymentName, key: &str) -> Scope {
         let network = if key == IMPLICIT_KEY { DEFAULT_NETWORK } else { key };
         Scope { deployment, network: network.to_owned() }
     }
 
-    /// Returns whether it belongs to the cluster, and not to a deployment.
+    /// Returns true if the cluster owns the network, rather than a deployment.
     pub fn is_of_cluster(&self) -> bool {
         self.deployment.as_str() == CLUSTER_OWNER
     }
@@ -64,13 +63,14 @@ impl fmt::Display for Scope {
 }
 
 impl DeploymentSpec {
-    /// The scope of the network that this deployment calls `key`: its own, or that of the
-    /// deployment which owns an external network.
+    /// Returns the scope of the network with the compose key `key`. For an external network, this
+    /// is the owner's scope.
     pub fn scope_of(&self, key: &str) -> Scope {
         let external = self.networks.get(key).and_then(|network| network.external.as_deref());
         let split = external.and_then(|name| match name.split_once('/') {
             Some(pair) => Some(pair),
-            // A deployment's name may hold `_` too; the first one is right for all that have none.
+            // Deployment names may contain `_` too. Splitting at the first one is correct only for
+            // names that do not.
             None => name.strip_prefix("jaco_")?.split_once('_'),
         });
         match split {
@@ -79,13 +79,13 @@ impl DeploymentSpec {
         }
     }
 
-    /// The networks of the cluster that it declares.
+    /// Returns the cluster-owned networks that the deployment declares.
     pub fn cluster_networks(&self) -> impl Iterator<Item = Scope> {
         self.networks.keys().map(|key| self.scope_of(key)).filter(Scope::is_of_cluster)
     }
 
-    /// Returns whether a service, or a sidecar in its namespace, may change its routes. A VPN client
-    /// does, and then reaches nothing but its own bridge: slot addresses are of no use to it.
+    /// Returns true if the service, or a sidecar in its network namespace, may change its routing
+    /// table. A VPN client does so and can then reach only its own bridge, not slot addresses.
     pub fn manages_routes(&self, service: &ServiceSpec) -> bool {
         let shares = |other: &&ServiceSpec| matches!(&other.container.network_mode, NetworkMode::Service(host) if *host == service.name);
         self.services.values().filter(shares).chain([service]).any(|it| {
@@ -95,8 +95,8 @@ impl DeploymentSpec {
         })
     }
 
-    /// The reason for which a balanced port cannot give a service its clients' addresses: the replies
-    /// would not come back.
+    /// Returns the reason why a balanced port cannot preserve client addresses for this service, if
+    /// any. In these cases replies would not be routed back.
     pub fn hides_clients(&self, service: &ServiceSpec, port: &PortSpec) -> Option<&'static str> {
         if service.container.network_mode != NetworkMode::Networks {
             Some("it has a network_mode")
@@ -109,9 +109,8 @@ impl DeploymentSpec {
         }
     }
 
-    /// The scopes that an instance of a service joins, in the order of its networks and once each;
-    /// the implicit one when it names none. None without networks of its own: `network_mode` none,
-    /// host or service.
+    /// Returns the distinct scopes that the service's instances join, in attachment order; by
+    /// default the implicit network. Empty for `network_mode` none, host or service.
     pub fn scopes_of(&self, service: &ServiceSpec) -> Vec<Scope> {
         let container = &service.container;
         if container.network_mode != NetworkMode::Networks {
@@ -131,33 +130,31 @@ impl DeploymentSpec {
     }
 }
 
-/// What all nodes must agree on about a scope. Kept as long as the scope has a block anywhere.
+/// The cluster-wide parameters of a scope. Kept while the scope has a block on any node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScopeRecord {
-    /// Which scope.
     pub scope: Scope,
-    /// The linux bridge on every node: `jaco-` and 10 characters, unique in the cluster.
+    /// Name of the Linux bridge on every node: `jaco-` plus 10 characters, unique in the cluster.
     pub bridge: String,
     /// The engine's name of the network.
     pub engine_name: String,
-    /// Length of the prefix of each of its blocks.
+    /// Prefix length of the scope's blocks.
     pub prefix: u8,
-    /// Whether its containers have no way out.
+    /// True if the containers have no external connectivity.
     pub internal: bool,
 }
 
 /// The addresses of one scope on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Block {
-    /// Which scope.
     pub scope: Scope,
-    /// Which node.
     pub node: NodeId,
-    /// Its addresses: the first is the network, the second the gateway, the last for broadcasts.
+    /// The subnet. Its first address is the network, the second the gateway and the last the
+    /// broadcast address.
     pub net: Ipv4Net,
-    /// When it was given out.
+    /// Time of allocation.
     pub since: WallMs,
-    /// When the last replica of the scope left the node; `None` while one is there.
+    /// Time at which the scope's last replica left the node; `None` while the block is in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_since: Option<WallMs>,
 }
@@ -168,46 +165,42 @@ impl Block {
         Ipv4Addr::from_bits(self.net.network().to_bits().saturating_add(1))
     }
 
-    /// How many containers find an address in a block of this prefix.
+    /// Returns the number of container addresses in a block with this prefix length.
     pub const fn capacity(prefix: u8) -> u32 {
         match 32_u32.checked_sub(prefix as u32) {
+            // Subtract the network, gateway and broadcast addresses.
             Some(bits) if bits < 32 => (1_u32 << bits).saturating_sub(3),
             _ => 0,
         }
     }
 }
 
-/// The virtual address of a slot in one network. It outlives the slot's instances and the slot itself,
-/// until the service is removed: a client may have resolved it long ago (ADR 0028).
+/// The virtual address of a slot in one network. It outlives the slot and is released only with the
+/// service, because clients may have cached it (ADR 0028).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotAddress {
-    /// The deployment.
     pub deployment: DeploymentName,
-    /// The service.
     pub service: ServiceName,
-    /// The network.
     pub scope: Scope,
-    /// The slot.
     pub slot: Slot,
-    /// An address of the pool that lies in no block.
+    /// An address in the pool, outside every block.
     pub address: Ipv4Addr,
 }
 
-/// Addresses that were given back a moment ago and are not given out again yet.
+/// Recently released addresses that cannot be allocated again yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantine {
-    /// Which addresses.
     pub net: Ipv4Net,
-    /// From when on they may be given out, in cluster time.
+    /// Cluster time after which they can be allocated again.
     pub until: WallMs,
 }
 
-/// The cluster's pool and how it is cut.
+/// The cluster's address plan: its pool and default block size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ipam {
-    /// All addresses of containers and of the mesh.
+    /// The range of all container and mesh addresses.
     pub pool: Ipv4Net,
-    /// Prefix of the blocks of networks that ask for no other.
+    /// Default prefix length of blocks.
     pub block_prefix: u8,
 }
 
@@ -224,20 +217,21 @@ impl Ipam {
     pub const POOL_PREFIXES: (u8, u8) = (8, 20);
     /// Shortest and longest prefix of a block.
     pub const BLOCK_PREFIXES: (u8, u8) = (22, 28);
-    /// Distinct prefixes of blocks in one cluster: each costs the packet filter rules.
+    /// Maximum number of distinct block sizes in a cluster. Each size needs its own firewall rules.
     pub const DISTINCT_PREFIXES: usize = 4;
 
-    /// The first sixteenth of the pool, at most a `/19`: one address for each member.
+    /// Returns the range of the nodes' mesh addresses: the first sixteenth of the pool, at most a
+    /// `/19`.
     pub fn mesh_range(&self) -> Ipv4Net {
         let prefix = self.pool.prefix_len().saturating_add(4).clamp(19, 32);
         Ipv4Net::new(self.pool.network(), prefix).unwrap_or(self.pool)
     }
 
-    /// Whether the plan can be used.
+    /// Validates the pool and the block size.
     ///
     /// # Errors
     ///
-    /// `validation_failed` with the field and what is wrong with it.
+    /// Returns `validation_failed` with the details `field` and `reason`.
     pub fn check(&self) -> Result<(), Fault> {
         let wrong = |field: &str, reason: &str, message: String| {
             let fault = Fault::new(ErrorCode::ValidationFailed, message);
@@ -265,7 +259,7 @@ impl Ipam {
     }
 }
 
-/// Addresses that no container can have, if `pool` holds some.
+/// Describes a reserved range that overlaps `pool`, if any.
 fn special_range(pool: Ipv4Net) -> Option<&'static str> {
     let special = [
         ([0, 0, 0, 0], 8, "\"this network\", 0.0.0.0/8"),
@@ -280,45 +274,45 @@ fn special_range(pool: Ipv4Net) -> Option<&'static str> {
     special.into_iter().find(|(octets, prefix, _)| meets((*octets, *prefix))).map(|(.., what)| what)
 }
 
-/// How a node takes part in the mesh; the node itself says so.
+/// A node's WireGuard parameters, as reported by the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshFacts {
-    /// Its WireGuard public key: 32 bytes in base64. No two members have the same.
+    /// Public key: 32 bytes in base64, unique in the cluster.
     pub public_key: String,
-    /// Its UDP port.
+    /// UDP listen port.
     pub port: u16,
-    /// What carries its packets.
     pub kind: MeshKind,
-    /// Largest packet of its tunnel, in bytes.
+    /// MTU of the tunnel, in bytes.
     pub mtu: u16,
 }
 
 impl MeshFacts {
-    /// Characters of a key: 32 bytes in base64.
+    /// Length of 32 bytes in base64.
     const KEY_LENGTH: usize = 44;
 
-    /// Whether the key can be one: 32 bytes in canonical base64.
+    /// Returns true if `public_key` is 32 bytes in canonical base64.
+    //~ has_valid_key
     pub fn has_key(&self) -> bool {
         let Some(body) = self.public_key.strip_suffix('=') else { return false };
         let is_digit = |b: u8| b.is_ascii_alphanumeric() || b == b'+' || b == b'/';
-        // The last digit holds four bits; the two others are zero.
+        // The last digit carries four bits, so its two padding bits must be zero.
         let ends_well = body.bytes().last().is_some_and(|b| b"AEIMQUYcgkosw048".contains(&b));
         self.public_key.len() == MeshFacts::KEY_LENGTH && body.bytes().all(is_digit) && ends_well
     }
 }
 
-/// What carries a node's tunnel.
+/// The WireGuard implementation that a node uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MeshKind {
-    /// WireGuard of the kernel.
+    /// The kernel module.
     Kernel,
-    /// The implementation of this program on a TUN device.
+    /// JACO's own implementation on a TUN device.
     Userspace,
 }
 
 impl MeshKind {
-    /// The kind as it is written in JSON.
+    /// Returns the serialised name.
     pub const fn as_str(self) -> &'static str {
         match self {
             MeshKind::Kernel => "kernel",

@@ -1,32 +1,29 @@
-//! Certificates by domain: what is served, when it is renewed, and why there is no newer one.
+//! ACME certificates by domain, with their renewal information and last failure.
 
 use super::CaKind;
 use crate::WallMs;
 use crate::spec::SecretText;
 use serde::{Deserialize, Serialize};
 
-/// What is known of a domain's certificate: also of one that could not be had yet.
+/// The certificate state of a domain. It can exist before a certificate is issued.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// For which name.
     pub domain: String,
-    /// What is served.
+    /// The certificate being served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued: Option<IssuedCertificate>,
-    /// What the authority says about its renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ari: Option<RenewalAdvice>,
-    /// When certificates came that count against the authority's limits, oldest first; those of
-    /// the last week.
+    /// Issue times of the rate-limited certificates of the last week, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub counted: Vec<WallMs>,
-    /// When the rehearsal succeeded, for a domain that has none yet.
+    /// Time of the successful staging order, for a domain that has no certificate yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged_at: Option<WallMs>,
-    /// Why the last order came to nothing; `None` after a success.
+    /// The failure of the last order; `None` after a success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<CertificateFailure>,
-    /// Since when no route asks for it.
+    /// Time since which no route has used the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unused_since: Option<WallMs>,
     /// Raft term of the leader that wrote it last.
@@ -40,61 +37,55 @@ pub struct IssuedCertificate {
     pub chain: String,
     /// PKCS#8, PEM.
     pub key: SecretText,
-    /// Valid from.
     pub not_before: WallMs,
-    /// Valid until.
     pub not_after: WallMs,
-    /// When it came, in cluster time.
+    /// Cluster time at which the certificate was stored.
     pub issued_at: WallMs,
-    /// Who issued it; never a rehearsal.
+    /// The kind of CA that issued it; never `Staging`.
     pub environment: CaKind,
-    /// Directory of who issued it.
+    /// The issuing CA's directory URL.
     pub directory: String,
 }
 
-/// What the authority says about when a certificate is renewed (RFC 9773), and what we made of it.
+/// ACME Renewal Information (ARI, RFC 9773) for one certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewalAdvice {
-    /// Which certificate it is about: `issued_at` of it.
+    /// Identifies the certificate by its `issued_at`.
     pub of: WallMs,
-    /// Its id (RFC 9773 §4.1); empty where the authority gives no such advice.
+    /// The ARI certificate id (RFC 9773 §4.1); empty if the CA does not support ARI.
     pub id: String,
-    /// The window that the authority suggests; `None` when it gives none, or one that makes no
-    /// sense.
+    /// `None` if the CA suggested no window or an invalid one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<RenewalWindow>,
-    /// When the authority is asked next.
     pub next_poll: WallMs,
 }
 
-/// A window for a renewal.
+/// The renewal window suggested by the CA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewalWindow {
-    /// It begins.
     pub start: WallMs,
-    /// It ends, after it began.
+    /// Always after `start`.
     pub end: WallMs,
-    /// The instant in it that was drawn.
+    /// The renewal time, chosen at random within the window.
     pub chosen_at: WallMs,
-    /// A page of the authority that says why.
+    /// URL of the CA's explanation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explanation: Option<String>,
 }
 
-/// Why there is no new certificate.
+/// The last failure to obtain a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateFailure {
     /// State of the order that failed.
     pub stage: String,
-    /// A word: `preflight`, `validation`, `dns`, `rate_limited`, `timeout`, `account_lost`,
+    /// One of `preflight`, `validation`, `dns`, `rate_limited`, `timeout`, `account_lost`,
     /// `order_lost`, `already_replaced`, `operator` or `refused`.
     pub class: String,
-    /// What the authority or the network says.
+    /// The error message from the CA or the network.
     pub detail: String,
-    /// Failures in a row.
+    /// Number of consecutive failures.
     pub attempts: u32,
-    /// When the first of them was.
+    /// Time of the first of these failures.
     pub since: WallMs,
-    /// When the next try is.
     pub retry_at: WallMs,
 }

@@ -9,27 +9,28 @@ use std::collections::BTreeSet;
 pub struct StoredImage {
     /// The digest by which revisions pin it.
     pub digest: String,
-    /// The digest is an engine's image id, which no registry knows.
+    /// True if `digest` is an engine image id rather than a registry digest.
     pub local: bool,
-    /// The canonical references that stand for it. Each belongs to one image at a time.
+    /// Canonical references that point to the image. Each belongs to one image at a time.
     pub references: BTreeSet<String>,
-    /// Its archive, as `docker save` writes it.
+    /// The archive, in `docker save` format.
     pub content: ContentId,
-    /// Its size in bytes, as its engine told it.
+    /// Size in bytes, as reported by the engine.
     pub size: u64,
-    /// Its architecture, such as `amd64`.
+    /// Architecture, such as `amd64`.
     pub arch: String,
-    /// A user pushed it, so it goes before the registry and stays while it has a reference.
+    /// True if a user pushed the image. It then takes precedence over the registry and is kept
+    /// while it has a reference.
     pub pushed: bool,
     /// The time at which it was last stored.
     pub stored_at: WallMs,
 }
 
-/// The images and the deployments that a credential is for.
+/// The registry and deployment that a credential applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CredentialKey {
-    /// The only deployment that uses it; `None` is all.
+    /// Restricts the credential to one deployment; `None` means all.
     #[serde(default)]
     pub deployment: Option<DeploymentName>,
     /// `host[:port][/namespace…]`.
@@ -39,12 +40,9 @@ pub struct CredentialKey {
 /// A stored credential for a registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
-    /// Its scope.
     pub key: CredentialKey,
-    /// The user.
     pub username: String,
     /// The password or token in the content store.
     pub content: ContentId,
-    /// The time of its last change.
     pub updated_at: WallMs,
 }

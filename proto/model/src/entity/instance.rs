@@ -1,4 +1,4 @@
-//! Replicas (slots that last) and instances (containers that do not).
+//! Replicas (stable slots) and instances (one container generation in a slot).
 
 use crate::{
     DeploymentName, Fault, Generation, InstanceId, NodeId, NodeName, ReplicaId, Revision,
@@ -7,44 +7,41 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A slot of a service. It keeps its index and name while instances come and go.
+/// A slot of a service. Its index and name stay the same when its instance is replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Its name.
     pub id: ReplicaId,
-    /// The deployment.
     pub deployment: DeploymentName,
-    /// The service.
     pub service: ServiceName,
-    /// Which slot of the service.
     pub slot: Slot,
-    /// The newest generation given out; 0 before the first.
+    /// The latest generation placed; 0 before the first.
     pub generation: Generation,
-    /// Raised by `jaco restart`: instances with a lower number are replaced.
+    /// Incremented by `jaco restart`. Instances with a lower value are replaced.
     pub restart_nonce: u64,
-    /// Why the slot has no instance it should have.
+    /// The reason why the slot is waiting for an instance.
     pub waiting: Option<Fault>,
-    /// Ended instances, newest last, at most [`Replica::PAST_KEPT`].
+    /// Finished instances, newest last, at most [`Replica::PAST_KEPT`].
     pub past: Vec<Instance>,
 }
 
 impl Replica {
-    /// Ended instances kept for `status --all` and `logs --previous`.
+    /// Number of finished instances kept for `status --all` and `logs --previous`.
     pub const PAST_KEPT: usize = 5;
 }
 
-/// Which slot of its service a replica is.
+/// The stable identity of a replica within its service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Slot {
-    /// By number; a new replica takes the lowest that is free.
+    /// For replicated services. A new replica takes the lowest free index.
     Index(u32),
-    /// By node, for global services.
+    /// For global services.
     Node(NodeName),
 }
 
 impl Slot {
-    /// The value of `{{.Task.Slot}}`: Swarm counts from 1, and names the node for a global service.
+    /// Returns the value of `{{.Task.Slot}}`: the index counted from 1 as in Swarm, or the node
+    /// name for a global service.
     pub fn task_slot(&self) -> String {
         match self {
             Slot::Index(index) => (u64::from(*index) + 1).to_string(),
@@ -53,61 +50,53 @@ impl Slot {
     }
 }
 
-/// One life of a replica on one node.
+/// One generation of a replica, placed on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// Replica and generation; also the container's name.
     pub id: InstanceId,
-    /// The deployment.
     pub deployment: DeploymentName,
-    /// The service.
     pub service: ServiceName,
-    /// Which slot of its service.
     pub slot: Slot,
-    /// Where it runs.
     pub node: NodeId,
     /// The revision whose spec it runs.
     pub revision: Revision,
-    /// Hash of what it runs.
+    /// Hash of the container spec.
     pub spec_hash: String,
-    /// The pinned image.
     pub image: ImagePin,
-    /// The replica's restart number when it was placed.
+    /// The replica's `restart_nonce` at the time of placement.
     pub restart_nonce: u64,
-    /// Raised by `jaco restart --in-place`; the node restarts the container until its report
-    /// carries the same number.
+    /// Incremented by `jaco restart --in-place`. The node restarts the container until
+    /// `in_place_done` matches.
     pub in_place: u64,
-    /// What the leader wants of it.
     pub desired: Desired,
-    /// When it was placed.
+    /// Time of placement.
     pub created_at: WallMs,
-    /// What its node says.
     pub status: InstanceStatus,
 }
 
-/// What the leader wants of an instance.
+/// The desired state of an instance, set by the scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Desired {
-    /// Be there and serve.
     Run,
-    /// Be drained, stopped and removed.
+    /// Drain, stop and remove the instance.
     Stop,
 }
 
-/// An image reference and what it was resolved to.
+/// An image reference and the digest that it was resolved to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImagePin {
     /// As the user wrote it.
     pub reference: String,
     /// `sha256:…` of the manifest for images from a registry, else the engine's image id.
     pub digest: String,
-    /// Whether `digest` is an image id known only to the node's engine.
+    /// True if `digest` is an engine image id rather than a registry digest.
     pub local: bool,
 }
 
 impl ImagePin {
-    /// `name@digest`, or the image's id when no registry knows it.
+    /// Returns `name@digest`, or the image id for a local image.
     pub fn exact_name(&self) -> String {
         if self.local {
             return self.digest.clone();
@@ -116,12 +105,11 @@ impl ImagePin {
     }
 }
 
-/// What a node says about an instance. Only transitions are reported.
+/// The status of an instance, as reported by its node. Only transitions are reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceStatus {
-    /// Where it stands.
     pub state: InstanceState,
-    /// Why, when that needs saying.
+    /// The error that caused the state, if any.
     pub fault: Option<Fault>,
     /// The engine's id of the container, once created.
     pub container_id: Option<String>,
@@ -130,24 +118,24 @@ pub struct InstanceStatus {
     pub addresses: BTreeMap<String, String>,
     /// Restarts of the container so far.
     pub restarts: u32,
-    /// Code of the last end of the process.
+    /// Exit code of the last run.
     pub exit_code: Option<i64>,
-    /// The `in_place` number the container has been restarted for.
+    /// The last `in_place` restart counter that the node has acted on.
     pub in_place_done: u64,
-    /// When it entered this state.
+    /// Time of the last transition.
     pub since: WallMs,
-    /// When the container first started.
+    /// Time of the container's first start.
     pub started_at: Option<WallMs>,
-    /// When it was last found healthy or ready.
+    /// Time of the last successful health or readiness check.
     pub last_health_at: Option<WallMs>,
     /// The last transitions, newest last, at most [`InstanceStatus::HISTORY_KEPT`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Transition>,
-    /// Its node stops it when the node's [lease](crate::lease) expires.
+    /// True if the node stops the instance when its [lease](crate::lease) expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
-    /// The TCP ports it was seen to open, if it has no health check; its successor is waited for
-    /// until it has opened them.
+    /// TCP ports that the instance was observed to listen on, if it has no health check. A rollout
+    /// waits for the next instance to open the same ports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listening: Vec<u16>,
 }
@@ -156,7 +144,8 @@ impl InstanceStatus {
     /// Transitions kept for `get replica`.
     pub const HISTORY_KEPT: usize = 10;
 
-    /// Takes a step from one state to another.
+    /// Applies a transition and appends it to the bounded history.
+    //~ record_transition
     pub fn note(&mut self, step: Transition) {
         (self.state, self.since) = (step.to, step.ts);
         self.history.push(step);
@@ -164,13 +153,13 @@ impl InstanceStatus {
         self.history.drain(..n_surplus);
     }
 
-    /// Whether it was given up because its node was lost.
+    /// Returns true if the instance is `lost` or was in its recorded history.
     pub fn was_lost(&self) -> bool {
         self.state == InstanceState::Lost
             || self.history.iter().any(|step| step.to == InstanceState::Lost)
     }
 
-    /// The status of an instance that its node has not seen yet.
+    /// Returns the initial status of a newly placed instance.
     pub fn placed(at: WallMs) -> InstanceStatus {
         InstanceStatus {
             state: InstanceState::Pending,
@@ -190,50 +179,47 @@ impl InstanceStatus {
     }
 }
 
-/// One step in the life of an instance.
+/// A state change of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {
-    /// When.
     pub ts: WallMs,
-    /// From which state.
     pub from: InstanceState,
-    /// To which state.
     pub to: InstanceState,
-    /// Why, when that needs saying.
+    /// The error that caused the change, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<Fault>,
 }
 
-/// Where an instance stands. Only `running` takes new connections.
+/// The lifecycle state of an instance. Only `running` receives new connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InstanceState {
-    /// Wanted but not started.
+    /// Placed but not started.
     Pending,
-    /// Its image is being fetched.
+    /// The image is being pulled.
     Pulling,
-    /// Its container exists but is not ready.
+    /// The container exists but is not ready.
     Starting,
     /// Ready and serving.
     Running,
-    /// Was ready, now fails its check.
+    /// Was ready, but is failing its health check.
     Degraded,
-    /// Taken out on purpose for a stop-first replacement.
+    /// Taken out of service for a stop-first replacement.
     Updating,
-    /// No new connections; ends when idle or at the drain limit.
+    /// Receives no new connections, and stops when idle or after the drain timeout.
     Draining,
-    /// Ended with code 0 and is not restarted.
+    /// Exited with code 0 and will not be restarted.
     Completed,
-    /// Will not be tried again by itself.
+    /// Failed and will not be restarted automatically.
     Failed,
-    /// Its node is down.
+    /// The node is down.
     Lost,
-    /// Its container is gone.
+    /// The container was removed.
     Stopped,
 }
 
 impl InstanceState {
-    /// The state as it is written in JSON.
+    /// Returns the serialised name.
     pub const fn as_str(self) -> &'static str {
         match self {
             InstanceState::Pending => "pending",
@@ -250,7 +236,7 @@ impl InstanceState {
         }
     }
 
-    /// Whether its container's process runs.
+    /// Returns true if the container's process is running.
     pub const fn has_process(self) -> bool {
         match self {
             InstanceState::Starting
@@ -267,13 +253,14 @@ impl InstanceState {
         }
     }
 
-    /// Whether the instance takes new connections.
+    /// Returns true if the instance receives new connections.
     pub const fn is_ready(self) -> bool {
         matches!(self, InstanceState::Running)
     }
 
-    /// Whether one report may lead from this state to `next`. Reports are coalesced, so states in
-    /// between may be skipped; what is refused is a way back from an end.
+    /// Returns true if a report may move an instance from this state to `next`. Reports are
+    /// coalesced and may skip states, so only transitions out of the final states and `draining`
+    /// are restricted.
     pub const fn may_become(self, next: InstanceState) -> bool {
         match self {
             InstanceState::Stopped => false,

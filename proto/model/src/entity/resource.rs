@@ -1,4 +1,4 @@
-//! Secrets, configs and networks that are made by a command and not by a manifest.
+//! Secrets, configs and networks that are created by a command rather than a manifest.
 
 use crate::spec::ObjectKind;
 use crate::{ContentId, DeploymentName, WallMs};
@@ -8,22 +8,20 @@ use std::collections::BTreeMap;
 /// The full name of a secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectKey {
-    /// Secret or config.
     pub kind: ObjectKind,
     /// The name that manifests use.
     pub name: String,
-    /// The only deployment that sees it; `None` is all.
+    /// Restricts the object to one deployment; `None` means all.
     pub deployment: Option<DeploymentName>,
 }
 
-/// The newest version of a secret or config. Revisions hold on to older ones.
+/// The latest version of a secret or config. Revisions may still refer to older content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Object {
-    /// Its full name.
     pub key: ObjectKey,
-    /// Counts its values, from 1.
+    /// Starts at 1 and is incremented by each rotation.
     pub version: u32,
-    /// Its value in the content store.
+    /// The value in the content store.
     pub content: ContentId,
     /// User labels.
     pub labels: BTreeMap<String, String>,
@@ -33,13 +31,14 @@ pub struct Object {
     pub updated_at: WallMs,
 }
 
-/// A network of the cluster from `jaco network create`. One that is only used needs no record.
+/// A cluster-owned network from `jaco network create`. A network that manifests merely refer to
+/// needs no record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterNetwork {
     /// The name that manifests use.
     pub name: String,
-    /// Neither a way out nor a way in.
+    /// True if the network has no external connectivity in either direction.
     #[serde(default)]
     pub internal: bool,
     /// User labels.

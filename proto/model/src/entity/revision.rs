@@ -1,4 +1,4 @@
-//! Deployments and their kept revisions.
+//! Deployments, their retained revisions, and volumes.
 
 use crate::spec::{DeploymentSpec, UpdateOrder};
 use crate::{DeploymentName, Fault, Identity, NodeId, Revision, ServiceName, WallMs};
@@ -8,42 +8,41 @@ use std::sync::Arc;
 
 use super::{ImagePin, Slot};
 
-/// One deployment; what it runs is in its current revision.
+/// A deployment. Its spec is in the current [`RevisionRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// Its name.
     pub name: DeploymentName,
-    /// The revision that should run.
+    /// The current revision.
     pub revision: Revision,
-    /// The revision before it, if kept.
+    /// The previous revision, if retained.
     pub previous: Option<Revision>,
-    /// `jaco scale` over the file's own numbers.
+    /// Overrides set by `jaco scale`.
     pub scale: BTreeMap<ServiceName, ScaleOverride>,
     /// Set by `delete`; `Some(true)` removes the volumes as well.
     pub deleting: Option<bool>,
-    /// Where and by whom it was last applied.
+    /// Origin of the last apply.
     pub origin: Origin,
-    /// When it was last changed by a user.
+    /// Time of the last change by a user.
     pub updated_at: WallMs,
 }
 
-/// A number of replicas set by `jaco scale`, valid while the file's own number stays the same.
+/// A replica count set by `jaco scale`. It applies until the count in the manifest changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaleOverride {
-    /// The file's number when the scale was set.
+    /// The manifest's replica count when the override was set.
     pub file: u32,
-    /// Wanted replicas.
+    /// The desired replica count.
     pub replicas: u32,
 }
 
-/// Where and by whom a deployment was applied, to notice a name used twice by mistake.
+/// The directory and user of an apply. Used to detect two projects that share a name by mistake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// Directory of the first compose file on the client.
     pub directory: String,
     /// `user@host` on the client.
     pub user: String,
-    /// Host and path of its git origin, and the directory within; empty outside a repository.
+    /// Host and path of the git remote `origin`, plus the subdirectory; empty outside a repository.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub repository: String,
 }
@@ -58,39 +57,38 @@ pub struct Documents {
     pub jaco: String,
 }
 
-/// One kept revision.
+/// A revision in a deployment's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionRecord {
-    /// Its number.
     pub number: Revision,
-    /// What it means. Shared: instances of this revision read their container from here.
+    /// Shared by all instances of this revision.
     pub spec: Arc<DeploymentSpec>,
-    /// What the user wrote.
+    /// The documents from which `spec` was compiled.
     pub documents: Arc<Documents>,
-    /// The image of each service, pinned.
+    /// The pinned image of each service.
     pub images: BTreeMap<ServiceName, ImagePin>,
-    /// Hash of each service's container, by which replicas are compared.
+    /// Hash of each service's container spec, used to find outdated instances.
     pub hashes: BTreeMap<ServiceName, String>,
-    /// When it was applied.
     pub applied_at: WallMs,
-    /// By whom.
+    /// The identity that applied the revision.
     pub identity: Identity,
-    /// How it ended.
     pub status: RevisionStatus,
-    /// The revision whose content a rollback brought back.
+    /// For a rollback, the revision whose content was restored.
     pub restored_from: Option<Revision>,
     /// The reason why its rollout failed, with service, instance and host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Fault>,
-    /// What changed, in a few words.
+    /// A short description of the changes.
     pub summary: String,
-    /// The services whose containers have anonymous volumes. Only the nodes know: images declare them.
+    /// Services whose containers have anonymous volumes. Nodes report this, because images can
+    /// declare such volumes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub with_anonymous_volumes: BTreeSet<ServiceName>,
 }
 
 impl RevisionRecord {
-    /// Its failure as one map with `revision`, `code` and `message`; empty if it has none.
+    /// Returns the failure's details plus `revision`, `code` and `message`; empty if there is no
+    /// failure.
     pub fn failure_details(&self) -> BTreeMap<String, String> {
         let Some(fault) = &self.failure else { return BTreeMap::new() };
         fault
@@ -101,31 +99,32 @@ impl RevisionRecord {
             .details
     }
 
-    /// Returns whether a service's new containers start only after the old ones have stopped.
+    /// Returns true if the service's old containers must stop before the new ones start.
     pub fn is_stop_first(&self, service: &ServiceName) -> bool {
         self.spec.services.get(service).is_some_and(|spec| {
             let policy = if self.restored_from.is_some() { &spec.rollback } else { &spec.update };
+            // The new container inherits anonymous volumes, so the two must not overlap.
             policy.order == UpdateOrder::StopFirst || self.with_anonymous_volumes.contains(service)
         })
     }
 }
 
-/// How a revision ended.
+/// The status of a revision in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RevisionStatus {
-    /// It is the one that should run.
+    /// The current revision.
     Active,
-    /// A later one took its place.
+    /// Replaced by a later revision.
     Superseded,
-    /// Its rollout failed and was paused.
+    /// The rollout failed and was paused.
     Failed,
-    /// Its rollout failed and the one before was restored.
+    /// The rollout failed and the previous revision was restored.
     RolledBack,
 }
 
 impl RevisionStatus {
-    /// The status as it is written in JSON.
+    /// Returns the serialised name.
     pub const fn as_str(self) -> &'static str {
         match self {
             RevisionStatus::Active => "active",
@@ -136,25 +135,23 @@ impl RevisionStatus {
     }
 }
 
-/// A named volume that some node holds. Outlives its deployment unless removed on purpose.
+/// A named volume on one node. It outlives its deployment unless it is removed explicitly.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
-    /// The engine's name for it.
+    /// Name of the volume in the engine.
     pub name: String,
-    /// The node that holds it.
     pub node: NodeId,
-    /// The deployment that made it.
+    /// The deployment that created the volume.
     pub deployment: DeploymentName,
     /// Compose key within the deployment.
     pub key: String,
-    /// Driver.
     pub driver: String,
-    /// When it was first seen.
+    /// Time of the first report.
     pub created_at: WallMs,
     /// The node must remove it (`delete --volumes`, `volume rm`).
     pub removing: bool,
-    /// The replica that used it last: the data is its own, also after `delete` and `apply`. `None`
-    /// where the first release made it.
+    /// The slot that used the volume last. It keeps the data, even across `delete` and `apply`.
+    /// `None` for volumes created at feature level 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<Slot>,
 }

@@ -1,51 +1,46 @@
-//! A running change of one service from one revision to another.
+//! The progress of a service from one revision to another.
 
 use crate::{DeploymentName, Fault, Revision, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
-/// The state of one service's change; kept after it ends until the next one begins.
+/// The rollout of one service. The record is kept until the next rollout starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The deployment.
     pub deployment: DeploymentName,
-    /// The service.
     pub service: ServiceName,
     /// The revision that ran before.
     pub from: Option<Revision>,
-    /// The revision wanted.
+    /// The target revision.
     pub to: Revision,
-    /// Where it stands.
     pub state: RolloutState,
-    /// Whether it restores an earlier revision, so that it pauses instead of rolling back again.
+    /// True for a rollback, which pauses on failure instead of rolling back again.
     pub is_rollback: bool,
     /// Replicas that must be replaced or created.
     pub total: u32,
-    /// Replicas that are.
+    /// Replicas already replaced or created.
     pub done: u32,
     /// Replacements that failed.
     pub failures: u32,
-    /// When it began.
     pub started_at: WallMs,
-    /// Why it is paused or aborted.
+    /// The failure that paused or aborted the rollout.
     pub reason: Option<Fault>,
 }
 
-/// Where a rollout stands.
+/// The state of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutState {
-    /// Steps are being taken.
     InProgress,
-    /// Every replica is of the wanted revision and proved itself.
+    /// Every replica runs the target revision and has passed its monitoring period.
     Completed,
-    /// It failed and waits for an operator or a new apply; old replicas serve.
+    /// Failed and waits for an operator or a new apply. The old replicas keep serving.
     Paused,
-    /// It failed and the revision before was restored.
+    /// Failed, and the previous revision was restored.
     Aborted,
 }
 
 impl RolloutState {
-    /// The state as it is written in JSON.
+    /// Returns the serialised name.
     pub const fn as_str(self) -> &'static str {
         match self {
             RolloutState::InProgress => "in_progress",

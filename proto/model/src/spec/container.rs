@@ -1,24 +1,23 @@
-//! The effective container configuration: everything Docker is told.
+//! The effective container configuration that is passed to the engine.
 
 use super::{FileMount, Healthcheck, Mount, NetworkAttachment, NetworkMode};
 use crate::{Millis, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What runs in one replica. Two equal specs with one image digest are one container.
+/// The container of a replica. Equal specs with the same image digest produce equivalent
+/// containers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
     /// The image reference as the user wrote it; the digest is pinned per revision.
     pub image: String,
-    /// When the reference is looked up in a registry.
     pub pull_policy: PullPolicy,
-    /// `os/arch[/variant]` wanted by the user.
+    /// The requested `os/arch[/variant]`.
     pub platform: Option<String>,
     /// Replaces the image's command, unless it is `None` or empty.
     pub command: Option<Vec<String>>,
     /// Replaces the image's entrypoint; `None` keeps it, an empty list clears it.
     pub entrypoint: Option<Vec<String>>,
-    /// Environment variables.
     pub environment: BTreeMap<String, String>,
     /// Container labels without those set by the system.
     pub labels: BTreeMap<String, String>,
@@ -28,23 +27,21 @@ pub struct ContainerSpec {
     pub user: Option<String>,
     /// Extra groups.
     pub group_add: Vec<String>,
-    /// Working directory.
     pub working_dir: Option<String>,
     /// Hostname; `None` is the instance's name.
     pub hostname: Option<String>,
     /// NIS domain name.
     pub domainname: Option<String>,
-    /// Whether an init process reaps children.
+    /// Run an init process that reaps children.
     pub init: Option<bool>,
-    /// Whether standard input stays open.
+    /// Keep standard input open.
     pub stdin_open: bool,
-    /// Whether a terminal is allocated.
+    /// Allocate a terminal.
     pub tty: bool,
-    /// Whether the root file system is read-only.
+    /// Mount the root file system read-only.
     pub read_only: bool,
     /// Volumes, binds, tmpfs and images.
     pub mounts: Vec<Mount>,
-    /// How the container gets its network.
     pub network_mode: NetworkMode,
     /// Networks in attach order; empty unless the mode is [`NetworkMode::Networks`].
     pub networks: Vec<NetworkAttachment>,
@@ -64,15 +61,13 @@ pub struct ContainerSpec {
     pub stop_signal: Option<String>,
     /// Time between the stop signal and the kill.
     pub stop_grace_period: Millis,
-    /// Commands run in the container after start and before stop.
+    /// Commands run in the container after it starts.
     pub post_start: Vec<Hook>,
-    /// See `post_start`.
+    /// Commands run in the container before it stops.
     pub pre_stop: Vec<Hook>,
     /// CPU, memory, device and other limits.
     pub resources: Resources,
-    /// Capabilities, namespaces and what else weakens or strengthens the walls.
     pub security: Security,
-    /// Log driver and options.
     pub logging: Logging,
     /// OCI runtime; `None` is the engine's default.
     pub runtime: Option<String>,
@@ -83,16 +78,16 @@ pub struct ContainerSpec {
     pub files: Vec<FileMount>,
 }
 
-/// When the image reference is looked up in a registry.
+/// The policy for resolving and pulling an image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PullPolicy {
-    /// Look the reference up at each apply and pull even when a copy is present.
+    /// Resolve the reference at each apply, and pull even if the image is present.
     Always,
-    /// Look the reference up at each apply; pull only when absent.
+    /// Resolve the reference at each apply, and pull only if the image is absent.
     #[default]
     Missing,
-    /// Never ask a registry: the image must be on the node.
+    /// Never contact a registry: the image must be on the node.
     Never,
 }
 
@@ -103,7 +98,7 @@ pub struct Hook {
     pub command: Vec<String>,
     /// User to run as; `None` is the container's.
     pub user: Option<String>,
-    /// Whether it gets all capabilities.
+    /// Run with all capabilities.
     pub privileged: bool,
     /// Working directory; `None` is the container's.
     pub working_dir: Option<String>,
@@ -120,7 +115,7 @@ pub struct Resources {
     pub memory: Option<i64>,
     /// Memory plus swap in bytes; -1 is unlimited swap.
     pub memory_swap: Option<i64>,
-    /// Most processes.
+    /// Maximum number of processes.
     pub pids: Option<i64>,
     /// CPU reserved for placement, in thousandths of a core.
     pub reserved_cpu_milli: u64,
@@ -128,7 +123,7 @@ pub struct Resources {
     pub reserved_memory: u64,
     /// Generic resources reserved for placement.
     pub reserved_generic: BTreeMap<String, u64>,
-    /// GPUs and other devices asked for by capability.
+    /// GPUs and other devices requested by capability.
     pub device_requests: Vec<DeviceRequest>,
     /// CFS period in microseconds.
     pub cpu_period: Option<i64>,
@@ -148,7 +143,6 @@ pub struct Resources {
     pub ulimits: Vec<Ulimit>,
     /// Kernel OOM score adjustment.
     pub oom_score_adj: Option<i64>,
-    /// Whether the OOM killer spares the container.
     pub oom_kill_disable: Option<bool>,
     /// Block I/O weights and limits.
     pub blkio: Option<BlkioLimits>,
@@ -158,12 +152,12 @@ pub struct Resources {
     pub device_cgroup_rules: Vec<String>,
 }
 
-/// A device request as Docker takes it.
+/// A request for devices such as GPUs, as in the engine API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceRequest {
     /// Driver name, such as `nvidia`.
     pub driver: Option<String>,
-    /// How many; -1 is all.
+    /// Number of devices; -1 means all.
     pub count: Option<i64>,
     /// Ids instead of a count.
     pub device_ids: Vec<String>,
@@ -178,9 +172,7 @@ pub struct DeviceRequest {
 pub struct Ulimit {
     /// Name without `RLIMIT_`, lower case.
     pub name: String,
-    /// Soft limit.
     pub soft: i64,
-    /// Hard limit.
     pub hard: i64,
 }
 
@@ -201,12 +193,10 @@ pub struct BlkioLimits {
     pub device_write_iops: Vec<BlkioDevice>,
 }
 
-/// A number for one block device.
+/// A weight or rate limit for one block device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlkioDevice {
-    /// Device path.
     pub path: String,
-    /// Weight or rate.
     pub value: u64,
 }
 
@@ -221,14 +211,12 @@ pub struct DeviceMapping {
     pub permissions: String,
 }
 
-/// What weakens or strengthens the walls around the container.
+/// Capabilities, namespaces and other settings that affect container isolation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Security {
     /// All capabilities and devices.
     pub privileged: bool,
-    /// Added capabilities.
     pub cap_add: Vec<String>,
-    /// Dropped capabilities.
     pub cap_drop: Vec<String>,
     /// `no-new-privileges`, seccomp, AppArmor and SELinux options.
     pub security_opt: Vec<String>,
@@ -238,45 +226,42 @@ pub struct Security {
     pub ipc: Isolation,
     /// PID namespace.
     pub pid: Isolation,
-    /// UTS namespace is the host's.
+    /// Use the host's UTS namespace.
     pub uts_host: bool,
-    /// User namespace is the host's.
+    /// Use the host's user namespace.
     pub userns_host: bool,
-    /// cgroup namespace is the host's.
+    /// Use the host's cgroup namespace.
     pub cgroup_host: bool,
-    /// Parent cgroup.
     pub cgroup_parent: Option<String>,
 }
 
-/// Whose namespace a container uses.
+/// The IPC or PID namespace mode of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "service")]
 pub enum Isolation {
-    /// The engine's default, one of its own.
+    /// The engine's default: a private namespace.
     #[default]
     Default,
-    /// One of its own, explicitly.
+    /// A private namespace, set explicitly.
     Private,
-    /// One of its own that others may join.
+    /// A private namespace that other containers may join.
     Shareable,
-    /// None at all.
+    /// A private IPC namespace without `/dev/shm`.
     None,
-    /// The host's.
+    /// The host's namespace.
     Host,
-    /// That of a replica of another service on the same node.
+    /// The namespace of a replica of another service on the same node.
     Service(ServiceName),
 }
 
 /// Log driver and options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logging {
-    /// Driver name.
     pub driver: String,
-    /// Driver options.
     pub options: BTreeMap<String, String>,
 }
 
-/// Three files of 10 MiB, so that a chatty container cannot fill the disk.
+/// Keeps three files of 10 MiB, so that logs cannot fill the disk.
 impl Default for Logging {
     fn default() -> Self {
         let options = [("max-size", "10m"), ("max-file", "3")];

@@ -1,4 +1,4 @@
-//! A deployment and its services: how many, where, in which order, and what happens on failure.
+//! Specs of a deployment and its services: replica counts, placement, updates and restarts.
 
 use super::{
     BoundPath, ContainerSpec, DnsProvider, FileMount, MountKind, NetworkSpec, PortSpec, ProbeSpec,
@@ -8,10 +8,9 @@ use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Everything a user asked for under one name.
+/// The desired state of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentSpec {
-    /// The deployment's name.
     pub name: DeploymentName,
     /// Enabled services by name.
     pub services: BTreeMap<ServiceName, ServiceSpec>,
@@ -19,15 +18,15 @@ pub struct DeploymentSpec {
     pub networks: BTreeMap<String, NetworkSpec>,
     /// Named volumes by compose key.
     pub volumes: BTreeMap<String, VolumeSpec>,
-    /// Revisions kept; `None` takes the cluster's setting.
+    /// Number of revisions to retain; `None` uses the cluster's setting.
     pub history: Option<u32>,
     /// Routes by domain and path, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<RouteSpec>,
-    /// Whom the certificate authority writes to; `None` takes the cluster's.
+    /// Contact address of the ACME account; `None` uses the cluster's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acme_email: Option<String>,
-    /// Providers of DNS-01 that it brings, beside those of the cluster.
+    /// The deployment's own DNS-01 providers, in addition to the cluster's.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub acme_dns: BTreeMap<String, DnsProvider>,
     /// Content of the secrets that routes and providers refer to, by name.
@@ -36,17 +35,17 @@ pub struct DeploymentSpec {
 }
 
 impl DeploymentSpec {
-    /// The files that its services mount.
+    /// Returns the file mounts of all services.
     pub fn files(&self) -> impl Iterator<Item = &FileMount> {
         self.services.values().flat_map(|service| &service.container.files)
     }
 
-    /// The paths of the project that its services bind in place.
+    /// Returns the project paths that services bind in place.
     pub fn bound_paths(&self) -> BTreeMap<&String, &BoundPath> {
         self.services.values().flat_map(|service| &service.placement.bound_paths).collect()
     }
 
-    /// The same files, to pin their content.
+    /// Returns the file mounts of all services, for pinning their content.
     pub fn files_mut(&mut self) -> impl Iterator<Item = &mut FileMount> {
         self.services.values_mut().flat_map(|service| &mut service.container.files)
     }
@@ -55,45 +54,40 @@ impl DeploymentSpec {
 /// One compose service with all of its cluster settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
-    /// The service's name.
     pub name: ServiceName,
-    /// How many replicas, and whether they end.
     pub mode: ServiceMode,
-    /// Where replicas may run.
     pub placement: Placement,
-    /// What runs. Its hash decides whether a replica must be replaced.
+    /// A replica is replaced when the hash of this spec changes.
     pub container: ContainerSpec,
     /// Checks run by the node itself, besides Docker's healthcheck.
     pub probe: Option<ProbeSpec>,
-    /// Longest time from container start to ready; pulls do not count.
+    /// Maximum time from container start to ready, excluding the image pull.
     pub start_limit: Millis,
-    /// Longest wait for open connections before a stop.
+    /// Maximum wait for open connections before a stop.
     pub drain_timeout: Millis,
-    /// How a new revision replaces the old one.
+    /// Policy for rolling out a new revision.
     pub update: UpdatePolicy,
-    /// How a rollback replaces the failed revision.
+    /// Policy for rolling back a failed revision.
     pub rollback: UpdatePolicy,
-    /// What happens when the process ends.
     pub restart: RestartPolicy,
-    /// What must be there before a replica is created.
+    /// Dependencies that must be satisfied before a replica is created.
     pub depends_on: Vec<Dependency>,
     /// Published and documented ports.
     pub ports: Vec<PortSpec>,
     /// `deploy.labels`: on the service, not on its containers.
     pub labels: BTreeMap<String, String>,
-    /// What happens to replicas of a lost node.
     pub on_node_loss: NodeLossPolicy,
-    /// Whether two replicas may never run at once.
+    /// True if two instances must never run at the same time.
     pub singleton: bool,
-    /// Time without contact to the majority after which replicas stop; `None` lets them run.
+    /// Time without contact to the majority after which replicas stop; `None` keeps them running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_grace: Option<Millis>,
-    /// Whether replicas may be moved under pressure.
+    /// True if replicas may be moved off an overloaded node.
     pub rebalance: bool,
 }
 
 impl ServiceSpec {
-    /// The compose keys of the named volumes that it mounts.
+    /// Returns the compose keys of the named volumes that the service mounts.
     pub fn mounted_volumes(&self) -> impl Iterator<Item = &str> {
         self.container.mounts.iter().filter_map(|mount| match &mount.kind {
             MountKind::Volume { volume, .. } => Some(volume.as_str()),
@@ -104,13 +98,14 @@ impl ServiceSpec {
         })
     }
 
-    /// Returns whether the file asks for two instances of one replica at once, which then cannot share
-    /// their anonymous volumes.
+    /// Returns true if the manifest sets `start-first` explicitly. Old and new instance then
+    /// overlap and cannot share anonymous volumes.
+    //~ has_explicit_start_first
     pub fn insists_on_start_first(&self) -> bool {
         self.update.order_explicit && self.update.order == UpdateOrder::StartFirst
     }
 
-    /// Returns whether it may write to a named volume or a folder of the host.
+    /// Returns true if the service can write to a named volume or a host directory.
     pub fn writes_data(&self) -> bool {
         self.container.mounts.iter().any(|mount| {
             mount.host_folder().is_some()
@@ -118,47 +113,46 @@ impl ServiceSpec {
         })
     }
 
-    /// The folder of the host that holds data of this service, and with it binds a replica to its
-    /// node. With a grace the file says that the folder is the same on all nodes.
+    /// Returns the writable host directory that pins replicas to their node, if any. A set
+    /// `on_node_loss.grace` declares that the directory is the same on all nodes.
     pub fn data_folder(&self) -> Option<&str> {
         let mut folders = self.container.mounts.iter().filter_map(|mount| mount.host_folder());
         folders.next().filter(|_| self.on_node_loss.grace.is_none())
     }
 }
 
-/// How many replicas a service has and whether they are meant to end.
+/// The replication mode of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum ServiceMode {
     /// A fixed number of replicas that run until removed.
     Replicated {
-        /// Wanted replicas; 0 keeps the service and its names.
+        /// Desired replica count. With 0, the service and its names still exist.
         replicas: u32,
     },
     /// One replica on each eligible node.
     Global,
 }
 
-/// Where the replicas of one service may run.
+/// The placement rules of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// How a node is chosen among those that fit.
     pub policy: PlacementPolicy,
     /// The only allowed nodes, for [`PlacementPolicy::Hosts`].
     pub hosts: Vec<NodeName>,
-    /// All must hold.
+    /// A node must satisfy all constraints.
     pub constraints: Vec<Constraint>,
     /// Spread over the values of node labels, in order.
     pub preferences: Vec<Preference>,
-    /// Most replicas of this service on one node; `None` is no limit.
+    /// Maximum replicas of this service per node; `None` means unlimited.
     pub max_per_node: Option<u32>,
-    /// The paths of the project that are bound in place. A constraint keeps the service with them.
+    /// Project paths that are bound in place. A constraint pins the service to their node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub bound_paths: BTreeMap<String, BoundPath>,
 }
 
 impl Placement {
-    /// Returns whether its hosts and constraints allow a node.
+    /// Returns true if `hosts` and `constraints` allow the node.
     pub fn admits(&self, node: &crate::entity::Node) -> bool {
         let pinned = self.policy == PlacementPolicy::Hosts || !self.hosts.is_empty();
         (!pinned || self.hosts.contains(&node.name))
@@ -167,7 +161,7 @@ impl Placement {
 }
 
 impl BoundPath {
-    /// The constraint that keeps a service with it.
+    /// Returns the constraint that pins a service to this path's node.
     pub fn constraint(&self) -> Constraint {
         Constraint { key: ConstraintKey::Hostname, equal: true, value: self.node.to_string() }
     }
@@ -177,29 +171,29 @@ impl BoundPath {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PlacementPolicy {
-    /// Fewest replicas of this service, then fewest in all, then a stable hash.
+    /// The node with the fewest replicas of this service, then the fewest in total, then by a
+    /// stable hash.
     #[default]
     Spread,
     /// The fullest node that still fits.
     Pack,
     /// Like spread, within a list of nodes.
     Hosts,
-    /// One on each eligible node.
+    /// One replica on each eligible node.
     Global,
 }
 
 /// `key == value` or `key != value` over a node's facts; comparison is exact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// Which fact of the node.
     pub key: ConstraintKey,
     /// `true` for `==`, `false` for `!=`.
     pub equal: bool,
-    /// The text to compare with. A missing label compares as the empty text.
+    /// The value to compare with. A missing label compares as the empty string.
     pub value: String,
 }
 
-/// A fact of a node that a constraint may name.
+/// The node attribute that a constraint tests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "label")]
 pub enum ConstraintKey {
@@ -220,32 +214,31 @@ pub enum ConstraintKey {
 /// `spread: node.labels.<label>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preference {
-    /// The label whose values are filled evenly.
+    /// Replicas are spread evenly over the values of this label.
     pub label: String,
 }
 
-/// How one state of a service is replaced by the next.
+/// The parameters of a rolling update or rollback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdatePolicy {
-    /// Replacements in flight; 0 is all at once.
+    /// Maximum number of concurrent replacements; 0 means unlimited.
     pub parallelism: u32,
     /// Pause between batches.
     pub delay: Millis,
-    /// New before old, or old before new.
     pub order: UpdateOrder,
-    /// Whether the user wrote the order; a defaulted one may degrade when there is no room.
+    /// True if the manifest sets `order`. A default start-first may fall back to stop-first if
+    /// capacity is short.
     pub order_explicit: bool,
-    /// How long a new replica must stay ready before it counts.
+    /// Time for which a new replica must stay ready to count as successful.
     pub monitor: Millis,
-    /// What a failed step leads to.
     pub failure_action: FailureAction,
     /// Tolerated failures in parts per million of all replacements (0.2 is 200 000).
     pub max_failure_ppm: u32,
-    /// Most ready replicas that an operation may take away at once.
+    /// Maximum number of ready replicas that may be taken down at once.
     pub max_unavailable: u32,
 }
 
-/// Whether the new replica starts before the old one stops.
+/// The order in which the old and the new instance stop and start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum UpdateOrder {
@@ -255,80 +248,77 @@ pub enum UpdateOrder {
     StopFirst,
 }
 
-/// What happens when a rollout fails.
+/// The reaction to a failed rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailureAction {
     /// Restore the previous revision as a new one.
     Rollback,
-    /// Stop where it is; old replicas still serve.
+    /// Pause the rollout. The remaining old replicas keep serving.
     Pause,
-    /// Go on with the next replica.
+    /// Continue with the next replica.
     Continue,
 }
 
-/// What happens when a replica's process ends.
+/// The policy for restarting a container after its process exits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
-    /// Which ends lead to a restart.
     pub condition: RestartCondition,
-    /// First delay; doubles up to five minutes.
+    /// Initial back-off delay, which doubles up to five minutes.
     pub delay: Millis,
-    /// Most restarts in a row; `None` is forever.
+    /// Maximum number of consecutive restarts; `None` means unlimited.
     pub max_attempts: Option<u32>,
-    /// Ready for that long resets the count.
+    /// The restart count is reset after the container has been ready for this long.
     pub window: Millis,
 }
 
-/// Which ends of a process lead to a restart.
+/// The exits that trigger a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RestartCondition {
-    /// Every end.
+    /// Every exit.
     Any,
-    /// A code other than 0, or a signal.
+    /// A non-zero exit code, or a signal.
     OnFailure,
-    /// Every end, except that of a process which returns 0 without having been told to stop.
+    /// Every exit, unless the process exits with 0 without having been asked to stop.
     UnlessCompleted,
-    /// None.
+    /// Never restart.
     None,
 }
 
 /// One entry of `depends_on`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
-    /// The service that must be there first.
     pub service: ServiceName,
-    /// What "be there" means.
     pub condition: Condition,
-    /// Whether a failed dependency blocks. Absent ones were dropped at load.
+    /// True if a failed dependency blocks this service. Absent optional dependencies are dropped
+    /// during compilation.
     pub required: bool,
-    /// Whether an operator's restart or replacement of the dependency restarts this service.
+    /// Restart this service when an operator restarts or replaces the dependency.
     pub restart: bool,
 }
 
-/// When a dependency is satisfied, judged over the whole cluster.
+/// The condition that satisfies a dependency, evaluated across the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// One replica is `running` or `degraded`.
+    /// At least one replica is `running` or `degraded`.
     ServiceStarted,
-    /// One replica is `running`.
+    /// At least one replica is `running`.
     ServiceHealthy,
-    /// Every replica of this revision ended with code 0.
+    /// Every replica of this revision exited with code 0.
     ServiceCompletedSuccessfully,
 }
 
-/// What happens to replicas when their node is down.
+/// The handling of replicas whose node is down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeLossPolicy {
-    /// Replace them elsewhere, or wait.
     pub action: NodeLossAction,
-    /// Extra wait before the action; `None` takes the cluster's setting.
+    /// Extra delay before the action; `None` uses the cluster's setting.
     pub grace: Option<Millis>,
 }
 
-/// Replace a lost node's replicas elsewhere, or wait for the node.
+/// The action for replicas whose node is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeLossAction {

@@ -1,64 +1,62 @@
-//! Who publishes the answers to DNS-01 challenges (manifests.md §2.6).
+//! DNS providers, which publish the records for ACME DNS-01 challenges.
 
 use crate::Millis;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// One entry of `acme_dns`. What it must keep secret is not in it: whoever uses it is handed the
-/// content of the secret that [`DnsMethod::secret`] names.
+/// One entry of `acme_dns`. It holds no credentials, only the name of their secret
+/// ([`DnsMethod::secret`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsProvider {
-    /// How records come and go.
     pub method: DnsMethod,
-    /// Longest wait until all authoritative servers show what was published.
+    /// Maximum wait for a record to appear on all authoritative servers.
     pub propagation: Millis,
-    /// Who is asked about zones and their servers; empty takes the node's own choice.
+    /// Resolvers for finding zones and their servers; empty uses the node's default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resolvers: Vec<SocketAddr>,
-    /// Publish where an alias of the challenge's name leads.
+    /// If the challenge name is a CNAME, publish the record at its target.
     pub follow_cname: bool,
 }
 
 impl DnsProvider {
-    /// `propagation` where none is given.
+    /// Default of `propagation`.
     pub const PROPAGATION: Millis = Millis(120_000);
 
-    /// A provider with the defaults of all that it has in common with others.
+    /// Creates a provider with default settings.
     pub fn new(method: DnsMethod) -> DnsProvider {
         let propagation = DnsProvider::PROPAGATION;
         DnsProvider { method, propagation, resolvers: Vec::new(), follow_cname: true }
     }
 }
 
-/// How records come and go.
+/// The mechanism for creating and deleting records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum DnsMethod {
-    /// Dynamic updates (RFC 2136), signed by a shared key (RFC 8945).
+    /// Dynamic updates (RFC 2136), signed with TSIG (RFC 8945).
     Rfc2136 {
         /// The primary server: host or address, with an optional port (53).
         server: String,
-        /// The zone; `None` is found by its SOA record, asked at the server.
+        /// If `None`, the zone is found with an SOA query to the server.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         zone: Option<String>,
-        /// Name of the key, as the server knows it.
+        /// Name of the TSIG key on the server.
         key_name: String,
         /// Secret that holds the key, in base64.
         key_secret: String,
-        /// What is made with the key.
         algorithm: TsigAlgorithm,
     },
-    /// A service of the user.
+    /// An HTTP endpoint operated by the user.
     Webhook {
-        /// Where to post to, `https`.
+        /// The `https` URL to post to.
         url: String,
-        /// Secret that holds headers of the request, one `Name: value` a line.
+        /// Secret that holds request headers, one `Name: value` per line.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         headers_secret: Option<String>,
     },
-    /// A program on the node that holds the order. Never from a manifest.
+    /// A program on the node that runs the order. Not allowed in manifests.
     Exec {
-        /// The program's absolute path, and what goes before the arguments of a call.
+        /// The program's absolute path and its leading arguments.
         command: Vec<String>,
     },
     /// The API of Cloudflare.
@@ -70,14 +68,14 @@ pub enum DnsMethod {
     Route53 {
         /// Secret that holds an access key, as in AWS's `credentials` file.
         credentials_secret: String,
-        /// The hosted zone; `None` takes the public one that is closest to the record.
+        /// The hosted zone; `None` selects the public zone closest to the record.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         zone_id: Option<String>,
     },
 }
 
 impl DnsMethod {
-    /// Name of the secret whose content it needs.
+    /// Returns the name of the secret with the credentials, if any.
     pub fn secret(&self) -> Option<&str> {
         match self {
             DnsMethod::Rfc2136 { key_secret, .. } => Some(key_secret),
@@ -89,27 +87,23 @@ impl DnsMethod {
     }
 }
 
-/// How a signature of RFC 8945 is made.
+/// A TSIG signature algorithm (RFC 8945).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TsigAlgorithm {
-    /// HMAC with SHA-256.
     #[default]
     #[serde(rename = "hmac-sha256")]
     HmacSha256,
-    /// HMAC with SHA-384.
     #[serde(rename = "hmac-sha384")]
     HmacSha384,
-    /// HMAC with SHA-512.
     #[serde(rename = "hmac-sha512")]
     HmacSha512,
 }
 
 impl TsigAlgorithm {
-    /// All of them.
     pub const ALL: [TsigAlgorithm; 3] =
         [TsigAlgorithm::HmacSha256, TsigAlgorithm::HmacSha384, TsigAlgorithm::HmacSha512];
 
-    /// Its name in manifests and in DNS.
+    /// Returns the name used in manifests and in DNS messages.
     pub fn name(self) -> &'static str {
         match self {
             TsigAlgorithm::HmacSha256 => "hmac-sha256",

@@ -4,7 +4,7 @@ use crate::ContentId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The largest secret or config, in bytes.
+/// Maximum size of a secret or config, in bytes.
 pub const OBJECT_MAX: usize = 512 << 10;
 
 /// The kind of a named value that services mount.
@@ -18,7 +18,7 @@ pub enum ObjectKind {
 }
 
 impl ObjectKind {
-    /// The kind as it is written in JSON.
+    /// Returns the serialised name.
     pub const fn as_str(self) -> &'static str {
         match self {
             ObjectKind::Secret => "secret",
@@ -33,16 +33,14 @@ impl fmt::Display for ObjectKind {
     }
 }
 
-/// A file or directory that is mounted on whichever node the container runs.
+/// A file or directory from the content store, available on every node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileMount {
-    /// Its origin.
     pub source: FileSource,
     /// The pinned version; empty until the daemon has pinned it.
     pub content: ContentId,
     /// Absolute path in the container.
     pub target: String,
-    /// No writes.
     pub read_only: bool,
 }
 
@@ -59,11 +57,10 @@ pub enum FileSource {
 /// A secret or config as one service mounts it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRef {
-    /// Secret or config.
     pub kind: ObjectKind,
     /// The compose key, or the name of an external one.
     pub name: String,
-    /// Made by `jaco secret|config create`, and not sent with the apply.
+    /// True if created by `jaco secret|config create` rather than uploaded with the apply.
     pub external: bool,
     /// Owner of the file.
     pub uid: u32,

@@ -1,4 +1,4 @@
-//! How a replica proves that it is ready and alive.
+//! Docker healthchecks, and readiness and liveness probes.
 
 use crate::Millis;
 use serde::{Deserialize, Serialize};
@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 /// Docker's healthcheck. `None` in a field keeps the image's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Healthcheck {
-    /// What to run.
     pub test: HealthcheckTest,
     /// Time between checks.
     pub interval: Option<Millis>,
-    /// Longest time of one check.
+    /// Timeout of one check.
     pub timeout: Option<Millis>,
-    /// Failures in a row until unhealthy.
+    /// Consecutive failures after which the container is unhealthy.
     pub retries: Option<u32>,
     /// Time after start in which failures do not count.
     pub start_period: Option<Millis>,
@@ -21,7 +20,7 @@ pub struct Healthcheck {
     pub start_interval: Option<Millis>,
 }
 
-/// What a healthcheck runs.
+/// The command of a healthcheck.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "command")]
 pub enum HealthcheckTest {
@@ -31,11 +30,11 @@ pub enum HealthcheckTest {
     Disabled,
     /// A program and its arguments.
     Command(Vec<String>),
-    /// A line for the image's shell.
+    /// A command line for the image's shell.
     Shell(String),
 }
 
-/// Native probes: readiness opens the door, liveness also restarts.
+/// The probes that the node runs itself, independently of Docker's healthcheck.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeSpec {
     /// Decides whether the replica is ready.
@@ -44,32 +43,31 @@ pub struct ProbeSpec {
     pub liveness: Option<Probe>,
 }
 
-/// One probe, run by the node's agent.
+/// One probe with its timing and thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// What is asked.
     pub check: ProbeCheck,
     /// Time between checks once ready.
     pub interval: Millis,
     /// Time between checks before the first success.
     pub start_interval: Millis,
-    /// Longest time of one check.
+    /// Timeout of one check.
     pub timeout: Millis,
-    /// Failures in a row until degraded.
+    /// Consecutive failures after which the replica is degraded.
     pub failure_threshold: u32,
-    /// Passes in a row until ready.
+    /// Consecutive successes after which the replica is ready.
     pub success_threshold: u32,
     /// Time after start in which failures do not count.
     pub start_period: Millis,
 }
 
-/// What a probe asks.
+/// The check that a probe performs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum ProbeCheck {
     /// An HTTP request whose status must fall into a range.
     Http(HttpProbe),
-    /// A TCP connection that opens.
+    /// A TCP connection attempt.
     Tcp {
         /// Port in the container.
         port: u16,
@@ -81,7 +79,7 @@ pub enum ProbeCheck {
         /// Service name; empty is the whole server.
         service: String,
     },
-    /// A command in the container that exits 0.
+    /// A command in the container that must exit with 0.
     Exec {
         /// Program and arguments.
         command: Vec<String>,
@@ -95,11 +93,11 @@ pub struct HttpProbe {
     pub port: u16,
     /// Path and query.
     pub path: String,
-    /// Whether to speak TLS, without checking the certificate.
+    /// Use TLS, without verifying the certificate.
     pub https: bool,
     /// `Host` header.
     pub host: String,
-    /// Further headers.
+    /// Additional request headers.
     pub headers: BTreeMap<String, String>,
     /// Lowest accepted status.
     pub status_min: u16,
@@ -107,7 +105,8 @@ pub struct HttpProbe {
     pub status_max: u16,
 }
 
-/// The time in which a check must pass once. Docker's defaults stand in for what is not set.
+/// Returns the time within which a check must first pass: the start period, all retries and a
+/// margin of 30 s. Unset values use Docker's defaults.
 pub fn check_limit(
     start_period: Option<Millis>,
     interval: Option<Millis>,

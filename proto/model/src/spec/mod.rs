@@ -1,7 +1,7 @@
-//! What users want: a deployment after every file was merged, interpolated and checked.
+//! Desired state: a deployment after its files were merged, interpolated and validated.
 //!
-//! `proto/manifest` is the only maker of these values; every field is resolved (no default is
-//! left to the reader) so that the same spec means the same thing on every member and version.
+//! Only `proto/manifest` creates these values. It resolves all defaults, so a spec means the same
+//! on every node and in every version.
 
 mod container;
 mod deploy;

@@ -1,8 +1,10 @@
-//! Routes: which requests reach which port of which service, and what is done to them on the way.
+//! HTTP routes and their options.
 //!
-//! `proto/manifest` is the only maker: domains are lower case A-labels without a trailing dot,
-//! paths absolute (the empty one takes all) and, unless they match by characters, without a trailing
-//! slash, header names lower case and legal, networks parsed.
+//! Only `proto/manifest` creates these values. It guarantees that:
+//!
+//! - domains are lower-case A-labels without a trailing dot;
+//! - paths are absolute or empty, and have no trailing slash unless they match by characters;
+//! - header names are valid and in lower case.
 
 use crate::{DeploymentName, Millis, ServiceName};
 use ipnet::IpNet;
@@ -10,43 +12,40 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One route. Its key is (domain, path), once in the whole cluster.
+/// A route. The pair (domain, path) is unique in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteSpec {
-    /// A host name, or `*.` and a host name: then exactly one label more; or [`ANY_HOST`].
+    /// A hostname, a wildcard `*.<hostname>` that matches exactly one label, or [`ANY_HOST`].
     ///
     /// [`ANY_HOST`]: crate::name::ANY_HOST
     pub domain: String,
-    /// Prefix up to a segment's border; empty is every path.
+    /// Path prefix; empty matches every path.
     pub path: String,
-    /// Where requests go; `None` for a route that answers by itself.
+    /// `None` if the proxy responds itself, with a redirect or a maintenance page.
     pub target: Option<RouteTarget>,
-    /// How the domain is encrypted. The same for all routes of a domain.
+    /// The same for all routes of a domain.
     pub tls: TlsMode,
-    /// How the certificate authority checks the domain.
     pub challenge: Challenge,
-    /// Other deployments that may add paths here or names under this wildcard.
+    /// Other deployments that may add paths to this domain or names under this wildcard.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shared_with: BTreeSet<DeploymentName>,
-    /// What is done to requests and answers.
     pub options: RouteOptions,
 }
 
-/// The port of a service that a route leads to.
+/// The service and port that a route forwards to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteTarget {
-    /// Which service of the same deployment.
+    /// A service of the same deployment.
     pub service: ServiceName,
-    /// Port in its containers.
+    /// Port in the container.
     pub port: u16,
-    /// What is spoken there.
     pub protocol: UpstreamProtocol,
-    /// Whether the certificate of an `https` upstream is checked.
+    /// Verify the certificate of an `https` upstream.
     #[serde(default)]
     pub verify: bool,
 }
 
-/// What a container speaks on the port of a route.
+/// The protocol between the proxy and the container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UpstreamProtocol {
@@ -57,92 +56,82 @@ pub enum UpstreamProtocol {
     H2c,
     /// HTTP/1.1 over TLS.
     Https,
-    /// As `h2c`, and the proxy's own errors are those of gRPC.
+    /// Like `H2c`, but the proxy reports its own errors as gRPC statuses.
     Grpc,
 }
 
-/// How a domain is encrypted.
+/// The source of a domain's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "mode", content = "secret")]
 pub enum TlsMode {
-    /// A certificate by ACME.
+    /// A certificate obtained through ACME.
     #[default]
     Auto,
     /// Plain HTTP only.
     Off,
-    /// The certificate in this secret of the deployment: PEM chain, then key.
+    /// A custom certificate and key, as PEM in the named secret of the deployment.
     Own(String),
 }
 
-/// How the certificate authority checks that a domain is ours.
+/// The ACME challenge type that validates a domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "provider")]
 pub enum Challenge {
     /// HTTP-01.
     #[default]
     Http,
-    /// DNS-01 by this provider.
+    /// DNS-01 with the named provider.
     Dns(String),
 }
 
-/// What is done to requests and answers of a route, in the order of ingress.md §7.
+/// Options that control how a route's requests and responses are processed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RouteOptions {
-    /// Remove the path of the route before the request goes on.
+    /// Remove the route's path prefix before forwarding the request.
     pub strip_path: bool,
-    /// The path may end within a segment of the request's: `/admin` takes `/administrator`.
+    /// The prefix may end inside a path segment: `/admin` matches `/administrator`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub matches_characters: bool,
-    /// 308 to HTTPS once there is a certificate.
+    /// Redirect to HTTPS with 308 once the domain has a certificate.
     pub https_redirect: bool,
-    /// Before the first certificate: 503 instead of plain HTTP.
+    /// Respond with 503 instead of serving plain HTTP until the first certificate is issued.
     pub tls_pending_refuse: bool,
-    /// Challenge tokens that are not ours go to the service.
+    /// Forward HTTP-01 requests for unknown tokens to the service.
     pub acme_passthrough: bool,
     /// `Strict-Transport-Security: max-age`, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hsts: Option<u64>,
-    /// Only these methods match; empty is all.
+    /// Allowed methods; empty allows all.
     pub methods: BTreeSet<String>,
-    /// Client networks that may pass; empty is all.
+    /// Allowed client networks; empty allows all.
     pub ip_allow: Vec<IpNet>,
-    /// Client networks that may not; they win.
+    /// Denied client networks. Takes precedence over `ip_allow`.
     pub ip_deny: Vec<IpNet>,
-    /// Requests per time and node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limit: Option<RateLimit>,
-    /// Names and passwords.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub basic_auth: Option<BasicAuth>,
-    /// Answer this instead of the service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<Maintenance>,
-    /// Send clients elsewhere.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<Redirect>,
-    /// Most bytes of a request's body.
+    /// Maximum size of a request body, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body_limit: Option<u64>,
-    /// Changes of the request's headers.
     pub request_headers: HeaderRules,
-    /// Changes of the answer's headers.
     pub response_headers: HeaderRules,
-    /// The Host that the service sees.
     pub host_header: HostHeader,
-    /// Which replica takes a request.
     pub lb: LoadBalancing,
-    /// Keeps a client at its replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sticky: Option<Sticky>,
-    /// How long each stage may take.
     pub timeouts: RouteTimeouts,
-    /// Most requests at once per replica and node.
+    /// Maximum number of concurrent requests per replica and node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_concurrent: Option<u32>,
     /// Compress text with gzip.
     pub compress: bool,
-    /// Which requests are logged; `None` takes the node's setting.
+    /// `None` uses the node's setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_log: Option<AccessLog>,
     /// Bodies of the proxy's own errors by status.
@@ -150,8 +139,8 @@ pub struct RouteOptions {
     pub error_pages: BTreeMap<u16, String>,
 }
 
-/// Reads the statuses as the text that keys of JSON are: within a tagged command, serde no longer
-/// makes numbers of them.
+/// Parses the statuses from string keys. Inside an internally tagged enum, serde does not convert
+/// JSON keys to numbers.
 fn pages<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<u16, String>, D::Error> {
     let pages = BTreeMap::<String, String>::deserialize(from)?;
     let status = |text: &str| text.parse().map_err(|_| D::Error::custom("a status is a number"));
@@ -159,13 +148,13 @@ fn pages<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<u16, String>, D:
 }
 
 impl RouteOptions {
-    /// Whether a route with these options and the path `prefix` takes a path.
+    /// Returns true if a route with these options and the path `prefix` matches `path`.
     pub fn covers(&self, prefix: &str, path: &str) -> bool {
         let is_border = |rest: &str| rest.is_empty() || rest.starts_with('/');
         path.strip_prefix(prefix).is_some_and(|rest| self.matches_characters || is_border(rest))
     }
 
-    /// Whether something may keep a request from its service.
+    /// Returns true if any option can block a request before it reaches the service.
     pub fn has_guards(&self) -> bool {
         self.basic_auth.is_some()
             || self.rate_limit.is_some()
@@ -210,101 +199,96 @@ impl Default for RouteOptions {
 pub struct RateLimit {
     /// Requests per `per`.
     pub requests: u32,
-    /// In which time.
     pub per: Millis,
-    /// Most requests at once.
+    /// Bucket capacity.
     pub burst: u32,
-    /// Whose requests share a bucket.
     pub key: RateKey,
 }
 
-/// Whose requests share a bucket.
+/// The attribute that groups requests into buckets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "name")]
 pub enum RateKey {
-    /// Those of one client address.
+    /// One bucket per client address.
     Ip,
-    /// Those with the same value of this header.
+    /// One bucket per value of this header.
     Header(String),
-    /// All of the route.
+    /// One bucket for the whole route.
     Route,
 }
 
-/// Names and passwords for a route.
+/// HTTP basic authentication for a route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BasicAuth {
-    /// What the client shows its user.
     pub realm: String,
-    /// Hashes (bcrypt or argon2id, in their own notation) by name.
+    /// Password hashes (bcrypt or argon2id) by user name.
     pub users: BTreeMap<String, String>,
-    /// Whether the service sees the credentials.
+    /// Forward the `Authorization` header to the service.
     pub forward: bool,
 }
 
-/// A page instead of the service.
+/// A maintenance page that is served instead of the service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// Status of the answer.
+    /// HTTP status of the response.
     pub status: u16,
     /// `Retry-After`.
     pub retry_after: Millis,
-    /// Its body; `None` is our own page.
+    /// `None` uses the built-in page.
     pub body: Option<String>,
-    /// Client networks that reach the service all the same.
+    /// Client networks that bypass the page.
     pub allow: Vec<IpNet>,
 }
 
-/// Where clients are sent.
+/// An HTTP redirect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redirect {
-    /// URL or absolute path with `{host}`, `{path}` and `{scheme}`.
+    /// URL or absolute path. May contain `{host}`, `{path}` and `{scheme}`.
     pub to: String,
     /// 301, 302, 303, 307 or 308.
     pub status: u16,
-    /// Append the request's path after that of the route.
+    /// Append the part of the request path that follows the route's prefix.
     pub keep_path: bool,
     /// Append the query.
     pub keep_query: bool,
 }
 
-/// Changes of headers: remove, then set, then add. Names are lower case; values may hold
+/// Header changes, applied in the order remove, set, add. Names are lower case. Values may contain
 /// `{client_ip}`, `{host}`, `{scheme}` and `{request_id}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HeaderRules {
-    /// Removed first.
     pub remove: Vec<String>,
-    /// Replace all of the name.
+    /// Replaces all existing values of each header.
     pub set: BTreeMap<String, String>,
-    /// Come besides what is there.
+    /// Appends to the existing values of each header.
     pub add: BTreeMap<String, String>,
 }
 
-/// The Host that the service sees.
+/// The `Host` header sent to the upstream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "host")]
 pub enum HostHeader {
-    /// The client's.
+    /// The value that the client sent.
     #[default]
     Client,
     /// Address and port of the replica.
     Upstream,
-    /// This one.
+    /// A fixed value.
     Literal(String),
 }
 
-/// Which replica takes a request, and when another one is tried.
+/// Replica selection and retry settings of a route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadBalancing {
-    /// How one is chosen.
     pub policy: LbPolicy,
-    /// Only replicas of this node while one of them may serve.
+    /// Use only replicas on this node as long as one of them is available.
     pub prefer_local: bool,
-    /// Most tries after the first.
+    /// Maximum number of attempts after the first.
     pub retries: u8,
-    /// No try begins later than that after the request.
+    /// No attempt starts later than this after the request arrived.
     pub retry_for: Millis,
-    /// Answers that are tried again besides lost connections: of 502, 503, 504.
+    /// Statuses (502, 503 or 504) that are retried in addition to connection failures.
     pub retry_on: BTreeSet<u16>,
 }
 
@@ -320,31 +304,28 @@ impl Default for LoadBalancing {
     }
 }
 
-/// How a replica is chosen.
+/// The algorithm that selects a replica for a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "header")]
 pub enum LbPolicy {
-    /// The less busy of two picked at random.
+    /// Power of two choices: the less busy of two random replicas.
     #[default]
     LeastRequests,
-    /// Any.
     Random,
-    /// Each in turn.
     RoundRobin,
-    /// By the client's address, consistently.
+    /// Consistent hashing of the client's address.
     IpHash,
-    /// By the value of a header, consistently.
+    /// Consistent hashing of a header's value.
     HeaderHash(String),
 }
 
-/// Keeps a client at its replica by a cookie.
+/// Cookie-based session affinity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sticky {
     /// The cookie's name.
     pub cookie: String,
-    /// `Max-Age`; zero ends with the client's session.
+    /// `Max-Age`; zero makes it a session cookie.
     pub ttl: Millis,
-    /// `SameSite`.
     pub same_site: SameSite,
 }
 
@@ -352,38 +333,38 @@ pub struct Sticky {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SameSite {
-    /// Not with requests other sites cause, but with links from them.
+    /// Sent when following links from other sites, but not with other cross-site requests.
     #[default]
     Lax,
-    /// Not from other sites at all.
+    /// Never sent with cross-site requests.
     Strict,
-    /// Always.
+    /// Always sent.
     None,
 }
 
-/// How long each stage may take; zero is for ever.
+/// Timeouts for each stage of a request. Zero means unlimited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RouteTimeouts {
-    /// Until a connection to the replica stands.
+    /// For connecting to the replica.
     pub connect: Millis,
-    /// From the request to the header of the answer.
+    /// From the end of the request to the response headers.
     pub response: Millis,
-    /// Between two pieces of a body.
+    /// Between two chunks of a body.
     pub read: Millis,
-    /// Between two pieces of a stream: upgraded, gRPC, server-sent events.
+    /// Between two chunks of a stream: upgraded connections, gRPC, server-sent events.
     pub stream_idle: Millis,
-    /// The whole request.
+    /// For the whole request.
     pub request: Millis,
-    /// Lowest rate of a request's body in bytes a second, until the service begins to answer.
-    #[serde(skip_serializing_if = "is_usual_rate")]
+    /// Minimum rate of a request body in bytes per second, until the response starts.
+    #[serde(skip_serializing_if = "is_default_min_rate")]
     pub min_rate: u64,
 }
 
-/// Below this a body that comes byte by byte would hold a connection for hours.
+/// Bytes per second. A slower body could occupy a connection for hours.
 const USUAL_RATE: u64 = 240;
 
-/// Members that do not know the field read what has the usual rate.
+/// The default is not serialised, for compatibility with members that lack the field.
 fn is_usual_rate(rate: &u64) -> bool {
     *rate == USUAL_RATE
 }
@@ -401,16 +382,14 @@ impl Default for RouteTimeouts {
     }
 }
 
-/// Which requests are logged.
+/// The requests that are written to the access log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccessLog {
-    /// None.
     Off,
-    /// Status 500 and above, and what the proxy answered itself.
+    /// Status 500 and above, and responses that the proxy generated.
     #[default]
     Errors,
-    /// Every one.
     All,
 }
 
@@ -418,7 +397,7 @@ pub enum AccessLog {
 mod tests {
     use super::*;
 
-    /// As a command carries them.
+    /// An internally tagged enum, like `Command`.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     #[serde(tag = "kind")]
     enum Tagged {

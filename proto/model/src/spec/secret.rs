@@ -1,20 +1,20 @@
-//! Text that nobody is shown.
+//! A string wrapper that keeps secrets out of debug output.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Content of a secret. It is stored and travels with the state; no view, log or debug text has it.
+/// The content of a secret. It is stored and replicated with the state, but never appears in API
+/// responses, logs or `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SecretText(String);
 
 impl SecretText {
-    /// Wraps a text.
     pub fn new(text: impl Into<String>) -> SecretText {
         SecretText(text.into())
     }
 
-    /// The text, for whoever must use it.
+    /// Returns the plain text.
     pub fn reveal(&self) -> &str {
         &self.0
     }

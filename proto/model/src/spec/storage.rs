@@ -1,4 +1,4 @@
-//! Volumes of a deployment and what a container mounts.
+//! Named volumes and container mounts.
 
 use crate::entity::Slot;
 use crate::{Millis, NodeId, NodeName, template};
@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 /// One named volume of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
-    /// The engine's name for it; already `jaco_<deployment>_<key>` unless the user chose one.
+    /// Name in the engine: `jaco_<deployment>_<key>` unless the manifest sets one.
     pub name: String,
-    /// Must exist; never created or removed.
+    /// An external volume must already exist, and is never created or removed.
     pub external: bool,
-    /// Driver; `local` is Docker's own.
+    /// Volume driver; Docker's built-in driver is `local`.
     pub driver: String,
-    /// Driver options.
     pub driver_opts: BTreeMap<String, String>,
     /// User labels.
     pub labels: BTreeMap<String, String>,
@@ -23,19 +22,18 @@ pub struct VolumeSpec {
     /// All replicas use one volume, on the node that holds it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
-    /// Whether a lost node's volume is replaced by an empty one, after this grace.
+    /// If set, the volume of a lost node is replaced by an empty one after this delay.
     pub recreate_after: Option<Millis>,
-    /// The nodes that had this volume before the deployment came.
+    /// Nodes on which the volume existed before the deployment adopted it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adopted_from: Vec<NodeId>,
 }
 
-/// A path of the project that services write to, bound where it was first applied.
+/// The location of a writable project path, fixed by the first apply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundPath {
-    /// The node that has it.
     pub node: NodeName,
-    /// The project's directory there.
+    /// The project directory on that node.
     pub directory: String,
 }
 
@@ -52,7 +50,7 @@ impl VolumeSpec {
         }
     }
 
-    /// Whether the data lives on one node: the local driver without a network file system.
+    /// Returns true if the data is on one node: the `local` driver without a network file system.
     pub fn is_node_local(&self) -> bool {
         let network = matches!(
             self.driver_opts.get("type").map(String::as_str),
@@ -65,25 +63,24 @@ impl VolumeSpec {
 /// One mount of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// What is mounted.
     pub kind: MountKind,
     /// Absolute path in the container.
     pub target: String,
-    /// No writes.
     pub read_only: bool,
 }
 
 impl Mount {
-    /// The path of the host, if it is a bind.
+    /// Returns the host path if this is a bind mount.
     pub fn bind_source(&self) -> Option<&str> {
         let MountKind::Bind { source, .. } = &self.kind else { return None };
         Some(source)
     }
 
-    /// The folder of the host that a container writes to. Single files and sockets are not data;
-    /// only the host could tell for sure, so their names do: `app.conf`, `docker.sock`.
+    /// Returns the host path if this is a writable bind of a directory.
     pub fn host_folder(&self) -> Option<&str> {
         let source = self.bind_source()?;
+        // Only the host knows the file type, so guess from the name: `app.conf` and `docker.sock`
+        // are files, `conf.d` is a directory.
         let name = self.target.rsplit('/').next().unwrap_or_default();
         let ending = name.rsplit_once('.').filter(|(stem, _)| !stem.is_empty());
         let is_file = ending.is_some_and(|(_, ending)| ending != "d");
@@ -91,7 +88,7 @@ impl Mount {
     }
 }
 
-/// What a mount shows.
+/// The source of a mount.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum MountKind {
@@ -101,25 +98,26 @@ pub enum MountKind {
         volume: String,
         /// Do not copy the image's files into an empty volume.
         no_copy: bool,
-        /// Only this directory of the volume.
+        /// Mount only this directory of the volume.
         subpath: Option<String>,
     },
-    /// A volume of this replica alone: it passes to the next instance, and goes with the service.
+    /// A volume private to one replica. The next instance inherits it, and it is removed with the
+    /// service.
     Anonymous,
-    /// A path of the host.
+    /// A host path.
     Bind {
         /// Absolute path on the host.
         source: String,
-        /// Make the directory when it is missing.
+        /// Create the directory if it is missing.
         create_host_path: bool,
         /// Mount propagation.
         propagation: Option<String>,
-        /// Whether mounts below the source are not shown (`disabled`), or read-only as well.
+        /// Handling of submounts: `enabled`, `disabled`, `writable` or `readonly`.
         recursive: Option<String>,
         /// SELinux relabelling: `z` or `Z`.
         selinux: Option<String>,
     },
-    /// Memory.
+    /// An in-memory file system.
     Tmpfs {
         /// Size in bytes.
         size: Option<i64>,
@@ -133,7 +131,7 @@ pub enum MountKind {
     Image {
         /// Image reference.
         image: String,
-        /// Only this directory of the image.
+        /// Mount only this directory of the image.
         subpath: Option<String>,
     },
 }

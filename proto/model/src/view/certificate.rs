@@ -1,63 +1,60 @@
-//! Certificates of the front door: those that JACO gets, and those that users gave.
+//! API view of ingress certificates, both ACME and user-supplied.
 
 use serde::{Deserialize, Serialize};
 
-/// The certificate of one domain, in lists and by itself.
+/// The certificate of one domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateView {
-    /// For which name it is wanted.
     pub domain: String,
-    /// Which kind of authority issued it or is asked: `prod`, `staging`, `custom`; `unknown` for
-    /// one that a user gave.
+    /// The kind of CA: `prod`, `staging` or `custom`; `unknown` for a user-supplied certificate.
     pub environment: String,
-    /// Until when it is valid, RFC 3339; none while there is none.
+    /// End of validity, RFC 3339. Omitted until a certificate exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_after: Option<String>,
-    /// When it came, RFC 3339.
+    /// Time at which the certificate was obtained, RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_renewal_at: Option<String>,
     /// `pending`, `staging`, `renewing`, `active`, `failed` or `expired`.
     pub state: String,
-    /// Who signed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// Names in it.
+    /// Subject alternative names.
     #[serde(default)]
     pub names: Vec<String>,
-    /// Since when it is valid, RFC 3339.
+    /// Start of validity, RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before: Option<String>,
-    /// `auto`, or the secret that it came in.
+    /// `auto`, or the name of the secret that holds the certificate.
     pub source: String,
-    /// The wildcard whose certificate serves the domain, or will.
+    /// The wildcard whose certificate covers, or will cover, the domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served_by: Option<String>,
-    /// Deployments with a route of the domain, the owner first.
+    /// Deployments with a route for the domain, the owner first.
     #[serde(default)]
     pub deployments: Vec<String>,
-    /// How far its order is: `ordering`, `challenge_ready`, `validating`, `finalizing`; else
-    /// `wanted`, `issued` or `backoff`. None for one that a user gave.
+    /// State of the order (`ordering`, `challenge_ready`, `validating`, `finalizing`), or else
+    /// `wanted`, `issued` or `backoff`. Omitted for a user-supplied certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
-    /// Orders in a row that failed.
+    /// Number of consecutive failed orders.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failures: u32,
-    /// A word for why the last one failed.
+    /// Class of the last failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// The same word under its older name.
+    /// Legacy alias of `code`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// What the authority or the network said.
+    /// The error message from the CA or the network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// The same text under its older name.
+    /// Legacy alias of `message`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
-    /// When the next order is tried, RFC 3339.
+    /// Time of the next order, RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_attempt_at: Option<String>,
-    /// What is wrong with its time, or soon will be.
+    /// A current or imminent problem with the validity period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alarm: Option<String>,
 }

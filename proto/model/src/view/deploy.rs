@@ -1,4 +1,4 @@
-//! Requests and answers of the commands that change deployments.
+//! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
 
 use crate::Fault;
 use crate::entity::Origin;
@@ -6,7 +6,7 @@ use crate::spec::SecretText;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Resolved documents on their way to the server.
+/// The resolved manifest that the client sends to the server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DocumentsRequest {
@@ -17,19 +17,19 @@ pub struct DocumentsRequest {
     /// The overlay after interpolation; empty without one.
     #[serde(default)]
     pub jaco: String,
-    /// Content of secrets that routes refer to, by name. The documents do not have it, and nothing
-    /// that is shown does.
+    /// Content of the secrets that routes refer to, by name. It is kept out of the documents and
+    /// never shown.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SecretText>,
-    /// Content of configs that routes refer to, by name, likewise not in the documents.
+    /// Content of the configs that routes refer to, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub configs: BTreeMap<String, String>,
-    /// The caller's files. Sent from feature level 4 on.
+    /// The caller's files. Sent only at feature level 4 and above.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<super::ProjectFiles>,
 }
 
-/// When image references are looked up again.
+/// The policy for resolving image references to digests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResolveImage {
@@ -46,18 +46,15 @@ pub enum ResolveImage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
-    /// What to apply.
     pub documents: DocumentsRequest,
-    /// Refuse unless this is the current revision; 0 means "does not exist yet".
+    /// Reject the request unless this is the current revision; 0 means "does not exist yet".
     #[serde(default)]
     pub expect_revision: Option<u64>,
-    /// When image references are looked up again.
     #[serde(default)]
     pub resolve_image: ResolveImage,
-    /// On failure pause instead of rolling back.
+    /// Pause a failed rollout instead of rolling back.
     #[serde(default)]
     pub no_rollback: bool,
-    /// Where it is applied.
     #[serde(default)]
     pub origin: Origin,
 }
@@ -66,12 +63,10 @@ pub struct ApplyRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlanRequest {
-    /// What would be applied.
     pub documents: DocumentsRequest,
-    /// Nodes to leave out, for what-if.
+    /// Plan as if these nodes were absent.
     #[serde(default)]
     pub without_nodes: Vec<String>,
-    /// When image references are looked up again.
     #[serde(default)]
     pub resolve_image: ResolveImage,
 }
@@ -80,10 +75,10 @@ pub struct PlanRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
-    /// Which revision; the one before when left out.
+    /// The revision to restore; defaults to the previous one.
     #[serde(default)]
     pub to: Option<u64>,
-    /// Refuse unless this is the current revision.
+    /// Reject the request unless this is the current revision.
     #[serde(default)]
     pub expect_revision: Option<u64>,
 }
@@ -92,7 +87,7 @@ pub struct RollbackRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScaleRequest {
-    /// Wanted replicas by service.
+    /// Desired replica count by service.
     pub services: BTreeMap<String, u32>,
 }
 
@@ -107,19 +102,17 @@ pub struct RestartRequest {
     pub in_place: bool,
 }
 
-/// A warning with its place, in the same form as an error.
+/// A warning, which has the same fields as an error.
 pub type Warning = Fault;
 
-/// Answer of `apply` and `rollback`.
+/// Response to `apply` and `rollback`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AppliedView {
-    /// The deployment.
     pub deployment: String,
-    /// The revision that should run now.
+    /// The current revision after the request.
     pub revision: u64,
-    /// The same number under its older name.
+    /// Legacy alias of `revision`.
     pub applied_revision: u64,
-    /// The revision before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
     /// `false` when the files equal the current revision.
@@ -127,63 +120,59 @@ pub struct AppliedView {
     /// The deployment's state; the final one after a wait.
     #[serde(default)]
     pub state: String,
-    /// The same word under its older name.
+    /// Legacy alias of `state`.
     pub status: String,
-    /// What a failed rollout led to.
+    /// Set if the rollout failed and was rolled back.
     pub rollback: Option<RollbackView>,
-    /// The revision whose content a rollback brought back.
+    /// The revision whose content a rollback restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_revision: Option<u64>,
-    /// Services with their numbers.
     pub services: Vec<ServiceProgress>,
-    /// Warnings.
     pub warnings: Vec<Warning>,
-    /// From the call to the answer, in seconds.
+    /// Duration of the request.
     pub duration_seconds: f64,
 }
 
-/// What a failed rollout led to.
+/// The automatic rollback of a failed rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RollbackView {
-    /// The revision whose content runs again.
+    /// The revision whose content was restored.
     pub restored_revision: u64,
-    /// Why.
     pub reason: RestoredReason,
 }
 
-/// Why a revision was restored.
+/// The failure that caused a rollback.
 pub type RestoredReason = Fault;
 
-/// How far one service is.
+/// The rollout progress of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceProgress {
-    /// The service.
     pub name: String,
-    /// Wanted replicas.
+    /// Desired replica count.
     pub wanted: u32,
-    /// Replicas of the wanted kind that are ready.
+    /// Up-to-date replicas that are ready.
     pub running: u32,
     /// Replicas that failed.
     pub failed: u32,
-    /// What the others are doing, such as `1 pulling node-1 (2/5 layers)`.
+    /// Activity of the remaining replicas, such as `1 pulling node-1 (2/5 layers)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doing: Vec<String>,
 }
 
-/// What a wait waits for.
+/// The condition that a wait request waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WaitFor {
-    /// Every service is at its wanted state and its rollout is over.
+    /// Every service is in its desired state and its rollout has finished.
     #[default]
     Active,
-    /// Every wanted replica runs.
+    /// All desired replicas are running.
     Running,
-    /// Every wanted replica is ready.
+    /// All desired replicas are ready.
     Healthy,
-    /// Every replica ended with code 0.
+    /// Every replica exited with code 0.
     Completed,
-    /// The deployment is gone.
+    /// The deployment has been removed.
     Deleted,
 }
 
@@ -191,14 +180,13 @@ pub enum WaitFor {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "progress")]
 pub enum Progress {
-    /// Something moved.
+    /// A progress update.
     Step {
         /// The deployment's state.
         #[serde(default)]
         state: String,
-        /// The same word under its older name.
+        /// Legacy alias of `state`.
         status: String,
-        /// How far each service is.
         services: Vec<ServiceProgress>,
     },
     /// The condition was reached.
@@ -206,87 +194,78 @@ pub enum Progress {
         /// The deployment's state.
         #[serde(default)]
         state: String,
-        /// The same word under its older name.
+        /// Legacy alias of `state`.
         status: String,
-        /// The revision that runs.
+        /// The current revision.
         revision: u64,
-        /// How far each service is.
         services: Vec<ServiceProgress>,
     },
-    /// It can no longer be reached, or not in time.
+    /// The condition can no longer be reached, or the wait timed out.
     Ended {
         /// `rollout_failed`, `rolled_back`, `wait_timeout` or another code.
         error: Fault,
         /// The deployment's state.
         #[serde(default)]
         state: String,
-        /// The same word under its older name.
+        /// Legacy alias of `state`.
         status: String,
-        /// The revision that runs.
+        /// The current revision.
         revision: u64,
         /// The revision whose content was restored.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         restored_revision: Option<u64>,
-        /// How far each service is.
         services: Vec<ServiceProgress>,
     },
 }
 
-/// Answer of `scale`.
+/// Response to `scale`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaledView {
-    /// The deployment.
     pub deployment: String,
-    /// Services that were named.
+    /// The services listed in the request.
     pub services: Vec<ScaledService>,
 }
 
-/// One service before and after a scale.
+/// The replica count of one service before and after scaling.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaledService {
-    /// The service.
     pub name: String,
-    /// Replicas wanted before.
     pub from: u32,
-    /// Replicas wanted now.
     pub to: u32,
 }
 
-/// Answer of `restart`.
+/// Response to `restart`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartedView {
-    /// The deployment.
     pub deployment: String,
     /// Instances that are replaced or restarted.
     pub restarted: Vec<String>,
 }
 
-/// Answer of `delete`.
+/// Response to `delete`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedView {
-    /// The deployment.
     pub deployment: String,
-    /// `false` while it is being removed.
+    /// False while the removal is in progress.
     pub deleted: bool,
-    /// Volumes whose data goes too.
+    /// Volumes that are removed with the deployment.
     pub volumes_removed: Vec<String>,
 }
 
 /// One line of `history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionView {
-    /// Its number.
     pub revision: u64,
-    /// When it was applied, RFC 3339.
+    /// RFC 3339.
     pub applied_at: String,
-    /// By whom.
+    /// The identity that applied the revision.
     pub identity: String,
     /// `active`, `superseded`, `failed` or `rolled_back`.
     #[serde(default)]
     pub state: String,
-    /// The same word under its older name.
+    /// Legacy alias of `state`.
     pub status: String,
-    /// The revision whose content it brought back.
+    /// For a rollback, the revision whose content was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<u64>,
     /// The reason why its rollout failed: `code`, `message`, `instance`, `host` and other details.
@@ -295,80 +274,72 @@ pub struct RevisionView {
     /// Image digest by service.
     #[serde(default)]
     pub digests: BTreeMap<String, String>,
-    /// The same map under its older name.
+    /// Legacy alias of `digests`.
     pub images: BTreeMap<String, String>,
-    /// What changed, in a few words.
+    /// A short description of the changes.
     pub summary: String,
 }
 
-/// Answer of `plan`.
+/// Response to `plan`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PlanView {
-    /// The deployment.
     pub deployment: String,
     /// The current revision; 0 when there is none.
     pub from_revision: u64,
-    /// The revision an apply would make; the current one when nothing changes.
+    /// The revision that an apply would create; the current one if nothing changes.
     pub to_revision: u64,
     /// One entry per replica, in order of execution.
     pub changes: Vec<ChangeView>,
-    /// Volumes that would be made.
+    /// Volumes that would be created.
     pub volumes: Vec<String>,
-    /// Replicas that would not find a place.
     pub unplaced: Vec<UnplacedView>,
-    /// Warnings.
     pub warnings: Vec<Warning>,
-    /// The sum over services; left out when unknown.
+    /// The sum over all services; omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_downtime_seconds: Option<f64>,
 }
 
-/// What would happen to one replica.
+/// The planned change to one replica.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ChangeView {
-    /// The service.
     pub service: String,
-    /// The replica.
     pub replica: String,
     /// `create`, `recreate`, `move`, `keep` or `remove`.
     pub action: String,
-    /// Where it is.
+    /// The current node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// Where it will be.
+    /// The planned node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_host: Option<String>,
     /// `start-first` or `stop-first`, for replacements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<String>,
-    /// Which step of the rollout.
+    /// Step number within the rollout.
     pub step: u32,
-    /// Which fields changed; never their values.
+    /// Names of the changed fields; never their values.
     pub reasons: Vec<String>,
-    /// Expected downtime of the replica; left out when unknown.
+    /// Expected downtime of the replica; omitted when unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_downtime_seconds: Option<f64>,
 }
 
-/// A replica that would not find a place.
+/// A replica that could not be placed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnplacedView {
-    /// The replica.
     pub replica: String,
-    /// Each node's reason.
+    /// The reason for rejecting each node.
     pub nodes: BTreeMap<String, String>,
 }
 
-/// Answer of `diff`.
+/// Response to `diff`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiffView {
-    /// The deployment.
     pub deployment: String,
     /// The left side, such as `3`.
     pub from: String,
     /// The right side, such as `files`.
     pub to: String,
-    /// Whether anything differs.
     pub differs: bool,
     /// Unified diffs of the documents.
     pub files: Vec<DiffFile>,

@@ -1,4 +1,4 @@
-//! Requests and answers about images and registries.
+//! Requests and responses for images and registries.
 
 use crate::spec::SecretText;
 use crate::{ContentId, WallMs};
@@ -8,15 +8,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EngineImage {
-    /// The engine's id for it.
+    /// The engine's image id.
     pub id: String,
-    /// Each `repository@digest` that the engine knows it by.
+    /// All `repository@digest` names of the image.
     pub repo_digests: Vec<String>,
-    /// Its architecture, such as `amd64`.
+    /// Architecture, such as `amd64`.
     pub arch: String,
-    /// Its size in bytes.
+    /// Size in bytes.
     pub size: u64,
-    /// The time of its last build or `docker tag`. The classic store has none after a load or a pull.
+    /// Time of the last build or `docker tag`. Docker's classic image store does not set it on load
+    /// or pull.
     pub tagged_at: Option<WallMs>,
 }
 
@@ -42,9 +43,8 @@ impl Login {
 pub struct CredentialView {
     /// `host[:port][/namespace…]`.
     pub registry: String,
-    /// The user.
     pub username: String,
-    /// The only deployment that uses it.
+    /// Set if the credential is restricted to one deployment.
     pub deployment: Option<String>,
     /// RFC 3339.
     pub updated_at: String,
@@ -56,9 +56,8 @@ pub struct CredentialView {
 pub enum PushRequest {
     /// An image in the node's engine.
     Engine {
-        /// Its name there.
         reference: String,
-        /// The id that it must have.
+        /// The expected image id.
         id: Option<String>,
     },
     /// All images in an uploaded archive.
@@ -68,15 +67,14 @@ pub enum PushRequest {
 /// One reference of a stored image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageView {
-    /// Its name; `<none>` if that has moved to another image.
+    /// `<none>` if the reference has moved to another image.
     pub reference: String,
     /// The digest by which revisions pin it.
     pub digest: String,
-    /// Its size.
     pub size_bytes: u64,
-    /// The nodes that answer and have all of it in their content store.
+    /// Reachable nodes that have the complete image in their content store.
     pub nodes: Vec<String>,
-    /// The deployments with a kept revision that runs it.
+    /// Deployments with a retained revision that uses the image.
     pub used_by: Vec<String>,
 }
 
@@ -84,19 +82,19 @@ pub struct ImageView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PruneRequest {
-    /// Also pushed images that still have a name.
+    /// Also remove pushed images that still have a name.
     pub all_unused: bool,
     /// Only images stored before this time, in milliseconds since the Unix epoch.
     pub before: Option<u64>,
-    /// Remove nothing.
+    /// Only report what would be removed.
     pub dry_run: bool,
 }
 
-/// Answer of a removal of images.
+/// Response to removing or pruning images.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrunedView {
-    /// Their digests.
+    /// Digests of the removed images.
     pub removed: Vec<String>,
-    /// The sum of their sizes. Layers that other images share stay.
+    /// The sum of their sizes. Layers shared with other images are kept.
     pub freed_bytes: u64,
 }

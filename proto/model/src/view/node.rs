@@ -1,4 +1,4 @@
-//! The cluster and its members.
+//! Requests and responses for the cluster and its nodes.
 
 use crate::entity::{Capacity, Platform};
 use ipnet::Ipv4Net;
@@ -9,23 +9,23 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
-    /// What people call the cluster; the node's name when left out.
+    /// Display name of the cluster; defaults to the node's name.
     pub name: Option<String>,
 }
 
-/// Answer of `cluster init`.
+/// Response to `cluster init`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitView {
     /// A UUID.
     pub cluster_id: String,
-    /// What people call the cluster.
+    /// Display name of the cluster.
     pub name: String,
     /// The first member.
     pub node: String,
-    /// All addresses of its containers and of the mesh.
+    /// The range of all container and mesh addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<Ipv4Net>,
-    /// Why the pool is not the usual one.
+    /// The reason why the default pool was not used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool_reason: Option<String>,
 }
@@ -34,22 +34,22 @@ pub struct InitView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
-    /// How long the token is good for, in milliseconds; a day when left out.
+    /// Lifetime of the token; defaults to one day.
     pub ttl_ms: Option<u64>,
 }
 
-/// Answer of `node issue-join-token`.
+/// Response to `node issue-join-token`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTokenView {
     /// `JACO1-<digest>-<secret>`; shown once.
     pub token: String,
-    /// Host and port of a member's API.
+    /// `host:port` of a node's join API.
     pub peer: String,
-    /// The other members' APIs.
+    /// Join API addresses of the other nodes.
     pub alternatives: Vec<String>,
-    /// When it ends, RFC 3339.
+    /// RFC 3339.
     pub expires_at: String,
-    /// What to run on the new node.
+    /// The command to run on the new node.
     pub command: String,
     /// The cluster's root certificate.
     pub ca_pem: String,
@@ -59,28 +59,27 @@ pub struct JoinTokenView {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinRequest {
-    /// Host and port of a member's API.
+    /// `host:port` of a node's join API.
     pub peer: String,
     /// The join token.
     pub token: String,
 }
 
-/// The token is never shown.
+/// Omits the token.
 impl std::fmt::Debug for JoinRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("JoinRequest").field("peer", &self.peer).finish_non_exhaustive()
     }
 }
 
-/// Answer of `node join` and `node rejoin`.
+/// Response to `node join` and `node rejoin`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinView {
     /// This node.
     #[serde(default)]
     pub host: String,
-    /// The same under its older name.
+    /// Legacy alias of `host`.
     pub hostname: String,
-    /// The cluster.
     pub cluster_id: String,
 }
 
@@ -88,7 +87,7 @@ pub struct JoinView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveNodeRequest {
-    /// Do not move its replicas away first.
+    /// Remove the node without moving its replicas first.
     #[serde(default)]
     pub force: bool,
 }
@@ -97,7 +96,7 @@ pub struct RemoveNodeRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DrainNodeRequest {
-    /// Stop what fits on no other node.
+    /// Stop replicas that fit on no other node.
     #[serde(default)]
     pub force: bool,
 }
@@ -114,91 +113,88 @@ pub struct LabelNodeRequest {
     pub remove: BTreeSet<String>,
 }
 
-/// Answer of `node remove`.
+/// Response to `node remove`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedNodeView {
-    /// The member.
     #[serde(default)]
     pub host: String,
-    /// The same under its older name.
+    /// Legacy alias of `host`.
     pub hostname: String,
-    /// `false` while it is on its way out.
+    /// False while the removal is in progress.
     pub removed: bool,
 }
 
-/// Answer of `node list`.
+/// Response to `node list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodesView {
-    /// Members by hostname.
+    /// Nodes by hostname.
     pub nodes: Vec<NodeView>,
 }
 
-/// Answer of `cluster status`.
+/// Response to `cluster status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterView {
-    /// Whether this daemon is in a cluster.
+    /// True if this daemon belongs to a cluster.
     pub initialized: bool,
     /// The leader's hostname.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The last applied log index.
     pub raft_index: u64,
-    /// Members by hostname.
+    /// Nodes by hostname.
     pub nodes: Vec<NodeView>,
     /// A UUID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// What people call the cluster.
+    /// Display name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Raised by each recovery.
+    /// Incremented by each recovery from lost quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
-    /// All addresses of containers and of the mesh.
+    /// The range of all container and mesh addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
-    /// Prefix of the block of a network on a node.
+    /// Default prefix length of blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub block_prefix: Option<u8>,
-    /// How much of what networks may have is given out, in percent.
+    /// Allocated share of the addresses available to networks, in percent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool_use: Option<u64>,
-    /// How many voters may fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumView>,
-    /// Host directories that a service may bind without the privileged gate.
+    /// Host directories that a service can bind without privileges.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub free_bind_paths: Vec<String>,
     /// `admission.require_label` of this node.
     #[serde(default)]
     pub requires_label: bool,
-    /// What all members understand, and whether one may still go back to an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<FeatureView>,
 }
 
-/// Answer of `cluster feature raise`.
+/// Response to `cluster feature raise`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaisedView {
-    /// The level in force now.
+    /// The new feature level.
     pub level: u32,
 }
 
-/// Answer of `cluster get` and `cluster set`.
+/// Response to `cluster get` and `cluster set`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingsView {
     /// Settings by key.
     pub settings: BTreeMap<String, SettingView>,
 }
 
-/// One setting that a cluster can decide for all its nodes.
+/// A setting that can be set cluster-wide.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingView {
-    /// As it would be written in a file.
+    /// The value in configuration file syntax.
     pub value: String,
-    /// `cluster`, or the part of the answering node's own configuration that it is from.
+    /// `cluster`, or the source within the responding node's own configuration.
     pub source: String,
-    /// Daemons take a new value over at their next start only.
+    /// True if a new value takes effect only when the daemon restarts.
     pub at_restart: bool,
 }
 
@@ -208,21 +204,21 @@ pub struct SettingView {
 pub struct ChangeSettingsRequest {
     /// New values by key.
     pub set: BTreeMap<String, String>,
-    /// Keys that each node decides again.
+    /// Keys that revert to each node's own configuration.
     pub remove: BTreeSet<String>,
 }
 
 /// The feature level of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureView {
-    /// The level in force.
+    /// The current level.
     pub level: u32,
-    /// The newest one that the daemon knows.
+    /// The highest level that the daemon supports.
     pub newest: u32,
-    /// Members that do not know the newest one yet, by hostname.
+    /// Hostnames of the nodes that do not support `newest` yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits_for: Vec<String>,
-    /// When it rises by itself, RFC 3339; until then members can go back to the version before.
+    /// Time of the automatic raise, RFC 3339. Until then, nodes can be downgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rises_at: Option<String>,
 }
@@ -230,30 +226,28 @@ pub struct FeatureView {
 /// The state of the quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumView {
-    /// Members that vote.
     pub voters: u32,
-    /// Voters that answer.
+    /// Reachable voters.
     pub healthy: u32,
-    /// Healthy voters that may still fail.
+    /// Number of further voters that can fail without losing the quorum.
     pub can_lose: u32,
 }
 
-/// One member.
+/// One node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Hostname.
     #[serde(default)]
     pub host: String,
-    /// The same under its older name.
+    /// Legacy alias of `host`.
     pub hostname: String,
-    /// Address with its port; empty while there is no peer port.
+    /// `host:port` of the peer transport; empty if it is not listening.
     pub address: String,
     /// `joining`, `ready` or `down`.
     #[serde(default)]
     pub state: String,
-    /// The same word under its older name.
+    /// Legacy alias of `state`.
     pub status: String,
-    /// Conditions beside the state.
+    /// Active conditions, such as `disk_pressure`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
     /// `false` while cordoned.
@@ -262,61 +256,58 @@ pub struct NodeView {
     pub suffrage: String,
     /// The daemon's version.
     pub version: String,
-    /// Docker Engine's version; empty while it does not answer.
+    /// Docker Engine's version; empty while the engine is unreachable.
     pub engine_version: String,
-    /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// Operating system and architecture.
     pub platform: Platform,
-    /// What the host has.
+    /// Total resources of the host.
     pub capacity: CapacityView,
-    /// What placed replicas reserve.
+    /// Resources reserved by the replicas on the node.
     pub reserved: CapacityView,
     /// Instances on the node.
     pub replicas: u32,
-    /// Seconds since it was last heard by the node that answers; left out for that node itself and
-    /// for one that was never heard.
+    /// Seconds since the responding node last had contact with this node. Omitted for the
+    /// responding node itself, and if there never was contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_contact_seconds: Option<u64>,
-    /// Since when it is down, RFC 3339.
+    /// RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_since: Option<String>,
-    /// Until when it gets new replicas only where no other node fits, RFC 3339: it went down again
-    /// and again.
+    /// End of flap damping, RFC 3339. Until then, the node receives new replicas only if no other
+    /// node fits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flapping_until: Option<String>,
-    /// Its replicas whose constraints do not hold here any more.
+    /// Replicas on the node whose constraints it no longer satisfies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub constraint_violated: Vec<String>,
-    /// Its part of the mesh; left out until it has one.
+    /// Omitted until the node is part of the mesh.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard: Option<MeshNodeView>,
 }
 
-/// A node's part of the mesh between the nodes.
+/// The mesh status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshNodeView {
-    /// Its address there; empty while it has none.
+    /// The mesh address; empty until one is allocated.
     #[serde(default)]
     pub ip: String,
-    /// The same address under its older name.
+    /// Legacy alias of `ip`.
     pub address: String,
     /// `kernel` or `userspace`.
     pub kind: String,
-    /// Bytes that the largest packet on its way to the others may have.
+    /// MTU of the tunnel, in bytes.
     pub mtu: u16,
-    /// `ok`, `one_way` or `dead`: how packets get there from the node that answers, and back. Left
-    /// out for that node itself.
+    /// State of the path to and from the responding node: `ok`, `one_way` or `dead`. Omitted for
+    /// that node itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
 }
 
-/// Amounts of a node in the API's units.
+/// Node resources in the units of the API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CapacityView {
     /// Cores.
     pub cpus: f64,
-    /// Memory in bytes.
     pub memory_bytes: u64,
 }
 
@@ -330,16 +321,16 @@ impl From<&Capacity> for CapacityView {
     }
 }
 
-/// Answer of `GET /v1/version`.
+/// Response to `GET /v1/version`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionView {
     /// The version line, such as `v0.1.0`.
     pub version: String,
     /// Commit the binary was built from.
     pub commit: String,
-    /// When it was built, RFC 3339.
+    /// Build time, RFC 3339.
     pub built: String,
-    /// The daemon's version, when one was asked.
+    /// The daemon's version, if a daemon was queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_version: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Requests and answers about content, project files, secrets, configs and networks of the cluster.
+//! Requests and responses for uploads, project files, secrets, configs and cluster-owned networks.
 
 use crate::ContentId;
 use serde::{Deserialize, Serialize};
@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ContentRequest {
-    /// Its chunks in order, from `POST /v1/content/chunks`.
+    /// The ids returned by `POST /v1/content/chunks`, in order.
     pub chunks: Vec<ContentId>,
 }
 
-/// Answer of an upload.
+/// Response to an upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentView {
     /// The keyed digest of the upload.
@@ -23,11 +23,8 @@ pub struct ContentView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PathKind {
-    /// Nothing.
     Missing,
-    /// A directory without entries.
     EmptyDir,
-    /// A directory with entries.
     NonEmptyDir,
     /// A regular file of this many bytes.
     File(u64),
@@ -35,14 +32,15 @@ pub enum PathKind {
     Other,
 }
 
-/// The caller's project directory and Docker, as far as the documents refer to them.
+/// The files, images and credentials on the caller's machine that the manifest refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectFiles {
-    /// Its absolute path.
+    /// Absolute path of the project directory.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub directory: String,
-    /// The caller's boot and PID namespace, which tell whether the directory is on the daemon's host.
+    /// Identifies the caller's boot and PID namespace, so that the daemon can detect whether the
+    /// directory is on its own host.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub host_id: String,
     /// The name that docker compose gives the project.
@@ -54,7 +52,6 @@ pub struct ProjectFiles {
     /// The uploads, by names such as `./nginx.conf` and `secret db_password`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub content: BTreeMap<String, ContentId>,
-    /// The caller's decision about data that exists already.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeChoice>,
     /// The images in the caller's engine, by reference. An uploaded one is in `content` under its id.
@@ -65,28 +62,28 @@ pub struct ProjectFiles {
     pub logins: Vec<super::Login>,
 }
 
-/// A decision about data from before an apply.
+/// The caller's choice for data that exists before an apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeChoice {
-    /// Take over the volumes that docker compose left.
+    /// Adopt the volumes that docker compose created.
     Adopt,
-    /// Leave them alone.
+    /// Create new volumes and leave the existing ones untouched.
     New,
-    /// Mount the project's paths from the caller's directory, wherever their data has been.
+    /// Bind project paths from the caller's directory, even if their data was elsewhere.
     Rebind,
 }
 
-/// Body of the calls that create and rotate a secret or config.
+/// Body of the requests that create and rotate a secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectRequest {
     /// The uploaded value.
     pub content: ContentId,
-    /// User labels, at creation.
+    /// User labels; used only on creation.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// At a rotation, leave the deployments that use it until their next apply.
+    /// On rotation, deployments keep the old value until their next apply.
     #[serde(default)]
     pub no_roll: bool,
 }
@@ -94,12 +91,11 @@ pub struct ObjectRequest {
 /// A secret or config, without its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectView {
-    /// Its name.
     pub name: String,
-    /// The only deployment that sees it.
+    /// Set if the object is restricted to one deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,
-    /// Counts its values, from 1.
+    /// Starts at 1 and is incremented by each rotation.
     pub version: u32,
     /// RFC 3339.
     pub created_at: String,
@@ -109,28 +105,26 @@ pub struct ObjectView {
     pub labels: BTreeMap<String, String>,
     /// The deployments whose current revision mounts it.
     pub used_by: Vec<String>,
-    /// The current revision of each of them.
+    /// The current revision of each deployment in `used_by`.
     pub revisions: BTreeMap<String, u64>,
 }
 
-/// A network of the cluster.
+/// A cluster-owned network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterNetworkView {
-    /// Its name.
     pub name: String,
-    /// Neither a way out nor a way in.
+    /// True if the network has no external connectivity in either direction.
     pub internal: bool,
     /// User labels.
     pub labels: BTreeMap<String, String>,
     /// The deployments that join it.
     pub deployments: Vec<String>,
-    /// Its addresses on the nodes.
+    /// The network's blocks on all nodes.
     pub blocks: Vec<String>,
 }
 
-/// Answer of a removal.
+/// Response to removing a named resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedView {
-    /// The name that is free again.
     pub name: String,
 }

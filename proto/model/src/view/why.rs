@@ -1,19 +1,19 @@
-//! `jaco why`: what is asked, and the chain of links that answers it.
+//! Request and response of `jaco why`.
 
 use serde::{Deserialize, Serialize};
 
 use std::collections::BTreeMap;
 
-/// What is to be explained. Which of the fields are set says what kind of question it is:
+/// The subject to explain. The fields that are set determine the kind of question:
 ///
 /// | fields | question |
 /// |---|---|
-/// | `subject` | a replica, else a node of that name, else a domain |
+/// | `subject` | a replica, or else a node, or else a domain of that name |
 /// | `node` | a node |
-/// | `name`, `from` | what a name is to a replica |
-/// | `route` | a domain and a path: what becomes of a request |
+/// | `name`, `from` | the resolution of a DNS name for a replica |
+/// | `route` | the handling of a request for a domain and path |
 /// | `cert` | the certificate of a domain |
-/// | `to`, `from` | the way of packets from a replica to a replica or an address |
+/// | `to`, `from` | the network path from a replica to a replica or an address |
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WhyQuestion {
@@ -23,7 +23,7 @@ pub struct WhyQuestion {
     /// A node by its hostname.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// A name as a program would ask for it.
+    /// A DNS name, as a program would look it up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// A domain, or a domain and a path: `shop.example.com/api`.
@@ -32,52 +32,51 @@ pub struct WhyQuestion {
     /// A domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cert: Option<String>,
-    /// The replica that asks or connects.
+    /// The replica that resolves or connects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// A replica or an IPv4 address, with `:<port>[/tcp|/udp]` if wanted.
+    /// A replica or an IPv4 address, optionally with `:<port>[/tcp|/udp]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }
 
-/// Answer of `jaco why`.
+/// Response to `jaco why`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhyView {
-    /// What was asked about, in full.
+    /// The full name of the subject.
     pub subject: String,
     /// `replica`, `node`, `name`, `path`, `route` or `cert`.
     pub kind: String,
-    /// Whether every link holds.
+    /// True if every step passed.
     pub ok: bool,
-    /// The answer in one sentence.
+    /// The conclusion in one sentence.
     pub summary: String,
-    /// The links in the order of cause and effect.
+    /// The steps in causal order.
     pub chain: Vec<WhyStep>,
-    /// The failure of the last change of a replica's deployment, as in the history.
+    /// For a replica, the failure of its deployment's last rollout, in the format of `history`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failure: BTreeMap<String, String>,
-    /// What to do about the first broken link.
+    /// Advice for fixing the first failed step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
 
-/// One link.
+/// One check in the causal chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhyStep {
-    /// Which link, such as `scheduling` or `filter`.
+    /// Name of the step, such as `scheduling` or `filter`.
     pub step: String,
-    /// Whether it holds.
     pub ok: bool,
-    /// Since when, RFC 3339, as far as known.
+    /// Time since which the result applies, RFC 3339, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ts: Option<String>,
-    /// Why it is broken, as a word for scripts: an error code, a reason of the packet filter to
-    /// drop, or `mesh_…` and `dns_…`.
+    /// Machine-readable cause of a failure: an error code, a firewall drop reason, `mesh_…` or
+    /// `dns_…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// What was found.
+    /// Human-readable finding.
     pub detail: String,
-    /// Who says so: `state`, `dns` as the node that answers resolves names, or the hostname of a
-    /// node that looked just now.
+    /// Origin of the finding: `state`, `dns` (the responding node's resolver), or the hostname of a
+    /// node that was queried.
     pub source: String,
 }

@@ -1,12 +1,14 @@
-//! Labels of caddy-docker-proxy: `caddy` or `caddy_N` names sites, the labels below it are their
-//! directives. Blocks of one site are merged, so a directive holds for all services of the site.
+//! Reads caddy-docker-proxy labels.
+//!
+//! `caddy` or `caddy_N` lists sites, and the labels below it are their directives. Blocks of the
+//! same site are merged, so a directive applies to all services of the site.
 
 use super::CANDIDATES_MAX;
 use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, unknown};
 use crate::compile::service::Draft;
 use std::collections::BTreeMap;
 
-/// One label below one address of a site.
+/// One label, applied to one site address.
 struct Directive<'d> {
     service: &'d Draft,
     address: &'d str,
@@ -14,18 +16,19 @@ struct Directive<'d> {
     value: &'d str,
 }
 
-/// Whether a service names a site.
+/// Returns true if the service declares a site.
 pub(super) fn is_used(service: &Labelled<'_>) -> bool {
     service.labels().any(|(key, value)| is_site(key, value))
 }
 
-/// The candidates of all services.
+/// Returns the candidates of all services.
 pub(super) fn read<'d>(all: &[Labelled<'d>]) -> Vec<Candidate<'d>> {
     let mut sites: BTreeMap<String, Vec<Directive<'d>>> = BTreeMap::new();
     let mut directives = all.iter().flat_map(directives);
     for directive in directives.by_ref().take(10 * CANDIDATES_MAX) {
         sites.entry(directive.host().to_ascii_lowercase()).or_default().push(directive);
     }
+    // An unread directive might be a guard, so no site is translated in that case.
     let is_cut = directives.next().is_some();
     let mut found = Vec::new();
     for site in sites.values() {
@@ -39,12 +42,12 @@ pub(super) fn read<'d>(all: &[Labelled<'d>]) -> Vec<Candidate<'d>> {
     found
 }
 
-/// Blocks of global options and of snippets are no sites.
+/// Returns true if the label declares a site rather than global options or a snippet.
 fn is_site(key: &str, value: &str) -> bool {
     unnumbered(key) == "caddy" && !value.is_empty() && !value.starts_with('(')
 }
 
-/// A word without the numbers that order it (`1_`) and keep it apart from its like (`_1`).
+/// Strips the ordering prefix (`1_`) and the disambiguating suffix (`_1`).
 fn unnumbered(word: &str) -> &str {
     let is_number = |text: &str| text.parse::<u32>().is_ok();
     let word = word.split_once('_').filter(|it| is_number(it.0)).map_or(word, |it| it.1);
@@ -61,7 +64,7 @@ fn directives<'d>(service: &Labelled<'d>) -> impl Iterator<Item = Directive<'d>>
     })
 }
 
-/// The keys that all routes of a site have.
+/// Returns the keys that all routes of a site share.
 fn shared(site: &[Directive<'_>]) -> Understood<Keys> {
     let mut keys = Keys::default();
     for directive in site {
@@ -72,6 +75,7 @@ fn shared(site: &[Directive<'_>]) -> Understood<Keys> {
         match directive.words()[..] {
             ["reverse_proxy"] if upstream(value).is_some() => {}
             ["encode"] => keys.set(&["compress"], "true")?,
+            // The value is an ACME contact address.
             ["tls"] if value.contains('@') => {}
             ["basicauth" | "basic_auth"] if matches!(value, "" | "*" | "/*") => {
                 keys.set(&["basic_auth", "forward"], "true")?;
@@ -86,7 +90,7 @@ fn shared(site: &[Directive<'_>]) -> Understood<Keys> {
     Ok(keys)
 }
 
-/// Path prefix, protocol and port of `[/prefix*] {{upstreams [protocol] [port]}}`.
+/// Parses `[/prefix*] {{upstreams [protocol] [port]}}` into path prefix, protocol and port.
 fn upstream(value: &str) -> Option<(&str, &str, &str)> {
     let (matcher, template) = value.strip_suffix("}}")?.split_once("{{")?;
     let path = if matcher.is_empty() { "" } else { matcher.trim().strip_suffix('*')? };

@@ -1,4 +1,4 @@
-//! The input and the output of the readers: services with their labels, and routes to be.
+//! Types shared by the label readers: labelled services (input) and route candidates (output).
 
 use crate::compile::cx::{Cx, Item};
 use crate::compile::routes::{self, Route};
@@ -10,23 +10,24 @@ use jaco_model::name::ANY_HOST;
 use jaco_model::spec::{NetworkMode, Protocol};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Keys of one route. Each is compared with those before it.
+/// Maximum number of keys per route, because inserting them into a tree is quadratic.
 const KEYS_MAX: usize = 100;
 
-/// A translation, or the reason why there is none. Reasons name labels, never a hash.
+/// A translated value, or the reason why translation failed. Reasons may name labels but never
+/// contain a password hash.
 pub(super) type Understood<T = ()> = Result<T, String>;
 
-/// The reason for a label without an equivalent.
+/// Returns the error for a label that has no equivalent.
 pub(super) fn unknown<T>(label: &str) -> Understood<T> {
     Err(format!("{label} is not understood"))
 }
 
-/// The parts of a list with commas.
+/// Splits a comma-separated list and drops empty items.
 pub(super) fn split(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-/// A service as a proxy sees it.
+/// A service with access to the labels, ports and mounts that a proxy reads.
 pub(super) struct Labelled<'d> {
     pub(super) draft: &'d Draft,
     node: &'d Node,
@@ -59,7 +60,7 @@ impl<'d> Labelled<'d> {
         all.pop_first().filter(|_| all.is_empty())
     }
 
-    /// Whether a volume, a config or a secret of the service has this text in a path.
+    /// Returns true if an entry of the service's `volumes`, `configs` or `secrets` contains `part`.
     pub(super) fn mounts(&self, part: &str) -> bool {
         let lists =
             ["volumes", "configs", "secrets"].into_iter().filter_map(|it| self.node.get(it));
@@ -76,7 +77,7 @@ fn scalars(node: &Node) -> Vec<&str> {
     }
 }
 
-/// Keys of a route as a user would write them, so that the same decoder checks them.
+/// Route keys in manifest form, so that the ordinary route decoder validates them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys(BTreeMap<Vec<String>, Value>);
 
@@ -98,7 +99,7 @@ impl Keys {
         self.insert(path, Value::List(items))
     }
 
-    /// Refuses a second value: of two guards, one would be lost.
+    /// Rejects a conflicting second value, because overwriting the first could drop a guard.
     fn insert(&mut self, path: &[&str], value: Value) -> Understood {
         if self.0.len() >= KEYS_MAX {
             return Err(format!("it has more than {KEYS_MAX} options"));
@@ -115,7 +116,7 @@ fn scalar(text: &str) -> Value {
     Value::Scalar { text: text.to_owned(), plain: true }
 }
 
-/// The schemes on which the old proxy served a candidate.
+/// The schemes on which the original proxy served a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scheme {
     Http,
@@ -123,27 +124,27 @@ pub(super) enum Scheme {
     Any,
 }
 
-/// A host and a path prefix that the old proxy led to a service. If it is not understood, they cover
-/// at least the requests that it got.
+/// A host and path prefix that the original proxy routed to a service. If translation failed, host
+/// and path cover at least the requests that the original rule matched.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate<'d> {
     pub(super) service: &'d Draft,
-    /// The label or variable that it comes from.
+    /// The label or variable that defines the candidate.
     pub(super) label: String,
-    /// `None` may be any host.
+    /// `None` matches any host.
     pub(super) host: Option<String>,
     pub(super) path: String,
     pub(super) scheme: Scheme,
     pub(super) priority: i64,
     pub(super) keys: Understood<Keys>,
-    /// Whether the proxy's own configuration, which is out of sight, may add guards.
+    /// True if proxy configuration outside the compose file may add guards.
     pub(super) is_unconfirmed: bool,
-    /// Whether it stands for one without a host.
+    /// True for a per-host copy of a host-less candidate.
     pub(super) is_implied: bool,
 }
 
 impl<'d> Candidate<'d> {
-    /// A candidate for both schemes, whose priority is the length of its path.
+    /// Creates a candidate for both schemes, with the path length as its priority.
     pub(super) fn new(
         service: &'d Draft,
         label: &str,
@@ -155,6 +156,8 @@ impl<'d> Candidate<'d> {
             let host = host.trim_end_matches('.').to_lowercase();
             domain::ascii(&host).map_or_else(|| host.clone(), Into::into)
         });
+        // A pattern cannot be translated. Its literal prefix is kept, so that its requests can be
+        // blocked.
         let literal = path.split(['{', '*', '?', '#', '%']).next().filter(|it| it.starts_with('/'));
         let literal = literal.and_then(|it| it.split("..").next()).unwrap_or_default();
         let keys = if literal == path { keys } else { unknown(&format!("the path {path}")) };
@@ -176,7 +179,8 @@ impl<'d> Candidate<'d> {
         self.host.as_ref() == Some(&route.domain.value) && self.path == route.path.value
     }
 
-    /// Whether the old proxy may have given this one the requests of another.
+    /// Returns true if the original proxy may have preferred this candidate for requests that match
+    /// `other`.
     pub(super) fn outranks(&self, other: &Candidate<'_>) -> bool {
         let meets =
             self.scheme == other.scheme || [self.scheme, other.scheme].contains(&Scheme::Any);
@@ -203,7 +207,7 @@ impl<'d> Candidate<'d> {
         self.decode(keys)
     }
 
-    /// A route without a service that refuses the requests of this candidate.
+    /// Returns a route that responds to this candidate's requests with 403.
     pub(super) fn barrier(&self) -> Option<Route> {
         let mut keys = Keys::default();
         keys.set(&["maintenance", "status"], "403").ok()?;
@@ -222,6 +226,7 @@ impl<'d> Candidate<'d> {
         for (path, value) in keys.0 {
             node.set(&path.iter().map(String::as_str).collect::<Vec<_>>(), value);
         }
+        // A separate context keeps decoding errors from failing the whole manifest.
         let mut cx = Cx::default();
         let route = routes::route(&mut cx, &Item { node: &node, place }, None);
         let faults: Vec<String> = cx.errors.into_iter().map(|fault| fault.message).collect();
@@ -233,7 +238,7 @@ impl<'d> Candidate<'d> {
         format!("{}{}", self.host.as_deref().unwrap_or(ANY_HOST), self.path)
     }
 
-    /// Tells the route that it has become.
+    /// Adds a notice that describes the resulting route.
     pub(super) fn announce(&self, cx: &mut Cx, route: &Route) {
         let options = ["basic_auth", "ip_allow", "rate_limit", "strip_path", "headers"];
         let mut parts = vec![format!("port {}", route.port.unwrap_or_default())];
@@ -247,7 +252,7 @@ impl<'d> Candidate<'d> {
         }
     }
 
-    /// Tells why it has not become a route, and the route to write.
+    /// Warns that the candidate was not translated, and shows the route to write instead.
     pub(super) fn explain(&self, cx: &mut Cx, why: &str) {
         if self.is_implied {
             return;

@@ -1,14 +1,15 @@
-//! Traefik's middlewares that mean the same as options of a route.
+//! Translates Traefik middlewares into route options.
 
 use super::candidate::{Keys, Understood, split, unknown};
 use super::traefik::{Settings, is_true, local_name};
 use crate::compile::route_access::password_file;
 use std::collections::BTreeMap;
 
-/// Middlewares of one router. It also ends chains that hold themselves.
+/// Maximum number of middlewares per router. Also stops recursive chains.
 const LENGTH_MAX: usize = 32;
 
-/// Options of `headers` for one response header, and its value if the option is a switch.
+/// Options of the `headers` middleware that set one response header: option, header name, and the
+/// fixed value if the option is a boolean.
 const HEADERS: [(&str, &str, Option<&str>); 7] = [
     ("browserxssfilter", "x-xss-protection", Some("1; mode=block")),
     ("contentsecuritypolicy", "content-security-policy", None),
@@ -27,7 +28,7 @@ pub(super) struct Chain<'c> {
     stripped: Option<&'c str>,
     /// Headers that are removed, by `request` or `response`.
     removed: BTreeMap<&'static str, Vec<&'c str>>,
-    /// Whether plain requests are sent to HTTPS.
+    /// True if plain HTTP requests are redirected to HTTPS.
     pub(super) redirects: bool,
 }
 
@@ -62,7 +63,7 @@ impl<'c> Chain<'c> {
         Ok(())
     }
 
-    /// The keys of the route with this path.
+    /// Returns the route keys for the given path prefix.
     pub(super) fn keys_for(&self, path: &str) -> Understood<Keys> {
         let mut keys = self.keys.clone();
         for (side, names) in &self.removed {
@@ -79,7 +80,7 @@ impl<'c> Chain<'c> {
         Ok(keys)
     }
 
-    /// Takes one option of a middleware; `None` when it has no equivalent.
+    /// Translates one middleware option. Returns `None` if it has no equivalent.
     fn option(&mut self, all: &Settings<'c>, key: &'c str, value: &'c str) -> Option<Understood> {
         Some(match (key, value) {
             ("chain.middlewares", _) => self.add(value),
@@ -128,6 +129,7 @@ impl<'c> Chain<'c> {
             _ => return Err("ratelimit.period is not 1s, 1m or 1h".to_owned()),
         };
         let requests = get("ratelimit.average", "0");
+        // In Traefik, an average of 0 disables the limit.
         if requests == "0" {
             return Ok(());
         }
@@ -146,6 +148,7 @@ impl<'c> Chain<'c> {
                 (_, name, fixed) => ("response", *name, fixed.unwrap_or(value).to_owned()),
             },
         };
+        // In Traefik, an empty value removes the header.
         if value.is_empty() {
             self.removed.entry(side).or_default().push(name);
             return Some(Ok(()));

@@ -1,17 +1,19 @@
-//! Variables of nginx-proxy. Its passwords and its settings for single hosts are files of the proxy,
-//! so none of these routes is known to be whole.
+//! Reads nginx-proxy environment variables.
+//!
+//! nginx-proxy keeps passwords and per-host settings in its own files, so every candidate is marked
+//! as unconfirmed.
 
 use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
 
 const HOST: &str = "VIRTUAL_HOST";
 const PASSWORDS: &str = "/etc/nginx/htpasswd";
 
-/// Whether a service names a host.
+/// Returns true if the service sets `VIRTUAL_HOST`.
 pub(super) fn is_used(service: &Labelled<'_>) -> bool {
     variable(service, HOST).is_some()
 }
 
-/// The candidates of all services.
+/// Returns the candidates of all services.
 pub(super) fn read<'d>(all: &[Labelled<'d>]) -> impl Iterator<Item = Candidate<'d>> {
     let keeper = all.iter().find(|service| service.mounts(PASSWORDS)).map(|it| &it.draft.name);
     all.iter().flat_map(move |service| {
@@ -29,7 +31,7 @@ fn candidate<'d>(service: &Labelled<'d>, host: &str, keys: Understood<Keys>) -> 
     let mut made = Candidate::new(service.draft, HOST, Some(host), path, keys);
     made.is_unconfirmed = true;
     if !path.starts_with('/') {
-        // In nginx a regular expression goes before every prefix.
+        // In nginx, a regular expression takes precedence over any prefix.
         made.priority = i64::MAX;
     }
     if variable(service, "HTTPS_METHOD") == Some("nohttps") {
@@ -47,7 +49,7 @@ fn keys(service: &Labelled<'_>) -> Understood<Keys> {
     let mut keys = Keys::default();
     for (name, value) in &service.draft.container.environment {
         match (name.as_str(), value.as_str()) {
-            // `VIRTUAL_ENV` is Python's.
+            // `VIRTUAL_ENV` belongs to Python, not to nginx-proxy.
             (HOST | "VIRTUAL_PATH" | "VIRTUAL_PORT" | "VIRTUAL_ENV", _) | (_, "") => {}
             ("VIRTUAL_DEST", "/") => keys.set(&["strip_path"], "true")?,
             ("VIRTUAL_PROTO", "http" | "https") => keys.set(&["upstream_protocol"], value)?,

@@ -1,21 +1,22 @@
-//! Rules of Traefik's routers (versions 2 and 3), as alternatives of a host and a path prefix.
+//! Parses Traefik router rules (v2 and v3) into disjunctive normal form over host and path prefix.
 //!
-//! Other matchers and negations count as true, so that the terms cover all that the rule matches.
+//! Other matchers and negations are treated as true, so the terms match a superset of the requests
+//! that the rule matches.
 
 const DEPTH_MAX: usize = 16;
 const TERMS_MAX: usize = 100;
 const LENGTH_MAX: usize = 8 << 10;
 
-/// Requests for a host, or for any, whose path has a prefix.
+/// Matches requests by an optional host and a path prefix.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Term<'r> {
     pub(super) host: Option<&'r str>,
     pub(super) path: &'r str,
-    /// The part of the rule that matches only some of them.
+    /// An unsupported part of the rule that narrows the match further.
     pub(super) unknown: Option<&'r str>,
 }
 
-/// The alternatives of a rule.
+/// Returns the alternatives of a rule. An invalid rule yields one term that matches everything.
 pub(super) fn parse(rule: &str) -> Vec<Term<'_>> {
     let mut parser = Parser(rule);
     let terms = (rule.len() <= LENGTH_MAX).then(|| parser.any(0)).flatten();
@@ -27,7 +28,7 @@ fn everything(unknown: &str) -> Vec<Term<'_>> {
 }
 
 impl<'r> Term<'r> {
-    /// The requests that are in both; `None` when there are none.
+    /// Returns the intersection of two terms, or `None` if it is empty.
     fn and(self, other: Term<'r>) -> Option<Term<'r>> {
         let (short, long) =
             if self.path.len() < other.path.len() { (self, other) } else { (other, self) };
@@ -44,7 +45,7 @@ impl<'r> Term<'r> {
     }
 }
 
-/// The text that is left.
+/// A recursive descent parser over the remaining input.
 struct Parser<'r>(&'r str);
 
 impl<'r> Parser<'r> {

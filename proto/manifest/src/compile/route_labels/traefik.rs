@@ -1,4 +1,4 @@
-//! Traefik's routers and services, and its static configuration as far as the compose file has it.
+//! Reads Traefik routers and services, and the static configuration found in the compose file.
 
 use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
 use super::middleware::Chain;
@@ -6,10 +6,10 @@ use super::{CANDIDATES_MAX, rule};
 use crate::compile::cx::Cx;
 use std::collections::BTreeMap;
 
-/// Values by key in lower case.
+/// Values by lower-case key.
 pub(super) type Settings<'d> = BTreeMap<String, &'d str>;
 
-/// Beginnings of labels that are read, or have no bearing on an HTTP route.
+/// Prefixes of labels that are either translated or irrelevant to HTTP routes.
 const KNOWN: [&str; 8] = [
     "enable",
     "docker.",
@@ -23,15 +23,15 @@ const KNOWN: [&str; 8] = [
 
 /// The part of Traefik's configuration that all services share.
 pub(super) struct Traefik<'d> {
-    /// `None` for a name with two definitions.
+    /// `None` for a name with conflicting definitions.
     middlewares: BTreeMap<String, Option<Settings<'d>>>,
     /// Flags and variables of the proxy's own service.
     flags: Settings<'d>,
-    /// Whether the flags are all of the static configuration.
+    /// True if `flags` is the entire static configuration.
     is_in_sight: bool,
 }
 
-/// Whether a service has a rule for Traefik.
+/// Returns true if the service has a Traefik rule.
 pub(super) fn is_used(service: &Labelled<'_>) -> bool {
     let labels = labels(service);
     !is_off(labels.get("enable")) && labels.keys().any(|key| key.rsplit('.').next() == Some("rule"))
@@ -47,6 +47,7 @@ impl<'d> Traefik<'d> {
                 known.take_if(|known| *known != settings);
             }
             let own = flags_of(service);
+            // Traefik's own service is recognised by its flags.
             if own
                 .keys()
                 .any(|key| key.starts_with("providers.") || key.starts_with("entrypoints."))
@@ -61,7 +62,7 @@ impl<'d> Traefik<'d> {
         Traefik { middlewares, flags, is_in_sight }
     }
 
-    /// The candidates of one service.
+    /// Returns the candidates of one service.
     pub(super) fn read(&self, cx: &mut Cx, service: &Labelled<'d>) -> Vec<Candidate<'d>> {
         let labels = labels(service);
         let default = |provider| self.flags.get(&format!("providers.{provider}.exposedbydefault"));
@@ -112,12 +113,13 @@ impl<'d> Traefik<'d> {
         let added = self.add_entry_points(&mut chain, get("entrypoints"));
         let added = added.and_then(|()| chain.add(get("middlewares").unwrap_or_default()));
         if chain.redirects && scheme == Scheme::Http {
-            // Routes with a certificate do that by themselves.
+            // Routes with a certificate redirect to HTTPS by default.
             return Vec::new();
         }
         let checked = added.and(check_router(label, router)).and(keys);
         let rule = get("rule").unwrap_or_default();
         let priority = get("priority").and_then(|it| it.parse().ok()).filter(|it| *it != 0);
+        // Traefik's default priority is the length of the rule.
         let priority = priority.unwrap_or(i64::try_from(rule.len()).unwrap_or(i64::MAX));
         let candidate = |term: rule::Term<'_>| {
             let keys = match term.unknown {
@@ -130,7 +132,8 @@ impl<'d> Traefik<'d> {
         rule::parse(rule).into_iter().map(candidate).collect()
     }
 
-    /// Adds the middlewares of a router's entry points; one that names none is on all.
+    /// Adds the middlewares of a router's entry points. A router that lists no entry points uses
+    /// all of them.
     fn add_entry_points(&self, chain: &mut Chain<'_>, names: Option<&str>) -> Understood {
         let is_usual = |name: &&str| matches!(*name, "web" | "websecure");
         if let Some(other) = names.into_iter().flat_map(split).find(|name| !is_usual(name)) {
@@ -145,6 +148,7 @@ impl<'d> Traefik<'d> {
                 if key.starts_with("http.middlewares") {
                     chain.add(value)?;
                 } else if key == "http.tls.options" || (key == "address" && !is_everywhere()) {
+                    // TLS options or a specific listen address may restrict access.
                     return unknown(&format!("--entrypoints.{name}.{key}"));
                 }
             }
@@ -163,7 +167,7 @@ fn check_router(label: &str, router: &Settings<'_>) -> Understood {
         .map_or(Ok(()), |key| unknown(&format!("{label}.{key}")))
 }
 
-/// The keys for the Traefik service that a router leads to.
+/// Returns the route keys for the Traefik service that a router targets.
 fn backend(
     service: &Labelled<'_>,
     router: &Settings<'_>,
@@ -194,7 +198,7 @@ fn backend(
     Ok(keys)
 }
 
-/// A name without the provider, if that is the one of labels.
+/// Strips the `@docker` or `@swarm` provider suffix and converts to lower case.
 pub(super) fn local_name(name: &str) -> String {
     name.trim_end_matches("@docker").trim_end_matches("@swarm").to_ascii_lowercase()
 }
@@ -207,14 +211,14 @@ fn is_off(value: Option<&&str>) -> bool {
     value.is_some_and(|value| !is_true(value))
 }
 
-/// The labels for Traefik, without `traefik.`.
+/// Returns the Traefik labels without their `traefik.` prefix.
 fn labels<'d>(service: &Labelled<'d>) -> Settings<'d> {
     let own =
         |key: &str| Some(key.trim().to_ascii_lowercase().strip_prefix("traefik.")?.to_owned());
     service.labels().filter_map(|(key, value)| Some((own(key)?, value))).collect()
 }
 
-/// `--a.b=c`, `--a.b c` and `TRAEFIK_A_B=c` of a service.
+/// Collects settings given as `--a.b=c`, `--a.b c` or `TRAEFIK_A_B=c`.
 fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
     let container = &service.draft.container;
     let mut flags = Settings::new();
@@ -229,7 +233,7 @@ fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
         let (key, value) = flag.split_once('=').unwrap_or((flag, next));
         let mut key = key.to_ascii_lowercase();
         if key.ends_with(".middlewares") {
-            // A repeated flag adds to its list.
+            // The flag can be repeated, so each occurrence gets a unique key.
             key = format!("{key}[{}]", flags.len());
         }
         flags.insert(key, value);
@@ -237,7 +241,7 @@ fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
     flags
 }
 
-/// The settings below a prefix, by the name that follows it.
+/// Groups settings of the form `<prefix><name>.<key>` by name.
 fn named<'d>(settings: &Settings<'d>, prefix: &str) -> BTreeMap<String, Settings<'d>> {
     let mut found: BTreeMap<String, Settings<'d>> = BTreeMap::new();
     for (key, value) in settings {
