@@ -31,8 +31,8 @@ pub use instance::{
 };
 pub use keyring::{Keyring, KeyringMember};
 pub use node::{
-    Capacity, ClusterMeta, Drain, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts, NodeStatus,
-    Platform, Steadiness, Tombstone, Trust,
+    Capacity, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts,
+    NodeStatus, Platform, Tombstone, Trust,
 };
 pub use resource::{ClusterNetwork, Object, ObjectKey};
 pub use revision::{

@@ -117,22 +117,22 @@ impl fmt::Display for InstanceId {
 
 /// The string does not have the form `<replica id>.g<generation>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotAnInstanceId;
+pub struct ParseInstanceIdError;
 
-impl fmt::Display for NotAnInstanceId {
+impl fmt::Display for ParseInstanceIdError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("not an instance id; expected <replica>.g<generation>")
     }
 }
 
-impl std::error::Error for NotAnInstanceId {}
+impl std::error::Error for ParseInstanceIdError {}
 
 impl FromStr for InstanceId {
-    type Err = NotAnInstanceId;
+    type Err = ParseInstanceIdError;
 
-    fn from_str(text: &str) -> Result<Self, NotAnInstanceId> {
-        let (replica, generation) = text.rsplit_once(".g").ok_or(NotAnInstanceId)?;
-        let generation = generation.parse().map_err(|_| NotAnInstanceId)?;
+    fn from_str(text: &str) -> Result<Self, ParseInstanceIdError> {
+        let (replica, generation) = text.rsplit_once(".g").ok_or(ParseInstanceIdError)?;
+        let generation = generation.parse().map_err(|_| ParseInstanceIdError)?;
         Ok(InstanceId { replica: ReplicaId::new(replica), generation: Generation(generation) })
     }
 }
@@ -202,9 +202,9 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn malformed_instance_ids_are_rejected() {
         for text in ["", "shop-web-0", "shop-web-0.g", "shop-web-0.gx"] {
-            assert_eq!(text.parse::<InstanceId>(), Err(NotAnInstanceId), "{text}");
+            assert_eq!(text.parse::<InstanceId>(), Err(ParseInstanceIdError), "{text}");
         }
     }
 }

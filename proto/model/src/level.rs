@@ -74,11 +74,11 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
     let apply = match command {
         Command::Apply(apply) => apply,
         Command::SetClockBack { .. } => {
-            return Some(("a step back of cluster time", CLOCK_STEPS_BACK));
+            return Some(("setting cluster time back", CLOCK_STEPS_BACK));
         }
-        Command::ManageNode { .. } => return Some(("the care of a member", 2)),
-        Command::RemoveVolume { .. } => return Some(("the removal of a volume", 2)),
-        Command::ChangeSettings { .. } => return Some(("settings of the cluster", 3)),
+        Command::ManageNode { .. } => return Some(("cordoning, draining or labelling a node", 2)),
+        Command::RemoveVolume { .. } => return Some(("removing a volume", 2)),
+        Command::ChangeSettings { .. } => return Some(("changing cluster settings", 3)),
         Command::ChangeResource { .. } => {
             return Some((
                 "a secret, config, network, image or credential of the cluster",
@@ -110,10 +110,10 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         return Some(("partition: stop", LEASES));
     }
     if apply.spec.volumes.values().any(|volume| volume.shared) {
-        return Some(("shared of a volume", 2));
+        return Some(("a shared volume", 2));
     }
-    let usual = RouteTimeouts::default().min_rate;
-    let has_rate = apply.spec.routes.iter().any(|r| r.options.timeouts.min_rate != usual);
+    let default_rate = RouteTimeouts::default().min_rate;
+    let has_rate = apply.spec.routes.iter().any(|r| r.options.timeouts.min_rate != default_rate);
     has_rate.then_some(("timeouts.min_rate of a route", 2))
 }
 

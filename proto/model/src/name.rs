@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn domains_end_at_what_somebody_registered() {
+    fn the_registered_domain_is_found() {
         for (domain, registered) in [
             ("example.com", "example.com"),
             ("a.b.example.com", "example.com"),

@@ -13,7 +13,7 @@ use x509_parser::pem::Pem;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Characters in a line of PEM (RFC 7468).
-const LINE: usize = 64;
+const LINE_LENGTH: usize = 64;
 
 /// Metadata of a leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +41,9 @@ impl Leaf {
         });
         Ok(Leaf {
             names: names.collect(),
-            issuer: short(certificate.issuer()),
-            not_before: moment(certificate.validity().not_before.timestamp()),
-            not_after: moment(certificate.validity().not_after.timestamp()),
+            issuer: display_name(certificate.issuer()),
+            not_before: from_unix_seconds(certificate.validity().not_before.timestamp()),
+            not_after: from_unix_seconds(certificate.validity().not_after.timestamp()),
         })
     }
 }
@@ -76,7 +76,7 @@ struct Block<'t> {
 }
 
 /// A parsed certificate with its PEM text.
-struct Member<'b> {
+struct ParsedCert<'b> {
     pem: &'b str,
     parsed: X509Certificate<'b>,
 }
@@ -88,22 +88,22 @@ impl PemBundle {
     /// # Errors
     /// Returns a message for the user if the bundle is malformed or the key matches no certificate.
     pub fn read(text: &str) -> Result<PemBundle, String> {
-        let blocks = blocks(text)?;
-        let key = the_key(&blocks)?;
-        let mut members = Vec::new();
+        let blocks = parse_blocks(text)?;
+        let key = single_key(&blocks)?;
+        let mut certs = Vec::new();
         for block in blocks.iter().filter(|block| block.label == "CERTIFICATE") {
             let (_, parsed) = X509Certificate::from_der(&block.der)
                 .map_err(|error| format!("a certificate in it is damaged: {error}"))?;
-            members.push(Member { pem: &block.pem, parsed });
+            certs.push(ParsedCert { pem: &block.pem, parsed });
         }
-        members.dedup_by(|a, b| a.pem == b.pem);
-        let leaf = leaf(&mut members, &key.der)?;
+        certs.dedup_by(|a, b| a.pem == b.pem);
+        let leaf = take_leaf(&mut certs, &key.der)?;
         let mut chain = vec![leaf];
         // Follow the issuers upwards. Each certificate is used once, so cycles terminate.
-        while let Some(at) = chain.last().and_then(|last| signer(&members, last)) {
-            chain.push(members.remove(at));
+        while let Some(at) = chain.last().and_then(|last| find_issuer(&certs, last)) {
+            chain.push(certs.remove(at));
         }
-        Ok(PemBundle { key: key.pem.clone(), ..PemBundle::of(&chain, &members)? })
+        Ok(PemBundle { key: key.pem.clone(), ..PemBundle::from_chain(&chain, &certs)? })
     }
 
     /// Returns true if the certificate is valid for `domain`, directly or through a wildcard.
@@ -114,29 +114,32 @@ impl PemBundle {
     /// Returns the error message for a domain that the certificate does not cover.
     //~ mismatch_message
     pub fn not_of(&self, domain: &str) -> String {
-        format!("it is a certificate of {}, not of {domain}", self.leaf.names.join(", "))
+        format!("the certificate is for {}, not for {domain}", self.leaf.names.join(", "))
     }
 
-    fn of(chain: &[Member<'_>], unused: &[Member<'_>]) -> Result<PemBundle, String> {
+    fn from_chain(
+        chain: &[ParsedCert<'_>],
+        unused: &[ParsedCert<'_>],
+    ) -> Result<PemBundle, String> {
         let leaf = &chain.first().ok_or("it has no certificate")?.parsed;
         let mut warnings = Vec::new();
         // Public CAs include the URL of their intermediate. Without one, the issuer is assumed to
         // be a private root that clients already trust.
-        if chain.len() == 1 && names_file_of_signer(leaf) && !is_signed_by(leaf, leaf) {
+        if chain.len() == 1 && has_ca_issuers_url(leaf) && !is_issued_by(leaf, leaf) {
             warnings.push(format!(
-                "the certificate of \"{}\", who signed it, is missing: clients may not trust it; \
+                "the certificate of the issuer \"{}\" is missing, so clients may reject the chain; \
                  add the intermediate certificate",
-                short(leaf.issuer())
+                display_name(leaf.issuer())
             ));
         }
-        for member in unused {
-            let subject = short(member.parsed.subject());
+        for cert in unused {
+            let subject = display_name(cert.parsed.subject());
             warnings.push(format!(
                 "the certificate of \"{subject}\" is not used: it signed none of the others"
             ));
         }
         Ok(PemBundle {
-            chain: chain.iter().map(|member| member.pem).collect(),
+            chain: chain.iter().map(|cert| cert.pem).collect(),
             key: String::new(),
             leaf: Leaf::of(leaf)?,
             warnings,
@@ -146,7 +149,7 @@ impl PemBundle {
 
 /// Returns true if the certificate has a `caIssuers` URL (Authority Information Access, RFC 5280,
 /// 4.2.2.1).
-fn names_file_of_signer(certificate: &X509Certificate<'_>) -> bool {
+fn has_ca_issuers_url(certificate: &X509Certificate<'_>) -> bool {
     certificate.extensions().iter().any(|extension| match extension.parsed_extension() {
         ParsedExtension::AuthorityInfoAccess(access) => access
             .iter()
@@ -156,12 +159,12 @@ fn names_file_of_signer(certificate: &X509Certificate<'_>) -> bool {
 }
 
 /// Converts Unix seconds, clamping negative values to the epoch.
-fn moment(seconds: i64) -> WallMs {
+fn from_unix_seconds(seconds: i64) -> WallMs {
     WallMs(u64::try_from(seconds).unwrap_or_default().saturating_mul(1_000))
 }
 
 /// Returns the common name, or else the organisation, or else the full name.
-fn short(name: &x509_parser::x509::X509Name<'_>) -> String {
+fn display_name(name: &x509_parser::x509::X509Name<'_>) -> String {
     let mut words = name.iter_common_name().chain(name.iter_organization());
     let word = words.find_map(|word| word.as_str().ok());
     word.map_or_else(|| name.to_string(), str::to_owned)
@@ -169,7 +172,7 @@ fn short(name: &x509_parser::x509::X509Name<'_>) -> String {
 
 /// Extracts all PEM blocks. A block must start a line or directly follow another block; otherwise
 /// it is treated as commented out.
-fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
+fn parse_blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("-----BEGIN ") {
@@ -189,36 +192,36 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
         }
         // Legacy encrypted keys have the ordinary label plus headers (RFC 1421).
         if label == "ENCRYPTED PRIVATE KEY" || body.contains("ENCRYPTED") {
-            return Err("its key is encrypted: write it without a passphrase, as `openssl pkey` \
-                        does"
-                .to_owned());
+            return Err(
+                "its key is encrypted: remove the passphrase with `openssl pkey`".to_owned()
+            );
         }
         let digits: Vec<char> = body.chars().filter(|c| !c.is_whitespace()).collect();
-        let lines = digits.chunks(LINE).map(|line| line.iter().collect::<String>() + "\n");
+        let lines = digits.chunks(LINE_LENGTH).map(|line| line.iter().collect::<String>() + "\n");
         let pem = format!("-----BEGIN {label}-----\n{}{end}\n", lines.collect::<String>());
         let read = Pem::iter_from_buffer(pem.as_bytes()).next().and_then(Result::ok);
         let der = read.ok_or_else(|| format!("the PEM block {label} is damaged"))?.contents;
         blocks.push(Block { label, pem, der });
     }
     if blocks.is_empty() {
-        return Err("it has no PEM block; write the certificates and the key".to_owned());
+        return Err("it has no PEM block; expected the certificates and the key".to_owned());
     }
     Ok(blocks)
 }
 
-fn the_key<'b, 't>(blocks: &'b [Block<'t>]) -> Result<&'b Block<'t>, String> {
+fn single_key<'b, 't>(blocks: &'b [Block<'t>]) -> Result<&'b Block<'t>, String> {
     let is_key =
         |label: &str| matches!(label, "PRIVATE KEY" | "EC PRIVATE KEY" | "RSA PRIVATE KEY");
     let is_other = |block: &&Block<'_>| block.label != "CERTIFICATE" && !is_key(block.label);
     if let Some(other) = blocks.iter().find(is_other) {
         let label = other.label;
-        return Err(format!("there is something else than certificates and a key in it: {label}"));
+        return Err(format!("it has a PEM block that is neither a certificate nor a key: {label}"));
     }
     let mut keys = blocks.iter().filter(|block| is_key(block.label));
     match (keys.next(), keys.next()) {
         (None, _) => Err("it has no private key; add it to the certificates".to_owned()),
         (Some(_), Some(_)) => {
-            Err("it has several private keys; leave the one that is used".to_owned())
+            Err("it has several private keys; keep only the one that is used".to_owned())
         }
         (Some(key), None) => Ok(key),
     }
@@ -226,62 +229,60 @@ fn the_key<'b, 't>(blocks: &'b [Block<'t>]) -> Result<&'b Block<'t>, String> {
 
 /// Removes and returns the certificate that matches `key`. If several match, takes the one that
 /// expires last.
-fn leaf<'b>(members: &mut Vec<Member<'b>>, key: &[u8]) -> Result<Member<'b>, String> {
-    if members.is_empty() {
+fn take_leaf<'b>(certs: &mut Vec<ParsedCert<'b>>, key: &[u8]) -> Result<ParsedCert<'b>, String> {
+    if certs.is_empty() {
         return Err("it has no certificate".to_owned());
     }
     let public = public_part(key);
-    let is_leaf = |(at, member): &(usize, &Member<'_>)| match public {
-        Some(public) => {
-            member.parsed.public_key().subject_public_key.data.as_ref().ends_with(public)
-        }
+    let is_leaf = |(at, cert): &(usize, &ParsedCert<'_>)| match public {
+        Some(public) => cert.parsed.public_key().subject_public_key.data.as_ref().ends_with(public),
         // The key has no public part. Accept any certificate that issued none of the others.
-        None => members
+        None => certs
             .iter()
             .enumerate()
-            .all(|(other, signed)| other == *at || !is_signed_by(&signed.parsed, &member.parsed)),
+            .all(|(other, signed)| other == *at || !is_issued_by(&signed.parsed, &cert.parsed)),
     };
-    let fitting = members.iter().enumerate().filter(is_leaf);
+    let matching = certs.iter().enumerate().filter(is_leaf);
     // `max_by_key` returns the last maximum, so reverse to prefer the first.
-    let end = |member: &Member<'_>| member.parsed.validity().not_after.timestamp();
-    let found = fitting.rev().max_by_key(|(_, member)| end(member)).map(|(at, _)| at);
-    let found =
-        found.ok_or("key and certificate do not belong together: it has none of its key")?;
-    Ok(members.remove(found))
+    let end = |cert: &ParsedCert<'_>| cert.parsed.validity().not_after.timestamp();
+    let found = matching.rev().max_by_key(|(_, cert)| end(cert)).map(|(at, _)| at);
+    let found = found
+        .ok_or("key and certificate do not belong together: no certificate matches the key")?;
+    Ok(certs.remove(found))
 }
 
 /// Returns the index of the issuer of `last`, unless `last` is self-signed.
-fn signer(members: &[Member<'_>], last: &Member<'_>) -> Option<usize> {
-    if is_signed_by(&last.parsed, &last.parsed) {
+fn find_issuer(certs: &[ParsedCert<'_>], last: &ParsedCert<'_>) -> Option<usize> {
+    if is_issued_by(&last.parsed, &last.parsed) {
         return None;
     }
-    members.iter().position(|member| is_signed_by(&last.parsed, &member.parsed))
+    certs.iter().position(|cert| is_issued_by(&last.parsed, &cert.parsed))
 }
 
 /// Returns true if the issuer of `signed` is the subject of `signer`. The signature is not checked.
-fn is_signed_by(signed: &X509Certificate<'_>, signer: &X509Certificate<'_>) -> bool {
+fn is_issued_by(signed: &X509Certificate<'_>, signer: &X509Certificate<'_>) -> bool {
     signed.issuer().as_raw() == signer.subject().as_raw()
 }
 
 /// Returns the public part of a DER private key, which is a suffix of the certificate's public key.
 /// Returns `None` if the key omits it.
 fn public_part(key: &[u8]) -> Option<&[u8]> {
-    let (tag, inside, _) = element(key)?;
-    let (_, _, rest) = element(inside).filter(|_| tag == SEQUENCE)?;
-    match element(rest)? {
+    let (tag, inside, _) = split_der(key)?;
+    let (_, _, rest) = split_der(inside).filter(|_| tag == SEQUENCE)?;
+    match split_der(rest)? {
         // PKCS#8: the algorithm, then the key itself.
-        (SEQUENCE, _, rest) => public_part(element(rest)?.1),
+        (SEQUENCE, _, rest) => public_part(split_der(rest)?.1),
         // PKCS#1: modulus and exponent, as in the certificate.
         (INTEGER, _, after_modulus) => {
-            let (_, _, after) = element(after_modulus)?;
+            let (_, _, after) = split_der(after_modulus)?;
             rest.get(..rest.len() - after.len())
         }
         // SEC1: the public key is the last element and may be missing.
         (_, _, mut rest) => {
-            while let Some((tag, inside, after)) = element(rest) {
+            while let Some((tag, inside, after)) = split_der(rest) {
                 if tag == SEC1_PUBLIC_KEY {
                     // The first byte of a BIT STRING is the number of unused bits.
-                    return element(inside)?.1.get(1..);
+                    return split_der(inside)?.1.get(1..);
                 }
                 rest = after;
             }
@@ -295,7 +296,7 @@ const SEQUENCE: u8 = 0x30;
 const SEC1_PUBLIC_KEY: u8 = 0xa1;
 
 /// Splits off the first DER element and returns its tag, its content and the remaining input.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+fn split_der(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = der.split_first_chunk()?;
     let (length, rest) = match first {
         // Long form: the low seven bits give the number of length bytes.

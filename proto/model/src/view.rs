@@ -12,9 +12,9 @@
 mod certificate;
 mod deploy;
 mod image;
-mod look;
 mod node;
 mod resource;
+mod status;
 mod why;
 
 pub use certificate::CertificateView;
@@ -27,11 +27,6 @@ pub use deploy::{
 pub use image::{
     CredentialView, EngineImage, ImageView, Login, PruneRequest, PrunedView, PushRequest,
 };
-pub use look::{
-    DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,
-    PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView, RouteEntry, RouteRow,
-    RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow, VolumeView,
-};
 pub use node::{
     CapacityView, ChangeSettingsRequest, ClusterView, DrainNodeRequest, FeatureView, InitRequest,
     InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, LabelNodeRequest,
@@ -41,6 +36,11 @@ pub use node::{
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, ObjectRequest, ObjectView, PathKind,
     ProjectFiles, RemovedView, VolumeChoice,
+};
+pub use status::{
+    DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,
+    PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView, RouteEntry, RouteRow,
+    RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow, VolumeView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

@@ -18,19 +18,19 @@ struct Files {
     key: String,
 }
 
-fn params(name: &str, is_authority: bool) -> CertificateParams {
-    let names = if is_authority { Vec::new() } else { vec![name.to_owned()] };
+fn params(name: &str, is_ca: bool) -> CertificateParams {
+    let names = if is_ca { Vec::new() } else { vec![name.to_owned()] };
     let mut params = CertificateParams::new(names).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_after = date_time_ymd(2100, 1, 1);
-    if is_authority {
+    if is_ca {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     }
     params
 }
 
 /// Builds the `caIssuers` extension that public CAs include (RFC 5280, 4.2.2.1).
-fn signer_at(url: &str) -> CustomExtension {
+fn ca_issuers_extension(url: &str) -> CustomExtension {
     let length = u8::try_from(url.len()).unwrap();
     let ca_issuers = [0x06, 8, 0x2b, 6, 1, 5, 5, 7, 0x30, 2];
     let description = [&ca_issuers[..], &[0x86, length], url.as_bytes()].concat();
@@ -42,21 +42,21 @@ fn signer_at(url: &str) -> CustomExtension {
 impl Files {
     fn new() -> Files {
         let keys = [(); 3].map(|()| KeyPair::generate().unwrap());
-        let [root_key, between_key, key] = &keys;
-        let (root, between) = (params("Root", true), params("Between", true));
-        let root_made = root.self_signed(root_key).unwrap();
+        let [root_key, intermediate_key, key] = &keys;
+        let (root, intermediate) = (params("Root", true), params("Between", true));
+        let root_cert = root.self_signed(root_key).unwrap();
         let root = Issuer::new(root, root_key);
-        let between_made = between.signed_by(between_key, &root).unwrap();
-        let between = Issuer::new(between, between_key);
+        let intermediate_cert = intermediate.signed_by(intermediate_key, &root).unwrap();
+        let intermediate = Issuer::new(intermediate, intermediate_key);
         let signed = |year| -> Certificate {
             let mut params = params("a.test", false);
             params.not_after = date_time_ymd(year, 1, 1);
-            params.custom_extensions.push(signer_at("http://a.test"));
-            params.signed_by(key, &between).unwrap()
+            params.custom_extensions.push(ca_issuers_extension("http://a.test"));
+            params.signed_by(key, &intermediate).unwrap()
         };
         Files {
-            root: root_made.pem(),
-            intermediate: between_made.pem(),
+            root: root_cert.pem(),
+            intermediate: intermediate_cert.pem(),
             leaf: signed(2090).pem(),
             old: signed(2080).pem(),
             key: key.serialize_pem(),
@@ -69,14 +69,14 @@ fn read(parts: &[&str]) -> PemBundle {
 }
 
 /// Normalises line endings.
-fn plain(text: &str) -> String {
+fn without_cr(text: &str) -> String {
     text.replace('\r', "")
 }
 
 #[test]
 fn the_chain_is_sorted_whatever_the_order_of_the_file() {
     let Files { root, intermediate, leaf, key, .. } = &Files::new();
-    let chain = plain(&[leaf.as_str(), intermediate, root].concat());
+    let chain = without_cr(&[leaf.as_str(), intermediate, root].concat());
     for parts in [
         [leaf, intermediate, root, key],
         [key, leaf, intermediate, root],
@@ -85,7 +85,10 @@ fn the_chain_is_sorted_whatever_the_order_of_the_file() {
         [intermediate, key, root, leaf],
     ] {
         let bundle = read(&parts.map(String::as_str));
-        assert_eq!((plain(&bundle.chain), plain(&bundle.key)), (chain.clone(), plain(key)));
+        assert_eq!(
+            (without_cr(&bundle.chain), without_cr(&bundle.key)),
+            (chain.clone(), without_cr(key))
+        );
         assert_eq!(bundle.warnings, Vec::<String>::new());
         assert_eq!(
             (bundle.leaf.issuer.as_str(), bundle.leaf.names),
@@ -95,19 +98,19 @@ fn the_chain_is_sorted_whatever_the_order_of_the_file() {
 }
 
 #[test]
-fn the_signer_may_be_a_root_that_clients_have_been_given() {
+fn a_private_root_may_be_omitted() {
     let (root, keys) = (params("Our house", true), [(); 2].map(|()| KeyPair::generate().unwrap()));
-    let made = params("a.test", false).signed_by(&keys[1], &Issuer::new(root, &keys[0])).unwrap();
-    assert_eq!(read(&[&made.pem(), &keys[1].serialize_pem()]).warnings, Vec::<String>::new());
+    let leaf = params("a.test", false).signed_by(&keys[1], &Issuer::new(root, &keys[0])).unwrap();
+    assert_eq!(read(&[&leaf.pem(), &keys[1].serialize_pem()]).warnings, Vec::<String>::new());
 }
 
 #[test]
-fn blocks_in_comments_are_none() {
+fn commented_out_blocks_are_ignored() {
     let Files { intermediate, leaf, old, key, .. } = &Files::new();
-    let stranger = Files::new().key;
+    let other_key = Files::new().key;
     let comment = |text: &str| text.lines().map(|line| format!("# {line}\n")).collect::<String>();
-    let bundle = read(&[&comment(old), &comment(&stranger), leaf, intermediate, key]);
-    assert_eq!(plain(&bundle.chain), plain(&format!("{leaf}{intermediate}")));
+    let bundle = read(&[&comment(old), &comment(&other_key), leaf, intermediate, key]);
+    assert_eq!(without_cr(&bundle.chain), without_cr(&format!("{leaf}{intermediate}")));
 }
 
 #[test]
@@ -120,21 +123,24 @@ fn blocks_are_found_without_line_ends_and_behind_a_byte_order_mark() {
         [leaf.as_str(), intermediate, key].concat().replace('\r', "").replace('\n', "\r\n");
     for text in [joined, marked, windows] {
         let bundle = PemBundle::read(&text).unwrap();
-        assert_eq!(plain(&bundle.chain), plain(&format!("{leaf}{intermediate}")));
+        assert_eq!(without_cr(&bundle.chain), without_cr(&format!("{leaf}{intermediate}")));
         assert_eq!(bundle.warnings, Vec::<String>::new());
     }
 }
 
 #[test]
-fn what_clients_may_miss_and_what_nobody_needs_is_a_warning() {
+fn missing_and_unused_certificates_cause_warnings() {
     let Files { root, intermediate, leaf, old, key } = &Files::new();
-    let lonely = read(&[leaf, key]).warnings;
-    assert!(lonely.len() == 1 && lonely[0].contains("\"Between\""), "{lonely:?}");
-    assert!(lonely[0].contains("add the intermediate certificate"), "{lonely:?}");
+    let missing = read(&[leaf, key]).warnings;
+    assert!(missing.len() == 1 && missing[0].contains("\"Between\""), "{missing:?}");
+    assert!(missing[0].contains("add the intermediate certificate"), "{missing:?}");
     // CAs usually omit the root, which clients already have.
     assert_eq!(read(&[leaf, intermediate, key]).warnings, Vec::<String>::new());
     let renewed = read(&[old, leaf, intermediate, root, key]);
-    assert!(plain(&renewed.chain).starts_with(&plain(leaf)), "the one that is valid longest");
+    assert!(
+        without_cr(&renewed.chain).starts_with(&without_cr(leaf)),
+        "the one that is valid longest"
+    );
     let unused = renewed.warnings;
     assert!(unused.len() == 1 && unused[0].contains("\"a.test\" is not used"), "{unused:?}");
 }
@@ -150,25 +156,25 @@ fn keys_of_rsa_and_attributes_of_pkcs12_are_fine() {
 }
 
 #[test]
-fn what_cannot_be_served_is_refused_with_the_reason() {
+fn unusable_bundles_are_rejected_with_a_reason() {
     let Files { leaf, intermediate, key, .. } = &Files::new();
-    let stranger = Files::new().key;
+    let other_key = Files::new().key;
     let encrypted = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
     let headers = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAAA\n\
                    -----END EC PRIVATE KEY-----\n";
     let damaged = leaf.replacen("MII", "M!I", 1);
     for (parts, reason) in [
-        (vec![leaf.as_str(), intermediate, &stranger], "do not belong together"),
+        (vec![leaf.as_str(), intermediate, &other_key], "do not belong together"),
         (vec![leaf, intermediate], "no private key"),
         (vec![key], "no certificate"),
         (vec![leaf, &encrypted], "encrypted"),
         (vec![leaf, headers], "encrypted"),
-        (vec![leaf, key, &stranger], "several private keys"),
+        (vec![leaf, key, &other_key], "several private keys"),
         (vec!["\u{fffd}0\u{fffd}\u{1}"], "no PEM block"),
         (vec!["-----BEGIN CERTIFICATE-----\nAAAA"], "no end"),
         (vec![&damaged, key], "damaged"),
     ] {
-        let refused = PemBundle::read(&parts.concat()).unwrap_err();
-        assert!(refused.contains(reason), "{reason}: {refused}");
+        let error = PemBundle::read(&parts.concat()).unwrap_err();
+        assert!(error.contains(reason), "{reason}: {error}");
     }
 }

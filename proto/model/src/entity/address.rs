@@ -99,11 +99,11 @@ impl DeploymentSpec {
     /// any. In these cases replies would not be routed back.
     pub fn hides_clients(&self, service: &ServiceSpec, port: &PortSpec) -> Option<&'static str> {
         if service.container.network_mode != NetworkMode::Networks {
-            Some("it has a network_mode")
+            Some("it sets network_mode")
         } else if self.manages_routes(service) {
             Some("it may change its routes (NET_ADMIN or privileged)")
         } else if port.protocol == Protocol::Udp && service.container.networks.len() > 1 {
-            Some("it takes UDP in several networks")
+            Some("it receives UDP and joins several networks")
         } else {
             None
         }
@@ -233,45 +233,48 @@ impl Ipam {
     ///
     /// Returns `validation_failed` with the details `field` and `reason`.
     pub fn check(&self) -> Result<(), Fault> {
-        let wrong = |field: &str, reason: &str, message: String| {
+        let invalid = |field: &str, reason: &str, message: String| {
             let fault = Fault::new(ErrorCode::ValidationFailed, message);
             Err(fault.with("field", field).with("reason", reason))
         };
         let (pool, (low, high)) = (self.pool, Ipam::POOL_PREFIXES);
         if !(low..=high).contains(&pool.prefix_len()) {
             let message = format!("the pool {pool} must have a prefix between /{low} and /{high}");
-            return wrong("ipam_pool", "range", message);
+            return invalid("ipam_pool", "range", message);
         }
         if pool.trunc() != pool {
             let message = format!("the pool {pool} has host bits set; write {}", pool.trunc());
-            return wrong("ipam_pool", "format", message);
+            return invalid("ipam_pool", "format", message);
         }
-        if let Some(special) = special_range(pool) {
+        if let Some(special) = reserved_range(pool) {
             let message = format!("the pool {pool} holds addresses of {special}");
-            return wrong("ipam_pool", "range", message);
+            return invalid("ipam_pool", "range", message);
         }
         let (low, high) = Ipam::BLOCK_PREFIXES;
         if !(low..=high).contains(&self.block_prefix) {
             let message = format!("blocks must have a prefix between /{low} and /{high}");
-            return wrong("block_prefix", "range", message);
+            return invalid("block_prefix", "range", message);
         }
         Ok(())
     }
 }
 
 /// Describes a reserved range that overlaps `pool`, if any.
-fn special_range(pool: Ipv4Net) -> Option<&'static str> {
+fn reserved_range(pool: Ipv4Net) -> Option<&'static str> {
     let special = [
         ([0, 0, 0, 0], 8, "\"this network\", 0.0.0.0/8"),
         ([127, 0, 0, 0], 8, "loopback, 127.0.0.0/8"),
         ([169, 254, 0, 0], 16, "link-local networks, 169.254.0.0/16"),
         ([224, 0, 0, 0], 3, "multicast and reserved networks, 224.0.0.0/3"),
     ];
-    let meets = |(octets, prefix): ([u8; 4], u8)| {
+    let overlaps = |(octets, prefix): ([u8; 4], u8)| {
         let other = Ipv4Net::new_assert(Ipv4Addr::from(octets), prefix);
         pool.contains(&other.network()) || other.contains(&pool.network())
     };
-    special.into_iter().find(|(octets, prefix, _)| meets((*octets, *prefix))).map(|(.., what)| what)
+    special
+        .into_iter()
+        .find(|(octets, prefix, _)| overlaps((*octets, *prefix)))
+        .map(|(.., what)| what)
 }
 
 /// A node's WireGuard parameters, as reported by the node.
@@ -296,8 +299,11 @@ impl MeshFacts {
         let Some(body) = self.public_key.strip_suffix('=') else { return false };
         let is_digit = |b: u8| b.is_ascii_alphanumeric() || b == b'+' || b == b'/';
         // The last digit carries four bits, so its two padding bits must be zero.
-        let ends_well = body.bytes().last().is_some_and(|b| b"AEIMQUYcgkosw048".contains(&b));
-        self.public_key.len() == MeshFacts::KEY_LENGTH && body.bytes().all(is_digit) && ends_well
+        let has_zero_padding =
+            body.bytes().last().is_some_and(|b| b"AEIMQUYcgkosw048".contains(&b));
+        self.public_key.len() == MeshFacts::KEY_LENGTH
+            && body.bytes().all(is_digit)
+            && has_zero_padding
     }
 }
 
@@ -364,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_keeps_three_addresses_back() {
+    fn a_block_reserves_three_addresses() {
         assert_eq!([22, 26, 28, 32, 40].map(Block::capacity), [1021, 61, 13, 0, 0]);
     }
 

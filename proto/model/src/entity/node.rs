@@ -124,8 +124,8 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub liveness_since: Option<WallMs>,
     /// Flap damping state.
-    #[serde(default, skip_serializing_if = "Steadiness::is_steady")]
-    pub steadiness: Steadiness,
+    #[serde(default, skip_serializing_if = "FlapDamping::is_steady")]
+    pub steadiness: FlapDamping,
     /// Set by `node drain` and cleared by `node uncordon`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
@@ -154,8 +154,7 @@ pub enum Drain {
 /// Flap damping for a node that goes down repeatedly. A damped node keeps its replicas, but
 /// receives new ones only if no other node fits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-//~ FlapDamping
-pub struct Steadiness {
+pub struct FlapDamping {
     /// Times of the latest failures within `WINDOW`, newest last, at most `TOLERATED_DOWNS`.
     downs: Vec<WallMs>,
     /// Number of consecutive penalties.
@@ -164,29 +163,30 @@ pub struct Steadiness {
     until: Option<WallMs>,
 }
 
-impl Steadiness {
+impl FlapDamping {
     /// A node is damped if it goes down more than `TOLERATED_DOWNS` times within this window.
     const WINDOW: Millis = Millis::secs(600);
-    const FORGIVEN: usize = 3;
+    const TOLERATED_DOWNS: usize = 3;
     /// The penalty doubles each time, up to `MAX_PENALTY`.
-    const FIRST: Millis = Millis::secs(60);
-    const LIMIT: Millis = Millis::secs(1_800);
+    const FIRST_PENALTY: Millis = Millis::secs(60);
+    const MAX_PENALTY: Millis = Millis::secs(1_800);
 
     /// Records that the node went down, and starts a penalty if it is flapping.
     //~ record_down
     pub fn note_down(&mut self, at: WallMs) {
-        self.downs.retain(|down| down.0.saturating_add(Steadiness::WINDOW.0) >= at.0);
+        self.downs.retain(|down| down.0.saturating_add(FlapDamping::WINDOW.0) >= at.0);
         self.downs.push(at);
-        if self.downs.len() <= Steadiness::FORGIVEN {
+        if self.downs.len() <= FlapDamping::TOLERATED_DOWNS {
             (self.times, self.until) = (0, None);
             return;
         }
         // The oldest entry cannot affect later decisions; dropping it keeps the list bounded.
         self.downs.remove(0);
         let factor = 2_u64.saturating_pow(self.times.min(31));
-        let time = Steadiness::FIRST.0.saturating_mul(factor).min(Steadiness::LIMIT.0);
+        let penalty =
+            FlapDamping::FIRST_PENALTY.0.saturating_mul(factor).min(FlapDamping::MAX_PENALTY.0);
         self.times = self.times.saturating_add(1);
-        self.until = Some(WallMs(at.0.saturating_add(time)));
+        self.until = Some(WallMs(at.0.saturating_add(penalty)));
     }
 
     /// Returns the end of the penalty if it is still in effect at `at`.
@@ -196,7 +196,7 @@ impl Steadiness {
     }
 
     fn is_steady(&self) -> bool {
-        *self == Steadiness::default()
+        *self == FlapDamping::default()
     }
 }
 
@@ -229,7 +229,7 @@ impl Node {
             serials: Vec::new(),
             liveness_epoch: 0,
             liveness_since: None,
-            steadiness: Steadiness::default(),
+            steadiness: FlapDamping::default(),
             drain: None,
             leaving: None,
             mesh_address: None,
@@ -346,8 +346,8 @@ mod tests {
     use super::*;
 
     /// Returns the penalty in seconds after each of `downs` failures, `gap` seconds apart.
-    fn spared(gap: u64, downs: u64) -> Vec<u64> {
-        let mut steadiness = Steadiness::default();
+    fn penalties(gap: u64, downs: u64) -> Vec<u64> {
+        let mut steadiness = FlapDamping::default();
         let times = (0..downs).map(|n| WallMs(n * gap * 1_000));
         let note = |at: WallMs| {
             steadiness.note_down(at);
@@ -357,8 +357,8 @@ mod tests {
     }
 
     #[test]
-    fn from_the_fourth_down_within_ten_minutes_on_a_node_is_spared_ever_longer() {
-        assert_eq!(spared(30, 10), [0, 0, 0, 60, 120, 240, 480, 960, 1_800, 1_800]);
-        assert_eq!(spared(300, 6), [0; 6]);
+    fn the_penalty_starts_at_the_fourth_down_in_ten_minutes_and_doubles() {
+        assert_eq!(penalties(30, 10), [0, 0, 0, 60, 120, 240, 480, 960, 1_800, 1_800]);
+        assert_eq!(penalties(300, 6), [0; 6]);
     }
 }

@@ -143,15 +143,16 @@ pub struct RouteOptions {
 /// JSON keys to numbers.
 fn pages<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<u16, String>, D::Error> {
     let pages = BTreeMap::<String, String>::deserialize(from)?;
-    let status = |text: &str| text.parse().map_err(|_| D::Error::custom("a status is a number"));
+    let status =
+        |text: &str| text.parse().map_err(|_| D::Error::custom("a status must be a number"));
     pages.into_iter().map(|(key, page)| Ok((status(&key)?, page))).collect()
 }
 
 impl RouteOptions {
     /// Returns true if a route with these options and the path `prefix` matches `path`.
     pub fn covers(&self, prefix: &str, path: &str) -> bool {
-        let is_border = |rest: &str| rest.is_empty() || rest.starts_with('/');
-        path.strip_prefix(prefix).is_some_and(|rest| self.matches_characters || is_border(rest))
+        let is_boundary = |rest: &str| rest.is_empty() || rest.starts_with('/');
+        path.strip_prefix(prefix).is_some_and(|rest| self.matches_characters || is_boundary(rest))
     }
 
     /// Returns true if any option can block a request before it reaches the service.
@@ -362,11 +363,11 @@ pub struct RouteTimeouts {
 }
 
 /// Bytes per second. A slower body could occupy a connection for hours.
-const USUAL_RATE: u64 = 240;
+const DEFAULT_MIN_RATE: u64 = 240;
 
 /// The default is not serialised, for compatibility with members that lack the field.
-fn is_usual_rate(rate: &u64) -> bool {
-    *rate == USUAL_RATE
+fn is_default_min_rate(rate: &u64) -> bool {
+    *rate == DEFAULT_MIN_RATE
 }
 
 impl Default for RouteTimeouts {
@@ -377,7 +378,7 @@ impl Default for RouteTimeouts {
             read: Millis::secs(60),
             stream_idle: Millis::secs(3600),
             request: Millis(0),
-            min_rate: USUAL_RATE,
+            min_rate: DEFAULT_MIN_RATE,
         }
     }
 }

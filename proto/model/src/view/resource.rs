@@ -54,7 +54,7 @@ pub struct ProjectFiles {
     pub content: BTreeMap<String, ContentId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeChoice>,
-    /// The images in the caller's engine, by reference. An uploaded one is in `content` under its id.
+    /// The images in the caller's engine, by reference. Uploads are in `content`, by image id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, super::EngineImage>,
     /// The caller's credentials for the registries of the images.
