@@ -20,7 +20,7 @@ pub fn canonical(loaded: &Loaded) -> Node {
         if service["network_mode"].is_null() && service["networks"].is_null() {
             service["networks"] = json!(["default"]);
         }
-        lengthen(service, &mut Vec::new());
+        expand_short_forms(service, &mut Vec::new());
         has_default |= service["networks"].get("default").is_some();
     }
     if has_default && let Json::Object(networks) = root.entry("networks").or_insert(json!({})) {
@@ -28,7 +28,7 @@ pub fn canonical(loaded: &Loaded) -> Node {
     }
     for section in ["configs", "networks", "secrets", "volumes"] {
         let all = root.get_mut(section).and_then(Json::as_object_mut).into_iter().flatten();
-        all.for_each(|(_, value)| declaration(value));
+        all.for_each(|(_, value)| normalise_declaration(value));
     }
     to_node(&root.into())
 }
@@ -38,7 +38,7 @@ pub fn canonical(loaded: &Loaded) -> Node {
 pub fn to_json(node: &Node) -> Json {
     match &node.value {
         Value::Null => Json::Null,
-        Value::Scalar { text, plain: true } => typed(text),
+        Value::Scalar { text, plain: true } => parse_scalar(text),
         Value::Scalar { text, plain: false } => text.as_str().into(),
         Value::List(items) => items.iter().map(to_json).collect(),
         Value::Map(entries) => entries.iter().map(|it| (&it.key, to_json(&it.value))).collect(),
@@ -71,7 +71,7 @@ fn to_node(json: &Json) -> Node {
 }
 
 /// Normalises a top-level network, volume, secret or config.
-fn declaration(value: &mut Json) {
+fn normalise_declaration(value: &mut Json) {
     if value.is_null() {
         *value = json!({});
     }
@@ -80,19 +80,22 @@ fn declaration(value: &mut Json) {
         *value = with_defaults(value, &json!({ "name": name }));
         value["external"] = true.into();
     }
-    lengthen(value, &mut Vec::new());
+    expand_short_forms(value, &mut Vec::new());
 }
 
 /// Recursively rewrites `value` to long forms. `path` is its key path within the service.
-fn lengthen(value: &mut Json, path: &mut Vec<String>) {
+fn expand_short_forms(value: &mut Json, path: &mut Vec<String>) {
     if let Some(long) = long_form(value, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
         *value = long;
     } else if let Json::Array(items) = value {
-        items.iter_mut().filter(|item| item.is_object()).for_each(|item| lengthen(item, path));
+        items
+            .iter_mut()
+            .filter(|item| item.is_object())
+            .for_each(|item| expand_short_forms(item, path));
     } else if let Json::Object(map) = value {
         for (key, value) in map.iter_mut().filter(|(key, _)| !key.starts_with("x-")) {
             path.push(key.clone());
-            lengthen(value, path);
+            expand_short_forms(value, path);
             path.pop();
         }
     }
@@ -120,7 +123,7 @@ fn long_form(value: &Json, path: &[&str]) -> Option<Json> {
         [.., "cpus" | "gw_priority" | "pids_limit" | "priority" | "replicas" | "retries"]
         | ["attachable" | "external" | "init" | "internal" | "privileged" | "read_only"]
         | ["cpu_shares" | "scale" | "stdin_open" | "tty"] => {
-            Some(typed(&text(value)?.to_lowercase()))
+            Some(parse_scalar(&text(value)?.to_lowercase()))
         }
         [.., "cpuset" | "user"] => Some(text(value)?.into()),
         [
@@ -185,12 +188,12 @@ fn hosts(value: &Json) -> Option<Json> {
 
 fn ports(items: &[Json]) -> Option<Json> {
     /// A service with more ports than this keeps its short forms.
-    const MOST: usize = 2_000;
+    const MAX_PORTS: usize = 2_000;
     let defaults = json!({ "mode": "ingress", "protocol": "tcp" });
     let mut ports = Vec::new();
     for item in items {
         let long = if item.is_object() { vec![item.clone()] } else { port_range(&text(item)?)? };
-        if ports.len() + long.len() > MOST {
+        if ports.len() + long.len() > MAX_PORTS {
             return None;
         }
         for mut port in long.iter().map(|port| with_defaults(port, &defaults)) {
@@ -272,7 +275,7 @@ fn text(value: &Json) -> Option<String> {
 }
 
 /// Parses a number or boolean if it round-trips unchanged; otherwise returns a string.
-fn typed(written: &str) -> Json {
+fn parse_scalar(written: &str) -> Json {
     let value = written.parse().ok().filter(|value| text(value).as_deref() == Some(written));
     value.unwrap_or_else(|| written.into())
 }

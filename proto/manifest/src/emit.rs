@@ -27,14 +27,14 @@ pub fn emit(node: &Node) -> String {
 /// false negative only adds quotes.
 pub(crate) fn is_plain(text: &str) -> bool {
     let mut chars = text.chars();
-    let starts_well = match chars.next() {
+    let has_plain_start = match chars.next() {
         None | Some(' ' | '?' | ':' | ',' | '[' | ']' | '{' | '}' | '#' | '&' | '*') => false,
         Some('!' | '|' | '>' | '\'' | '"' | '%' | '@' | '`') => false,
         Some('-') => chars.next().is_some_and(|c| c != ' ' && c != '-'),
         Some('.') => !text.starts_with("..."),
         Some(_) => true,
     };
-    starts_well
+    has_plain_start
         && !matches!(text, "~" | "null" | "Null" | "NULL" | "<<")
         && !text.ends_with([' ', ':'])
         && !text.contains(": ")
@@ -220,7 +220,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_reads_back_the_same(tree in tree()) {
+        fn emitted_yaml_round_trips(tree in tree()) {
             let text = emit(&tree);
             let back = parse_document(&text, "x").map_err(|problems| {
                 TestCaseError::fail(format!("{text}\n{problems:?}"))

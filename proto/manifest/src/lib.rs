@@ -13,9 +13,9 @@ mod emit;
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
 mod load;
-mod mask;
 pub mod node;
 mod problem;
+mod redact;
 mod yaml;
 
 pub use canonical::{canonical, to_json};
@@ -27,6 +27,6 @@ pub use emit::emit;
 pub use load::{
     FileKind, Files, LoadOptions, Loaded, MemFiles, NameChoice, Variables, check_resolved, load,
 };
-pub use mask::{MASKED, looks_secret, mask, mask_secrets};
 pub use problem::{Problem, Problems, Reason};
+pub use redact::{MASKED, looks_secret, mask, mask_secrets};
 pub use yaml::{MAX_BYTES, MAX_DEPTH, MAX_NODES, parse_document, parse_document_of};

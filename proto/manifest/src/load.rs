@@ -5,10 +5,10 @@
 //! interpreted by compilation, which the server repeats on the resolved documents.
 
 mod compose;
-mod env;
+mod dotenv;
+mod env_files;
 mod extends;
 mod files;
-mod fold;
 mod include;
 mod interpolate;
 mod locate;
@@ -29,7 +29,7 @@ pub use resolved::check_resolved;
 use crate::node::{Node, Value};
 use crate::problem::{Problem, Problems, Reason};
 use crate::yaml::{MAX_NODES, syntax};
-use compose::{Scope, load_compose};
+use compose::{LoadBase, load_compose};
 use session::Session;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -126,15 +126,16 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         session.interpolate(&mut overlay.root, &variables, "environment");
         overlay
     });
-    let scope = Scope { directory: &compose_dir, target: &compose_dir, variables: &variables };
+    let load_base =
+        LoadBase { directory: &compose_dir, target: &compose_dir, variables: &variables };
     let mut chain: Vec<PathBuf> = located.compose.iter().map(|(path, _)| path.clone()).collect();
-    let mut compose = load_compose(session, &located.compose, "", &scope, &mut chain)?;
+    let mut compose = load_compose(session, &located.compose, "", &load_base, &mut chain)?;
     let overlay_root = overlay.as_ref().map(|overlay| &overlay.root);
     let enabled = profiles(options, &variables, overlay_root, &compose);
     session.used.insert(PROFILES.to_owned());
     // Drop disabled services first, so that their env files need not exist.
     let disabled_services = drop_disabled(session, &mut compose, &enabled);
-    fold::fold(session, &mut compose, &compose_dir, &variables);
+    env_files::inline_files(session, &mut compose, &compose_dir, &variables);
     if options.routes_from_labels {
         let labels = Value::Scalar { text: "labels".to_owned(), plain: true };
         compose.set(&["x-jaco", "routes_from"], labels);
@@ -156,11 +157,12 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         paths::take(&mut compose, "name");
     }
     let name = name::choose(session, options, overlay_root, &compose, &compose_dir)?;
-    if let Some(asked) =
+    if let Some(requested) =
         project_name.filter(|it| options.name.is_none() && it != name.name.as_str())
     {
-        let notice =
-            format!("COMPOSE_PROJECT_NAME does not name the deployment; --name {asked} does");
+        let notice = format!(
+            "COMPOSE_PROJECT_NAME does not set the deployment name; use --name {requested}"
+        );
         session.notices.push(notice);
     }
     let (overlay_file, overlay) = overlay.map(|overlay| (overlay.path, overlay.root)).unzip();
@@ -230,7 +232,7 @@ fn drop_disabled(
         let message = format!("every service needs a profile: {}", hints.join(", "));
         session.error(Problem::invalid(*at, "services", Reason::Required, message));
     } else if !names.is_empty() {
-        session.notices.push(format!("left out: {}", hints.join(", ")));
+        session.notices.push(format!("disabled by profiles: {}", hints.join(", ")));
     }
     names
 }
@@ -243,7 +245,7 @@ fn note_unpublished(session: &mut Session<'_>, compose: &Node) {
         let closed = ports.map(merge::port_parts).filter(|[_, host, ..]| matches!(*host, "" | "0"));
         session.notices.extend(closed.take(1).map(|[_, _, port, _]| {
             format!(
-                "{}: a port without a host side is not published; \"{port}:{port}\" is",
+                "{}: a port without a host port is not published; use \"{port}:{port}\"",
                 service.key
             )
         }));

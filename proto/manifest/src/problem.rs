@@ -172,14 +172,16 @@ impl Problems {
     /// Sorts by position, removes duplicates and truncates to [`Problems::MAX_REPORTED`]. The last
     /// problem of a truncated list mentions the truncation.
     pub fn finish(&mut self) {
-        const CUT: &str = " (the list ends here; there are more)";
+        const TRUNCATED: &str = " (further problems are not shown)";
         for list in [&mut self.errors, &mut self.warnings] {
             list.sort_by(|a, b| (a.at, &a.path, &a.message).cmp(&(b.at, &b.path, &b.message)));
             list.dedup();
-            let is_cut = list.len() > Problems::MAX_REPORTED;
+            let is_truncated = list.len() > Problems::MAX_REPORTED;
             list.truncate(Problems::MAX_REPORTED);
-            if let Some(last) = list.last_mut().filter(|it| is_cut && !it.message.ends_with(CUT)) {
-                last.message.push_str(CUT);
+            if let Some(last) =
+                list.last_mut().filter(|it| is_truncated && !it.message.ends_with(TRUNCATED))
+            {
+                last.message.push_str(TRUNCATED);
             }
         }
     }
@@ -195,13 +197,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_that_is_cut_says_so_once() {
+    fn truncation_is_mentioned_once() {
         let at = |line| Position { line, ..Position::default() };
         let errors = (1..60).map(|line| Problem::invalid(at(line), "", Reason::Type, "bad"));
         let mut problems = Problems { errors: errors.collect(), ..Problems::default() };
         problems.finish();
         problems.finish();
         let last = problems.errors.last().unwrap().text("f");
-        assert_eq!(last, "f:50:0: bad (the list ends here; there are more)");
+        assert_eq!(last, "f:50:0: bad (further problems are not shown)");
     }
 }

@@ -37,7 +37,7 @@ const MAX_KEY_CHARS: usize = 256;
 
 /// A compose tag that controls how a value merges with an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mark {
+pub(crate) enum MergeTag {
     /// `!reset`: resets the field to its default.
     Reset,
     /// `!override`: replaces the earlier value entirely.
@@ -45,14 +45,14 @@ pub(crate) enum Mark {
 }
 
 /// Merge tags by the position of the value that has them.
-pub(crate) type Marks = BTreeMap<Position, Mark>;
+pub(crate) type MergeTags = BTreeMap<Position, MergeTag>;
 
 /// A parsed document.
 #[derive(Debug)]
 pub(crate) struct Parsed {
     /// Null for an empty document.
     pub(crate) root: Node,
-    pub(crate) marks: Marks,
+    pub(crate) merge_tags: MergeTags,
 }
 
 /// Parses a self-contained document, such as one that the server received or stored. `file_name` is
@@ -70,10 +70,11 @@ pub fn parse_document_of(text: &str, file_names: &[&str], file: FileId) -> Resul
         warnings: Vec::new(),
     };
     let parsed = parse(text.as_bytes(), file).map_err(failed)?;
-    match parsed.marks.first_key_value() {
-        Some((at, _)) => {
-            Err(failed(syntax(*at, "`!reset` and `!override` have nothing to act on here")))
-        }
+    match parsed.merge_tags.first_key_value() {
+        Some((at, _)) => Err(failed(syntax(
+            *at,
+            "`!reset` and `!override` are allowed only when merging compose files",
+        ))),
         None => Ok(parsed.root),
     }
 }
@@ -121,7 +122,7 @@ fn drive<'t, T: Input>(
             Err(error) => *error.marker(),
         };
         let at = position(file, mark.line(), mark.col());
-        if meter.is_cut.get() {
+        if meter.is_truncated.get() {
             return Err(syntax(at, TOO_DENSE));
         }
         let (event, _) = event.map_err(|error| syntax(at, error.info()))?;
@@ -156,18 +157,18 @@ struct Meter {
     /// Indicators since the last event.
     indicators: Cell<usize>,
     /// True if the input was ended early.
-    is_cut: Cell<bool>,
+    is_truncated: Cell<bool>,
 }
 
 impl Iterator for Metered<'_> {
     type Item = char;
 
     fn next(&mut self) -> Option<char> {
-        let Meter { indicators, is_cut } = self.meter;
+        let Meter { indicators, is_truncated } = self.meter;
         if indicators.get() > MAX_INDICATORS {
-            is_cut.set(true);
+            is_truncated.set(true);
         }
-        if is_cut.get() {
+        if is_truncated.get() {
             return None;
         }
         let c = self.chars.next()?;

@@ -14,7 +14,7 @@ pub const ALLOW_LABEL: &str = "jaco.io/allow-privileged";
 pub const DEFAULT_BIND_PATHS: [&str; 3] = ["/srv", "/mnt", "/media"];
 
 /// Docker's default capabilities, plus `IPC_LOCK` and `SYS_NICE`.
-const FREE_CAPABILITIES: [&str; 16] = [
+const UNPRIVILEGED_CAPABILITIES: [&str; 16] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
@@ -33,10 +33,10 @@ const FREE_CAPABILITIES: [&str; 16] = [
     "SYS_NICE",
 ];
 /// Host paths that can be bound without privileges if the mount is read-only.
-const READABLE: [&str; 4] =
+const READ_ONLY_PATHS: [&str; 4] =
     ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/ssl/certs"];
 /// Host paths that need privileges regardless of `admission.bind_paths`.
-const NEVER_FREE: [&str; 11] = [
+const PROTECTED_PATHS: [&str; 11] = [
     "/proc",
     "/sys",
     "/dev",
@@ -54,7 +54,7 @@ const NEVER_FREE: [&str; 11] = [
 pub fn gated_fields(
     service: &ServiceSpec,
     volumes: &BTreeMap<String, VolumeSpec>,
-    free_paths: &[String],
+    allowed_paths: &[String],
 ) -> Vec<String> {
     let container = &service.container;
     let mut fields = Vec::new();
@@ -68,7 +68,7 @@ pub fn gated_fields(
         (!resources.device_cgroup_rules.is_empty(), "device_cgroup_rules"),
         (resources.oom_score_adj.is_some_and(|score| score < 0), "oom_score_adj"),
         (resources.oom_kill_disable == Some(true), "oom_kill_disable"),
-        (options.clone().any(|value| names_the_host(value)), "logging.options"),
+        (options.clone().any(|value| is_host_path(value)), "logging.options"),
         (hooks(&container.post_start), "post_start.privileged"),
         (hooks(&container.pre_stop), "pre_stop.privileged"),
     ] {
@@ -77,7 +77,7 @@ pub fn gated_fields(
         }
     }
     fields.extend(
-        container.mounts.iter().filter_map(|mount| gated_mount(mount, volumes, free_paths)),
+        container.mounts.iter().filter_map(|mount| gated_mount(mount, volumes, allowed_paths)),
     );
     fields.sort();
     fields.dedup();
@@ -85,7 +85,7 @@ pub fn gated_fields(
 }
 
 fn gated_security(security: &Security, fields: &mut Vec<String>) {
-    let capability = |name: &String| !FREE_CAPABILITIES.contains(&name.as_str());
+    let capability = |name: &String| !UNPRIVILEGED_CAPABILITIES.contains(&name.as_str());
     let option = |option: &String| {
         !matches!(
             option.as_str(),
@@ -116,19 +116,19 @@ fn is_namespaced(sysctl: &str) -> bool {
         || sysctl == "kernel.sem"
 }
 
-fn names_the_host(value: &str) -> bool {
+fn is_host_path(value: &str) -> bool {
     ["/", "unix:", "unixgram:", "file:"].iter().any(|start| value.starts_with(start))
 }
 
 fn gated_mount(
     mount: &Mount,
     volumes: &BTreeMap<String, VolumeSpec>,
-    free_paths: &[String],
+    allowed_paths: &[String],
 ) -> Option<String> {
     match &mount.kind {
         MountKind::Bind { source, .. } => {
-            let free = is_free_bind(source, mount.read_only, free_paths);
-            (!free).then(|| format!("volumes ({source})"))
+            let allowed = is_unprivileged_bind(source, mount.read_only, allowed_paths);
+            (!allowed).then(|| format!("volumes ({source})"))
         }
         MountKind::Volume { volume, .. } => {
             let options = &volumes.get(volume)?.driver_opts;
@@ -138,22 +138,23 @@ fn gated_mount(
     }
 }
 
-fn is_free_bind(source: &str, read_only: bool, free_paths: &[String]) -> bool {
+fn is_unprivileged_bind(source: &str, read_only: bool, allowed_paths: &[String]) -> bool {
     // Normalise first, so that `/srv/../etc` does not pass as being under `/srv`.
-    let path = lexical(source);
+    let path = normalise_path(source);
     let under = |root: &str| {
         path == root || path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'))
     };
-    if read_only && READABLE.iter().any(|root| under(root)) {
+    if read_only && READ_ONLY_PATHS.iter().any(|root| under(root)) {
         return true;
     }
-    let never =
-        path == "/" || path.ends_with("/docker.sock") || NEVER_FREE.iter().any(|root| under(root));
-    !never && free_paths.iter().any(|root| under(root.trim_end_matches('/')))
+    let is_protected = path == "/"
+        || path.ends_with("/docker.sock")
+        || PROTECTED_PATHS.iter().any(|root| under(root));
+    !is_protected && allowed_paths.iter().any(|root| under(root.trim_end_matches('/')))
 }
 
 /// Removes `.`, `..` and repeated slashes. Symbolic links can only be resolved on the node.
-pub(super) fn lexical(path: &str) -> String {
+pub(super) fn normalise_path(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {
@@ -180,8 +181,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_binds() {
-        let free = DEFAULT_BIND_PATHS.map(str::to_owned);
+    fn unprivileged_binds() {
+        let allowed = DEFAULT_BIND_PATHS.map(str::to_owned);
         for (source, read_only, expected) in [
             ("/srv", false, true),
             ("/srv/app/data", false, true),
@@ -194,11 +195,11 @@ mod tests {
             ("/", true, false),
             ("/home/me", false, false),
         ] {
-            assert_eq!(is_free_bind(source, read_only, &free), expected, "{source}");
+            assert_eq!(is_unprivileged_bind(source, read_only, &allowed), expected, "{source}");
         }
         let all = ["/etc".to_owned(), "/".to_owned()];
-        assert!(!is_free_bind("/etc/passwd", true, &all));
-        assert!(!is_free_bind("/var/run/docker.sock", true, &all));
+        assert!(!is_unprivileged_bind("/etc/passwd", true, &all));
+        assert!(!is_unprivileged_bind("/var/run/docker.sock", true, &all));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Decodes bind mounts. Relative sources are resolved later, in `project_paths.rs`.
 
-use super::cx::{Cx, Place};
+use super::context::{Context, Location};
 use super::mounts::MountDraft;
 use crate::Problem;
 use jaco_model::ErrorCode;
@@ -26,12 +26,12 @@ pub(super) fn is_path(source: &str) -> bool {
     source.starts_with(['/', '.', '~', '\\']) || source.contains('/')
 }
 
-pub(super) fn decode(cx: &mut Cx, place: &Place, bind: Bind) -> Option<MountDraft> {
+pub(super) fn decode(cx: &mut Context, location: &Location, bind: Bind) -> Option<MountDraft> {
     let Bind { source, target, read_only, create_host_path, propagation, recursive, selinux } =
         bind;
     // Loading has already expanded every `~` that it could.
     if source.starts_with(['~', '\\']) {
-        fail(cx, place, format!("{source}: this path cannot be resolved; write an absolute one"));
+        fail(cx, location, format!("{source}: cannot resolve this path; use an absolute path"));
         return None;
     }
     let project_path = (!source.starts_with('/')).then(|| normalise(&source));
@@ -51,8 +51,8 @@ pub(super) fn decode(cx: &mut Cx, place: &Place, bind: Bind) -> Option<MountDraf
     })
 }
 
-pub(super) fn fail(cx: &mut Cx, place: &Place, message: String) {
-    cx.push(Problem::new(ErrorCode::BindMountInvalid, place.at, &place.path, message));
+pub(super) fn fail(cx: &mut Context, location: &Location, message: String) {
+    cx.push(Problem::new(ErrorCode::BindMountInvalid, location.at, &location.path, message));
 }
 
 /// Normalises a relative path: removes `.` and keeps `..` only at the start.

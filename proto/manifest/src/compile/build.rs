@@ -1,38 +1,38 @@
 //! Translates a service's `build` into arguments for `docker build`.
 
-use super::cx::{Cx, Fields, Item};
-use super::schema::{Schema, compose, h, s, w};
+use super::context::{Context, Fields, Item};
+use super::schema::{Schema, compose, honoured, ignored, no_effect};
 
-const BY_HAND: &str =
-    "not passed to docker build; if it is needed, run docker compose build before the apply";
+const NOT_PASSED: &str =
+    "not passed to docker build; if you need it, run docker compose build before applying";
 
 /// `services.<name>.build`.
 const BUILD: Schema = compose(&[
-    h("additional_contexts"),
-    h("args"),
-    h("cache_from"),
-    h("cache_to"),
-    h("context"),
-    h("dockerfile"),
-    h("dockerfile_inline"),
-    h("entitlements"),
-    h("extra_hosts"),
-    s("isolation"),
-    h("labels"),
-    h("network"),
-    h("no_cache"),
-    h("no_cache_filter"),
-    s("platforms"),
-    w("privileged", BY_HAND),
-    h("provenance"),
-    h("pull"),
-    h("sbom"),
-    w("secrets", BY_HAND),
-    h("shm_size"),
-    h("ssh"),
-    h("tags"),
-    h("target"),
-    w("ulimits", BY_HAND),
+    honoured("additional_contexts"),
+    honoured("args"),
+    honoured("cache_from"),
+    honoured("cache_to"),
+    honoured("context"),
+    honoured("dockerfile"),
+    honoured("dockerfile_inline"),
+    honoured("entitlements"),
+    honoured("extra_hosts"),
+    no_effect("isolation"),
+    honoured("labels"),
+    honoured("network"),
+    honoured("no_cache"),
+    honoured("no_cache_filter"),
+    no_effect("platforms"),
+    ignored("privileged", NOT_PASSED),
+    honoured("provenance"),
+    honoured("pull"),
+    honoured("sbom"),
+    ignored("secrets", NOT_PASSED),
+    honoured("shm_size"),
+    honoured("ssh"),
+    honoured("tags"),
+    honoured("target"),
+    ignored("ulimits", NOT_PASSED),
 ]);
 
 /// Compose keys and their `docker build` flags. The flag is repeated for each value.
@@ -69,7 +69,7 @@ pub struct Build {
     pub flags: Vec<String>,
 }
 
-pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Build> {
+pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Build> {
     let item = service.get("build")?;
     if item.is_scalar() {
         return Some(Build { context: item.string(cx)?, ..Build::default() });
@@ -92,7 +92,7 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Build> {
 }
 
 /// Flattens a scalar, list or map into flag values. Map entries become `key=value`.
-fn values(cx: &mut Cx, item: &Item<'_>) -> Vec<String> {
+fn values(cx: &mut Context, item: &Item<'_>) -> Vec<String> {
     if !item.is_map() {
         return item.one_or_more_strings(cx);
     }

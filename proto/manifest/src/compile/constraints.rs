@@ -1,29 +1,29 @@
 //! Placement constraints and preferences.
 
-use super::cx::{Cx, Fields, Item};
-use super::schema::{Schema, compose, h};
+use super::context::{Context, Fields, Item};
+use super::schema::{Schema, compose, honoured};
 use crate::Reason;
 use jaco_model::spec::{Constraint, ConstraintKey, Preference};
 
-const PREFERENCE: Schema = compose(&[h("spread")]);
+const PREFERENCE: Schema = compose(&[honoured("spread")]);
 const KEYS: [&str; 5] =
     ["node.hostname", "node.id", "node.role", "node.platform.os", "node.platform.arch"];
 
 /// Decodes the key `constraints`.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Constraint> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Constraint> {
     let Some(item) = fields.get("constraints") else { return Vec::new() };
-    item.filled(cx).iter().filter_map(|item| constraint(cx, item)).collect()
+    item.non_empty_items(cx).iter().filter_map(|item| constraint(cx, item)).collect()
 }
 
-fn constraint(cx: &mut Cx, item: &Item<'_>) -> Option<Constraint> {
-    let text = item.word(cx)?;
+fn constraint(cx: &mut Context, item: &Item<'_>) -> Option<Constraint> {
+    let text = item.non_blank(cx)?;
     let split = |operator| text.split_once(operator);
     let (key, equal, value) = match (split("!="), split("==")) {
         (Some((key, value)), _) => (key, false, value),
         (None, Some((key, value))) => (key, true, value),
         (None, None) => {
             let message = format!("expected <key>==<value> or <key>!=<value>, got \"{text}\"");
-            cx.fail(&item.place, Reason::Format, message);
+            cx.fail(&item.location, Reason::Format, message);
             return None;
         }
     };
@@ -43,7 +43,7 @@ fn constraint(cx: &mut Cx, item: &Item<'_>) -> Option<Constraint> {
     Some(Constraint { key, equal, value: value.to_owned() })
 }
 
-fn constraint_key(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<ConstraintKey> {
+fn constraint_key(cx: &mut Context, item: &Item<'_>, key: &str) -> Option<ConstraintKey> {
     if let Some(label) = label(cx, item, key) {
         return Some(ConstraintKey::Label(label));
     }
@@ -54,46 +54,46 @@ fn constraint_key(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<ConstraintK
         "node.platform.os" => ConstraintKey::Os,
         "node.platform.arch" => ConstraintKey::Arch,
         _ => {
-            cx.unknown_word(&item.place, key, &[&KEYS[..], &["node.labels.<label>"]].concat());
+            cx.unknown_value(&item.location, key, &[&KEYS[..], &["node.labels.<label>"]].concat());
             return None;
         }
     })
 }
 
 /// Extracts the label from `node.labels.<label>` or `engine.labels.<label>`.
-fn label(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<String> {
+fn label(cx: &mut Context, item: &Item<'_>, key: &str) -> Option<String> {
     let after = |prefix: &str| {
         let (head, label) = key.split_at_checked(prefix.len())?;
         (head.eq_ignore_ascii_case(prefix) && !label.is_empty()).then(|| label.to_owned())
     };
     let Some(label) = after("engine.labels.") else { return after("node.labels.") };
-    cx.warn(&item.place, format!("engine labels are not read; give the nodes the label {label}"));
+    cx.warn(&item.location, format!("engine labels are not supported; set the node label {label}"));
     Some(label)
 }
 
-fn check_role(cx: &mut Cx, item: &Item<'_>, equal: bool, value: &str) {
+fn check_role(cx: &mut Context, item: &Item<'_>, equal: bool, value: &str) {
     if !matches!(value, "manager" | "worker") {
-        cx.unknown_word(&item.place, value, &["manager", "worker"]);
+        cx.unknown_value(&item.location, value, &["manager", "worker"]);
     } else if equal == (value == "worker") {
-        let message = "only nodes that do not vote count as workers, and a small cluster may have \
+        let message = "only non-voting nodes count as workers, and a small cluster may have \
                        none; use a node label";
-        cx.warn(&item.place, message);
+        cx.warn(&item.location, message);
     }
 }
 
 /// Decodes the key `preferences`.
-pub(super) fn decode_preferences(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Preference> {
+pub(super) fn decode_preferences(cx: &mut Context, fields: &Fields<'_>) -> Vec<Preference> {
     let Some(item) = fields.get("preferences") else { return Vec::new() };
     item.list(cx).iter().filter_map(|item| preference(cx, item)).collect()
 }
 
-fn preference(cx: &mut Cx, item: &Item<'_>) -> Option<Preference> {
+fn preference(cx: &mut Context, item: &Item<'_>) -> Option<Preference> {
     let spread = item.map(cx, &PREFERENCE).require(cx, "spread")?;
-    let text = spread.word(cx)?;
+    let text = spread.non_blank(cx)?;
     let label = label(cx, &spread, &text);
     // Spreading over nodes is the default and needs no warning. Swarm also ignores other keys.
     if label.is_none() && !matches!(text.as_str(), "node.id" | "node.hostname") {
-        cx.warn(&spread.place, format!("ignored: expected node.labels.<label>, got \"{text}\""));
+        cx.warn(&spread.location, format!("ignored: expected node.labels.<label>, got \"{text}\""));
     }
     Some(Preference { label: label? })
 }

@@ -1,23 +1,28 @@
 //! Decodes the service fields that are passed to Docker unchanged: image, process, user, hosts and
 //! DNS, hooks and logging.
 
-use super::cx::{Cx, Fields, Item};
-use super::schema::{Schema, compose, g, h};
+use super::context::{Context, Fields, Item};
+use super::schema::{Schema, compose, honoured, privileged};
 use crate::{Problem, Reason};
 use jaco_model::Millis;
 use jaco_model::spec::{ContainerSpec, Hook, Logging, PullPolicy};
 use std::collections::BTreeMap;
 
-const HOOK: Schema =
-    compose(&[h("command"), h("environment"), g("privileged"), h("user"), h("working_dir")]);
-const LOGGING: Schema = compose(&[h("driver"), h("options")]);
+const HOOK: Schema = compose(&[
+    honoured("command"),
+    honoured("environment"),
+    privileged("privileged"),
+    honoured("user"),
+    honoured("working_dir"),
+]);
+const LOGGING: Schema = compose(&[honoured("driver"), honoured("options")]);
 
 /// Default of `stop_grace_period`.
 const STOP_GRACE: Millis = Millis::secs(10);
 
 /// Decodes the self-contained fields. Mounts, networks, healthcheck, resources and security have
 /// their own modules.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> ContainerSpec {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> ContainerSpec {
     check_isolation(cx, fields);
     ContainerSpec {
         image: image(cx, fields),
@@ -28,11 +33,11 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> ContainerSpec {
         environment: environment(cx, fields),
         labels: labels(cx, fields),
         annotations: fields.pairs(cx, "annotations"),
-        user: fields.word_unless_empty(cx, "user"),
+        user: fields.string_unless_empty(cx, "user"),
         group_add: fields.strings_unless_empty(cx, "group_add"),
-        working_dir: fields.word_unless_empty(cx, "working_dir"),
+        working_dir: fields.string_unless_empty(cx, "working_dir"),
         hostname: fields.unless_empty(cx, "hostname").and_then(|item| hostname(cx, &item)),
-        domainname: fields.word_unless_empty(cx, "domainname"),
+        domainname: fields.string_unless_empty(cx, "domainname"),
         init: fields.boolean(cx, "init"),
         stdin_open: fields.boolean(cx, "stdin_open").unwrap_or_default(),
         tty: fields.boolean(cx, "tty").unwrap_or_default(),
@@ -47,29 +52,33 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> ContainerSpec {
         post_start: hooks(cx, fields, "post_start"),
         pre_stop: hooks(cx, fields, "pre_stop"),
         logging: logging(cx, fields),
-        runtime: fields.word_unless_empty(cx, "runtime"),
+        runtime: fields.string_unless_empty(cx, "runtime"),
         storage_opt: fields.pairs(cx, "storage_opt"),
         ..ContainerSpec::default()
     }
 }
 
-fn image(cx: &mut Cx, fields: &Fields<'_>) -> String {
+fn image(cx: &mut Context, fields: &Fields<'_>) -> String {
     let Some(item) = fields.get("image") else { return String::new() };
-    let text = item.word(cx).unwrap_or_default();
+    let text = item.non_blank(cx).unwrap_or_default();
     let name = text.split(['@', ':']).next().unwrap_or_default();
     let legal = |c: char| c.is_ascii_alphanumeric() || "._-/:@[]+".contains(c);
     if text.is_empty() {
         return text;
     }
     if text.starts_with("http://") || text.starts_with("https://") {
-        cx.fail(&item.place, Reason::Format, "an image reference has no scheme");
+        cx.fail(
+            &item.location,
+            Reason::Format,
+            "an image reference must not start with http:// or https://",
+        );
     } else if text.ends_with(':') {
         let message =
-            format!("\"{text}\" has an empty tag; write one, or set its variable in .env");
-        cx.fail(&item.place, Reason::Format, message);
+            format!("\"{text}\" has an empty tag; add a tag, or set its variable in .env");
+        cx.fail(&item.location, Reason::Format, message);
     } else if !text.chars().all(legal) || text.ends_with([':', '@', '/']) || name.is_empty() {
         let message = format!("\"{text}\" is not an image reference such as nginx:1.27");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
     } else if !text.contains('/')
         && text.chars().any(|c| c.is_ascii_uppercase())
         && name != name.to_ascii_lowercase()
@@ -77,18 +86,21 @@ fn image(cx: &mut Cx, fields: &Fields<'_>) -> String {
         let message = format!("image name \"{name}\" must be lower case");
         let suggestion = name.to_ascii_lowercase();
         cx.push(
-            Problem::invalid(item.place.at, &item.place.path, Reason::Format, message)
+            Problem::invalid(item.location.at, &item.location.path, Reason::Format, message)
                 .suggest(text.replacen(name, &suggestion, 1)),
         );
     }
     text
 }
 
-fn pull_policy(cx: &mut Cx, fields: &Fields<'_>) -> PullPolicy {
+fn pull_policy(cx: &mut Context, fields: &Fields<'_>) -> PullPolicy {
     let Some(item) = fields.unless_empty(cx, "pull_policy") else { return PullPolicy::default() };
     let Some(text) = item.text(cx) else { return PullPolicy::default() };
     if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") {
-        cx.warn(&item.place, "the tag is looked up at every apply, and at no other time");
+        cx.warn(
+            &item.location,
+            "periodic pulls are not supported; the tag is resolved at each apply",
+        );
         return PullPolicy::default();
     }
     let words = [
@@ -101,69 +113,69 @@ fn pull_policy(cx: &mut Cx, fields: &Fields<'_>) -> PullPolicy {
     item.choice(cx, &words).unwrap_or_default()
 }
 
-fn platform(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let text = item.word(cx)?;
+fn platform(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let text = item.non_blank(cx)?;
     if matches!(text.as_str(), "amd64" | "x86_64" | "arm64" | "aarch64" | "arm") {
         return Some(format!("linux/{text}"));
     }
     let parts = text.split('/').count();
     if !(1..=3).contains(&parts) || text.split('/').any(str::is_empty) {
         let message = format!("expected os/arch such as linux/amd64, got \"{text}\"");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
     } else if text.split('/').next() == Some("windows") {
         let message = "not supported: nodes run Linux; use a linux/… image";
-        cx.fail(&item.place, Reason::Unsupported, message);
+        cx.fail(&item.location, Reason::Unsupported, message);
     }
     Some(text)
 }
 
-fn environment(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
+fn environment(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, String> {
     let Some(item) = fields.get("environment") else { return BTreeMap::new() };
     let environment = item.pairs(cx);
     for key in environment.keys().filter(|key| key.ends_with(' ')) {
-        let message = format!("\"{key}\" is not a variable name; remove the blank at its end");
-        cx.fail(&item.place, Reason::Format, message);
+        let message = format!("\"{key}\" is not a variable name; remove the trailing space");
+        cx.fail(&item.location, Reason::Format, message);
     }
     environment
 }
 
 /// Decodes `labels`, dropping those with the reserved prefix `jaco.` (except `jaco.io/`).
-fn labels(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, String> {
+fn labels(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, String> {
     let Some(item) = fields.get("labels") else { return BTreeMap::new() };
     let mut labels = item.pairs(cx);
     labels.retain(|key, _| {
-        let ours = key.starts_with("jaco.") && !key.starts_with("jaco.io/");
-        if ours {
-            cx.warn(&item.place, format!("label {key} is set by the system, yours is ignored"));
+        let is_reserved = key.starts_with("jaco.") && !key.starts_with("jaco.io/");
+        if is_reserved {
+            cx.warn(&item.location, format!("ignored: label {key} is reserved for JACO"));
         }
-        !ours
+        !is_reserved
     });
     labels
 }
 
-fn hostname(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let text = item.word(cx)?;
-    let sample = super::templates::sample(cx, &item.place, &text)?;
+fn hostname(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let text = item.non_blank(cx)?;
+    let sample = super::templates::sample(cx, &item.location, &text)?;
     // Deliberately lenient: the engine accepts any string, and media servers use the hostname as a
     // display name.
     if sample.len() > 253 || sample.contains(char::is_control) {
-        cx.fail(&item.place, Reason::Format, format!("\"{text}\" is not a hostname"));
+        cx.fail(&item.location, Reason::Format, format!("\"{text}\" is not a hostname"));
     }
     Some(text)
 }
 
 /// Decodes a list of `host:address` or `host=address`, or a map. A host may have several addresses.
-fn extra_hosts(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
+fn extra_hosts(cx: &mut Context, fields: &Fields<'_>) -> Vec<String> {
     let Some(item) = fields.get("extra_hosts") else { return Vec::new() };
     let mut hosts = Vec::new();
     if item.is_list() {
-        for entry in item.filled(cx) {
+        for entry in item.non_empty_items(cx) {
             let Some(text) = entry.text(cx) else { continue };
             // Try `=` first, because IPv6 addresses contain colons.
             let pair = text.split_once('=').or_else(|| text.split_once(':'));
             let Some((host, address)) = pair else {
                 let message = format!("expected host:address, got \"{text}\"");
-                cx.fail(&entry.place, Reason::Format, message);
+                cx.fail(&entry.location, Reason::Format, message);
                 continue;
             };
             hosts.extend(address.split(',').filter_map(|one| extra_host(cx, &entry, host, one)));
@@ -178,55 +190,55 @@ fn extra_hosts(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
     hosts
 }
 
-fn extra_host(cx: &mut Cx, item: &Item<'_>, host: &str, address: &str) -> Option<String> {
+fn extra_host(cx: &mut Context, item: &Item<'_>, host: &str, address: &str) -> Option<String> {
     let bare = address.trim().trim_start_matches('[').trim_end_matches(']');
     if bare.is_empty() {
-        cx.warn(&item.place, format!("ignored: {host} has no address"));
+        cx.warn(&item.location, format!("ignored: {host} has no address"));
         return None;
     }
     if bare != "host-gateway" && bare.parse::<std::net::IpAddr>().is_err() {
         let message = format!("\"{bare}\" is neither an address nor host-gateway");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
         return None;
     }
     Some(format!("{}:{bare}", host.trim()))
 }
 
-fn dns(cx: &mut Cx, fields: &Fields<'_>) -> Vec<String> {
+fn dns(cx: &mut Context, fields: &Fields<'_>) -> Vec<String> {
     let Some(item) = fields.get("dns") else { return Vec::new() };
     let mut servers = Vec::new();
     for server in item.one_or_many() {
         let Some(text) = server.text(cx).filter(|text| !text.is_empty()) else { continue };
         servers.push(text.to_owned());
         if text.parse::<std::net::IpAddr>().is_err() {
-            let message = format!("a name server is an address, got \"{text}\"");
-            cx.fail(&server.place, Reason::Format, message);
+            let message = format!("a name server must be an IP address, got \"{text}\"");
+            cx.fail(&server.location, Reason::Format, message);
         }
     }
     servers
 }
 
 /// Decodes a MAC address and normalises it to lower case with colons.
-pub(super) fn mac_address(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let text = item.word(cx)?;
+pub(super) fn mac_address(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let text = item.non_blank(cx)?;
     let parts: Vec<&str> = text.split([':', '-']).collect();
     let hex = |part: &&str| part.len() == 2 && part.bytes().all(|b| b.is_ascii_hexdigit());
     if parts.len() != 6 || !parts.iter().all(hex) {
         let message = format!("expected a MAC address such as 02:42:ac:11:00:02, got \"{text}\"");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
         return None;
     }
     Some(parts.join(":").to_ascii_lowercase())
 }
 
 /// Decodes a signal written as `SIGTERM`, `TERM` or a number.
-fn signal(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
+fn signal(cx: &mut Context, item: &Item<'_>) -> Option<String> {
     const NAMES: [&str; 31] = [
         "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
         "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
         "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
     ];
-    let text = item.word(cx)?;
+    let text = item.non_blank(cx)?;
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
     let number = text.parse::<u8>().is_ok_and(|number| (1..=64).contains(&number));
@@ -234,7 +246,7 @@ fn signal(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     if !number && !realtime && !NAMES.contains(&name) {
         let message = format!("unknown signal \"{text}\"");
         let mut problem =
-            Problem::invalid(item.place.at, &item.place.path, Reason::Unknown, message);
+            Problem::invalid(item.location.at, &item.location.path, Reason::Unknown, message);
         problem.suggestion = cx.nearest(name, NAMES).map(|name| format!("SIG{name}"));
         cx.push(problem);
         return None;
@@ -242,23 +254,23 @@ fn signal(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     Some(text)
 }
 
-fn hooks(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Vec<Hook> {
+fn hooks(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Vec<Hook> {
     let Some(item) = fields.get(key) else { return Vec::new() };
     item.list(cx).iter().filter_map(|hook| decode_hook(cx, hook)).collect()
 }
 
-fn decode_hook(cx: &mut Cx, item: &Item<'_>) -> Option<Hook> {
+fn decode_hook(cx: &mut Context, item: &Item<'_>) -> Option<Hook> {
     let fields = item.map(cx, &HOOK);
     Some(Hook {
         command: fields.require(cx, "command")?.command(cx)?,
-        user: fields.word_unless_empty(cx, "user"),
+        user: fields.string_unless_empty(cx, "user"),
         privileged: fields.boolean(cx, "privileged").unwrap_or_default(),
-        working_dir: fields.word_unless_empty(cx, "working_dir"),
+        working_dir: fields.string_unless_empty(cx, "working_dir"),
         environment: fields.pairs(cx, "environment"),
     })
 }
 
-fn logging(cx: &mut Cx, fields: &Fields<'_>) -> Logging {
+fn logging(cx: &mut Context, fields: &Fields<'_>) -> Logging {
     let Some(item) = fields.get("logging") else { return Logging::default() };
     let fields = item.map(cx, &LOGGING);
     if fields.is_empty() {
@@ -266,15 +278,15 @@ fn logging(cx: &mut Cx, fields: &Fields<'_>) -> Logging {
     }
     let default = Logging::default();
     Logging {
-        driver: fields.word_unless_empty(cx, "driver").unwrap_or(default.driver),
+        driver: fields.string_unless_empty(cx, "driver").unwrap_or(default.driver),
         options: fields.pairs(cx, "options"),
     }
 }
 
-fn check_isolation(cx: &mut Cx, fields: &Fields<'_>) {
+fn check_isolation(cx: &mut Context, fields: &Fields<'_>) {
     let Some(item) = fields.unless_empty(cx, "isolation") else { return };
     if item.text(cx).is_some_and(|text| text != "default") {
-        let message = "not supported: only Windows has it; leave it out";
-        cx.fail(&item.place, Reason::Unsupported, message);
+        let message = "not supported: Windows only; remove it";
+        cx.fail(&item.location, Reason::Unsupported, message);
     }
 }

@@ -1,7 +1,7 @@
 //! Decodes `deploy` and `restart` of a service.
 
-use super::cx::{Cx, Fields, Item, Spot};
-use super::schema::{Schema, compose, h, s};
+use super::context::{Context, Fields, Item, Spanned};
+use super::schema::{Schema, compose, honoured, no_effect};
 use super::{constraints, devices};
 use crate::Reason;
 use jaco_model::Millis;
@@ -12,33 +12,42 @@ use jaco_model::spec::{
 use std::collections::BTreeMap;
 
 const DEPLOY: Schema = compose(&[
-    s("endpoint_mode"),
-    h("labels"),
-    h("mode"),
-    h("placement"),
-    h("replicas"),
-    h("resources"),
-    h("restart_policy"),
-    h("rollback_config"),
-    h("update_config"),
+    no_effect("endpoint_mode"),
+    honoured("labels"),
+    honoured("mode"),
+    honoured("placement"),
+    honoured("replicas"),
+    honoured("resources"),
+    honoured("restart_policy"),
+    honoured("rollback_config"),
+    honoured("update_config"),
 ]);
 const PLACEMENT: Schema =
-    compose(&[h("constraints"), h("max_replicas_per_node"), h("preferences")]);
-const RESOURCES: Schema = compose(&[h("limits"), h("reservations")]);
-const LIMITS: Schema = compose(&[h("cpus"), h("memory"), h("pids")]);
-const RESERVATIONS: Schema =
-    compose(&[h("cpus"), h("devices"), h("generic_resources"), h("memory")]);
-const GENERIC: Schema = compose(&[h("discrete_resource_spec")]);
-const DISCRETE: Schema = compose(&[h("kind"), h("value")]);
-const UPDATE: Schema = compose(&[
-    h("delay"),
-    h("failure_action"),
-    h("max_failure_ratio"),
-    h("monitor"),
-    h("order"),
-    h("parallelism"),
+    compose(&[honoured("constraints"), honoured("max_replicas_per_node"), honoured("preferences")]);
+const RESOURCES: Schema = compose(&[honoured("limits"), honoured("reservations")]);
+const LIMITS: Schema = compose(&[honoured("cpus"), honoured("memory"), honoured("pids")]);
+const RESERVATIONS: Schema = compose(&[
+    honoured("cpus"),
+    honoured("devices"),
+    honoured("generic_resources"),
+    honoured("memory"),
 ]);
-const RESTART: Schema = compose(&[h("condition"), h("delay"), h("max_attempts"), h("window")]);
+const GENERIC: Schema = compose(&[honoured("discrete_resource_spec")]);
+const DISCRETE: Schema = compose(&[honoured("kind"), honoured("value")]);
+const UPDATE: Schema = compose(&[
+    honoured("delay"),
+    honoured("failure_action"),
+    honoured("max_failure_ratio"),
+    honoured("monitor"),
+    honoured("order"),
+    honoured("parallelism"),
+]);
+const RESTART: Schema = compose(&[
+    honoured("condition"),
+    honoured("delay"),
+    honoured("max_attempts"),
+    honoured("window"),
+]);
 /// Swarm's values, plus the values of `restart`, which docker compose also accepts here.
 const CONDITIONS: [(&str, RestartCondition); 6] = [
     ("any", RestartCondition::Any),
@@ -62,8 +71,8 @@ pub(super) enum Mode {
 /// Everything under `deploy`, before defaults.
 #[derive(Debug, Default)]
 pub(super) struct Deploy {
-    pub(super) mode: Option<Spot<Mode>>,
-    pub(super) replicas: Option<Spot<u32>>,
+    pub(super) mode: Option<Spanned<Mode>>,
+    pub(super) replicas: Option<Spanned<u32>>,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) constraints: Vec<Constraint>,
     pub(super) preferences: Vec<Preference>,
@@ -91,7 +100,7 @@ pub(super) struct Limits {
 pub(super) struct Policy {
     pub(super) parallelism: Option<u32>,
     pub(super) delay: Option<Millis>,
-    pub(super) order: Option<Spot<UpdateOrder>>,
+    pub(super) order: Option<Spanned<UpdateOrder>>,
     pub(super) monitor: Option<Millis>,
     pub(super) failure_action: Option<FailureAction>,
     pub(super) max_failure_ppm: Option<u32>,
@@ -110,12 +119,12 @@ impl Deploy {
 }
 
 /// Decodes `deploy`.
-pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Deploy {
+pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Deploy {
     let Some(item) = service.get("deploy") else { return Deploy::default() };
     let fields = item.map(cx, &DEPLOY);
     let mut deploy = Deploy {
         mode: fields.unless_empty(cx, "mode").and_then(|item| mode(cx, &item)),
-        replicas: fields.get("replicas").and_then(|item| Some(item.spot(item.count(cx, 0)?))),
+        replicas: fields.get("replicas").and_then(|item| Some(item.spanned(item.count(cx, 0)?))),
         labels: fields.pairs(cx, "labels"),
         limits: fields.get("resources").map(|item| limits(cx, &item)).unwrap_or_default(),
         update: fields.get("update_config").map(|item| policy(cx, &item)).unwrap_or_default(),
@@ -127,21 +136,21 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Deploy {
         let placement = item.map(cx, &PLACEMENT);
         deploy.constraints = constraints::decode(cx, &placement);
         deploy.preferences = constraints::decode_preferences(cx, &placement);
-        let most = placement.count(cx, "max_replicas_per_node", 0);
-        deploy.max_per_node = most.filter(|most| *most > 0);
+        let max = placement.count(cx, "max_replicas_per_node", 0);
+        deploy.max_per_node = max.filter(|max| *max > 0);
     }
     check_endpoint_mode(cx, &fields);
     deploy
 }
 
-fn check_endpoint_mode(cx: &mut Cx, fields: &Fields<'_>) {
+fn check_endpoint_mode(cx: &mut Context, fields: &Fields<'_>) {
     let Some(item) = fields.unless_empty(cx, "endpoint_mode") else { return };
     if item.choice(cx, &[("dnsrr", false), ("vip", true)]) == Some(true) {
-        cx.warn(&item.place, "ignored: names resolve to the addresses of all ready replicas");
+        cx.warn(&item.location, "ignored: names resolve to the addresses of all ready replicas");
     }
 }
 
-fn mode(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<Mode>> {
+fn mode(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<Mode>> {
     let mode = item.choice(
         cx,
         &[
@@ -152,12 +161,12 @@ fn mode(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<Mode>> {
         ],
     )?;
     if matches!(mode, Mode::ReplicatedJob | Mode::GlobalJob) {
-        cx.later(&item.place, "a job");
+        cx.not_implemented(&item.location, "a job");
     }
-    Some(item.spot(mode))
+    Some(item.spanned(mode))
 }
 
-fn limits(cx: &mut Cx, item: &Item<'_>) -> Limits {
+fn limits(cx: &mut Context, item: &Item<'_>) -> Limits {
     let fields = item.map(cx, &RESOURCES);
     let mut limits = Limits::default();
     if let Some(item) = fields.get("limits") {
@@ -182,16 +191,16 @@ fn limits(cx: &mut Cx, item: &Item<'_>) -> Limits {
 }
 
 /// Decodes a memory limit in bytes. 0 and -1 mean unlimited.
-pub(super) fn memory_limit(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
+pub(super) fn memory_limit(cx: &mut Context, item: &Item<'_>) -> Option<i64> {
     item.text(cx).filter(|text| *text != "-1")?;
     let bytes = item.size(cx).filter(|bytes| *bytes != 0)?;
     if bytes < 6 << 20 {
-        cx.fail(&item.place, Reason::Range, "Docker needs a memory limit of at least 6m");
+        cx.fail(&item.location, Reason::Range, "Docker needs a memory limit of at least 6m");
     }
     Some(bytes)
 }
 
-fn generic_resources(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, u64> {
+fn generic_resources(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, u64> {
     let Some(item) = fields.get("generic_resources") else { return BTreeMap::new() };
     let mut resources = BTreeMap::new();
     for item in item.list(cx) {
@@ -199,14 +208,14 @@ fn generic_resources(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, u64> 
             continue;
         };
         let fields = spec.map(cx, &DISCRETE);
-        let kind = fields.require(cx, "kind").and_then(|item| item.word(cx));
+        let kind = fields.require(cx, "kind").and_then(|item| item.non_blank(cx));
         let value = fields.require(cx, "value").and_then(|item| item.count(cx, 1));
         resources.extend(kind.zip(value.map(u64::from)));
     }
     resources
 }
 
-fn policy(cx: &mut Cx, item: &Item<'_>) -> Policy {
+fn policy(cx: &mut Context, item: &Item<'_>) -> Policy {
     let fields = item.map(cx, &UPDATE);
     let orders = [("start-first", UpdateOrder::StartFirst), ("stop-first", UpdateOrder::StopFirst)];
     let actions = [
@@ -219,7 +228,7 @@ fn policy(cx: &mut Cx, item: &Item<'_>) -> Policy {
         delay: fields.duration(cx, "delay"),
         order: fields
             .unless_empty(cx, "order")
-            .and_then(|item| Some(item.spot(item.choice(cx, &orders)?))),
+            .and_then(|item| Some(item.spanned(item.choice(cx, &orders)?))),
         monitor: fields.duration(cx, "monitor"),
         failure_action: fields.choice_unless_empty(cx, "failure_action", &actions),
         max_failure_ppm: fields.get("max_failure_ratio").and_then(|item| item.ppm(cx)),
@@ -236,7 +245,7 @@ pub(super) fn default_restart(condition: RestartCondition) -> RestartPolicy {
     }
 }
 
-fn restart_policy(cx: &mut Cx, item: &Item<'_>) -> RestartPolicy {
+fn restart_policy(cx: &mut Context, item: &Item<'_>) -> RestartPolicy {
     let fields = item.map(cx, &RESTART);
     let condition = fields.choice_unless_empty(cx, "condition", &CONDITIONS);
     let mut policy = default_restart(condition.unwrap_or(RestartCondition::Any));
@@ -247,7 +256,7 @@ fn restart_policy(cx: &mut Cx, item: &Item<'_>) -> RestartPolicy {
 }
 
 /// Decodes the service-level `restart`.
-pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<RestartPolicy> {
+pub(super) fn decode_restart(cx: &mut Context, service: &Fields<'_>) -> Option<RestartPolicy> {
     let item = service.unless_empty(cx, "restart")?;
     let text = item.text(cx)?;
     let (word, attempts) = match text.split_once(':') {
@@ -261,7 +270,7 @@ pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<Restar
         "no" | "none" | "false" | "off" => RestartCondition::None,
         _ => {
             let words = ["no", "always", "on-failure", "unless-stopped"];
-            cx.unknown_word(&item.place, word, &words);
+            cx.unknown_value(&item.location, word, &words);
             return None;
         }
     };
@@ -270,7 +279,7 @@ pub(super) fn decode_restart(cx: &mut Cx, service: &Fields<'_>) -> Option<Restar
         let parsed = attempts.parse::<u32>().ok();
         if parsed.is_none() || condition != RestartCondition::OnFailure {
             let message = format!("expected on-failure:<attempts>, got \"{text}\"");
-            cx.fail(&item.place, Reason::Format, message);
+            cx.fail(&item.location, Reason::Format, message);
         }
         policy.max_attempts = parsed.filter(|attempts| *attempts > 0);
     }

@@ -1,19 +1,24 @@
 //! Decodes host device mappings and device requests such as GPUs.
 
-use super::cx::{Cx, Fields, Item};
-use super::schema::{Schema, compose, h};
+use super::context::{Context, Fields, Item};
+use super::schema::{Schema, compose, honoured};
 use super::units::split_device;
 use crate::Reason;
 use jaco_model::spec::{DeviceMapping, DeviceRequest, Resources};
 
-const DEVICE: Schema = compose(&[h("permissions"), h("source"), h("target")]);
-const REQUEST: Schema =
-    compose(&[h("capabilities"), h("count"), h("device_ids"), h("driver"), h("options")]);
+const DEVICE: Schema = compose(&[honoured("permissions"), honoured("source"), honoured("target")]);
+const REQUEST: Schema = compose(&[
+    honoured("capabilities"),
+    honoured("count"),
+    honoured("device_ids"),
+    honoured("driver"),
+    honoured("options"),
+]);
 
 /// Adds `devices` and `gpus` of a service.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, resources: &mut Resources) {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>, resources: &mut Resources) {
     if let Some(item) = fields.get("devices") {
-        for device in item.filled(cx) {
+        for device in item.non_empty_items(cx) {
             decode_device(cx, &device, resources);
         }
     }
@@ -22,9 +27,9 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, resources: &mut Resources
     }
 }
 
-fn decode_device(cx: &mut Cx, item: &Item<'_>, resources: &mut Resources) {
+fn decode_device(cx: &mut Context, item: &Item<'_>, resources: &mut Resources) {
     if !item.is_map() {
-        let Some(text) = item.word(cx) else { return };
+        let Some(text) = item.non_blank(cx) else { return };
         // A Container Device Interface (CDI) name, such as `nvidia.com/gpu=all`.
         if !text.starts_with('/') && text.contains('=') {
             return resources.device_requests.push(DeviceRequest {
@@ -33,19 +38,21 @@ fn decode_device(cx: &mut Cx, item: &Item<'_>, resources: &mut Resources) {
                 ..DeviceRequest::default()
             });
         }
-        return resources.devices.extend(short(cx, item, &text));
+        return resources.devices.extend(decode_short(cx, item, &text));
     }
     let fields = item.map(cx, &DEVICE);
-    let Some(source) = fields.require(cx, "source").and_then(|item| item.word(cx)) else { return };
-    let target = fields.word(cx, "target").unwrap_or_else(|| source.clone());
-    let permissions = fields.word(cx, "permissions").unwrap_or_else(|| "rwm".to_owned());
+    let Some(source) = fields.require(cx, "source").and_then(|item| item.non_blank(cx)) else {
+        return;
+    };
+    let target = fields.non_blank(cx, "target").unwrap_or_else(|| source.clone());
+    let permissions = fields.non_blank(cx, "permissions").unwrap_or_else(|| "rwm".to_owned());
     resources.devices.extend(mapping(cx, item, source, target, permissions));
 }
 
 /// `/dev/host[:/dev/container][:rwm]`.
-fn short(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<DeviceMapping> {
+fn decode_short(cx: &mut Context, item: &Item<'_>, text: &str) -> Option<DeviceMapping> {
     if text.starts_with(':') {
-        cx.warn(&item.place, "ignored: the device of the host is empty");
+        cx.warn(&item.location, "ignored: the host device path is empty");
         return None;
     }
     let [source, target, permissions] = split_device(text).unwrap_or_default();
@@ -53,7 +60,7 @@ fn short(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<DeviceMapping> {
 }
 
 fn mapping(
-    cx: &mut Cx,
+    cx: &mut Context,
     item: &Item<'_>,
     source: String,
     target: String,
@@ -63,14 +70,14 @@ fn mapping(
     let known = !permissions.is_empty() && permissions.chars().all(|c| "rwm".contains(c));
     if !paths || !known {
         let message = "expected /dev/host[:/dev/container][:rwm]";
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
         return None;
     }
     Some(DeviceMapping { source, target, permissions })
 }
 
 /// Decodes `gpus`: `all`, or a list of requests whose capability defaults to `gpu`.
-fn gpus(cx: &mut Cx, item: &Item<'_>) -> Vec<DeviceRequest> {
+fn gpus(cx: &mut Context, item: &Item<'_>) -> Vec<DeviceRequest> {
     if item.is_scalar() {
         let all = DeviceRequest {
             count: Some(-1),
@@ -87,15 +94,15 @@ fn gpus(cx: &mut Cx, item: &Item<'_>) -> Vec<DeviceRequest> {
 }
 
 /// Decodes one entry of `gpus` or `deploy.resources.reservations.devices`.
-pub(super) fn request(cx: &mut Cx, item: &Item<'_>) -> DeviceRequest {
+pub(super) fn request(cx: &mut Context, item: &Item<'_>) -> DeviceRequest {
     let fields = item.map(cx, &REQUEST);
     let device_ids = fields.strings(cx, "device_ids");
     let count = fields.get("count").and_then(|item| count(cx, &item));
     if count.is_some() && !device_ids.is_empty() {
-        cx.fail(&item.place, Reason::Conflict, "count and device_ids exclude each other");
+        cx.fail(&item.location, Reason::Conflict, "count and device_ids are mutually exclusive");
     }
     DeviceRequest {
-        driver: fields.word_unless_empty(cx, "driver"),
+        driver: fields.string_unless_empty(cx, "driver"),
         // Without a count or ids, all devices (-1) are requested.
         count: count.or(device_ids.is_empty().then_some(-1)),
         device_ids,
@@ -104,6 +111,6 @@ pub(super) fn request(cx: &mut Cx, item: &Item<'_>) -> DeviceRequest {
     }
 }
 
-fn count(cx: &mut Cx, item: &Item<'_>) -> Option<i64> {
+fn count(cx: &mut Context, item: &Item<'_>) -> Option<i64> {
     if matches!(item.text(cx)?, "all" | "-1") { Some(-1) } else { item.int(cx, 1..=1024) }
 }

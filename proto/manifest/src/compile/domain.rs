@@ -2,7 +2,7 @@
 //!
 //! Internationalised names follow UTS 46 without transitional mappings, as browsers do.
 
-use super::cx::{Cx, Item};
+use super::context::{Context, Item};
 use crate::Reason;
 use idna::AsciiDenyList;
 use jaco_model::name::ANY_HOST;
@@ -13,13 +13,13 @@ use std::net::IpAddr;
 const LABEL_MAX: usize = 63;
 
 /// Decodes a hostname, `*.<hostname>` or `*` to lower-case ASCII without a trailing dot.
-pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let text = item.word(cx)?;
+pub(super) fn decode(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let text = item.non_blank(cx)?;
     match parse(&text) {
         Ok(domain) => Some(domain),
-        Err(fault) => {
-            let message = format!("\"{text}\" is not a domain: {fault}");
-            cx.fail(&item.place, Reason::Format, message);
+        Err(error) => {
+            let message = format!("\"{text}\" is not a valid domain: {error}");
+            cx.fail(&item.location, Reason::Format, message);
             None
         }
     }
@@ -28,18 +28,19 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
 fn parse(text: &str) -> Result<String, Cow<'static, str>> {
     let lower = text.to_ascii_lowercase();
     if lower.contains("://") {
-        return Err("leave the scheme out".into());
+        return Err("remove the scheme".into());
     }
     if lower.contains('/') {
-        return Err("a path goes into path".into());
+        return Err("move the path to the path key".into());
     }
-    let ascii = ascii(&lower).ok_or("it has characters that no international name may have")?;
+    let ascii =
+        ascii(&lower).ok_or("it contains characters that are not allowed in domain names")?;
     let domain = ascii.trim_end_matches('.');
     if domain.parse::<IpAddr>().is_ok() {
-        return Err("an address has no certificate".into());
+        return Err("an IP address cannot get a certificate".into());
     }
     if domain.contains(':') {
-        return Err("leave the port out".into());
+        return Err("remove the port".into());
     }
     if domain == ANY_HOST {
         return Ok(domain.to_owned());
@@ -52,8 +53,8 @@ fn parse(text: &str) -> Result<String, Cow<'static, str>> {
     if length > 253 {
         return Err(format!("it is longer than 253 characters ({length})").into());
     }
-    if let Some(fault) = bare.split('.').find_map(|label| label_fault(label, lower.is_ascii())) {
-        return Err(fault);
+    if let Some(error) = bare.split('.').find_map(|label| label_error(label, lower.is_ascii())) {
+        return Err(error);
     }
     if !bare.contains('.') {
         return Err("it needs at least two labels".into());
@@ -61,20 +62,22 @@ fn parse(text: &str) -> Result<String, Cow<'static, str>> {
     Ok(domain.to_owned())
 }
 
-fn label_fault(label: &str, is_written: bool) -> Option<Cow<'static, str>> {
+fn label_error(label: &str, was_ascii: bool) -> Option<Cow<'static, str>> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if label.is_empty() {
-        return Some("there is nothing between two dots or beside one".into());
+        return Some("it has an empty label; remove the extra dot".into());
     }
-    if label.len() > LABEL_MAX && !is_written {
+    if label.len() > LABEL_MAX && !was_ascii {
         let length = label.len();
-        return Some(format!("the ASCII form of a label has {length} letters, 63 at most").into());
+        return Some(
+            format!("the ASCII form of a label has {length} characters; the limit is 63").into(),
+        );
     }
     let is_label = label.len() <= LABEL_MAX
         && label.chars().all(is_legal)
         && !label.starts_with('-')
         && !label.ends_with('-');
-    (!is_label).then_some("each label has 1 to 63 letters, digits or dashes".into())
+    (!is_label).then_some("each label must have 1 to 63 letters, digits or dashes".into())
 }
 
 /// Converts a hostname to ASCII (Punycode); ASCII input is returned unchanged. Returns `None` if it
@@ -90,7 +93,7 @@ pub(super) fn ascii(host: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Formats a domain for messages. Internationalised names are shown in both Unicode and ASCII.
-pub(super) fn shown(domain: &str) -> Cow<'_, str> {
+pub(super) fn display(domain: &str) -> Cow<'_, str> {
     let (star, bare) = domain.strip_prefix("*.").map_or(("", domain), |bare| ("*.", bare));
     match idna::domain_to_unicode(bare) {
         (unicode, Ok(())) if unicode != bare => format!("{star}{unicode} ({domain})").into(),
@@ -99,14 +102,14 @@ pub(super) fn shown(domain: &str) -> Cow<'_, str> {
 }
 
 /// Returns the reason why no CA would issue a certificate for the domain, if any.
-pub(super) fn uncertifiable(domain: &str) -> Option<&'static str> {
+pub(super) fn certificate_blocker(domain: &str) -> Option<&'static str> {
     let bare = domain.strip_prefix("*.").unwrap_or(domain);
     if bare.contains('_') {
-        Some("a certificate cannot have a name with _")
+        Some("certificate names cannot contain _")
     } else if idna::domain_to_ascii_cow(bare.as_bytes(), AsciiDenyList::EMPTY).is_err() {
-        Some("a label that begins with xn-- is not the form of an international name")
+        Some("a label starts with xn-- but is not valid Punycode")
     } else if bare.rsplit('.').next().is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit())) {
-        Some("the last label is a number, which browsers take for an address")
+        Some("the last label is a number, so browsers treat the name as an IP address")
     } else {
         None
     }
@@ -131,19 +134,19 @@ mod tests {
             ("my_app.example.com", Ok("my_app.example.com")),
             ("*", Ok("*")),
             ("example.com..", Ok("example.com")),
-            ("example..com", Err("nothing between two dots")),
-            (".example.com", Err("nothing between two dots")),
-            (".", Err("nothing between two dots")),
-            ("bücher..example", Err("nothing between two dots")),
+            ("example..com", Err("empty label")),
+            (".example.com", Err("empty label")),
+            (".", Err("empty label")),
+            ("bücher..example", Err("empty label")),
             ("bü cher.example", Err("letters, digits or dashes")),
             ("bücher.example/x", Err("path")),
             ("b\u{fffd}.example", Err("characters")),
             ("１９２.0.2.1", Err("address")),
-            (&long, Err("63 at most")),
+            (&long, Err("the limit is 63")),
         ] {
             match (parse(written), domain) {
                 (Ok(found), Ok(domain)) => assert_eq!(found, domain, "{written}"),
-                (Err(fault), Err(part)) => assert!(fault.contains(part), "{written}: {fault}"),
+                (Err(error), Err(part)) => assert!(error.contains(part), "{written}: {error}"),
                 (found, _) => panic!("{written}: {found:?}"),
             }
         }
@@ -151,9 +154,12 @@ mod tests {
 
     #[test]
     fn messages_show_both_forms() {
-        assert_eq!(shown("*.xn--bcher-kva.example"), "*.bücher.example (*.xn--bcher-kva.example)");
-        assert_eq!(shown("shop.example.com"), "shop.example.com");
-        assert_eq!(shown("xn--a.example"), "xn--a.example");
+        assert_eq!(
+            display("*.xn--bcher-kva.example"),
+            "*.bücher.example (*.xn--bcher-kva.example)"
+        );
+        assert_eq!(display("shop.example.com"), "shop.example.com");
+        assert_eq!(display("xn--a.example"), "xn--a.example");
     }
 
     #[test]
@@ -167,7 +173,7 @@ mod tests {
             ("*.example.com", None),
             ("a--b.r3---sn.example.com", None),
         ] {
-            let found = uncertifiable(domain);
+            let found = certificate_blocker(domain);
             assert_eq!(found.is_some(), part.is_some(), "{domain}: {found:?}");
             assert!(found.unwrap_or_default().contains(part.unwrap_or_default()), "{domain}");
         }

@@ -11,68 +11,68 @@
 //! system is accessed only through [`Input::path_kind`].
 
 mod admission;
-mod assemble;
 mod binds;
 mod build;
+mod cluster;
+#[cfg(test)]
+mod compose_fields_doc;
 mod constraints;
 mod container;
-mod cx;
-mod depends;
+mod context;
+mod dependency_graph;
+mod depends_on;
 mod deploy;
 mod devices;
+mod dns_providers;
 mod domain;
-mod graph;
-mod health;
+mod healthcheck;
 #[cfg(test)]
-mod interface;
-#[cfg(test)]
-mod manual;
+mod interface_test;
 mod mounts;
 mod networks;
-mod objects;
-mod options;
+mod pipeline;
 mod port_checks;
 mod ports;
 mod probe;
 mod project_paths;
-mod providers;
-mod resolve;
+mod resolve_mounts;
+mod resolve_service;
 mod resources;
 mod route_access;
 mod route_checks;
 mod route_headers;
 mod route_keys;
 mod route_labels;
-#[cfg(test)]
-mod route_manual;
 mod route_options;
 mod route_path;
 mod route_secrets;
 mod route_warnings;
 mod routes;
+#[cfg(test)]
+mod routes_doc;
 mod scalar;
 mod schedule;
 mod schema;
+mod secrets_configs;
 mod security;
 mod service;
 mod service_index;
 mod service_keys;
-mod site;
-mod storage;
+mod service_options;
 mod suggest;
 mod templates;
-mod top;
+mod top_level;
 pub(crate) mod units;
 mod volumes;
 
 pub use admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
-pub use assemble::compile;
 pub use build::Build;
-pub use cx::Field;
+pub use cluster::Site;
+pub use context::Field;
 pub use jaco_model::view::PathKind;
-pub use objects::ObjectSource;
+pub use pipeline::compile;
 pub use schema::Treatment;
-pub use site::Site;
+pub use secrets_configs::ObjectSource;
 pub use units::duration as parse_duration;
 
 use crate::node::{Node, Position};
@@ -200,7 +200,7 @@ pub enum UploadSource {
 }
 
 impl Upload {
-    fn new(source: UploadSource, place: &cx::Place) -> Upload {
-        Upload { source, at: place.at, field: place.path.clone() }
+    fn new(source: UploadSource, location: &context::Location) -> Upload {
+        Upload { source, at: location.at, field: location.path.clone() }
     }
 }

@@ -1,8 +1,8 @@
 //! Decodes the mounts of a service: `volumes`, `tmpfs` and `volumes_from`.
 
 use super::binds;
-use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::schema::{Schema, closed, compose, h, s};
+use super::context::{Context, Fields, Item, Location, Spanned};
+use super::schema::{Schema, closed, compose, honoured, no_effect};
 use super::service::VolumesFrom;
 use crate::{Problem, Reason};
 use jaco_model::ServiceName;
@@ -10,23 +10,27 @@ use jaco_model::spec::{Mount, MountKind};
 use std::collections::BTreeMap;
 
 const MOUNT: Schema = compose(&[
-    h("bind"),
-    s("consistency"),
-    h("image"),
-    h("read_only"),
-    h("source"),
-    h("target"),
-    h("tmpfs"),
-    h("type"),
-    h("volume"),
-    h("x-jaco"),
+    honoured("bind"),
+    no_effect("consistency"),
+    honoured("image"),
+    honoured("read_only"),
+    honoured("source"),
+    honoured("target"),
+    honoured("tmpfs"),
+    honoured("type"),
+    honoured("volume"),
+    honoured("x-jaco"),
 ]);
-const BIND: Schema =
-    compose(&[h("create_host_path"), h("propagation"), h("recursive"), h("selinux")]);
-const VOLUME: Schema = compose(&[h("labels"), h("nocopy"), h("subpath")]);
-const TMPFS: Schema = compose(&[h("mode"), h("size")]);
-const IMAGE: Schema = compose(&[h("subpath")]);
-const EXTENSION: Schema = closed(&[h("seed")]);
+const BIND: Schema = compose(&[
+    honoured("create_host_path"),
+    honoured("propagation"),
+    honoured("recursive"),
+    honoured("selinux"),
+]);
+const VOLUME: Schema = compose(&[honoured("labels"), honoured("nocopy"), honoured("subpath")]);
+const TMPFS: Schema = compose(&[honoured("mode"), honoured("size")]);
+const IMAGE: Schema = compose(&[honoured("subpath")]);
+const EXTENSION: Schema = closed(&[honoured("seed")]);
 
 /// Options that the engine sets on every tmpfs.
 const TMPFS_DEFAULTS: [&str; 5] = ["defaults", "rw", "noexec", "nosuid", "nodev"];
@@ -78,36 +82,39 @@ impl From<Mount> for MountDraft {
 }
 
 /// Decodes `volumes` and `tmpfs`.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<MountDraft>> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<MountDraft>> {
     let mut mounts = Vec::new();
     for entry in fields.get("volumes").map(|item| item.list(cx)).unwrap_or_default() {
-        let draft = if entry.is_map() { long(cx, &entry) } else { short(cx, &entry) };
-        mounts.extend(draft.map(|draft| entry.spot(draft)));
+        let draft = if entry.is_map() { decode_long(cx, &entry) } else { decode_short(cx, &entry) };
+        mounts.extend(draft.map(|draft| entry.spanned(draft)));
     }
     for entry in fields.get("tmpfs").map(|item| item.one_or_many()).unwrap_or_default() {
-        mounts.extend(tmpfs_line(cx, &entry).map(|mount| entry.spot(mount.into())));
+        mounts.extend(tmpfs_line(cx, &entry).map(|mount| entry.spanned(mount.into())));
     }
     // If several mounts have the same target, the last one wins, as in docker compose.
     let last: BTreeMap<_, _> = mounts
         .iter()
-        .map(|spot: &Spot<MountDraft>| (spot.value.mount.target.clone(), spot.clone()))
+        .map(|spanned: &Spanned<MountDraft>| (spanned.value.mount.target.clone(), spanned.clone()))
         .collect();
-    mounts.retain(|spot| {
-        let winner = &last[&spot.value.mount.target];
-        if winner.value.mount != spot.value.mount {
+    mounts.retain(|spanned| {
+        let winner = &last[&spanned.value.mount.target];
+        if winner.value.mount != spanned.value.mount {
             cx.warn(
-                &spot.place,
-                format!("ignored: a later mount has the target {} too", spot.value.mount.target),
+                &spanned.location,
+                format!(
+                    "ignored: a later mount has the same target {}",
+                    spanned.value.mount.target
+                ),
             );
         }
-        winner.place == spot.place
+        winner.location == spanned.location
     });
     mounts
 }
 
 /// `[SRC:]TARGET[:opts]`.
-fn short(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
-    let text = item.word(cx)?;
+fn decode_short(cx: &mut Context, item: &Item<'_>) -> Option<MountDraft> {
+    let text = item.non_blank(cx)?;
     let parts: Vec<&str> = text.split(':').collect();
     let (source, path, options) = match parts.as_slice() {
         [path] => (None, *path, ""),
@@ -115,23 +122,24 @@ fn short(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
         [source, path, options] => (Some(*source), *path, *options),
         _ => {
             let message = format!("expected [source:]target[:options], got \"{text}\"");
-            cx.fail(&item.place, Reason::Format, message);
+            cx.fail(&item.location, Reason::Format, message);
             return None;
         }
     };
-    let target = target(cx, &item.place, path)?;
+    let target = target(cx, &item.location, path)?;
     let options = ShortOptions::read(cx, item, options);
     let Some(source) = source else {
         let kind = MountKind::Anonymous;
         return Some(Mount { kind, target, read_only: options.read_only }.into());
     };
     if source.is_empty() {
-        cx.fail(&item.place, Reason::Format, "the source is empty");
+        cx.fail(&item.location, Reason::Format, "the source is empty");
         return None;
     }
     if source.contains('/') && !source.starts_with(['/', '.', '~']) {
         let message = format!("\"{source}\" is neither a volume name nor a path");
-        let problem = Problem::invalid(item.place.at, &item.place.path, Reason::Format, message);
+        let problem =
+            Problem::invalid(item.location.at, &item.location.path, Reason::Format, message);
         cx.push(problem.suggest(format!("./{text}")));
         return None;
     }
@@ -144,7 +152,7 @@ fn short(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
             selinux: options.selinux,
             ..binds::Bind::default()
         };
-        return binds::decode(cx, &item.place, bind);
+        return binds::decode(cx, &item.location, bind);
     }
     let kind =
         MountKind::Volume { volume: source.to_owned(), no_copy: options.no_copy, subpath: None };
@@ -160,7 +168,7 @@ struct ShortOptions {
 }
 
 impl ShortOptions {
-    fn read(cx: &mut Cx, item: &Item<'_>, text: &str) -> ShortOptions {
+    fn read(cx: &mut Context, item: &Item<'_>, text: &str) -> ShortOptions {
         let mut options = ShortOptions::default();
         for option in text.split(',').filter(|option| !option.is_empty()) {
             match option {
@@ -173,8 +181,8 @@ impl ShortOptions {
                     options.propagation = Some(option.to_owned());
                 }
                 _ => cx.warn(
-                    &item.place,
-                    format!("ignored: \"{option}\" is no mount option such as ro, z or nocopy"),
+                    &item.location,
+                    format!("ignored: \"{option}\" is not a mount option such as ro, z or nocopy"),
                 ),
             }
         }
@@ -191,7 +199,7 @@ enum Type {
     Unsupported,
 }
 
-fn long(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
+fn decode_long(cx: &mut Context, item: &Item<'_>) -> Option<MountDraft> {
     let fields = item.map(cx, &MOUNT);
     let types = [
         ("volume", Type::Volume),
@@ -205,13 +213,13 @@ fn long(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
     let kind = kind_item.choice(cx, &types)?;
     let target_item = fields.require(cx, "target")?;
     let path = target_item.text(cx)?;
-    let target = target(cx, &target_item.place, path)?;
+    let target = target(cx, &target_item.location, path)?;
     let read_only = fields.boolean(cx, "read_only").unwrap_or_default();
     let seed = fields
         .get("x-jaco")
         .is_some_and(|item| item.map(cx, &EXTENSION).boolean(cx, "seed").unwrap_or_default());
     if seed {
-        cx.later(&item.place, "the first content of a volume (seed)");
+        cx.not_implemented(&item.location, "initial volume content (seed)");
     }
     let kind = match kind {
         Type::Volume => return named_or_anonymous(cx, &fields, target, read_only),
@@ -220,7 +228,7 @@ fn long(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
         Type::Image => image(cx, &fields)?,
         Type::Unsupported => {
             let message = "not supported: cluster and npipe mounts; use a named volume";
-            cx.fail(&kind_item.place, Reason::Unsupported, message);
+            cx.fail(&kind_item.location, Reason::Unsupported, message);
             return None;
         }
     };
@@ -228,7 +236,7 @@ fn long(cx: &mut Cx, item: &Item<'_>) -> Option<MountDraft> {
 }
 
 fn named_or_anonymous(
-    cx: &mut Cx,
+    cx: &mut Context,
     fields: &Fields<'_>,
     target: String,
     read_only: bool,
@@ -237,24 +245,29 @@ fn named_or_anonymous(
     let Some(source) = fields.get("source") else {
         return Some(Mount { kind: MountKind::Anonymous, target, read_only }.into());
     };
-    let volume = source.word(cx)?;
+    let volume = source.non_blank(cx)?;
     if binds::is_path(&volume) {
         let message = format!("\"{volume}\" is a path; use type: bind");
-        cx.fail(&source.place, Reason::Conflict, message);
+        cx.fail(&source.location, Reason::Conflict, message);
         return None;
     }
     let no_copy = options.as_ref().and_then(|fields| fields.boolean(cx, "nocopy"));
-    let subpath = options.as_ref().and_then(|fields| fields.word(cx, "subpath"));
+    let subpath = options.as_ref().and_then(|fields| fields.non_blank(cx, "subpath"));
     let labels = options.map(|fields| fields.pairs(cx, "labels")).unwrap_or_default();
     let kind = MountKind::Volume { volume, no_copy: no_copy.unwrap_or_default(), subpath };
     Some(MountDraft { labels, ..Mount { kind, target, read_only }.into() })
 }
 
-fn bind(cx: &mut Cx, fields: &Fields<'_>, target: String, read_only: bool) -> Option<MountDraft> {
+fn bind(
+    cx: &mut Context,
+    fields: &Fields<'_>,
+    target: String,
+    read_only: bool,
+) -> Option<MountDraft> {
     let source = fields.require(cx, "source")?;
     let options = fields.get("bind").map(|item| item.map(cx, &BIND));
     let mut bind =
-        binds::Bind { source: source.word(cx)?, target, read_only, ..binds::Bind::default() };
+        binds::Bind { source: source.non_blank(cx)?, target, read_only, ..binds::Bind::default() };
     if let Some(options) = options {
         let words = binds::PROPAGATION.map(|word| (word, word));
         let recursive = ["enabled", "disabled", "writable", "readonly"].map(|word| (word, word));
@@ -263,10 +276,10 @@ fn bind(cx: &mut Cx, fields: &Fields<'_>, target: String, read_only: bool) -> Op
         bind.recursive = options.choice(cx, "recursive", &recursive).map(str::to_owned);
         bind.selinux = options.choice(cx, "selinux", &[("z", "z"), ("Z", "Z")]).map(str::to_owned);
     }
-    binds::decode(cx, &source.place, bind)
+    binds::decode(cx, &source.location, bind)
 }
 
-fn tmpfs(cx: &mut Cx, fields: &Fields<'_>) -> MountKind {
+fn tmpfs(cx: &mut Context, fields: &Fields<'_>) -> MountKind {
     let Some(item) = fields.get("tmpfs") else {
         return MountKind::Tmpfs { size: None, mode: None, options: Vec::new() };
     };
@@ -275,18 +288,18 @@ fn tmpfs(cx: &mut Cx, fields: &Fields<'_>) -> MountKind {
     MountKind::Tmpfs { size: fields.size(cx, "size"), mode, options: Vec::new() }
 }
 
-fn image(cx: &mut Cx, fields: &Fields<'_>) -> Option<MountKind> {
-    let image = fields.require(cx, "source")?.word(cx)?;
+fn image(cx: &mut Context, fields: &Fields<'_>) -> Option<MountKind> {
+    let image = fields.require(cx, "source")?.non_blank(cx)?;
     let options = fields.get("image").map(|item| item.map(cx, &IMAGE));
-    let subpath = options.and_then(|fields| fields.word(cx, "subpath"));
+    let subpath = options.and_then(|fields| fields.non_blank(cx, "subpath"));
     Some(MountKind::Image { image, subpath })
 }
 
 /// `/run[:size=64m,mode=1777]`.
-fn tmpfs_line(cx: &mut Cx, item: &Item<'_>) -> Option<Mount> {
-    let text = item.word(cx)?;
+fn tmpfs_line(cx: &mut Context, item: &Item<'_>) -> Option<Mount> {
+    let text = item.non_blank(cx)?;
     let (path, options) = text.split_once(':').unwrap_or((&text, ""));
-    let target = target(cx, &item.place, path)?;
+    let target = target(cx, &item.location, path)?;
     let (mut size, mut mode, mut others) = (None, None, Vec::new());
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let (key, value) = option.split_once('=').unwrap_or((option, ""));
@@ -306,36 +319,40 @@ fn tmpfs_line(cx: &mut Cx, item: &Item<'_>) -> Option<Mount> {
             }
         };
         if !read {
-            let message = format!("\"{option}\" is no tmpfs option such as size=64m or mode=1777");
-            cx.fail(&item.place, Reason::Format, message);
+            let message =
+                format!("\"{option}\" is not a tmpfs option such as size=64m or mode=1777");
+            cx.fail(&item.location, Reason::Format, message);
         }
     }
     Some(Mount { kind: MountKind::Tmpfs { size, mode, options: others }, target, read_only: false })
 }
 
 /// Validates a mount target: an absolute path other than `/`.
-fn target(cx: &mut Cx, place: &Place, path: &str) -> Option<String> {
+fn target(cx: &mut Context, location: &Location, path: &str) -> Option<String> {
     let trimmed = path.trim_end_matches('/');
     if !path.starts_with('/') {
         let message = format!("the target must be an absolute path, got \"{path}\"");
-        cx.fail(place, Reason::Format, message);
+        cx.fail(location, Reason::Format, message);
         return None;
     }
     if trimmed.is_empty() {
-        cx.fail(place, Reason::Format, "the target must not be the root of the container");
+        cx.fail(location, Reason::Format, "the target must not be the root of the container");
         return None;
     }
     Some(trimmed.to_owned())
 }
 
 /// Decodes `volumes_from`: `<service>[:ro|rw]`.
-pub(super) fn decode_volumes_from(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<VolumesFrom>> {
+pub(super) fn decode_volumes_from(
+    cx: &mut Context,
+    fields: &Fields<'_>,
+) -> Vec<Spanned<VolumesFrom>> {
     let Some(item) = fields.get("volumes_from") else { return Vec::new() };
     item.list(cx).iter().filter_map(|item| volumes_from(cx, item)).collect()
 }
 
-fn volumes_from(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<VolumesFrom>> {
-    let text = item.word(cx)?;
+fn volumes_from(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<VolumesFrom>> {
+    let text = item.non_blank(cx)?;
     let named = text.strip_prefix("container:").unwrap_or(&text);
     let (name, mode) = named.split_once(':').unwrap_or((named, "rw"));
     let Some(service) =
@@ -343,13 +360,13 @@ fn volumes_from(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<VolumesFrom>> {
     else {
         let message =
             "not supported: no service of this file has that container_name; name a service";
-        cx.fail(&item.place, Reason::Unsupported, message);
+        cx.fail(&item.location, Reason::Unsupported, message);
         return None;
     };
     if !matches!(mode, "ro" | "rw") {
-        cx.unknown_word(&item.place, mode, &["ro", "rw"]);
+        cx.unknown_value(&item.location, mode, &["ro", "rw"]);
         return None;
     }
     let service = ServiceName::new(service);
-    Some(item.spot(VolumesFrom { service, read_only: mode == "ro" }))
+    Some(item.spanned(VolumesFrom { service, read_only: mode == "ro" }))
 }

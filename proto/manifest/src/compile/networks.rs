@@ -1,8 +1,10 @@
 //! Decodes top-level `networks`, and `networks` and `network_mode` of a service.
 
 use super::container::mac_address;
-use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::schema::{Schema, closed, compose, h, hn, r, s, w};
+use super::context::{Context, Fields, Item, Location, Spanned};
+use super::schema::{
+    Schema, closed, compose, honoured, honoured_with, ignored, no_effect, refused,
+};
 use super::security::joined_service;
 use super::service::{Draft, Join};
 use crate::Reason;
@@ -12,34 +14,34 @@ use jaco_model::name::is_deployment_name;
 use jaco_model::spec::{NetworkAttachment, NetworkMode, NetworkSpec, Sharing};
 use std::collections::{BTreeMap, BTreeSet};
 
-const MOVES: &str =
+const NO_STATIC_ADDRESSES: &str =
     "addresses come from per-node blocks and change when a replica moves; use the service name";
 const ATTACHMENT: Schema = compose(&[
-    h("aliases"),
-    w("driver_opts", "the mesh network has no driver options"),
-    h("gw_priority"),
-    h("interface_name"),
-    r("ipv4_address", MOVES),
-    r("ipv6_address", MOVES),
-    w("link_local_ips", "the mesh network assigns addresses"),
-    h("mac_address"),
-    h("priority"),
+    honoured("aliases"),
+    ignored("driver_opts", "the cluster network has no driver options"),
+    honoured("gw_priority"),
+    honoured("interface_name"),
+    refused("ipv4_address", NO_STATIC_ADDRESSES),
+    refused("ipv6_address", NO_STATIC_ADDRESSES),
+    ignored("link_local_ips", "the cluster network assigns addresses"),
+    honoured("mac_address"),
+    honoured("priority"),
 ]);
-const ONE_POOL: &str = "addresses come from the cluster's pool";
+const FROM_CLUSTER_POOL: &str = "addresses come from the cluster's pool";
 const NETWORK: Schema = compose(&[
-    s("attachable"),
-    h("driver"),
-    w("driver_opts", "the mesh network has no driver options"),
-    w("enable_ipv4", ONE_POOL),
-    w("enable_ipv6", ONE_POOL),
-    h("external"),
-    h("internal"),
-    w("ipam", ONE_POOL),
-    h("labels"),
-    hn("name", "only with external"),
-    h("x-jaco"),
+    no_effect("attachable"),
+    honoured("driver"),
+    ignored("driver_opts", "the cluster network has no driver options"),
+    ignored("enable_ipv4", FROM_CLUSTER_POOL),
+    ignored("enable_ipv6", FROM_CLUSTER_POOL),
+    honoured("external"),
+    honoured("internal"),
+    ignored("ipam", FROM_CLUSTER_POOL),
+    honoured("labels"),
+    honoured_with("name", "applies only to external networks"),
+    honoured("x-jaco"),
 ]);
-const EXTENSION: Schema = closed(&[h("block_prefix"), h("shared")]);
+const EXTENSION: Schema = closed(&[honoured("block_prefix"), honoured("shared")]);
 
 /// Key of the implicit network, which services without `networks` join.
 pub(super) const DEFAULT: &str = "_default";
@@ -51,17 +53,17 @@ pub(super) fn canonical_key(key: &str) -> &str {
 
 /// Decodes `network_mode`.
 pub(super) fn decode_mode(
-    cx: &mut Cx,
+    cx: &mut Context,
     fields: &Fields<'_>,
-    joins: &mut Vec<Spot<Join>>,
+    joins: &mut Vec<Spanned<Join>>,
 ) -> NetworkMode {
     let Some(item) = fields.unless_empty(cx, "network_mode") else { return NetworkMode::Networks };
     let Some(text) = item.text(cx) else { return NetworkMode::Networks };
     let has_any = |it: &Item<'_>| !it.node.items().is_empty() || !it.node.entries().is_empty();
     let is_default = matches!(text, "default" | "bridge");
     if let Some(networks) = fields.get("networks").filter(|it| has_any(it) && !is_default) {
-        let message = "networks and network_mode exclude each other";
-        cx.fail(&networks.place, Reason::Conflict, message);
+        let message = "networks and network_mode are mutually exclusive";
+        cx.fail(&networks.location, Reason::Conflict, message);
     }
     if let Some(service) = joined_service(cx, &item, "network_mode", text, joins) {
         return NetworkMode::Service(service);
@@ -75,30 +77,33 @@ pub(super) fn decode_mode(
             NetworkMode::Networks
         }
         _ => {
-            cx.unknown_word(&item.place, text, &["bridge", "none", "host", "service:<name>"]);
+            cx.unknown_value(&item.location, text, &["bridge", "none", "host", "service:<name>"]);
             NetworkMode::Networks
         }
     }
 }
 
 /// Decodes `networks` of a service: a list of names, or a map with options.
-pub(super) fn decode_attachments(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<NetworkAttachment>> {
+pub(super) fn decode_attachments(
+    cx: &mut Context,
+    fields: &Fields<'_>,
+) -> Vec<Spanned<NetworkAttachment>> {
     let Some(item) = fields.get("networks") else { return Vec::new() };
-    let mut attachments: Vec<Spot<NetworkAttachment>> = Vec::new();
+    let mut attachments: Vec<Spanned<NetworkAttachment>> = Vec::new();
     let mut seen = BTreeSet::new();
     if item.is_list() {
         for entry in item.list(cx) {
-            let Some(key) = entry.word(cx) else { continue };
+            let Some(key) = entry.non_blank(cx) else { continue };
             if !seen.insert(canonical_key(&key).to_owned()) {
-                cx.fail(&entry.place, Reason::Conflict, format!("{key} is listed twice"));
+                cx.fail(&entry.location, Reason::Conflict, format!("{key} is listed twice"));
                 continue;
             }
-            attachments.push(entry.spot(named(&key)));
+            attachments.push(entry.spanned(named(&key)));
         }
         return attachments;
     }
-    for (key, place, value) in item.entries(cx) {
-        attachments.push(Spot::new(attachment(cx, key, &value), &place));
+    for (key, location, value) in item.entries(cx) {
+        attachments.push(Spanned::new(attachment(cx, key, &value), &location));
     }
     attachments
 }
@@ -108,13 +113,13 @@ pub(super) fn named(key: &str) -> NetworkAttachment {
     NetworkAttachment { network: canonical_key(key).to_owned(), ..NetworkAttachment::default() }
 }
 
-fn attachment(cx: &mut Cx, key: &str, item: &Item<'_>) -> NetworkAttachment {
+fn attachment(cx: &mut Context, key: &str, item: &Item<'_>) -> NetworkAttachment {
     let fields = item.map(cx, &ATTACHMENT);
     NetworkAttachment {
         aliases: fields.strings(cx, "aliases"),
         priority: fields.int(cx, "priority", i64::MIN..=i64::MAX).unwrap_or_default(),
         gw_priority: fields.int(cx, "gw_priority", i64::MIN..=i64::MAX).unwrap_or_default(),
-        interface_name: fields.word_unless_empty(cx, "interface_name"),
+        interface_name: fields.string_unless_empty(cx, "interface_name"),
         mac_address: fields.unless_empty(cx, "mac_address").and_then(|item| mac_address(cx, &item)),
         ..named(key)
     }
@@ -122,42 +127,42 @@ fn attachment(cx: &mut Cx, key: &str, item: &Item<'_>) -> NetworkAttachment {
 
 /// Decodes top-level `networks`.
 pub(super) fn decode_declared(
-    cx: &mut Cx,
+    cx: &mut Context,
     root: &Fields<'_>,
-) -> BTreeMap<String, Spot<NetworkSpec>> {
+) -> BTreeMap<String, Spanned<NetworkSpec>> {
     let mut networks = BTreeMap::new();
     let Some(item) = root.get("networks") else { return networks };
-    for (key, place, value) in item.entries(cx) {
-        let network = declared(cx, key, &place, &value);
-        networks.insert(canonical_key(key).to_owned(), Spot::new(network, &place));
+    for (key, location, value) in item.entries(cx) {
+        let network = declared(cx, key, &location, &value);
+        networks.insert(canonical_key(key).to_owned(), Spanned::new(network, &location));
     }
     networks
 }
 
-fn declared(cx: &mut Cx, key: &str, place: &Place, item: &Item<'_>) -> NetworkSpec {
+fn declared(cx: &mut Context, key: &str, location: &Location, item: &Item<'_>) -> NetworkSpec {
     let fields = item.map(cx, &NETWORK);
     let (block_prefix, shared) = decode_extension(cx, &fields);
     let external = fields.get("external").and_then(|item| external(cx, &item));
-    let name = fields.word_unless_empty(cx, "name");
+    let name = fields.string_unless_empty(cx, "name");
     if let Some(old_name) = external {
         if let Some(item) = fields.get("x-jaco") {
-            let message = "an external network is as its owner declares it; leave this out";
-            cx.fail(&item.place, Reason::Conflict, message);
+            let message = "an external network is configured by its owner; remove this key";
+            cx.fail(&item.location, Reason::Conflict, message);
         }
         if let Some(item) = fields.get("internal").filter(|item| item.boolean(cx) == Some(true)) {
-            cx.warn(&item.place, "ignored: an external network is as its owner declares it");
+            cx.warn(&item.location, "ignored: an external network is configured by its owner");
         }
         let name = name.or(old_name).unwrap_or_else(|| key.to_owned());
         return NetworkSpec {
-            external: Some(full_name(cx, place, name)),
+            external: Some(full_name(cx, location, name)),
             ..NetworkSpec::default()
         };
     }
     check_driver(cx, &fields);
     if let Some(item) = fields.get("name").filter(|_| name.is_some()) {
-        let message = "ignored: this network is the deployment's own; with `external: true` others \
-                       can join it";
-        cx.warn(&item.place, message);
+        let message = "ignored: this network is private to the deployment; set `external: true` to \
+                       share it by name";
+        cx.warn(&item.location, message);
     }
     NetworkSpec {
         internal: fields.boolean(cx, "internal").unwrap_or_default(),
@@ -170,7 +175,7 @@ fn declared(cx: &mut Cx, key: &str, place: &Place, item: &Item<'_>) -> NetworkSp
 
 /// Qualifies a bare external network name as `<owner>/<network>` and checks the syntax of other
 /// names. Only the cluster can check that the network exists.
-fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
+fn full_name(cx: &mut Context, location: &Location, name: String) -> String {
     const FORM: &str = "expected the name of a network of the cluster, or <deployment>/<network>";
     if builtin(&name).is_some() {
         return name;
@@ -186,7 +191,7 @@ fn full_name(cx: &mut Cx, place: &Place, name: String) -> String {
         None => name.strip_prefix("jaco_").and_then(|rest| Some(rest.split_once('_')?.0)),
     };
     if !owner.is_some_and(is_deployment_name) {
-        cx.fail(place, Reason::Format, format!("{FORM}, got \"{name}\""));
+        cx.fail(location, Reason::Format, format!("{FORM}, got \"{name}\""));
     }
     name
 }
@@ -203,57 +208,58 @@ fn builtin(name: &str) -> Option<NetworkMode> {
 
 /// Replaces attachments to Docker's built-in networks with the equivalent `network_mode`.
 pub(super) fn resolve_builtin(
-    cx: &mut Cx,
-    declared: &mut BTreeMap<String, Spot<NetworkSpec>>,
+    cx: &mut Context,
+    declared: &mut BTreeMap<String, Spanned<NetworkSpec>>,
     drafts: &mut [Draft],
 ) {
-    let mode_of = |network: &Spot<NetworkSpec>| builtin(network.value.external.as_deref()?);
+    let mode_of = |network: &Spanned<NetworkSpec>| builtin(network.value.external.as_deref()?);
     for draft in drafts.iter_mut().filter(|it| it.container.network_mode == NetworkMode::Networks) {
         // The implicit network may itself be declared as one of the built-in networks.
         if draft.networks.is_empty() {
-            draft.networks.push(Spot::new(named(DEFAULT), &draft.place));
+            draft.networks.push(Spanned::new(named(DEFAULT), &draft.location));
         }
         let is_alone = draft.networks.len() == 1;
-        for Spot { value, place } in &mut draft.networks {
+        for Spanned { value, location } in &mut draft.networks {
             match declared.get(&value.network).and_then(mode_of) {
                 None => {}
                 Some(NetworkMode::Networks) => DEFAULT.clone_into(&mut value.network),
                 Some(mode) if is_alone => draft.container.network_mode = mode,
                 Some(_) => {
-                    let message = "Docker's networks host and none exclude all others; keep one";
+                    let message =
+                        "the networks host and none cannot be combined with other networks";
                     DEFAULT.clone_into(&mut value.network);
-                    cx.fail(place, Reason::Conflict, message);
+                    cx.fail(location, Reason::Conflict, message);
                 }
             }
         }
         // Several attachments may have been mapped to the implicit network.
         let mut seen = BTreeSet::new();
-        draft.networks.retain(|spot| seen.insert(spot.value.network.clone()));
+        draft.networks.retain(|spanned| seen.insert(spanned.value.network.clone()));
     }
     declared.retain(|_, network| mode_of(network).is_none());
 }
 
 /// Decodes `external`: a boolean, or the legacy map with a name. Returns `None` if not external,
 /// otherwise the optional legacy name.
-pub(super) fn external(cx: &mut Cx, item: &Item<'_>) -> Option<Option<String>> {
-    const EXTERNAL: Schema = compose(&[h("name")]);
+pub(super) fn external(cx: &mut Context, item: &Item<'_>) -> Option<Option<String>> {
+    const EXTERNAL: Schema = compose(&[honoured("name")]);
     if item.is_map() {
-        return Some(item.map(cx, &EXTERNAL).word_unless_empty(cx, "name"));
+        return Some(item.map(cx, &EXTERNAL).string_unless_empty(cx, "name"));
     }
     item.boolean(cx)?.then_some(None)
 }
 
-fn check_driver(cx: &mut Cx, fields: &Fields<'_>) {
+fn check_driver(cx: &mut Context, fields: &Fields<'_>) {
     let Some(item) = fields.get("driver") else { return };
     let Some(text) = item.text(cx) else { return };
     if !matches!(text, "" | "bridge" | "overlay" | "default") {
-        let message = format!("not supported: driver {text} bypasses isolation; leave it out");
-        cx.fail(&item.place, Reason::Unsupported, message);
+        let message = format!("not supported: driver {text} bypasses isolation; remove it");
+        cx.fail(&item.location, Reason::Unsupported, message);
     }
 }
 
 /// Decodes `block_prefix` and `shared` from a network's `x-jaco`.
-fn decode_extension(cx: &mut Cx, fields: &Fields<'_>) -> (Option<u8>, Sharing) {
+fn decode_extension(cx: &mut Context, fields: &Fields<'_>) -> (Option<u8>, Sharing) {
     let Some(item) = fields.get("x-jaco") else { return (None, Sharing::Nobody) };
     let fields = item.map(cx, &EXTENSION);
     let shared = fields.get("shared").map(|item| sharing(cx, &item)).unwrap_or_default();
@@ -262,7 +268,7 @@ fn decode_extension(cx: &mut Cx, fields: &Fields<'_>) -> (Option<u8>, Sharing) {
 }
 
 /// Decodes `shared`: a boolean or a list of deployments.
-fn sharing(cx: &mut Cx, item: &Item<'_>) -> Sharing {
+fn sharing(cx: &mut Context, item: &Item<'_>) -> Sharing {
     if !item.is_list() {
         return match item.boolean(cx) {
             Some(true) => Sharing::Everybody,
@@ -271,9 +277,13 @@ fn sharing(cx: &mut Cx, item: &Item<'_>) -> Sharing {
     }
     let mut names = BTreeSet::new();
     for entry in item.list(cx) {
-        let Some(name) = entry.word(cx) else { continue };
+        let Some(name) = entry.non_blank(cx) else { continue };
         if !is_deployment_name(&name) {
-            cx.fail(&entry.place, Reason::Format, format!("\"{name}\" is no deployment name"));
+            cx.fail(
+                &entry.location,
+                Reason::Format,
+                format!("\"{name}\" is not a valid deployment name"),
+            );
             continue;
         }
         names.insert(DeploymentName::new(name));

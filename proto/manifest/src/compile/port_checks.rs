@@ -1,6 +1,6 @@
 //! Checks host ports: reserved ports, ports shared with the daemon, and conflicts.
 
-use super::cx::{Cx, Place, Spot};
+use super::context::{Context, Location, Spanned};
 use super::service::Draft;
 use super::service_index::Services;
 use crate::Problem;
@@ -12,71 +12,75 @@ const RESERVED: [u16; 3] = [7000, 7001, 51820];
 
 struct Claim<'d> {
     draft: &'d Draft,
-    spot: &'d Spot<PortSpec>,
+    spanned: &'d Spanned<PortSpec>,
     port: u16,
 }
 
 /// Rewrites the ports that Docker cannot publish because the daemon listens on them.
-pub(super) fn share_with_daemon(cx: &mut Cx, drafts: &mut [Draft]) {
+pub(super) fn share_with_daemon(cx: &mut Context, drafts: &mut [Draft]) {
     for draft in drafts {
-        for Spot { value: port, place } in &mut draft.ports {
+        for Spanned { value: port, location } in &mut draft.ports {
             if draft.container.network_mode == NetworkMode::Host {
-                share_in_host_network(cx, port, place);
+                share_in_host_network(cx, port, location);
             } else {
-                share(cx, port, place);
+                share(cx, port, location);
             }
         }
     }
 }
 
-fn share(cx: &mut Cx, port: &mut PortSpec, place: &Place) {
+fn share(cx: &mut Context, port: &mut PortSpec, location: &Location) {
     let Some(number) = port.published else { return };
     if (number, port.protocol) == (PortSpec::HTTPS, Protocol::Udp) {
         port.published = None;
-        cx.notice(place, "443/udp is not opened: the ingress has no HTTP/3, and clients use TCP");
+        cx.notice(
+            location,
+            "443/udp is not opened: the ingress has no HTTP/3, and clients use TCP",
+        );
     }
     if port.is_shared() && port.mode == PortMode::Host {
         port.mode = PortMode::Ingress;
-        let share = if port.is_fallback() { "what no route claims" } else { "its traffic" };
+        let share =
+            if port.is_fallback() { "traffic that matches no route" } else { "its traffic" };
         let message = format!(
             "port {number} is published with mode: ingress, because JACO listens on it too: every \
-             node passes on {share}, and the service sees a node's address instead of the client's"
+             node forwards {share}, and the service sees a node's address instead of the client's"
         );
-        cx.warn(place, message);
+        cx.warn(location, message);
     }
     if port.is_fallback() && number == PortSpec::HTTP && !port.options.is_default() {
-        cx.warn(place, "x-jaco has no effect: port 80 gets requests, with X-Forwarded-For");
+        cx.warn(location, "x-jaco has no effect: port 80 is proxied as HTTP, with X-Forwarded-For");
     }
 }
 
-fn share_in_host_network(cx: &mut Cx, port: &mut PortSpec, place: &Place) {
+fn share_in_host_network(cx: &mut Context, port: &mut PortSpec, location: &Location) {
     let number = port.published.unwrap_or(port.target);
     let bound = PortSpec { published: Some(number), ..port.clone() };
     let condition = match number {
         PortSpec::HTTP | PortSpec::HTTPS => "on a node with ingress.enabled: false",
-        _ if bound.is_shared() => "on single addresses, not on 0.0.0.0",
+        _ if bound.is_shared() => "on specific addresses, not on 0.0.0.0",
         _ => return,
     };
     port.published = None;
     if bound.is_shared() {
         let message = format!(
             "JACO listens on port {number}: with network_mode: host the service can bind it only \
-             {condition}; leave network_mode out to share the port"
+             {condition}; remove network_mode to share the port"
         );
-        cx.warn(place, message);
+        cx.warn(location, message);
     }
 }
 
 /// Checks the host ports of all enabled services.
-pub(super) fn check(cx: &mut Cx, services: &Services<'_>) {
+pub(super) fn check(cx: &mut Context, services: &Services<'_>) {
     let claims: Vec<Claim<'_>> = services.iter().flat_map(claims_of).collect();
     for claim in claims.iter().filter(|claim| RESERVED.contains(&claim.port)) {
         cx.push(reserved(claim));
     }
     let mut by_port: Vec<&Claim<'_>> = claims.iter().collect();
-    by_port.sort_by_key(|claim| (claim.port, claim.spot.value.protocol));
-    for same in
-        by_port.chunk_by(|a, b| a.port == b.port && a.spot.value.protocol == b.spot.value.protocol)
+    by_port.sort_by_key(|claim| (claim.port, claim.spanned.value.protocol));
+    for same in by_port
+        .chunk_by(|a, b| a.port == b.port && a.spanned.value.protocol == b.spanned.value.protocol)
     {
         for (index, claim) in same.iter().enumerate() {
             if let Some(owner) = same[..index].iter().find(|other| overlap(claim, other)) {
@@ -90,23 +94,29 @@ pub(super) fn check(cx: &mut Cx, services: &Services<'_>) {
 /// count too.
 fn claims_of(draft: &Draft) -> Vec<Claim<'_>> {
     let host = draft.container.network_mode == NetworkMode::Host;
-    let port = |spot: &Spot<PortSpec>| spot.value.published.or(host.then_some(spot.value.target));
-    draft.ports.iter().filter_map(|spot| Some(Claim { draft, spot, port: port(spot)? })).collect()
+    let port = |spanned: &Spanned<PortSpec>| {
+        spanned.value.published.or(host.then_some(spanned.value.target))
+    };
+    draft
+        .ports
+        .iter()
+        .filter_map(|spanned| Some(Claim { draft, spanned, port: port(spanned)? }))
+        .collect()
 }
 
 /// Returns true if two claims of the same port and protocol conflict.
 fn overlap(a: &Claim<'_>, b: &Claim<'_>) -> bool {
-    let host = |claim: &Claim<'_>| claim.spot.value.mode == PortMode::Host;
+    let host = |claim: &Claim<'_>| claim.spanned.value.mode == PortMode::Host;
     // Different services with `mode: host` can be placed on different nodes.
     let apart = a.draft.name != b.draft.name && host(a) && host(b);
-    let addresses = match (a.spot.value.host_ip, b.spot.value.host_ip) {
+    let addresses = match (a.spanned.value.host_ip, b.spanned.value.host_ip) {
         (Some(a), Some(b)) => a == b || a.is_unspecified() || b.is_unspecified(),
         (None, _) | (_, None) => true,
     };
     !apart && addresses
 }
 
-fn protocol_word(protocol: Protocol) -> &'static str {
+fn protocol_name(protocol: Protocol) -> &'static str {
     match protocol {
         Protocol::Tcp => "tcp",
         Protocol::Udp => "udp",
@@ -114,24 +124,24 @@ fn protocol_word(protocol: Protocol) -> &'static str {
 }
 
 fn reserved(claim: &Claim<'_>) -> Problem {
-    let Place { at, path } = &claim.spot.place;
+    let Location { at, path } = &claim.spanned.location;
     let port = claim.port;
     let use_of = match port {
-        7000 => "the API; use another host port",
-        7001 => "peers; use another host port",
+        7000 => "the join API; use another host port",
+        7001 => "traffic between nodes; use another host port",
         _ => "WireGuard; use another host port",
     };
     let message = format!("host port {port} is reserved for {use_of}");
     Problem::new(ErrorCode::ReservedPort, *at, path, message)
         .with("service", &claim.draft.name)
         .with("port", port)
-        .with("protocol", protocol_word(claim.spot.value.protocol))
+        .with("protocol", protocol_name(claim.spanned.value.protocol))
         .with("entry", path)
 }
 
 fn conflict(claim: &Claim<'_>, owner: &Claim<'_>) -> Problem {
-    let Place { at, path } = &claim.spot.place;
-    let protocol = protocol_word(claim.spot.value.protocol);
+    let Location { at, path } = &claim.spanned.location;
+    let protocol = protocol_name(claim.spanned.value.protocol);
     let owner = &owner.draft.name;
     let message = format!("host port {}/{protocol} is already taken by {owner}", claim.port);
     Problem::new(ErrorCode::PortConflict, *at, path, message)

@@ -1,7 +1,7 @@
 //! Decodes `ports` of a service, in short and long form, and expands ranges.
 
-use super::cx::{Cx, Fields, Item, Spot};
-use super::schema::{Schema, closed, compose, h};
+use super::context::{Context, Fields, Item, Spanned};
+use super::schema::{Schema, closed, compose, honoured};
 use super::units::split_port;
 use crate::Reason;
 use jaco_model::Millis;
@@ -11,33 +11,38 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 const PORT: Schema = compose(&[
-    h("app_protocol"),
-    h("host_ip"),
-    h("mode"),
-    h("name"),
-    h("protocol"),
-    h("published"),
-    h("target"),
-    h("x-jaco"),
+    honoured("app_protocol"),
+    honoured("host_ip"),
+    honoured("mode"),
+    honoured("name"),
+    honoured("protocol"),
+    honoured("published"),
+    honoured("target"),
+    honoured("x-jaco"),
 ]);
-const EXTENSION: Schema =
-    closed(&[h("idle_timeout"), h("lb"), h("max_connections"), h("proxy_protocol")]);
+const EXTENSION: Schema = closed(&[
+    honoured("idle_timeout"),
+    honoured("lb"),
+    honoured("max_connections"),
+    honoured("proxy_protocol"),
+]);
 /// Maximum size of a port range. Larger ranges are assumed to be mistakes.
 const RANGE_MAX: usize = 1_024;
 
 type Range = RangeInclusive<u16>;
 
 /// Decodes `ports`.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<PortSpec>> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<PortSpec>> {
     let Some(item) = fields.get("ports") else { return Vec::new() };
     let mut ports = Vec::new();
     for entry in item.list(cx) {
-        let expanded = if entry.is_map() { long(cx, &entry) } else { short(cx, &entry) };
-        ports.extend(expanded.unwrap_or_default().into_iter().map(|port| entry.spot(port)));
+        let expanded =
+            if entry.is_map() { decode_long(cx, &entry) } else { decode_short(cx, &entry) };
+        ports.extend(expanded.unwrap_or_default().into_iter().map(|port| entry.spanned(port)));
     }
     // Drop repeated entries, which would otherwise be reported as a port conflict.
     let mut seen = BTreeSet::new();
-    ports.retain(|Spot { value: port, .. }| {
+    ports.retain(|Spanned { value: port, .. }| {
         port.published.is_none()
             || seen.insert((port.host_ip, port.published, port.target, port.protocol))
     });
@@ -45,8 +50,8 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<PortSpec>> {
 }
 
 /// `[HOST_IP:][PUBLISHED:]TARGET[/tcp|udp]`.
-fn short(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
-    let text = item.word(cx)?;
+fn decode_short(cx: &mut Context, item: &Item<'_>) -> Option<Vec<PortSpec>> {
+    let text = item.non_blank(cx)?;
     let [host_ip, published, target, protocol] = split_port(&text);
     let protocol = protocol_of(cx, item, protocol)?;
     let host_ip = match host_ip {
@@ -71,7 +76,7 @@ fn short(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
     expand(cx, item, &template, target, published)
 }
 
-fn long(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
+fn decode_long(cx: &mut Context, item: &Item<'_>) -> Option<Vec<PortSpec>> {
     let fields = item.map(cx, &PORT);
     let target = fields.require(cx, "target")?.port(cx)?;
     let (mut protocol, mut host_ip, mut published) = (Protocol::Tcp, None, None);
@@ -97,20 +102,20 @@ fn long(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<PortSpec>> {
         protocol,
         host_ip,
         mode: fields.choice_unless_empty(cx, "mode", &modes).unwrap_or(PortMode::Ingress),
-        app_protocol: fields.word_unless_empty(cx, "app_protocol"),
+        app_protocol: fields.string_unless_empty(cx, "app_protocol"),
         options: options(cx, &fields, protocol),
     };
     expand(cx, item, &template, target..=target, published)
 }
 
 fn expand(
-    cx: &mut Cx,
+    cx: &mut Context,
     item: &Item<'_>,
     template: &PortSpec,
     target: Range,
     published: Option<Range>,
 ) -> Option<Vec<PortSpec>> {
-    if !cx.expand(&item.place, target.len()) {
+    if !cx.charge_expansion(&item.location, target.len()) {
         return None;
     }
     let Some(published) = published else {
@@ -119,14 +124,14 @@ fn expand(
     };
     if target.len() == 1 && published.len() > 1 {
         let message = format!("published on {}, the first port of the range", published.start());
-        cx.warn(&item.place, message);
+        cx.warn(&item.location, message);
     } else if target.len() != published.len() {
         let message = format!(
             "both ranges must have the same length, got {} host ports for {} targets",
             published.len(),
             target.len()
         );
-        cx.fail(&item.place, Reason::Conflict, message);
+        cx.fail(&item.location, Reason::Conflict, message);
         return None;
     }
     let port =
@@ -134,72 +139,77 @@ fn expand(
     Some(target.zip(published).map(port).collect())
 }
 
-fn range(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<Range> {
+fn range(cx: &mut Context, item: &Item<'_>, text: &str) -> Option<Range> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
     let parsed = from.parse::<u32>().ok().zip(to.parse::<u32>().ok());
     let Some((from, to)) = parsed else {
-        let message = format!("expected [ip:][published:]target[/tcp|udp], \"{text}\" is no port");
-        cx.fail(&item.place, Reason::Format, message);
+        let message =
+            format!("expected [ip:][published:]target[/tcp|udp], \"{text}\" is not a port");
+        cx.fail(&item.location, Reason::Format, message);
         return None;
     };
     let legal = 1..=65_535;
-    let wrong = [from, to].into_iter().find(|port| !legal.contains(port));
-    if let Some(port) = wrong {
-        let message = format!("a port is between 1 and 65535, got {port}");
-        cx.fail(&item.place, Reason::Range, message);
+    let invalid = [from, to].into_iter().find(|port| !legal.contains(port));
+    if let Some(port) = invalid {
+        let message = format!("a port must be between 1 and 65535, got {port}");
+        cx.fail(&item.location, Reason::Range, message);
         return None;
     }
     let range = u16::try_from(from).ok()?..=u16::try_from(to).ok()?;
     if range.is_empty() || range.len() > RANGE_MAX {
-        let message = format!("a range goes up and has at most {RANGE_MAX} ports, got \"{text}\"");
-        cx.fail(&item.place, Reason::Range, message);
+        let message =
+            format!("a range must be ascending and have at most {RANGE_MAX} ports, got \"{text}\"");
+        cx.fail(&item.location, Reason::Range, message);
         return None;
     }
     Some(range)
 }
 
-fn protocol_of(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<Protocol> {
+fn protocol_of(cx: &mut Context, item: &Item<'_>, text: &str) -> Option<Protocol> {
     match text.to_ascii_lowercase().as_str() {
         "tcp" => Some(Protocol::Tcp),
         "udp" => Some(Protocol::Udp),
         _ => {
-            cx.unknown_word(&item.place, text, &["tcp", "udp"]);
+            cx.unknown_value(&item.location, text, &["tcp", "udp"]);
             None
         }
     }
 }
 
-fn address(cx: &mut Cx, item: &Item<'_>, text: &str) -> Option<Ipv4Addr> {
+fn address(cx: &mut Context, item: &Item<'_>, text: &str) -> Option<Ipv4Addr> {
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     match bare.parse() {
         Ok(IpAddr::V4(address)) => Some(address),
         Ok(IpAddr::V6(_)) => {
             let message = "not supported: IPv6 host addresses; use an IPv4 address or none";
-            cx.fail(&item.place, Reason::Unsupported, message);
+            cx.fail(&item.location, Reason::Unsupported, message);
             None
         }
         Err(_) => {
             let message = format!("\"{text}\" is not a host address");
-            cx.fail(&item.place, Reason::Format, message);
+            cx.fail(&item.location, Reason::Format, message);
             None
         }
     }
 }
 
 /// Decodes a port name, which becomes a label of an SRV record.
-fn name(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let text = item.word(cx)?;
+fn name(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let text = item.non_blank(cx)?;
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '-';
     // The label's leading underscore takes one of its 63 bytes.
     if text.len() > 62 || !text.chars().all(legal) || text.starts_with('-') || text.ends_with('-') {
-        cx.warn(&item.place, "ignored: an SRV record needs a name of letters, digits and dashes");
+        cx.warn(
+            &item.location,
+            "ignored: an SRV record needs a name of letters, digits and dashes",
+        );
         return None;
     }
     Some(text)
 }
 
 /// Decodes `x-jaco` of a port.
-fn options(cx: &mut Cx, fields: &Fields<'_>, protocol: Protocol) -> PortOptions {
+fn options(cx: &mut Context, fields: &Fields<'_>, protocol: Protocol) -> PortOptions {
     let Some(item) = fields.get("x-jaco") else { return PortOptions::default() };
     let fields = item.map(cx, &EXTENSION);
     let versions = [("off", None), ("v1", Some(ProxyVersion::V1)), ("v2", Some(ProxyVersion::V2))];
@@ -208,9 +218,9 @@ fn options(cx: &mut Cx, fields: &Fields<'_>, protocol: Protocol) -> PortOptions 
         && protocol == Protocol::Udp
         && let Some(item) = fields.get("proxy_protocol")
     {
-        cx.fail(&item.place, Reason::Conflict, "v1 is for TCP only; use v2 with udp");
+        cx.fail(&item.location, Reason::Conflict, "v1 is for TCP only; use v2 with udp");
     }
-    let most = match protocol {
+    let max = match protocol {
         Protocol::Tcp => Millis::secs(24 * 3_600),
         Protocol::Udp => Millis::secs(3_600),
     };
@@ -222,7 +232,7 @@ fn options(cx: &mut Cx, fields: &Fields<'_>, protocol: Protocol) -> PortOptions 
     PortOptions {
         proxy_protocol,
         max_connections: fields.count(cx, "max_connections", 1),
-        idle_timeout: idle.and_then(|item| item.duration_in(cx, Millis::secs(1)..=most)),
+        idle_timeout: idle.and_then(|item| item.duration_in(cx, Millis::secs(1)..=max)),
         lb: fields.choice(cx, "lb", &policies),
     }
 }

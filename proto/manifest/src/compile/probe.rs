@@ -1,45 +1,51 @@
 //! Decodes `probe` of jaco.yaml and `x-jaco`: health checks that the node runs itself.
 
-use super::cx::{Cx, Fields, Item};
-use super::schema::{Key, Schema, closed, h};
+use super::context::{Context, Fields, Item};
+use super::schema::{Key, Schema, closed, honoured};
 use crate::Reason;
 use jaco_model::Millis;
 use jaco_model::spec::{HttpProbe, Probe, ProbeCheck, ProbeSpec};
 
 const COMMON: [Key; 10] = [
-    h("exec"),
-    h("failure_threshold"),
-    h("grpc"),
-    h("http"),
-    h("interval"),
-    h("start_interval"),
-    h("start_period"),
-    h("success_threshold"),
-    h("tcp"),
-    h("timeout"),
+    honoured("exec"),
+    honoured("failure_threshold"),
+    honoured("grpc"),
+    honoured("http"),
+    honoured("interval"),
+    honoured("start_interval"),
+    honoured("start_period"),
+    honoured("success_threshold"),
+    honoured("tcp"),
+    honoured("timeout"),
 ];
 /// `COMMON`, plus `readiness` and `liveness`.
-const SPLIT_KEYS: [Key; 12] = {
-    let mut keys = [h("liveness"); 12];
+const PROBE_KEYS: [Key; 12] = {
+    let mut keys = [honoured("liveness"); 12];
     let mut index = 0;
     while index < COMMON.len() {
         keys[index] = COMMON[index];
         index += 1;
     }
-    keys[10] = h("readiness");
+    keys[10] = honoured("readiness");
     keys
 };
-const SPLIT: Schema = closed(&SPLIT_KEYS);
-const ONE: Schema = closed(&COMMON);
-const HTTP: Schema =
-    closed(&[h("headers"), h("host"), h("path"), h("port"), h("scheme"), h("status")]);
-const TCP: Schema = closed(&[h("port")]);
-const GRPC: Schema = closed(&[h("port"), h("service")]);
-const EXEC: Schema = closed(&[h("command")]);
+const PROBE: Schema = closed(&PROBE_KEYS);
+const SUB_PROBE: Schema = closed(&COMMON);
+const HTTP: Schema = closed(&[
+    honoured("headers"),
+    honoured("host"),
+    honoured("path"),
+    honoured("port"),
+    honoured("scheme"),
+    honoured("status"),
+]);
+const TCP: Schema = closed(&[honoured("port")]);
+const GRPC: Schema = closed(&[honoured("port"), honoured("service")]);
+const EXEC: Schema = closed(&[honoured("command")]);
 
 /// Decodes a probe. `readiness` and `liveness` inherit unset keys from the enclosing map.
-pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeSpec> {
-    let fields = item.map(cx, &SPLIT);
+pub(super) fn decode(cx: &mut Context, item: &Item<'_>) -> Option<ProbeSpec> {
+    let fields = item.map(cx, &PROBE);
     let blocks = ["readiness", "liveness"].map(|key| fields.get(key));
     let split = blocks.iter().any(Option::is_some);
     let outer = Draft::read(cx, &fields);
@@ -48,7 +54,7 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeSpec> {
         return Some(ProbeSpec { readiness: Some(probe.clone()), liveness: Some(probe) });
     }
     let [readiness, liveness] = blocks.map(|block| {
-        let block = block.map(|item| item.map(cx, &ONE));
+        let block = block.map(|item| item.map(cx, &SUB_PROBE));
         let fields = block.as_ref().unwrap_or(&fields);
         let draft = match &block {
             Some(inner) => Draft::read(cx, inner).or(outer.clone()),
@@ -64,7 +70,7 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeSpec> {
 struct Draft {
     check: Option<ProbeCheck>,
     /// True if a check was specified, even an invalid one.
-    named: bool,
+    specified: bool,
     interval: Option<Millis>,
     start_interval: Option<Millis>,
     timeout: Option<Millis>,
@@ -74,16 +80,16 @@ struct Draft {
 }
 
 impl Draft {
-    fn read(cx: &mut Cx, fields: &Fields<'_>) -> Draft {
+    fn read(cx: &mut Context, fields: &Fields<'_>) -> Draft {
         let step = Millis(100)..=Millis::secs(3_600);
         let mut duration =
             |key| fields.get(key).and_then(|item| item.duration_in(cx, step.clone()));
         let [interval, start_interval, timeout] =
             ["interval", "start_interval", "timeout"].map(&mut duration);
-        let (check, named) = check(cx, fields);
+        let (check, specified) = check(cx, fields);
         Draft {
             check,
-            named,
+            specified,
             interval,
             start_interval,
             timeout,
@@ -95,8 +101,8 @@ impl Draft {
 
     fn or(self, outer: Draft) -> Draft {
         Draft {
-            named: self.named || outer.named,
-            check: if self.named { self.check } else { outer.check },
+            specified: self.specified || outer.specified,
+            check: if self.specified { self.check } else { outer.check },
             interval: self.interval.or(outer.interval),
             start_interval: self.start_interval.or(outer.start_interval),
             timeout: self.timeout.or(outer.timeout),
@@ -106,10 +112,10 @@ impl Draft {
         }
     }
 
-    fn finish(self, cx: &mut Cx, fields: &Fields<'_>) -> Option<Probe> {
-        if !self.named {
+    fn finish(self, cx: &mut Context, fields: &Fields<'_>) -> Option<Probe> {
+        if !self.specified {
             let message = "needs exactly one of http, tcp, grpc, exec";
-            cx.fail(&fields.place, Reason::Required, message);
+            cx.fail(&fields.location, Reason::Required, message);
         }
         Some(Probe {
             check: self.check?,
@@ -124,16 +130,16 @@ impl Draft {
 }
 
 /// Returns the check, and a flag that is true if one was specified.
-fn check(cx: &mut Cx, fields: &Fields<'_>) -> (Option<ProbeCheck>, bool) {
-    let named: Vec<_> = ["http", "tcp", "grpc", "exec"]
+fn check(cx: &mut Context, fields: &Fields<'_>) -> (Option<ProbeCheck>, bool) {
+    let specified: Vec<_> = ["http", "tcp", "grpc", "exec"]
         .into_iter()
         .filter_map(|key| fields.get(key).map(|item| (key, item)))
         .collect();
-    if let [(first, _), (second, item), ..] = named.as_slice() {
-        let message = format!("{first} and {second} exclude each other");
-        cx.fail(&item.place, Reason::Conflict, message);
+    if let [(first, _), (second, item), ..] = specified.as_slice() {
+        let message = format!("{first} and {second} are mutually exclusive");
+        cx.fail(&item.location, Reason::Conflict, message);
     }
-    let check = match named.first() {
+    let check = match specified.first() {
         None => None,
         Some(("http", item)) => http(cx, item),
         Some(("tcp", item)) => {
@@ -147,30 +153,30 @@ fn check(cx: &mut Cx, fields: &Fields<'_>) -> (Option<ProbeCheck>, bool) {
         }
         Some((_, item)) => exec(cx, item),
     };
-    (check, !named.is_empty())
+    (check, !specified.is_empty())
 }
 
-fn port(cx: &mut Cx, fields: &Fields<'_>) -> Option<u16> {
+fn port(cx: &mut Context, fields: &Fields<'_>) -> Option<u16> {
     fields.require(cx, "port")?.port(cx)
 }
 
-fn exec(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeCheck> {
+fn exec(cx: &mut Context, item: &Item<'_>) -> Option<ProbeCheck> {
     let command = item.map(cx, &EXEC).require(cx, "command")?;
     let words = command.command(cx)?;
     if words.is_empty() {
-        cx.fail(&command.place, Reason::Required, "the command is empty");
+        cx.fail(&command.location, Reason::Required, "the command is empty");
         return None;
     }
     Some(ProbeCheck::Exec { command: words })
 }
 
-fn http(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeCheck> {
+fn http(cx: &mut Context, item: &Item<'_>) -> Option<ProbeCheck> {
     let fields = item.map(cx, &HTTP);
     let path = fields.get("path").and_then(|item| {
-        let path = item.word(cx)?;
+        let path = item.non_blank(cx)?;
         if !path.starts_with('/') {
-            let message = format!("a path starts with /, got \"{path}\"");
-            cx.fail(&item.place, Reason::Format, message);
+            let message = format!("a path must start with /, got \"{path}\"");
+            cx.fail(&item.location, Reason::Format, message);
         }
         Some(path)
     });
@@ -180,7 +186,7 @@ fn http(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeCheck> {
     Some(ProbeCheck::Http(HttpProbe {
         path: path.unwrap_or_else(|| "/".to_owned()),
         https: https.unwrap_or_default(),
-        host: fields.word(cx, "host").unwrap_or_default(),
+        host: fields.non_blank(cx, "host").unwrap_or_default(),
         headers: fields.pairs(cx, "headers"),
         status_min,
         status_max,
@@ -189,14 +195,14 @@ fn http(cx: &mut Cx, item: &Item<'_>) -> Option<ProbeCheck> {
 }
 
 /// Decodes a status range such as `200-399`, or a single status.
-fn status(cx: &mut Cx, item: &Item<'_>) -> Option<(u16, u16)> {
+fn status(cx: &mut Context, item: &Item<'_>) -> Option<(u16, u16)> {
     let text = item.text(cx)?;
     let (from, to) = text.split_once('-').unwrap_or((text, text));
     let number = |text: &str| text.trim().parse::<u16>().ok().filter(|n| (100..=599).contains(n));
     let range = number(from).zip(number(to)).filter(|(from, to)| from <= to);
     if range.is_none() {
         let message = format!("expected a status or a range such as 200-399, got \"{text}\"");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
     }
     range
 }

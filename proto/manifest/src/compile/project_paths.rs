@@ -7,9 +7,9 @@
 //! | the same, if the project directory is not on a node | a volume, if the path is empty |
 //! | any other file or directory | content uploaded with the apply |
 
-use super::admission::lexical;
+use super::admission::normalise_path;
 use super::binds::fail;
-use super::cx::{Cx, Place, Spot};
+use super::context::{Context, Location, Spanned};
 use super::mounts::MountDraft;
 use super::service::Draft;
 use super::{Input, PathKind, Upload, UploadSource};
@@ -19,11 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Suffixes of files in which programs store data.
-const DATA_FILES: [&str; 9] =
+const DATA_FILE_SUFFIXES: [&str; 9] =
     [".aof", ".dat", ".duckdb", ".rdb", ".db", ".log", ".sqlite", ".sqlite3", "acme.json"];
 /// Suffixes that identify a missing path as a file. A dot is not enough, because `./example.com`
 /// and `./conf.d` are directories.
-const FILES: [&str; 17] = [
+const FILE_SUFFIXES: [&str; 17] = [
     ".cfg",
     ".cnf",
     ".conf",
@@ -47,11 +47,11 @@ const FILES: [&str; 17] = [
 pub(super) struct ProjectPaths<'a> {
     input: &'a Input<'a>,
     /// Node and directory where an earlier revision bound the project's data.
-    earlier: Option<&'a BoundPath>,
+    previous_binding: Option<&'a BoundPath>,
     /// Paths that an earlier apply turned into volumes.
     legacy: BTreeSet<String>,
     /// Absolute paths that hold writable data.
-    written: BTreeSet<String>,
+    writable: BTreeSet<String>,
     /// Relative paths that are bound in place, keyed by absolute bind source.
     bound: BTreeMap<String, String>,
 }
@@ -59,46 +59,53 @@ pub(super) struct ProjectPaths<'a> {
 impl<'a> ProjectPaths<'a> {
     /// Resolves every relative mount of `drafts`. `is_declared` tests for the key of a top-level
     /// volume.
-    pub(super) fn settle(
-        cx: &mut Cx,
+    pub(super) fn resolve(
+        cx: &mut Context,
         input: &'a Input<'a>,
         drafts: &mut [Draft],
         is_declared: impl Fn(&str) -> bool,
     ) -> ProjectPaths<'a> {
-        let site = &input.site;
-        let before = if site.rebinds { BTreeMap::new() } else { site.bound.clone() };
-        let travelling: BTreeSet<_> =
-            site.current.iter().flat_map(|it| it.files()).map(|it| it.source.to_string()).collect();
-        let (legacy, written, bound) = Default::default();
+        let cluster = &input.site;
+        let before = if cluster.rebinds { BTreeMap::new() } else { cluster.bound.clone() };
+        let uploaded: BTreeSet<_> = cluster
+            .current
+            .iter()
+            .flat_map(|it| it.files())
+            .map(|it| it.source.to_string())
+            .collect();
+        let (legacy, writable, bound) = Default::default();
         let mut paths = ProjectPaths {
             input,
-            earlier: before.values().next().copied(),
+            previous_binding: before.values().next().copied(),
             legacy,
-            written,
+            writable,
             bound,
         };
         // Classify all paths first: a writable mount affects every other mount that overlaps it.
-        for Spot { value, .. } in drafts.iter().flat_map(|draft| &draft.mounts) {
+        for Spanned { value, .. } in drafts.iter().flat_map(|draft| &draft.mounts) {
             let Some(path) = &value.project_path else { continue };
-            let (kind, key, was_bound) = (paths.kind(path), slug(path), before.contains_key(path));
+            let (kind, key, was_bound) =
+                (paths.kind(path), volume_key(path), before.contains_key(path));
             let is_file = matches!(kind, PathKind::File(_));
             // An empty file is assumed to have been created with `touch` for a program to write to.
-            let holds_data =
-                !is_file || was_bound || kind == PathKind::File(0) || ends_in(path, &DATA_FILES);
-            let has_moved_on =
-                site.rebinds || was_bound || travelling.contains(&format!("./{path}"));
-            if site.volumes.contains(&key)
-                && !(is_file || has_moved_on || path.starts_with("..") || is_declared(&key))
+            let holds_data = !is_file
+                || was_bound
+                || kind == PathKind::File(0)
+                || has_suffix(path, &DATA_FILE_SUFFIXES);
+            let is_migrated =
+                cluster.rebinds || was_bound || uploaded.contains(&format!("./{path}"));
+            if cluster.volumes.contains(&key)
+                && !(is_file || is_migrated || path.starts_with("..") || is_declared(&key))
             {
                 paths.legacy.insert(path.clone());
             }
             if kind == PathKind::Other || holds_data && !value.mount.read_only {
-                paths.written.insert(paths.absolute(path));
+                paths.writable.insert(paths.absolute(path));
             }
         }
         for Draft { mounts, container, .. } in drafts {
-            mounts.retain_mut(|spot| {
-                let file = paths.settle_one(cx, &spot.place, &mut spot.value);
+            mounts.retain_mut(|spanned| {
+                let file = paths.resolve_mount(cx, &spanned.location, &mut spanned.value);
                 file.map(|file| container.files.push(file)).is_none()
             });
         }
@@ -106,48 +113,52 @@ impl<'a> ProjectPaths<'a> {
     }
 
     /// Rewrites one mount, or returns the uploaded file that replaces it.
-    fn settle_one(
+    fn resolve_mount(
         &mut self,
-        cx: &mut Cx,
-        place: &Place,
+        cx: &mut Context,
+        location: &Location,
         draft: &mut MountDraft,
     ) -> Option<FileMount> {
         let path = draft.project_path.clone()?;
         let (kind, absolute) = (self.kind(&path), self.absolute(&path));
-        let is_shown = self.input.look.is_some();
-        if is_shown
+        let has_file_info = self.input.look.is_some();
+        if has_file_info
             && kind == PathKind::Missing
-            && ends_in(&path, &FILES)
-            && ends_in(&draft.mount.target, &FILES)
+            && has_suffix(&path, &FILE_SUFFIXES)
+            && has_suffix(&draft.mount.target, &FILE_SUFFIXES)
         {
             fail(
                 cx,
-                place,
+                location,
                 format!(
-                    "./{path} is missing, and Docker would mount an empty directory; create the file"
+                    "./{path} is missing, and Docker would mount an empty directory; create the \
+                     file"
                 ),
             );
         }
-        let stays = self.is_written(&absolute);
+        let is_in_place = self.overlaps_writable(&absolute);
         if let MountKind::Bind { source, .. } = &mut draft.mount.kind {
             source.clone_from(&absolute);
         }
         if self.legacy.contains(&path) {
-            to_volume(cx, place, draft, &path);
-        } else if stays && self.directory().is_some() {
+            to_volume(cx, location, draft, &path);
+        } else if is_in_place && self.directory().is_some() {
             self.bound.insert(absolute, path);
-        } else if !stays && is_shown && self.input.site.is_current() {
+        } else if !is_in_place && has_file_info && self.input.site.has_compose_level() {
             let source = FileSource::Project(path.clone());
-            cx.uploads.insert(source.to_string(), Upload::new(UploadSource::Path(path), place));
+            cx.uploads.insert(source.to_string(), Upload::new(UploadSource::Path(path), location));
             let (target, read_only) = (draft.mount.target.clone(), draft.mount.read_only);
             return Some(FileMount { source, content: ContentId::new(""), target, read_only });
         } else if matches!(kind, PathKind::Missing | PathKind::EmptyDir) {
-            to_volume(cx, place, draft, &path);
-        } else if self.input.site.require_level(cx, place, "a file of the project") {
+            to_volume(cx, location, draft, &path);
+        } else if self.input.site.require_level(cx, location, "mounting a project file") {
             fail(
                 cx,
-                place,
-                format!("./{path} is writable and not on a node; add :ro, or apply it on a node"),
+                location,
+                format!(
+                    "./{path} is writable but is not on a cluster node; add :ro, or run the apply \
+                     on a node"
+                ),
             );
         }
         None
@@ -156,7 +167,7 @@ impl<'a> ProjectPaths<'a> {
     /// Pins services that bind project paths, and the services whose namespaces they join, to the
     /// node that has those paths.
     pub(super) fn pin(&self, drafts: &[Draft], specs: &mut BTreeMap<ServiceName, ServiceSpec>) {
-        let node = self.earlier.map(|it| &it.node).or(self.input.site.node.as_ref());
+        let node = self.previous_binding.map(|it| &it.node).or(self.input.site.node.as_ref());
         let Some((node, directory)) = node.zip(self.directory()) else { return };
         let location = BoundPath { node: node.clone(), directory: directory.to_owned() };
         let mut pinned = BTreeSet::new();
@@ -188,44 +199,44 @@ impl<'a> ProjectPaths<'a> {
     }
 
     /// Returns true if the path equals, is inside or contains a path with writable data.
-    fn is_written(&self, absolute: &str) -> bool {
+    fn overlaps_writable(&self, absolute: &str) -> bool {
         let below = format!("{}/", absolute.trim_end_matches('/'));
-        Path::new(absolute).ancestors().any(|it| self.written.contains(&*it.to_string_lossy()))
-            || self.written.range(below.clone()..).next().is_some_and(|it| it.starts_with(&below))
+        Path::new(absolute).ancestors().any(|it| self.writable.contains(&*it.to_string_lossy()))
+            || self.writable.range(below.clone()..).next().is_some_and(|it| it.starts_with(&below))
     }
 
     /// Returns the project directory on the node. The directory of the first apply is kept, so that
     /// an apply from another checkout does not point a database at an empty directory.
     fn directory(&self) -> Option<&'a str> {
-        let site = &self.input.site;
-        self.earlier
+        let cluster = &self.input.site;
+        self.previous_binding
             .map(|it| it.directory.as_str())
-            .or(site.directory.filter(|_| site.is_current()))
+            .or(cluster.directory.filter(|_| cluster.has_compose_level()))
     }
 
     fn absolute(&self, path: &str) -> String {
-        lexical(&format!("{}/{path}", self.directory().unwrap_or_default()))
+        normalise_path(&format!("{}/{path}", self.directory().unwrap_or_default()))
     }
 
     fn kind(&self, path: &str) -> PathKind {
-        self.input.look.map_or(PathKind::Missing, |look| look(path))
+        self.input.look.map_or(PathKind::Missing, |path_kind| path_kind(path))
     }
 }
 
-fn ends_in(path: &str, endings: &[&str]) -> bool {
-    endings.iter().any(|ending| path.ends_with(ending))
+fn has_suffix(path: &str, suffixes: &[&str]) -> bool {
+    suffixes.iter().any(|suffix| path.ends_with(suffix))
 }
 
-fn to_volume(cx: &mut Cx, place: &Place, draft: &mut MountDraft, path: &str) {
-    let volume = slug(path);
-    cx.warn(place, format!("./{path} is the node-local volume {volume}, not the directory"));
+fn to_volume(cx: &mut Context, location: &Location, draft: &mut MountDraft, path: &str) {
+    let volume = volume_key(path);
+    cx.warn(location, format!("./{path} is replaced by the node-local volume {volume}"));
     draft.mount.kind = MountKind::Volume { volume, no_copy: false, subpath: None };
 }
 
 /// Derives a volume key from a path: `./data/db` becomes `data-db`.
-fn slug(path: &str) -> String {
+fn volume_key(path: &str) -> String {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let slug: String = path.chars().map(|c| if legal(c) { c } else { '-' }).collect();
-    let slug = slug.trim_matches(['-', '.', '_']);
-    if slug.is_empty() { "project".to_owned() } else { slug.to_ascii_lowercase() }
+    let volume_key: String = path.chars().map(|c| if legal(c) { c } else { '-' }).collect();
+    let volume_key = volume_key.trim_matches(['-', '.', '_']);
+    if volume_key.is_empty() { "project".to_owned() } else { volume_key.to_ascii_lowercase() }
 }

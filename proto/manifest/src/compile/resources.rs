@@ -1,26 +1,26 @@
 //! Decodes resource limits and reservations. `deploy.resources` overrides the service-level fields.
 
-use super::cx::{Cx, Fields, Item};
+use super::context::{Context, Fields, Item};
 use super::deploy::{Deploy, memory_limit};
 use super::devices;
-use super::schema::{Schema, compose, h};
+use super::schema::{Schema, compose, honoured};
 use crate::Reason;
 use jaco_model::spec::{BlkioDevice, BlkioLimits, Resources, Ulimit};
 
 const BLKIO: Schema = compose(&[
-    h("device_read_bps"),
-    h("device_read_iops"),
-    h("device_write_bps"),
-    h("device_write_iops"),
-    h("weight"),
-    h("weight_device"),
+    honoured("device_read_bps"),
+    honoured("device_read_iops"),
+    honoured("device_write_bps"),
+    honoured("device_write_iops"),
+    honoured("weight"),
+    honoured("weight_device"),
 ]);
-const BLKIO_RATE: Schema = compose(&[h("path"), h("rate")]);
-const BLKIO_WEIGHT: Schema = compose(&[h("path"), h("weight")]);
-const ULIMIT: Schema = compose(&[h("hard"), h("soft")]);
+const BLKIO_RATE: Schema = compose(&[honoured("path"), honoured("rate")]);
+const BLKIO_WEIGHT: Schema = compose(&[honoured("path"), honoured("weight")]);
+const ULIMIT: Schema = compose(&[honoured("hard"), honoured("soft")]);
 
 /// Decodes all limits of a service.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, deploy: &Deploy) -> Resources {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>, deploy: &Deploy) -> Resources {
     let limits = &deploy.limits;
     let nano_cpus = fields.get("cpus").and_then(|item| item.nano_cpus(cx));
     let memory = fields.get("mem_limit").and_then(|item| memory_limit(cx, &item));
@@ -64,7 +64,7 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, deploy: &Deploy) -> Resou
 
 /// Prefers the value from `deploy.resources`, and warns if the service-level field differs.
 fn prefer<T: PartialEq>(
-    cx: &mut Cx,
+    cx: &mut Context,
     fields: &Fields<'_>,
     key: &str,
     deploy: Option<T>,
@@ -73,27 +73,27 @@ fn prefer<T: PartialEq>(
     if let (Some(a), Some(b), Some(item)) = (&deploy, &older, fields.get(key))
         && a != b
     {
-        cx.warn(&item.place, "differs from deploy.resources, which wins");
+        cx.warn(&item.location, "differs from deploy.resources, which takes precedence");
     }
     deploy.or(older)
 }
 
-fn check(cx: &mut Cx, fields: &Fields<'_>, resources: &Resources) {
+fn check(cx: &mut Context, fields: &Fields<'_>, resources: &Resources) {
     let Some(memory) = resources.memory else { return };
     if u64::try_from(memory).is_ok_and(|limit| resources.reserved_memory > limit) {
         let written = fields.get("mem_reservation").or_else(|| fields.get("deploy"));
-        let place = written.map_or_else(|| fields.place.clone(), |item| item.place);
-        cx.fail(&place, Reason::Conflict, "reserves more memory than the limit allows");
+        let location = written.map_or_else(|| fields.location.clone(), |item| item.location);
+        cx.fail(&location, Reason::Conflict, "reserves more memory than the limit allows");
     }
 }
 
-fn memory_swap(cx: &mut Cx, fields: &Fields<'_>) -> Option<i64> {
+fn memory_swap(cx: &mut Context, fields: &Fields<'_>) -> Option<i64> {
     let item = fields.get("memswap_limit")?;
     if item.text(cx)? == "-1" { Some(-1) } else { item.size(cx) }
 }
 
 /// Decodes a number of microseconds, or a duration.
-fn microseconds(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Option<i64> {
+fn microseconds(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Option<i64> {
     let item = fields.get(key)?;
     if item.text(cx)?.parse::<i64>().is_ok() {
         return item.int(cx, -1..=i64::MAX);
@@ -102,8 +102,8 @@ fn microseconds(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Option<i64> {
 }
 
 /// Decodes a CPU list such as `0-2,4`.
-fn cpuset(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let text = item.word(cx)?;
+fn cpuset(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let text = item.non_blank(cx)?;
     let number = |text: &str| text.parse::<u16>().ok();
     let range = |part: &str| match part.split_once('-') {
         Some((from, to)) => number(from).zip(number(to)).is_some_and(|(from, to)| from <= to),
@@ -111,12 +111,12 @@ fn cpuset(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     };
     if !text.split(',').all(|part| range(part.trim())) {
         let message = format!("expected CPUs such as 0-2,4, got \"{text}\"");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
     }
     Some(text)
 }
 
-fn ulimits(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Ulimit> {
+fn ulimits(cx: &mut Context, fields: &Fields<'_>) -> Vec<Ulimit> {
     const NAMES: &[&str] = &[
         "as",
         "core",
@@ -139,7 +139,7 @@ fn ulimits(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Ulimit> {
     let mut ulimits = Vec::new();
     for (name, key, value) in item.entries(cx) {
         if !NAMES.contains(&name) {
-            cx.unknown_word(&key, name, NAMES);
+            cx.unknown_value(&key, name, NAMES);
         } else if let Some(limit) = ulimit(cx, name, &value) {
             ulimits.push(limit);
         }
@@ -148,7 +148,7 @@ fn ulimits(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Ulimit> {
     ulimits
 }
 
-fn ulimit(cx: &mut Cx, name: &str, item: &Item<'_>) -> Option<Ulimit> {
+fn ulimit(cx: &mut Context, name: &str, item: &Item<'_>) -> Option<Ulimit> {
     let name = name.to_owned();
     if item.is_scalar() {
         let limit = item.int(cx, -1..=i64::MAX)?;
@@ -159,12 +159,16 @@ fn ulimit(cx: &mut Cx, name: &str, item: &Item<'_>) -> Option<Ulimit> {
     let hard = fields.require(cx, "hard")?.int(cx, -1..=i64::MAX)?;
     // -1 means unlimited.
     if hard != -1 && (soft > hard || soft == -1) {
-        cx.fail(&item.place, Reason::Conflict, format!("soft limit {soft} is above hard {hard}"));
+        cx.fail(
+            &item.location,
+            Reason::Conflict,
+            format!("soft limit {soft} exceeds hard limit {hard}"),
+        );
     }
     Some(Ulimit { name, soft, hard })
 }
 
-fn blkio(cx: &mut Cx, item: &Item<'_>) -> BlkioLimits {
+fn blkio(cx: &mut Context, item: &Item<'_>) -> BlkioLimits {
     let fields = item.map(cx, &BLKIO);
     let weight = fields.int(cx, "weight", 10..=1000).and_then(|weight| u16::try_from(weight).ok());
     BlkioLimits {
@@ -177,15 +181,15 @@ fn blkio(cx: &mut Cx, item: &Item<'_>) -> BlkioLimits {
     }
 }
 
-fn blkio_devices(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Vec<BlkioDevice> {
+fn blkio_devices(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Vec<BlkioDevice> {
     let Some(item) = fields.get(key) else { return Vec::new() };
     item.list(cx).iter().filter_map(|item| blkio_device(cx, item, key)).collect()
 }
 
-fn blkio_device(cx: &mut Cx, item: &Item<'_>, key: &str) -> Option<BlkioDevice> {
+fn blkio_device(cx: &mut Context, item: &Item<'_>, key: &str) -> Option<BlkioDevice> {
     let weighted = key == "weight_device";
     let fields = item.map(cx, if weighted { &BLKIO_WEIGHT } else { &BLKIO_RATE });
-    let path = fields.require(cx, "path")?.word(cx)?;
+    let path = fields.require(cx, "path")?.non_blank(cx)?;
     let value = match (weighted, key.ends_with("bps")) {
         (true, _) => fields.require(cx, "weight")?.int(cx, 10..=1000)?,
         (false, true) => fields.require(cx, "rate")?.size(cx)?,

@@ -1,6 +1,6 @@
 //! Decodes the access control of a route: basic auth, IP allow and deny lists, and rate limits.
 
-use super::cx::{Cx, Item, Place, Spot};
+use super::context::{Context, Item, Location, Spanned};
 use super::route_headers::is_token;
 use super::route_keys::{AUTH, RATE_LIMIT, USER};
 
@@ -14,32 +14,32 @@ use std::net::IpAddr;
 
 /// Decodes `basic_auth`. Also returns the name of the secret with the password file, if any.
 pub(super) fn basic_auth(
-    cx: &mut Cx,
+    cx: &mut Context,
     item: &Item<'_>,
-) -> (Option<BasicAuth>, Option<Spot<String>>) {
+) -> (Option<BasicAuth>, Option<Spanned<String>>) {
     let fields = item.map(cx, &AUTH);
-    let realm = fields.word(cx, "realm").unwrap_or_default();
+    let realm = fields.non_blank(cx, "realm").unwrap_or_default();
     // The realm is sent as a quoted string in `WWW-Authenticate`.
     if realm.chars().any(|c| c.is_control() || c == '"' || c == '\\' || !c.is_ascii()) {
-        let message = "a realm has printable ASCII characters without quotes";
-        cx.fail(&item.place, Reason::Format, message);
+        let message = "a realm must be printable ASCII without quotes or backslashes";
+        cx.fail(&item.location, Reason::Format, message);
     }
     let forward = fields.boolean(cx, "forward").unwrap_or_default();
     let secret = fields.get("secret");
     if fields.has("users") == secret.is_some() {
-        cx.fail(&item.place, Reason::Conflict, "needs exactly one of users and secret");
+        cx.fail(&item.location, Reason::Conflict, "needs exactly one of users and secret");
     }
     let users = fields.get("users").map(|item| users(cx, &item)).unwrap_or_default();
-    let secret = secret.and_then(|item| Some(item.spot(item.word(cx)?)));
+    let secret = secret.and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
     (Some(BasicAuth { realm, users, forward }), secret)
 }
 
 /// Decodes a list of `{name, hash}` or `name:hash`, or a map from name to hash.
-fn users(cx: &mut Cx, item: &Item<'_>) -> BTreeMap<String, String> {
+fn users(cx: &mut Context, item: &Item<'_>) -> BTreeMap<String, String> {
     let mut users = BTreeMap::new();
-    if item.is_map() && !is_one_user(item) {
-        for (name, place, value) in item.entries(cx) {
-            let (name, hash) = (user_name(cx, &place, name), hash(cx, &value));
+    if item.is_map() && !is_single_user(item) {
+        for (name, location, value) in item.entries(cx) {
+            let (name, hash) = (user_name(cx, &location, name), hash(cx, &value));
             users.extend(name.zip(hash));
         }
         return users;
@@ -47,7 +47,10 @@ fn users(cx: &mut Cx, item: &Item<'_>) -> BTreeMap<String, String> {
     for item in item.one_or_many() {
         let Some((name, hash)) = user(cx, &item) else { continue };
         if users.insert(name.clone(), hash).is_some() {
-            cx.warn(&item.place, format!("user \"{name}\" is listed twice; the last hash counts"));
+            cx.warn(
+                &item.location,
+                format!("user \"{name}\" is listed twice; the last hash is used"),
+            );
         }
     }
     users
@@ -55,50 +58,50 @@ fn users(cx: &mut Cx, item: &Item<'_>) -> BTreeMap<String, String> {
 
 /// Returns true if the map is a single `{name, hash}` entry rather than two users called `name` and
 /// `hash`.
-fn is_one_user(item: &Item<'_>) -> bool {
+fn is_single_user(item: &Item<'_>) -> bool {
     let name = item.node.get("name").map(|node| &node.value);
     item.node.get("hash").is_some()
         && matches!(name, Some(Value::Scalar { text, .. }) if !is_hash(text))
 }
 
-fn user(cx: &mut Cx, item: &Item<'_>) -> Option<(String, String)> {
+fn user(cx: &mut Context, item: &Item<'_>) -> Option<(String, String)> {
     if item.is_scalar() {
-        let text = item.word(cx)?;
+        let text = item.non_blank(cx)?;
         let Some((name, hash)) = text.split_once(':') else {
             let message = "expected a map with name and hash, or name:hash";
-            cx.fail(&item.place, Reason::Format, message);
+            cx.fail(&item.location, Reason::Format, message);
             return None;
         };
-        check_hash(cx, &item.place, hash);
-        return Some((user_name(cx, &item.place, name)?, hash.to_owned()));
+        check_hash(cx, &item.location, hash);
+        return Some((user_name(cx, &item.location, name)?, hash.to_owned()));
     }
     let fields = item.map(cx, &USER);
     let name = fields.require(cx, "name").and_then(|item| {
-        let name = item.word(cx)?;
-        user_name(cx, &item.place, &name)
+        let name = item.non_blank(cx)?;
+        user_name(cx, &item.location, &name)
     });
     let hash = fields.require(cx, "hash").and_then(|item| hash(cx, &item));
     name.zip(hash)
 }
 
-fn user_name(cx: &mut Cx, place: &Place, name: &str) -> Option<String> {
+fn user_name(cx: &mut Context, location: &Location, name: &str) -> Option<String> {
     if name.trim().is_empty() || name.contains(':') {
-        cx.fail(place, Reason::Format, "a user has a name without a colon");
+        cx.fail(location, Reason::Format, "a user name must not be empty or contain a colon");
         return None;
     }
     Some(name.to_owned())
 }
 
-fn hash(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let hash = item.word(cx)?;
-    check_hash(cx, &item.place, &hash);
+fn hash(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let hash = item.non_blank(cx)?;
+    check_hash(cx, &item.location, &hash);
     Some(hash)
 }
 
-fn check_hash(cx: &mut Cx, place: &Place, hash: &str) {
+fn check_hash(cx: &mut Context, location: &Location, hash: &str) {
     if !is_hash(hash) {
         let message = "expected a bcrypt or argon2id hash (write each $ twice)";
-        cx.fail(place, Reason::Format, message);
+        cx.fail(location, Reason::Format, message);
     }
 }
 
@@ -121,7 +124,7 @@ fn is_hash(text: &str) -> bool {
 }
 
 /// Returns true if a hash is incomplete and therefore matches no password.
-pub(super) fn is_cut(hash: &str) -> bool {
+pub(super) fn is_truncated(hash: &str) -> bool {
     let parts: Vec<&str> = hash.split('$').collect();
     is_hash(hash)
         && match parts.as_slice() {
@@ -133,34 +136,34 @@ pub(super) fn is_cut(hash: &str) -> bool {
 }
 
 /// Decodes one or more addresses or CIDR blocks.
-pub(super) fn networks(cx: &mut Cx, item: Option<&Item<'_>>) -> Vec<IpNet> {
-    let mut made = Vec::new();
+pub(super) fn networks(cx: &mut Context, item: Option<&Item<'_>>) -> Vec<IpNet> {
+    let mut networks = Vec::new();
     for entry in item.map(Item::one_or_many).unwrap_or_default() {
-        let Some(text) = entry.word(cx) else { continue };
+        let Some(text) = entry.non_blank(cx) else { continue };
         let parsed: Option<IpNet> =
             text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
         match parsed {
-            Some(network) => made.push(unmapped(network.trunc())),
+            Some(network) => networks.push(unmapped(network.trunc())),
             None => {
                 let message =
                     format!("expected an address or a block such as 10.0.0.0/8, got \"{text}\"");
-                cx.fail(&entry.place, Reason::Format, message);
+                cx.fail(&entry.location, Reason::Format, message);
             }
         }
     }
-    made
+    networks
 }
 
 /// Converts an IPv4-mapped block (`::ffff:10.0.0.0/104`) to IPv4, the form in which the proxy
 /// compares client addresses.
 fn unmapped(network: IpNet) -> IpNet {
-    let IpNet::V6(six) = network else { return network };
-    let four = six.addr().to_ipv4_mapped().zip(six.prefix_len().checked_sub(96));
-    let four = four.and_then(|(address, length)| Ipv4Net::new(address, length).ok());
-    four.map_or(network, IpNet::V4)
+    let IpNet::V6(v6) = network else { return network };
+    let v4 = v6.addr().to_ipv4_mapped().zip(v6.prefix_len().checked_sub(96));
+    let v4 = v4.and_then(|(address, length)| Ipv4Net::new(address, length).ok());
+    v4.map_or(network, IpNet::V4)
 }
 
-pub(super) fn rate_limit(cx: &mut Cx, item: &Item<'_>) -> Option<RateLimit> {
+pub(super) fn rate_limit(cx: &mut Context, item: &Item<'_>) -> Option<RateLimit> {
     let fields = item.map(cx, &RATE_LIMIT);
     let requests = fields.require(cx, "requests").and_then(|item| item.count(cx, 1));
     let per =
@@ -175,8 +178,8 @@ pub(super) fn rate_limit(cx: &mut Cx, item: &Item<'_>) -> Option<RateLimit> {
     Some(RateLimit { requests, per, burst: burst.unwrap_or(requests), key })
 }
 
-fn rate_key(cx: &mut Cx, item: &Item<'_>) -> Option<RateKey> {
-    let text = item.word(cx)?;
+fn rate_key(cx: &mut Context, item: &Item<'_>) -> Option<RateKey> {
+    let text = item.non_blank(cx)?;
     if let Some(name) = text.strip_prefix("header:").filter(|name| is_token(name)) {
         return Some(RateKey::Header(name.to_ascii_lowercase()));
     }
@@ -184,7 +187,7 @@ fn rate_key(cx: &mut Cx, item: &Item<'_>) -> Option<RateKey> {
         "ip" => Some(RateKey::Ip),
         "route" => Some(RateKey::Route),
         _ => {
-            cx.unknown_word(&item.place, &text, &["ip", "route", "header:<name>"]);
+            cx.unknown_value(&item.location, &text, &["ip", "route", "header:<name>"]);
             None
         }
     }

@@ -1,12 +1,12 @@
 //! Checks routes against services, secrets and each other.
 
-use super::cx::{Cx, Spot};
-use super::domain::shown;
-use super::graph::unknown_service;
-use super::objects::{Declared, Kind};
+use super::context::{Context, Spanned};
+use super::dependency_graph::unknown_service;
+use super::domain::display;
 use super::route_secrets::RouteSecrets;
 use super::route_warnings;
 use super::routes::Route;
+use super::secrets_configs::{Declared, Kind};
 use super::service_index::Services;
 use crate::{Problem, Reason};
 use jaco_model::ErrorCode;
@@ -19,7 +19,7 @@ pub(super) type Source = Vec<Route>;
 /// Merges `sources` (highest precedence first) by domain and path, checks the routes and returns
 /// them sorted.
 pub(super) fn check(
-    cx: &mut Cx,
+    cx: &mut Context,
     sources: Vec<Source>,
     services: &Services<'_>,
     objects: &Declared,
@@ -30,9 +30,9 @@ pub(super) fn check(
     for source in sources {
         // Only earlier sources override a route. Duplicates within a source are kept, so that
         // `check_unique` reports them.
-        let stronger: BTreeSet<(String, String)> = kept.iter().map(key).collect();
+        let overriding: BTreeSet<(String, String)> = kept.iter().map(key).collect();
         for route in source {
-            if !stronger.contains(&key(&route)) {
+            if !overriding.contains(&key(&route)) {
                 kept.push(route);
             }
         }
@@ -44,10 +44,10 @@ pub(super) fn check(
         check_service(cx, route, services);
         let mut spec = route.spec(acme);
         if let Some(target) = spec.target.as_mut().filter(|_| route.protocol.is_none()) {
-            target.protocol = spoken(services, target);
+            target.protocol = declared_protocol(services, target);
         }
         if let Some(secret) = route.certificate()
-            && !check_boolean(cx, objects, secret)
+            && !reject_boolean_tls(cx, objects, secret)
         {
             secrets.certificate(cx, objects, secret, &route.domain.value);
         }
@@ -72,8 +72,8 @@ pub(super) fn check(
 
 /// Reports a `tls` value that is a boolean rather than the name of a secret. Returns true if it
 /// did.
-fn check_boolean(cx: &mut Cx, objects: &Declared, tls: &Spot<String>) -> bool {
-    let meant = match tls.value.to_ascii_lowercase().as_str() {
+fn reject_boolean_tls(cx: &mut Context, objects: &Declared, tls: &Spanned<String>) -> bool {
+    let suggestion = match tls.value.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => "auto",
         "false" | "no" => "off",
         _ => return false,
@@ -82,9 +82,9 @@ fn check_boolean(cx: &mut Cx, objects: &Declared, tls: &Spot<String>) -> bool {
         return false;
     }
     let message = format!("expected auto, off or the name of a secret, got \"{}\"", tls.value);
-    let place = &tls.place;
-    let problem = Problem::invalid(place.at, &place.path, Reason::Unknown, message);
-    cx.push(problem.suggest(meant));
+    let location = &tls.location;
+    let problem = Problem::invalid(location.at, &location.path, Reason::Unknown, message);
+    cx.push(problem.suggest(suggestion));
     true
 }
 
@@ -92,7 +92,7 @@ fn key(route: &Route) -> (String, String) {
     (route.domain.value.clone(), route.path.value.clone())
 }
 
-fn check_unique(cx: &mut Cx, routes: &[Route]) {
+fn check_unique(cx: &mut Context, routes: &[Route]) {
     let mut known: BTreeMap<(String, String), &Route> = BTreeMap::new();
     for route in routes {
         let Some(first) = known.get(&key(route)).copied() else {
@@ -100,16 +100,16 @@ fn check_unique(cx: &mut Cx, routes: &[Route]) {
             continue;
         };
         let domain = &route.domain.value;
-        let name = shown(domain);
+        let name = display(domain);
         if !route.path.value.is_empty() {
             let message = format!("{name}{} is routed twice", route.path.value);
-            cx.fail(&route.path.place, Reason::Conflict, message);
+            cx.fail(&route.path.location, Reason::Conflict, message);
             continue;
         }
-        let message = format!("{name} has two routes without path");
-        let place = &route.domain.place;
+        let message = format!("{name} has two routes without a path");
+        let location = &route.domain.location;
         cx.push(
-            Problem::new(ErrorCode::RouteMultipleCatchall, place.at, &place.path, message)
+            Problem::new(ErrorCode::RouteMultipleCatchall, location.at, &location.path, message)
                 .with("domain", domain)
                 .with("services", services_of([first, route])),
         );
@@ -121,7 +121,7 @@ fn services_of<'r>(routes: impl IntoIterator<Item = &'r Route>) -> String {
     names.map(|service| service.value.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn check_tls(cx: &mut Cx, routes: &[Route], acme: bool) {
+fn check_tls(cx: &mut Context, routes: &[Route], acme: bool) {
     let default = if acme { "auto" } else { "off" };
     let mode = |route: &Route| {
         route.tls.as_ref().map_or_else(|| default.to_owned(), |tls| tls.value.clone())
@@ -133,11 +133,11 @@ fn check_tls(cx: &mut Cx, routes: &[Route], acme: bool) {
         if mode(known) == mode(route) {
             continue;
         }
-        let (name, one, other) = (shown(domain), mode(known), mode(route));
+        let (name, one, other) = (display(domain), mode(known), mode(route));
         let message = format!("{name} has two TLS modes: {one} and {other}");
-        let place = route.tls.as_ref().map_or(&route.domain.place, |tls| &tls.place);
+        let location = route.tls.as_ref().map_or(&route.domain.location, |tls| &tls.location);
         cx.push(
-            Problem::new(ErrorCode::RouteTlsMixed, place.at, &place.path, message)
+            Problem::new(ErrorCode::RouteTlsMixed, location.at, &location.path, message)
                 .with("domain", domain)
                 .with("services", services_of([known, route])),
         );
@@ -145,7 +145,7 @@ fn check_tls(cx: &mut Cx, routes: &[Route], acme: bool) {
 }
 
 /// Returns the upstream protocol that the target port's `app_protocol` declares.
-fn spoken(services: &Services<'_>, target: &RouteTarget) -> UpstreamProtocol {
+fn declared_protocol(services: &Services<'_>, target: &RouteTarget) -> UpstreamProtocol {
     let ports = services.enabled(&target.service).into_iter().flat_map(|draft| &draft.ports);
     let mut ports = ports.filter(|port| port.value.target == target.port);
     match ports.find_map(|port| port.value.app_protocol.as_deref()) {
@@ -156,17 +156,17 @@ fn spoken(services: &Services<'_>, target: &RouteTarget) -> UpstreamProtocol {
     }
 }
 
-fn check_service(cx: &mut Cx, route: &Route, services: &Services<'_>) {
-    let Some(Spot { value: name, place }) = &route.service else { return };
+fn check_service(cx: &mut Context, route: &Route, services: &Services<'_>) {
+    let Some(Spanned { value: name, location }) = &route.service else { return };
     let Some(draft) = services.enabled(name) else {
-        return unknown_service(cx, name.as_str(), place, services);
+        return unknown_service(cx, name.as_str(), location, services);
     };
     if draft.container.network_mode != NetworkMode::Networks {
-        let message = format!("{name} has no network of its own, a route cannot reach it");
-        return cx.fail(place, Reason::Conflict, message);
+        let message = format!("{name} sets network_mode, so a route cannot reach it");
+        return cx.fail(location, Reason::Conflict, message);
     }
     if draft.deploy.is_job() || draft.options.is_job() {
-        let message = format!("{name} is a job, a route cannot reach it");
-        cx.fail(place, Reason::Conflict, message);
+        let message = format!("{name} is a job, so a route cannot reach it");
+        cx.fail(location, Reason::Conflict, message);
     }
 }

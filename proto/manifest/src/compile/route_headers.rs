@@ -1,6 +1,6 @@
 //! Decodes the header rules of a route.
 
-use super::cx::{Cx, Item, Place};
+use super::context::{Context, Item, Location};
 use super::route_keys::{HEADERS, RULES};
 use crate::Reason;
 use jaco_model::spec::HeaderRules;
@@ -8,7 +8,7 @@ use jaco_model::spec::HeaderRules;
 const PLACEHOLDERS: [&str; 4] = ["client_ip", "host", "scheme", "request_id"];
 
 /// Hop-by-hop headers (RFC 9110, 7.6.1) and other headers that the proxy manages.
-const OF_THE_PROXY: [&str; 10] = [
+const RESERVED_HEADERS: [&str; 10] = [
     "connection",
     "content-length",
     "keep-alive",
@@ -22,7 +22,7 @@ const OF_THE_PROXY: [&str; 10] = [
 ];
 
 /// Returns the request rules and the response rules.
-pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> (HeaderRules, HeaderRules) {
+pub(super) fn decode(cx: &mut Context, item: &Item<'_>) -> (HeaderRules, HeaderRules) {
     let fields = item.map(cx, &HEADERS);
     let mut of = |key: &str| match fields.get(key) {
         Some(item) => rules(cx, &item, key == "response"),
@@ -31,13 +31,13 @@ pub(super) fn decode(cx: &mut Cx, item: &Item<'_>) -> (HeaderRules, HeaderRules)
     (of("request"), of("response"))
 }
 
-fn rules(cx: &mut Cx, item: &Item<'_>, of_answers: bool) -> HeaderRules {
+fn rules(cx: &mut Context, item: &Item<'_>, is_response: bool) -> HeaderRules {
     let fields = item.map(cx, &RULES);
-    let mut made = HeaderRules::default();
-    for (action, values) in [("set", &mut made.set), ("add", &mut made.add)] {
+    let mut rules = HeaderRules::default();
+    for (action, values) in [("set", &mut rules.set), ("add", &mut rules.add)] {
         let Some(item) = fields.get(action) else { continue };
-        for (name, place, value) in item.entries(cx) {
-            check_name(cx, &place, name, of_answers);
+        for (name, location, value) in item.entries(cx) {
+            check_name(cx, &location, name, is_response);
             let Some(text) = value.text(cx) else { continue };
             check_text(cx, &value, text);
             check_placeholders(cx, &value, text, &PLACEHOLDERS);
@@ -45,31 +45,31 @@ fn rules(cx: &mut Cx, item: &Item<'_>, of_answers: bool) -> HeaderRules {
         }
     }
     for entry in fields.get("remove").map(|item| item.one_or_many()).unwrap_or_default() {
-        if let Some(name) = entry.word(cx) {
-            check_name(cx, &entry.place, &name, of_answers);
-            made.remove.push(name.to_ascii_lowercase());
+        if let Some(name) = entry.non_blank(cx) {
+            check_name(cx, &entry.location, &name, is_response);
+            rules.remove.push(name.to_ascii_lowercase());
         }
     }
-    made
+    rules
 }
 
 /// Rejects control characters, which could end the header, and non-ASCII characters.
-pub(super) fn check_text(cx: &mut Cx, item: &Item<'_>, text: &str) {
+pub(super) fn check_text(cx: &mut Context, item: &Item<'_>, text: &str) {
     if text.chars().any(char::is_control) {
-        cx.fail(&item.place, Reason::Format, "a header has no control characters");
+        cx.fail(&item.location, Reason::Format, "a header must not contain control characters");
     } else if !text.is_ascii() {
-        cx.fail(&item.place, Reason::Format, "a header has ASCII characters only");
+        cx.fail(&item.location, Reason::Format, "a header must contain only ASCII characters");
     }
 }
 
 /// Rejects unknown `{placeholder}` names. Other text in braces, such as JSON, is sent unchanged.
-pub(super) fn check_placeholders(cx: &mut Cx, item: &Item<'_>, text: &str, known: &[&str]) {
+pub(super) fn check_placeholders(cx: &mut Context, item: &Item<'_>, text: &str, known: &[&str]) {
     let names = text.split('{').skip(1).filter_map(|rest| rest.split_once('}'));
     let is_name =
         |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.$".contains(c));
     for (name, _) in names {
         if is_name(name) && !known.contains(&name) {
-            cx.unknown_word(&item.place, name, known);
+            cx.unknown_value(&item.location, name, known);
         }
     }
 }
@@ -80,14 +80,18 @@ pub(super) fn is_token(text: &str) -> bool {
     !text.is_empty() && text.chars().all(legal)
 }
 
-fn check_name(cx: &mut Cx, place: &Place, name: &str, of_answers: bool) {
+fn check_name(cx: &mut Context, location: &Location, name: &str, is_response: bool) {
     let lower = name.to_ascii_lowercase();
     if !is_token(name) {
-        cx.fail(place, Reason::Format, format!("\"{name}\" is not a header name"));
-    } else if lower == "host" && !of_answers {
-        let message = "not supported: host is changed by host_header";
-        cx.fail(place, Reason::Unsupported, message);
-    } else if OF_THE_PROXY.contains(&lower.as_str()) || lower == "host" {
-        cx.fail(place, Reason::Unsupported, format!("not supported: {name} belongs to the proxy"));
+        cx.fail(location, Reason::Format, format!("\"{name}\" is not a header name"));
+    } else if lower == "host" && !is_response {
+        let message = "not supported: use host_header to change the Host header";
+        cx.fail(location, Reason::Unsupported, message);
+    } else if RESERVED_HEADERS.contains(&lower.as_str()) || lower == "host" {
+        cx.fail(
+            location,
+            Reason::Unsupported,
+            format!("not supported: {name} is managed by the proxy"),
+        );
     }
 }

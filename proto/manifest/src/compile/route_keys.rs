@@ -3,82 +3,141 @@
 //! `routes_doc.rs` generates the tables in `docs/manual/routes.md` from these schemas. The decoders
 //! are in `routes.rs` and `route_*.rs`.
 
-use super::schema::{Schema, closed, h, o, r};
+use super::schema::{Schema, closed, honoured, option, refused};
 
 /// An element of `routes`.
 pub(super) const ROUTE: Schema = Schema {
     synonyms: SYNONYMS,
     ..closed(&[
-        o(
+        option(
             "access_log",
             "`off`, `errors`, `all`",
             "`ingress.access_log` of the node",
-            "which requests are logged; `errors`: status 500 and above, and responses of the proxy",
+            "requests to log; `errors`: status 500 and above, and proxy-generated responses",
         ),
-        o("acme_passthrough", "bool", "`false`", "HTTP-01 challenges go to the service"),
-        o("basic_auth", "map", "none", "asks for a name and a password; 401 without").with(&AUTH),
-        o("body_limit", "size", "none", "largest body of a request; 413 above"),
-        o(
+        option("acme_passthrough", "bool", "`false`", "forwards HTTP-01 challenges to the service"),
+        option("basic_auth", "map", "none", "requires a user name and password; otherwise 401")
+            .with(&AUTH),
+        option("body_limit", "size", "none", "maximum request body size; larger requests get 413"),
+        option(
             "challenge",
             "`http`, `dns`, `dns:PROVIDER`",
-            "`http`, of a wildcard `dns`",
-            "how the certificate authority checks the domain",
+            "`http`; `dns` for a wildcard",
+            "ACME challenge that validates the domain",
         ),
-        r("compose_service", "no such key; make service equal the compose service"),
-        o("compress", "bool", "`false`", "compresses text with gzip for clients that accept it"),
-        o("domain", "host name", "required", "exact name, `*.` and a name, or `*` for any host"),
-        o("error_pages", "map", "none", "bodies of the proxy's own errors: status to config"),
-        o("headers", "map", "none", "changes headers of requests and responses").with(&HEADERS),
-        o("host_header", "`upstream` or a host", "that of the client", "`Host` for the service"),
-        o("hsts", "duration", "none", "`max-age` of `Strict-Transport-Security`, over HTTPS only"),
-        o("https_redirect", "bool", "`true`", "308 to HTTPS once the domain has a certificate"),
-        o("ip_allow", "list of addresses and blocks", "all", "only these clients pass; else 403"),
-        o(
+        refused("compose_service", "this key does not exist; set service to the compose service"),
+        option(
+            "compress",
+            "bool",
+            "`false`",
+            "compresses text with gzip for clients that accept it",
+        ),
+        option(
+            "domain",
+            "host name",
+            "required",
+            "exact name, wildcard (`*.example.com`), or `*` for any host",
+        ),
+        option(
+            "error_pages",
+            "map",
+            "none",
+            "pages for proxy-generated errors; maps a status to a config",
+        ),
+        option("headers", "map", "none", "changes headers of requests and responses")
+            .with(&HEADERS),
+        option(
+            "host_header",
+            "`upstream` or a host",
+            "the client's `Host`",
+            "`Host` header sent to the service",
+        ),
+        option(
+            "hsts",
+            "duration",
+            "none",
+            "`max-age` of `Strict-Transport-Security`, over HTTPS only",
+        ),
+        option(
+            "https_redirect",
+            "bool",
+            "`true`",
+            "redirects to HTTPS (308) once the domain has a certificate",
+        ),
+        option(
+            "ip_allow",
+            "list of addresses and blocks",
+            "all",
+            "allows only these clients; others get 403",
+        ),
+        option(
             "ip_deny",
             "list of addresses and blocks",
             "none",
-            "403 for these clients, even if allowed",
+            "rejects these clients with 403; overrides `ip_allow`",
         ),
-        o("lb", "policy or map", "`least_requests`", "selects the replica; retries").with(&LB),
-        o("maintenance", "bool or map", "`false`", "responds instead of the service")
-            .with(&MAINTENANCE),
-        o("max_concurrent", "1 to 1000000", "none", "requests at once per replica and node"),
-        o("methods", "list of methods", "all", "only these methods; 405 for others"),
-        o("path", "absolute path", "all paths", "prefix of the request's path"),
-        o(
+        option("lb", "policy or map", "`least_requests`", "load balancing and retries").with(&LB),
+        option(
+            "maintenance",
+            "bool or map",
+            "`false`",
+            "serves a maintenance page instead of the service",
+        )
+        .with(&MAINTENANCE),
+        option(
+            "max_concurrent",
+            "1 to 1000000",
+            "none",
+            "maximum concurrent requests per replica and node",
+        ),
+        option("methods", "list of methods", "all", "allows only these methods; others get 405"),
+        option("path", "absolute path", "all paths", "prefix of the request's path"),
+        option(
             "path_match",
             "`segments`, `characters`",
             "`segments`",
-            "unit in which `path` is a prefix",
+            "matches `path` by whole segments or by characters",
         ),
-        o("port", "1 to 65535", "required", "port in the container"),
-        o("rate_limit", "map", "none", "requests per time and node; 429 above").with(&RATE_LIMIT),
-        o("redirect", "URL, path or map", "none", "sends clients elsewhere").with(&REDIRECT),
-        o("service", "service", "required", "compose service of this deployment"),
-        o("shared_with", "list of deployments", "none", "may add routes to this domain"),
-        o("sticky", "bool or map", "`false`", "a cookie keeps a client at its replica")
+        option("port", "1 to 65535", "required", "port in the container"),
+        option(
+            "rate_limit",
+            "map",
+            "none",
+            "limits the request rate per node; excess requests get 429",
+        )
+        .with(&RATE_LIMIT),
+        option("redirect", "URL, path or map", "none", "responds with a redirect").with(&REDIRECT),
+        option("service", "service", "required", "compose service of this deployment"),
+        option(
+            "shared_with",
+            "list of deployments",
+            "none",
+            "deployments that may add routes to this domain",
+        ),
+        option("sticky", "bool or map", "`false`", "pins each client to one replica with a cookie")
             .with(&STICKY),
-        o("strip_path", "bool", "`false`", "removes `path` from the request"),
-        o("timeouts", "map", "see below", "limits of time; `0`: none").with(&TIMEOUTS),
-        o(
+        option("strip_path", "bool", "`false`", "removes `path` from the request"),
+        option("timeouts", "map", "see below", "request timeouts; `0` disables a timeout")
+            .with(&TIMEOUTS),
+        option(
             "tls",
             "`auto`, `off` or a secret",
             "`auto`; `off` with `acme: off`",
-            "where the certificate comes from",
+            "source of the certificate",
         ),
-        o(
+        option(
             "tls_pending",
             "`serve`, `refuse`",
             "`serve`",
-            "plain HTTP or 503 until the first certificate is there",
+            "serves plain HTTP, or responds with 503, until the first certificate is issued",
         ),
-        o(
+        option(
             "upstream_protocol",
             "`http`, `h2c`, `https`, `grpc`",
             "`app_protocol` of the port, else `http`",
-            "protocol of the service",
+            "protocol between the proxy and the service",
         ),
-        o("verify", "bool", "`false`", "checks the certificate of an `https` service"),
+        option("verify", "bool", "`false`", "verifies the certificate of an `https` service"),
     ])
 };
 
@@ -147,10 +206,10 @@ const SYNONYMS: &[(&str, &str)] = &[
 pub(super) const AUTH: Schema = Schema {
     synonyms: &[("htpasswd", "secret"), ("password_file", "secret"), ("users_file", "secret")],
     ..closed(&[
-        o("forward", "bool", "`false`", "passes the `Authorization` header on to the service"),
-        o("realm", "ASCII text", "the domain", "name that the browser shows"),
-        o("secret", "secret", "", "lines of `name:hash`, as `htpasswd -B` writes them"),
-        o("users", "list or map", "", "names and hashes; exactly one of `users` and `secret`")
+        option("forward", "bool", "`false`", "forwards the `Authorization` header to the service"),
+        option("realm", "ASCII text", "the domain", "name that the browser shows"),
+        option("secret", "secret", "", "lines of `name:hash`, as `htpasswd -B` writes them"),
+        option("users", "list or map", "", "names and hashes; exactly one of `users` and `secret`")
             .with(&USER),
     ])
 };
@@ -158,8 +217,8 @@ pub(super) const AUTH: Schema = Schema {
 pub(super) const USER: Schema = Schema {
     synonyms: &[("password", "hash"), ("user", "name"), ("username", "name")],
     ..closed(&[
-        o("hash", "bcrypt or argon2id", "required", "hash of the password; write `$` as `$$`"),
-        o("name", "text", "required", "name of the user, without a colon"),
+        option("hash", "bcrypt or argon2id", "required", "hash of the password; write `$` as `$$`"),
+        option("name", "text", "required", "name of the user, without a colon"),
     ])
 };
 
@@ -172,73 +231,93 @@ pub(super) const RATE_LIMIT: Schema = Schema {
         ("window", "per"),
     ],
     ..closed(&[
-        o("burst", "1 to 1000000", "as `requests`", "requests that may come at once"),
-        o("key", "`ip`, `route`, `header:NAME`", "`ip`", "whose requests are counted together"),
-        o("per", "`second`, `minute`, `hour`", "`second`", "unit of time of `requests`"),
-        o("requests", "1 to 1000000", "required", "requests per `per`"),
+        option("burst", "1 to 1000000", "same as `requests`", "maximum burst size"),
+        option(
+            "key",
+            "`ip`, `route`, `header:NAME`",
+            "`ip`",
+            "attribute by which requests are counted",
+        ),
+        option("per", "`second`, `minute`, `hour`", "`second`", "time unit for `requests`"),
+        option("requests", "1 to 1000000", "required", "allowed requests per time unit"),
     ])
 };
 
 pub(super) const HEADERS: Schema = closed(&[
-    o("request", "map", "none", "headers that the service gets").with(&RULES),
-    o("response", "map", "none", "headers that the client gets").with(&RULES),
+    option("request", "map", "none", "changes headers sent to the service").with(&RULES),
+    option("response", "map", "none", "changes headers sent to the client").with(&RULES),
 ]);
 
 pub(super) const RULES: Schema = Schema {
     synonyms: &[("append", "add"), ("delete", "remove"), ("replace", "set"), ("unset", "remove")],
     ..closed(&[
-        o("add", "map of name to value", "none", "added to those of the same name"),
-        o("remove", "list of names", "none", "removed before `set` and `add`"),
-        o("set", "map of name to value", "none", "replace all of the same name"),
+        option("add", "map of name to value", "none", "adds headers and keeps existing values"),
+        option("remove", "list of names", "none", "removes headers, before `set` and `add` apply"),
+        option("set", "map of name to value", "none", "sets headers and replaces existing values"),
     ])
 };
 
 pub(super) const REDIRECT: Schema = Schema {
     synonyms: &[("code", "status"), ("target", "to"), ("url", "to")],
     ..closed(&[
-        o(
+        option(
             "keep_path",
             "bool",
             "`true`; `false` with `{path}`",
-            "appends the request's path after that of the route",
+            "appends the part of the request path that follows `path`",
         ),
-        o("keep_query", "bool", "`true`", "appends the query"),
-        o("status", "301, 302, 303, 307, 308", "`308`", "status of the response"),
-        o("to", "URL or absolute path", "required", "may hold `{host}`, `{path}` and `{scheme}`"),
+        option("keep_query", "bool", "`true`", "appends the query"),
+        option("status", "301, 302, 303, 307, 308", "`308`", "status of the response"),
+        option(
+            "to",
+            "URL or absolute path",
+            "required",
+            "redirect target; may contain `{host}`, `{path}` and `{scheme}`",
+        ),
     ])
 };
 
 pub(super) const MAINTENANCE: Schema = Schema {
     synonyms: &[("message", "body"), ("page", "body")],
     ..closed(&[
-        o("allow", "list of addresses and blocks", "none", "these clients reach the service"),
-        o("body", "text up to 64 KiB", "a short page", "body of the response, as plain text"),
-        o("enabled", "bool", "`true`", "`false` keeps the settings and turns maintenance off"),
-        o("retry_after", "duration", "`5m`", "`Retry-After` of the response"),
-        o("status", "400 to 599", "`503`", "status of the response"),
+        option(
+            "allow",
+            "list of addresses and blocks",
+            "none",
+            "clients that bypass the maintenance page",
+        ),
+        option("body", "text up to 64 KiB", "a short page", "body of the response, as plain text"),
+        option("enabled", "bool", "`true`", "`false` keeps the settings and turns maintenance off"),
+        option("retry_after", "duration", "`5m`", "`Retry-After` of the response"),
+        option("status", "400 to 599", "`503`", "status of the response"),
     ])
 };
 
 /// `maintenance.body` read from a file; validated but not implemented.
-pub(super) const BODY: Schema = closed(&[h("file")]);
+pub(super) const BODY: Schema = closed(&[honoured("file")]);
 
 pub(super) const STICKY: Schema = Schema {
     synonyms: &[("max_age", "ttl"), ("name", "cookie")],
     ..closed(&[
-        o("cookie", "name", "`jaco_lb_` and the route", "name of the cookie"),
-        o("same_site", "`lax`, `strict`, `none`", "`lax`", "`SameSite` of the cookie"),
-        o("ttl", "duration", "`0`", "`Max-Age` of the cookie; `0`: until the browser closes"),
+        option("cookie", "name", "`jaco_lb_` plus domain and path", "name of the cookie"),
+        option("same_site", "`lax`, `strict`, `none`", "`lax`", "`SameSite` of the cookie"),
+        option("ttl", "duration", "`0`", "`Max-Age` of the cookie; `0`: until the browser closes"),
     ])
 };
 
 pub(super) const LB: Schema = Schema {
     synonyms: &[("algorithm", "policy"), ("attempts", "retries"), ("strategy", "policy")],
     ..closed(&[
-        o("policy", "policy", "`least_requests`", "selects the replica"),
-        o("prefer_local", "bool", "`false`", "only replicas of the same node while one is ready"),
-        o("retries", "0 to 10", "`2`", "tries after the first"),
-        o("retry_for", "duration", "`10s`", "no try begins later than this"),
-        o("retry_on", "list of 502, 503, 504", "none", "responses that are tried again"),
+        option("policy", "policy", "`least_requests`", "algorithm that selects the replica"),
+        option(
+            "prefer_local",
+            "bool",
+            "`false`",
+            "uses only replicas on the same node while one is ready",
+        ),
+        option("retries", "0 to 10", "`2`", "maximum number of retries"),
+        option("retry_for", "duration", "`10s`", "no retry starts after this time"),
+        option("retry_on", "list of 502, 503, 504", "none", "response statuses that are retried"),
     ])
 };
 
@@ -251,11 +330,21 @@ pub(super) const TIMEOUTS: Schema = Schema {
         ("total", "request"),
     ],
     ..closed(&[
-        o("connect", "duration", "`2s`", "to connect to a replica; then another is tried"),
-        o("min_rate", "bytes a second", "`240`", "lowest rate of a request's body"),
-        o("read", "duration", "`60s`", "without a byte of a body; then it is cut"),
-        o("request", "duration", "`0`", "the whole request with its response; then 504"),
-        o("response", "duration", "`60s`", "from the whole request to the response; then 504"),
-        o("stream_idle", "duration", "`1h`", "as `read`, for WebSocket, gRPC, server-sent events"),
+        option("connect", "duration", "`2s`", "time to connect to a replica before trying another"),
+        option("min_rate", "bytes a second", "`240`", "minimum transfer rate of a request body"),
+        option("read", "duration", "`60s`", "idle time after which a body transfer is aborted"),
+        option("request", "duration", "`0`", "total time for request and response; 504 on expiry"),
+        option(
+            "response",
+            "duration",
+            "`60s`",
+            "time from the end of the request to the response; 504 on expiry",
+        ),
+        option(
+            "stream_idle",
+            "duration",
+            "`1h`",
+            "like `read`, for WebSocket, gRPC and server-sent events",
+        ),
     ])
 };

@@ -1,6 +1,6 @@
 //! Decodes and validates the options of a route. The schemas are in `route_keys.rs`.
 
-use super::cx::{Cx, Fields, Item, Spot};
+use super::context::{Context, Fields, Item, Spanned};
 use super::route_access as access;
 use super::route_headers as headers;
 use super::route_keys::{BODY, LB, MAINTENANCE, REDIRECT, STICKY, TIMEOUTS};
@@ -22,26 +22,26 @@ pub(super) const PAGE_MAX: usize = 64 << 10;
 pub(super) struct Decoded {
     pub(super) options: RouteOptions,
     /// True if the proxy responds itself, with a redirect or a maintenance page.
-    pub(super) answers: bool,
+    pub(super) responds_locally: bool,
     /// `upstream_protocol`, if set.
     pub(super) protocol: Option<UpstreamProtocol>,
     /// Verify the certificate of an HTTPS upstream.
     pub(super) verify: bool,
     /// Name of the secret that holds the htpasswd file.
-    pub(super) password_file: Option<Spot<String>>,
+    pub(super) password_file: Option<Spanned<String>>,
     /// Status and config name of each error page.
-    pub(super) pages: Vec<(u16, Spot<String>)>,
+    pub(super) pages: Vec<(u16, Spanned<String>)>,
 }
 
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Decoded {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Decoded {
     let mut decoded = Decoded::default();
     if let Some(item) = fields.get("redirect") {
-        decoded.answers = true;
+        decoded.responds_locally = true;
         decoded.options.redirect = redirect(cx, &item);
     }
     if let Some(item) = fields.get("maintenance") {
         decoded.options.maintenance = maintenance(cx, &item);
-        decoded.answers |= decoded.options.maintenance.is_some();
+        decoded.responds_locally |= decoded.options.maintenance.is_some();
     }
     if let Some(item) = fields.get("basic_auth") {
         let (auth, secret) = access::basic_auth(cx, &item);
@@ -51,12 +51,12 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Decoded {
     if let Some(item) = fields.get("error_pages") {
         decoded.pages = error_pages(cx, &item);
     }
-    traffic(cx, fields, &mut decoded.options);
-    small(cx, fields, &mut decoded);
+    decode_traffic_options(cx, fields, &mut decoded.options);
+    decode_scalar_options(cx, fields, &mut decoded);
     decoded
 }
 
-fn traffic(cx: &mut Cx, fields: &Fields<'_>, options: &mut RouteOptions) {
+fn decode_traffic_options(cx: &mut Context, fields: &Fields<'_>, options: &mut RouteOptions) {
     if let Some(item) = fields.get("headers") {
         (options.request_headers, options.response_headers) = headers::decode(cx, &item);
     }
@@ -73,7 +73,7 @@ fn traffic(cx: &mut Cx, fields: &Fields<'_>, options: &mut RouteOptions) {
     options.methods = methods(cx, fields);
 }
 
-fn small(cx: &mut Cx, fields: &Fields<'_>, decoded: &mut Decoded) {
+fn decode_scalar_options(cx: &mut Context, fields: &Fields<'_>, decoded: &mut Decoded) {
     let protocols = [
         ("http", UpstreamProtocol::Http),
         ("h2c", UpstreamProtocol::H2c),
@@ -111,60 +111,59 @@ fn small(cx: &mut Cx, fields: &Fields<'_>, decoded: &mut Decoded) {
 }
 
 /// Decodes a duration that is sent in whole seconds, and warns if it rounds down to 0.
-fn whole_seconds(cx: &mut Cx, item: &Item<'_>) -> Option<Millis> {
+fn whole_seconds(cx: &mut Context, item: &Item<'_>) -> Option<Millis> {
     let duration = item.duration(cx)?;
     if (1..1_000).contains(&duration.0) {
-        cx.warn(&item.place, format!("less than a second counts as 0, got {duration}"));
+        cx.warn(&item.location, format!("less than a second is rounded down to 0, got {duration}"));
     }
     Some(duration)
 }
 
-fn host_header(cx: &mut Cx, item: &Item<'_>) -> HostHeader {
-    let Some(text) = item.word(cx) else { return HostHeader::Client };
+fn host_header(cx: &mut Context, item: &Item<'_>) -> HostHeader {
+    let Some(text) = item.non_blank(cx) else { return HostHeader::Client };
     if text == "upstream" {
         return HostHeader::Upstream;
     }
     let host = domain::ascii(&text).map_or_else(|| text.clone(), Cow::into_owned);
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     if !host.chars().all(is_legal) {
-        let message =
-            format!("\"{text}\" is sent as it is, but is not a host with or without port");
-        cx.warn(&item.place, message);
+        let message = format!("\"{text}\" is not a valid host[:port], but is sent unchanged");
+        cx.warn(&item.location, message);
     }
     HostHeader::Literal(host)
 }
 
-fn redirect(cx: &mut Cx, item: &Item<'_>) -> Option<Redirect> {
-    let mut made = Redirect { to: String::new(), status: 308, keep_path: true, keep_query: true };
-    let mut said = None;
+fn redirect(cx: &mut Context, item: &Item<'_>) -> Option<Redirect> {
+    let mut parsed = Redirect { to: String::new(), status: 308, keep_path: true, keep_query: true };
+    let mut keep_path = None;
     let target = if item.is_map() {
         let fields = item.map(cx, &REDIRECT);
-        said = fields.boolean(cx, "keep_path");
-        made.keep_query = fields.boolean(cx, "keep_query").unwrap_or(true);
+        keep_path = fields.boolean(cx, "keep_path");
+        parsed.keep_query = fields.boolean(cx, "keep_query").unwrap_or(true);
         let statuses = [("301", 301), ("302", 302), ("303", 303), ("307", 307), ("308", 308)];
-        made.status = fields.choice(cx, "status", &statuses).unwrap_or(308);
+        parsed.status = fields.choice(cx, "status", &statuses).unwrap_or(308);
         fields.require(cx, "to")?
     } else {
         item.clone()
     };
-    made.to = ascii_url(&target.word(cx)?);
-    let text = &made.to;
+    parsed.to = ascii_url(&target.non_blank(cx)?);
+    let text = &parsed.to;
     if !["http://", "https://", "/", "{scheme}"].iter().any(|start| text.starts_with(start)) {
         let message = format!("expected a URL or an absolute path, got \"{text}\"");
-        cx.fail(&target.place, Reason::Format, message);
+        cx.fail(&target.location, Reason::Format, message);
     }
     headers::check_text(cx, &target, text);
     headers::check_placeholders(cx, &target, text, &["host", "path", "scheme"]);
     // If the target contains `{path}`, appending the path would duplicate it.
-    made.keep_path = said.unwrap_or(!text.contains("{path}"));
-    if made.keep_path && text.contains("{path}") {
-        let message = "the path comes twice, by {path} and by keep_path; write keep_path: false";
-        cx.warn(&target.place, message);
-    } else if made.keep_path && text.contains(['?', '#']) {
-        let message = "the path of the request comes after the query; write keep_path: false";
-        cx.warn(&target.place, message);
+    parsed.keep_path = keep_path.unwrap_or(!text.contains("{path}"));
+    if parsed.keep_path && text.contains("{path}") {
+        let message = "both {path} and keep_path add the path; set keep_path: false";
+        cx.warn(&target.location, message);
+    } else if parsed.keep_path && text.contains(['?', '#']) {
+        let message = "the request path would be appended after the query; set keep_path: false";
+        cx.warn(&target.location, message);
     }
-    Some(made)
+    Some(parsed)
 }
 
 /// Converts the host to ASCII and percent-encodes the rest, as the `Location` header requires.
@@ -181,75 +180,75 @@ fn ascii_url(text: &str) -> String {
 }
 
 /// Returns `None` if maintenance is disabled.
-fn maintenance(cx: &mut Cx, item: &Item<'_>) -> Option<Maintenance> {
-    let mut made =
+fn maintenance(cx: &mut Context, item: &Item<'_>) -> Option<Maintenance> {
+    let mut parsed =
         Maintenance { status: 503, retry_after: Millis::secs(300), body: None, allow: Vec::new() };
     if !item.is_map() {
-        return item.boolean(cx).unwrap_or_default().then_some(made);
+        return item.boolean(cx).unwrap_or_default().then_some(parsed);
     }
     let fields = item.map(cx, &MAINTENANCE);
     let status = fields.int(cx, "status", 400..=599).and_then(|n| u16::try_from(n).ok());
-    made.status = status.unwrap_or(made.status);
+    parsed.status = status.unwrap_or(parsed.status);
     let retry_after = fields.get("retry_after").and_then(|item| whole_seconds(cx, &item));
-    made.retry_after = retry_after.unwrap_or(made.retry_after);
-    made.allow = access::networks(cx, fields.get("allow").as_ref());
+    parsed.retry_after = retry_after.unwrap_or(parsed.retry_after);
+    parsed.allow = access::networks(cx, fields.get("allow").as_ref());
     if let Some(body) = fields.get("body") {
         if body.is_map() {
-            body.map(cx, &BODY).require(cx, "file").and_then(|item| item.word(cx));
-            cx.later(&body.place, "a body from a file");
+            body.map(cx, &BODY).require(cx, "file").and_then(|item| item.non_blank(cx));
+            cx.not_implemented(&body.location, "a body from a file");
         } else {
-            made.body = body.string(cx);
+            parsed.body = body.string(cx);
         }
-        if made.body.as_ref().is_some_and(|text| text.len() > PAGE_MAX) {
-            cx.fail(&body.place, Reason::Range, "the body has at most 64 KiB");
+        if parsed.body.as_ref().is_some_and(|text| text.len() > PAGE_MAX) {
+            cx.fail(&body.location, Reason::Range, "the body must not exceed 64 KiB");
         }
     }
-    fields.boolean(cx, "enabled").unwrap_or(true).then_some(made)
+    fields.boolean(cx, "enabled").unwrap_or(true).then_some(parsed)
 }
 
-fn sticky(cx: &mut Cx, item: &Item<'_>) -> Option<Sticky> {
+fn sticky(cx: &mut Context, item: &Item<'_>) -> Option<Sticky> {
     // `Route::spec` replaces an empty cookie name with one derived from the route.
-    let mut made = Sticky { cookie: String::new(), ttl: Millis(0), same_site: SameSite::Lax };
+    let mut parsed = Sticky { cookie: String::new(), ttl: Millis(0), same_site: SameSite::Lax };
     if !item.is_map() {
-        return item.boolean(cx).unwrap_or_default().then_some(made);
+        return item.boolean(cx).unwrap_or_default().then_some(parsed);
     }
     let fields = item.map(cx, &STICKY);
     if let Some(item) = fields.get("cookie") {
-        made.cookie = item.word(cx)?;
-        if !headers::is_token(&made.cookie) {
-            let message = format!("\"{}\" is not a cookie name", made.cookie);
-            cx.fail(&item.place, Reason::Format, message);
+        parsed.cookie = item.non_blank(cx)?;
+        if !headers::is_token(&parsed.cookie) {
+            let message = format!("\"{}\" is not a cookie name", parsed.cookie);
+            cx.fail(&item.location, Reason::Format, message);
         }
     }
-    made.ttl = fields.get("ttl").and_then(|item| whole_seconds(cx, &item)).unwrap_or_default();
+    parsed.ttl = fields.get("ttl").and_then(|item| whole_seconds(cx, &item)).unwrap_or_default();
     let sites = [("lax", SameSite::Lax), ("strict", SameSite::Strict), ("none", SameSite::None)];
-    made.same_site = fields.choice(cx, "same_site", &sites).unwrap_or_default();
-    Some(made)
+    parsed.same_site = fields.choice(cx, "same_site", &sites).unwrap_or_default();
+    Some(parsed)
 }
 
 /// Decodes `lb`: the name of a policy, or a map.
-fn load_balancer(cx: &mut Cx, item: &Item<'_>) -> LoadBalancing {
-    let mut made = LoadBalancing::default();
+fn load_balancer(cx: &mut Context, item: &Item<'_>) -> LoadBalancing {
+    let mut parsed = LoadBalancing::default();
     if !item.is_map() {
-        made.policy = policy(cx, item).unwrap_or_default();
-        return made;
+        parsed.policy = policy(cx, item).unwrap_or_default();
+        return parsed;
     }
     let fields = item.map(cx, &LB);
     if let Some(item) = fields.get("policy") {
-        made.policy = policy(cx, &item).unwrap_or_default();
+        parsed.policy = policy(cx, &item).unwrap_or_default();
     }
-    made.prefer_local = fields.boolean(cx, "prefer_local").unwrap_or_default();
+    parsed.prefer_local = fields.boolean(cx, "prefer_local").unwrap_or_default();
     let retries = fields.int(cx, "retries", 0..=10).and_then(|n| u8::try_from(n).ok());
-    made.retries = retries.unwrap_or(made.retries);
-    made.retry_for = fields.duration(cx, "retry_for").unwrap_or(made.retry_for);
+    parsed.retries = retries.unwrap_or(parsed.retries);
+    parsed.retry_for = fields.duration(cx, "retry_for").unwrap_or(parsed.retry_for);
     for entry in fields.get("retry_on").map(|item| item.one_or_many()).unwrap_or_default() {
-        made.retry_on.extend(entry.choice(cx, &[("502", 502), ("503", 503), ("504", 504)]));
+        parsed.retry_on.extend(entry.choice(cx, &[("502", 502), ("503", 503), ("504", 504)]));
     }
-    made
+    parsed
 }
 
-fn policy(cx: &mut Cx, item: &Item<'_>) -> Option<LbPolicy> {
-    let text = item.word(cx)?;
+fn policy(cx: &mut Context, item: &Item<'_>) -> Option<LbPolicy> {
+    let text = item.non_blank(cx)?;
     if let Some(name) = text.strip_prefix("header_hash:").filter(|name| headers::is_token(name)) {
         return Some(LbPolicy::HeaderHash(name.to_ascii_lowercase()));
     }
@@ -261,50 +260,50 @@ fn policy(cx: &mut Cx, item: &Item<'_>) -> Option<LbPolicy> {
         _ => {
             let words =
                 ["least_requests", "random", "round_robin", "ip_hash", "header_hash:<name>"];
-            cx.unknown_word(&item.place, &text, &words);
+            cx.unknown_value(&item.location, &text, &words);
             None
         }
     }
 }
 
-fn timeouts(cx: &mut Cx, item: &Item<'_>) -> RouteTimeouts {
+fn timeouts(cx: &mut Context, item: &Item<'_>) -> RouteTimeouts {
     let fields = item.map(cx, &TIMEOUTS);
-    let mut made = RouteTimeouts::default();
+    let mut parsed = RouteTimeouts::default();
     for (key, value) in [
-        ("connect", &mut made.connect),
-        ("response", &mut made.response),
-        ("read", &mut made.read),
-        ("stream_idle", &mut made.stream_idle),
-        ("request", &mut made.request),
+        ("connect", &mut parsed.connect),
+        ("response", &mut parsed.response),
+        ("read", &mut parsed.read),
+        ("stream_idle", &mut parsed.stream_idle),
+        ("request", &mut parsed.request),
     ] {
         if let Some(written) = fields.duration(cx, key) {
             *value = written;
         }
     }
     let rate = fields.size(cx, "min_rate").and_then(|rate| u64::try_from(rate).ok());
-    made.min_rate = rate.unwrap_or(made.min_rate);
-    made
+    parsed.min_rate = rate.unwrap_or(parsed.min_rate);
+    parsed
 }
 
-fn methods(cx: &mut Cx, fields: &Fields<'_>) -> BTreeSet<String> {
+fn methods(cx: &mut Context, fields: &Fields<'_>) -> BTreeSet<String> {
     const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
-    let mut made = BTreeSet::new();
+    let mut parsed = BTreeSet::new();
     for entry in fields.get("methods").map(|item| item.one_or_many()).unwrap_or_default() {
-        made.extend(entry.choice(cx, &METHODS.map(|m| (m, m))).map(str::to_owned));
+        parsed.extend(entry.choice(cx, &METHODS.map(|m| (m, m))).map(str::to_owned));
     }
-    made
+    parsed
 }
 
 /// Decodes a map from status to config name.
-fn error_pages(cx: &mut Cx, item: &Item<'_>) -> Vec<(u16, Spot<String>)> {
+fn error_pages(cx: &mut Context, item: &Item<'_>) -> Vec<(u16, Spanned<String>)> {
     let mut pages = Vec::new();
-    for (written, place, value) in item.entries(cx) {
+    for (written, location, value) in item.entries(cx) {
         let status = written.parse().unwrap_or(0);
         if !(400..=599).contains(&status) {
             let message = format!("expected a status from 400 to 599, got \"{written}\"");
-            cx.fail(&place, Reason::Format, message);
+            cx.fail(&location, Reason::Format, message);
         }
-        pages.extend(value.word(cx).map(|name| (status, value.spot(name))));
+        pages.extend(value.non_blank(cx).map(|name| (status, value.spanned(name))));
     }
     pages
 }

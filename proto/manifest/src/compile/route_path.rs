@@ -1,29 +1,29 @@
 //! Validates route paths and percent-encodes them to match request paths.
 
-use super::cx::{Cx, Item};
+use super::context::{Context, Item};
 use crate::Reason;
 
 /// Decodes an absolute path prefix without a query or `..`. `/` becomes the empty prefix, which
 /// matches every path.
-pub(super) fn decode(cx: &mut Cx, item: &Item<'_>, by_characters: bool) -> Option<String> {
+pub(super) fn decode(cx: &mut Context, item: &Item<'_>, by_characters: bool) -> Option<String> {
     let text = item.text(cx)?;
-    let fault = if !text.is_empty() && !text.starts_with('/') {
-        Some("starts with /")
+    let rule = if !text.is_empty() && !text.starts_with('/') {
+        Some("must start with /")
     } else if text.contains(['?', '#']) {
-        Some("has no query")
+        Some("must not contain ? or #")
     } else if text.split('/').any(|part| part == "..") {
-        Some("has no ..")
+        Some("must not contain ..")
     } else {
         None
     };
-    if let Some(fault) = fault {
-        cx.fail(&item.place, Reason::Format, format!("a path {fault}, got \"{text}\""));
+    if let Some(rule) = rule {
+        cx.fail(&item.location, Reason::Format, format!("a path {rule}, got \"{text}\""));
         return None;
     }
     if text.contains('*') {
-        let message = "a path is a prefix, and * stands for itself: write /api for /api and \
+        let message = "a path is a prefix and * is not a wildcard: /api matches /api and \
                        everything below it";
-        cx.warn(&item.place, message);
+        cx.warn(&item.location, message);
     }
     // A trailing slash is significant only with `path_match: characters`.
     Some(encoded(if by_characters && text != "/" { text } else { text.trim_end_matches('/') }))

@@ -4,10 +4,10 @@
 //! Only the client can read their files. Compiling reports which ones are needed, and the client
 //! sends their content to the server with the documents.
 
-use super::cx::{Cx, Spot};
-use super::objects::{Declared, Kind, ObjectSource};
+use super::context::{Context, Spanned};
 use super::route_access;
 use super::route_options::PAGE_MAX;
+use super::secrets_configs::{Declared, Kind, ObjectSource};
 use crate::{Problem, Reason};
 use jaco_model::ErrorCode;
 use jaco_model::pem_bundle::PemBundle;
@@ -22,9 +22,9 @@ pub(super) struct RouteSecrets<'a> {
     /// Content that goes into the spec.
     pub(super) used: BTreeMap<String, SecretText>,
     /// Secrets that the client has to read.
-    pub(super) wanted: BTreeMap<String, ObjectSource>,
+    pub(super) needed_secrets: BTreeMap<String, ObjectSource>,
     /// Configs that the client has to read.
-    pub(super) wanted_configs: BTreeMap<String, ObjectSource>,
+    pub(super) needed_configs: BTreeMap<String, ObjectSource>,
 }
 
 impl<'a> RouteSecrets<'a> {
@@ -32,34 +32,34 @@ impl<'a> RouteSecrets<'a> {
         known: &'a BTreeMap<String, SecretText>,
         configs: &'a BTreeMap<String, String>,
     ) -> RouteSecrets<'a> {
-        let (used, wanted, wanted_configs) = Default::default();
-        RouteSecrets { known, configs, used, wanted, wanted_configs }
+        let (used, needed_secrets, needed_configs) = Default::default();
+        RouteSecrets { known, configs, used, needed_secrets, needed_configs }
     }
 
     /// Returns the content of the config that holds an error page.
     pub(super) fn page(
         &mut self,
-        cx: &mut Cx,
+        cx: &mut Context,
         objects: &Declared,
-        name: &Spot<String>,
+        name: &Spanned<String>,
     ) -> Option<String> {
-        if !objects.require(cx, Kind::Config, &name.value, &name.place) {
+        if !objects.require(cx, Kind::Config, &name.value, &name.location) {
             return None;
         }
         let text = match objects.source_of(Kind::Config, &name.value) {
             None => {
-                cx.later(&name.place, "an external config");
+                cx.not_implemented(&name.location, "an external config");
                 return None;
             }
             Some(ObjectSource::Content(text)) => text.clone(),
             Some(source) => {
-                self.wanted_configs.insert(name.value.clone(), source.clone());
+                self.needed_configs.insert(name.value.clone(), source.clone());
                 self.configs.get(&name.value).cloned()?
             }
         };
         if text.len() > PAGE_MAX {
-            let message = format!("config \"{}\": a page has at most 64 KiB", name.value);
-            cx.fail(&name.place, Reason::Range, message);
+            let message = format!("config \"{}\": a page must not exceed 64 KiB", name.value);
+            cx.fail(&name.location, Reason::Range, message);
         }
         Some(text)
     }
@@ -67,9 +67,9 @@ impl<'a> RouteSecrets<'a> {
     /// Checks that the secret holds a certificate and key for `domain`, and adds it to the spec.
     pub(super) fn certificate(
         &mut self,
-        cx: &mut Cx,
+        cx: &mut Context,
         objects: &Declared,
-        name: &Spot<String>,
+        name: &Spanned<String>,
         domain: &str,
     ) {
         let Some(text) = self.content(cx, objects, name) else { return };
@@ -82,8 +82,12 @@ impl<'a> RouteSecrets<'a> {
             Ok(bundle) => bundle,
             Err(reason) => {
                 let message = format!("secret \"{secret}\" cannot serve {domain}: {reason}");
-                let problem =
-                    Problem::new(ErrorCode::CertInvalid, name.place.at, &name.place.path, message);
+                let problem = Problem::new(
+                    ErrorCode::CertInvalid,
+                    name.location.at,
+                    &name.location.path,
+                    message,
+                );
                 let problem = problem.with("secret", secret).with("domain", domain);
                 return cx.push(problem.with("reason", reason));
             }
@@ -91,17 +95,22 @@ impl<'a> RouteSecrets<'a> {
         // Warn once per secret, not once per route.
         if self.used.insert(secret.clone(), text).is_none() {
             for warning in bundle.warnings {
-                cx.warn(&name.place, format!("secret \"{secret}\": {warning}"));
+                cx.warn(&name.location, format!("secret \"{secret}\": {warning}"));
             }
         }
     }
 
     /// Adds the credentials of a DNS provider to the spec.
-    pub(super) fn credentials(&mut self, cx: &mut Cx, objects: &Declared, name: &Spot<String>) {
+    pub(super) fn credentials(
+        &mut self,
+        cx: &mut Context,
+        objects: &Declared,
+        name: &Spanned<String>,
+    ) {
         let Some(text) = self.content(cx, objects, name) else { return };
         if text.reveal().trim().is_empty() {
             let message = format!("secret \"{}\" is empty", name.value);
-            return cx.fail(&name.place, Reason::Format, message);
+            return cx.fail(&name.location, Reason::Format, message);
         }
         self.used.insert(name.value.clone(), text);
     }
@@ -109,9 +118,9 @@ impl<'a> RouteSecrets<'a> {
     /// Returns the users and hashes of a password file.
     pub(super) fn users(
         &mut self,
-        cx: &mut Cx,
+        cx: &mut Context,
         objects: &Declared,
-        name: &Spot<String>,
+        name: &Spanned<String>,
     ) -> Option<BTreeMap<String, String>> {
         let text = self.content(cx, objects, name)?;
         match route_access::password_file(text.reveal()) {
@@ -121,7 +130,7 @@ impl<'a> RouteSecrets<'a> {
                     "secret \"{}\", line {line}: expected name:hash with a bcrypt or argon2id hash",
                     name.value
                 );
-                cx.fail(&name.place, Reason::Format, message);
+                cx.fail(&name.location, Reason::Format, message);
                 None
             }
         }
@@ -129,18 +138,18 @@ impl<'a> RouteSecrets<'a> {
 
     fn content(
         &mut self,
-        cx: &mut Cx,
+        cx: &mut Context,
         objects: &Declared,
-        name: &Spot<String>,
+        name: &Spanned<String>,
     ) -> Option<SecretText> {
-        if !objects.require(cx, Kind::Secret, &name.value, &name.place) {
+        if !objects.require(cx, Kind::Secret, &name.value, &name.location) {
             return None;
         }
         match objects.source_of(Kind::Secret, &name.value) {
-            None => cx.later(&name.place, "an external secret"),
+            None => cx.not_implemented(&name.location, "an external secret"),
             Some(ObjectSource::Content(text)) => return Some(SecretText::new(text.clone())),
             Some(source) => {
-                self.wanted.insert(name.value.clone(), source.clone());
+                self.needed_secrets.insert(name.value.clone(), source.clone());
             }
         }
         self.known.get(&name.value).cloned()

@@ -3,26 +3,26 @@
 //! These are not errors, because existing manifests must stay valid and some of the options work in
 //! part.
 
-use super::cx::Cx;
+use super::context::Context;
 use super::domain;
-use super::route_access::is_cut;
+use super::route_access::is_truncated;
 use super::routes::Route;
 use crate::Reason;
 use jaco_model::spec::{RouteSpec, SameSite, Sticky, TlsMode, UpstreamProtocol};
 use std::collections::BTreeSet;
 
 /// Error statuses that the proxy generates itself, apart from the maintenance status.
-const OWN_ERRORS: [u16; 12] = [400, 401, 403, 405, 408, 413, 417, 429, 501, 502, 503, 504];
+const PROXY_ERRORS: [u16; 12] = [400, 401, 403, 405, 408, 413, 417, 429, 501, 502, 503, 504];
 
 /// Maximum length of a redirect path that is checked for loops. The check costs one lookup per
 /// segment.
 const TARGET_MAX: usize = 1024;
 
 /// Adds the warnings for `route`, which was compiled to `spec`.
-pub(super) fn check(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
-    for (key, is_idle, why) in idle(spec) {
-        if let Some(place) = route.written.get(key).filter(|_| is_idle) {
-            cx.warn(place, why);
+pub(super) fn check(cx: &mut Context, route: &Route, spec: &RouteSpec) {
+    for (key, is_ineffective, why) in ineffective_options(spec) {
+        if let Some(location) = route.written.get(key).filter(|_| is_ineffective) {
+            cx.warn(location, why);
         }
     }
     check_users(cx, route, spec);
@@ -30,20 +30,20 @@ pub(super) fn check(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
 }
 
 /// Returns `(key, has no effect, warning)` for each option that depends on other options.
-fn idle(spec: &RouteSpec) -> [(&'static str, bool, &'static str); 7] {
+fn ineffective_options(spec: &RouteSpec) -> [(&'static str, bool, &'static str); 7] {
     let options = &spec.options;
     let is_plain = spec.tls == TlsMode::Off;
     let is_own = spec.tls != TlsMode::Auto && spec.path.is_empty();
     let is_https =
         spec.target.as_ref().is_some_and(|target| target.protocol == UpstreamProtocol::Https);
     let is_verified = spec.target.as_ref().is_some_and(|target| target.verify);
-    let is_foreign = |sticky: &Sticky| sticky.same_site == SameSite::None;
-    let lets_in = options.maintenance.as_ref().is_some_and(|made| !made.allow.is_empty());
+    let is_cross_site = |sticky: &Sticky| sticky.same_site == SameSite::None;
+    let has_bypass = options.maintenance.as_ref().is_some_and(|page| !page.allow.is_empty());
     [
         (
             "acme_passthrough",
             options.acme_passthrough && !is_own,
-            "has no effect: it needs a route without path, and tls off or a secret",
+            "has no effect: it needs a route without a path, with tls set to off or a secret",
         ),
         ("hsts", is_plain && options.hsts.is_some(), "has no effect: the route has no HTTPS"),
         (
@@ -53,13 +53,13 @@ fn idle(spec: &RouteSpec) -> [(&'static str, bool, &'static str); 7] {
         ),
         (
             "maintenance",
-            lets_in && spec.target.is_none() && options.redirect.is_none(),
+            has_bypass && spec.target.is_none() && options.redirect.is_none(),
             "allow has no effect: the route has no service",
         ),
         (
             "sticky",
-            is_plain && options.sticky.as_ref().is_some_and(is_foreign),
-            "has no effect: browsers ignore a cookie with same_site: none that comes by plain HTTP",
+            is_plain && options.sticky.as_ref().is_some_and(is_cross_site),
+            "has no effect: browsers ignore a cookie with same_site: none over plain HTTP",
         ),
         (
             "tls_pending",
@@ -71,23 +71,26 @@ fn idle(spec: &RouteSpec) -> [(&'static str, bool, &'static str); 7] {
 }
 
 /// Warns about users who can never log in.
-fn check_users(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
+fn check_users(cx: &mut Context, route: &Route, spec: &RouteSpec) {
     let Some(auth) = &spec.options.basic_auth else { return };
-    let Some(place) = route.written.get("basic_auth") else { return };
+    let Some(location) = route.written.get("basic_auth") else { return };
     // A password file that has not been read yet also yields no users.
     if auth.users.is_empty() && route.password_file.is_none() {
-        cx.warn(place, "there is no user, so nobody can log in");
+        cx.warn(location, "no users are defined, so nobody can log in");
     }
-    for (name, _) in auth.users.iter().filter(|(_, hash)| is_cut(hash)) {
-        cx.warn(place, format!("the hash of user \"{name}\" is cut: no password matches it"));
+    for (name, _) in auth.users.iter().filter(|(_, hash)| is_truncated(hash)) {
+        cx.warn(
+            location,
+            format!("the hash of user \"{name}\" is truncated: no password matches it"),
+        );
     }
 }
 
 /// Warns about error pages that are never sent. Pages replace only the proxy's own errors.
-fn check_pages(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
-    let Some(place) = route.written.get("error_pages") else { return };
-    let own = spec.options.maintenance.as_ref().map(|made| made.status);
-    let is_own = |status: u16| OWN_ERRORS.contains(&status) || own == Some(status);
+fn check_pages(cx: &mut Context, route: &Route, spec: &RouteSpec) {
+    let Some(location) = route.written.get("error_pages") else { return };
+    let own = spec.options.maintenance.as_ref().map(|page| page.status);
+    let is_own = |status: u16| PROXY_ERRORS.contains(&status) || own == Some(status);
     let is_error = |status: u16| (400..=599).contains(&status);
     for (status, _) in &route.pages {
         if is_own(*status) || !is_error(*status) {
@@ -95,48 +98,48 @@ fn check_pages(cx: &mut Cx, route: &Route, spec: &RouteSpec) {
         }
         let message = format!(
             "the page for {status} is never sent: the proxy does not respond with {status} itself, \
-             and passes errors of the service on as they are"
+             and forwards the service's errors unchanged"
         );
-        cx.warn(place, message);
+        cx.warn(location, message);
     }
 }
 
 /// Warns once for each domain that needs a certificate and cannot get one.
-pub(super) fn check_names(cx: &mut Cx, routes: &[Route], specs: &[RouteSpec]) {
+pub(super) fn check_names(cx: &mut Context, routes: &[Route], specs: &[RouteSpec]) {
     let mut seen = BTreeSet::new();
     for (route, spec) in routes.iter().zip(specs) {
         if spec.tls != TlsMode::Auto || !seen.insert(&spec.domain) {
             continue;
         }
-        if let Some(why) = domain::uncertifiable(&spec.domain) {
+        if let Some(why) = domain::certificate_blocker(&spec.domain) {
             let message = format!(
-                "{} gets no certificate: {why}; choose another name, or set tls: off",
-                domain::shown(&spec.domain)
+                "{} cannot get a certificate: {why}; choose another name, or set tls: off",
+                domain::display(&spec.domain)
             );
-            cx.warn(&route.domain.place, message);
+            cx.warn(&route.domain.location, message);
         }
     }
 }
 
 /// Reports redirect loops. A redirect to exactly the route's own address is an error; other loops
 /// are warnings.
-pub(super) fn check_loops(cx: &mut Cx, routes: &[Route], specs: &[RouteSpec]) {
+pub(super) fn check_loops(cx: &mut Context, routes: &[Route], specs: &[RouteSpec]) {
     let all = specs.iter().map(|spec| (spec.domain.as_str(), spec.path.as_str())).collect();
     for (route, spec) in routes.iter().zip(specs) {
         let Some(redirect) = &spec.options.redirect else { continue };
-        let Some(place) = route.written.get("redirect") else { continue };
+        let Some(location) = route.written.get("redirect") else { continue };
         let here = format!("{}{}", spec.domain, spec.path);
-        let message = format!("{} leads back to this route", redirect.to);
+        let message = format!("redirect loop: {} matches this route again", redirect.to);
         if redirect.to.trim_start_matches("https://").trim_end_matches('/') == here {
-            cx.fail(place, Reason::Conflict, message);
-        } else if leads_back(spec, &all) {
-            cx.warn(place, message);
+            cx.fail(location, Reason::Conflict, message);
+        } else if is_redirect_loop(spec, &all) {
+            cx.warn(location, message);
         }
     }
 }
 
 /// Returns true if the redirect target matches the same route again.
-fn leads_back(spec: &RouteSpec, all: &BTreeSet<(&str, &str)>) -> bool {
+fn is_redirect_loop(spec: &RouteSpec, all: &BTreeSet<(&str, &str)>) -> bool {
     let Some(redirect) = &spec.options.redirect else { return false };
     let to = redirect.to.replace("{path}", &spec.path).replace("{host}", &spec.domain);
     let to = to.split(['?', '#']).next().unwrap_or_default();

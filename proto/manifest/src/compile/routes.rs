@@ -1,6 +1,6 @@
 //! Decodes routes, which map a domain and path to a port of a service.
 
-use super::cx::{Cx, Fields, Item, Place, Spot};
+use super::context::{Context, Fields, Item, Location, Spanned};
 use super::route_keys::ROUTE;
 use super::route_path;
 use super::{domain, route_options};
@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A decoded route with the source locations that the cross checks need.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
-    pub(super) domain: Spot<String>,
-    pub(super) path: Spot<String>,
-    pub(super) service: Option<Spot<ServiceName>>,
-    pub(super) tls: Option<Spot<String>>,
+    pub(super) domain: Spanned<String>,
+    pub(super) path: Spanned<String>,
+    pub(super) service: Option<Spanned<ServiceName>>,
+    pub(super) tls: Option<Spanned<String>>,
     pub(super) port: Option<u16>,
     /// `None` uses the `app_protocol` of the service's port.
     pub(super) protocol: Option<UpstreamProtocol>,
@@ -26,16 +26,16 @@ pub(super) struct Route {
     pub(super) shared_with: BTreeSet<DeploymentName>,
     pub(super) options: RouteOptions,
     /// Name of the secret that holds the htpasswd file.
-    pub(super) password_file: Option<Spot<String>>,
+    pub(super) password_file: Option<Spanned<String>>,
     /// Status and config name of each error page.
-    pub(super) pages: Vec<(u16, Spot<String>)>,
+    pub(super) pages: Vec<(u16, Spanned<String>)>,
     /// Locations of the keys that are set explicitly.
-    pub(super) written: BTreeMap<&'static str, Place>,
+    pub(super) written: BTreeMap<&'static str, Location>,
 }
 
 impl Route {
     /// Returns the name of the secret that holds a custom certificate.
-    pub(super) fn certificate(&self) -> Option<&Spot<String>> {
+    pub(super) fn certificate(&self) -> Option<&Spanned<String>> {
         self.tls.as_ref().filter(|tls| !matches!(tls.value.as_str(), "auto" | "off"))
     }
 
@@ -77,14 +77,14 @@ impl Route {
 }
 
 /// Decodes the `routes` of jaco.yaml or of the top-level `x-jaco`.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Route> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Route> {
     let Some(item) = fields.get("routes") else { return Vec::new() };
     item.list(cx).iter().filter_map(|item| route(cx, item, None)).collect()
 }
 
 /// Decodes the `routes` in a service's `x-jaco`, which implicitly target that service.
-pub(super) fn decode_of_service(
-    cx: &mut Cx,
+pub(super) fn decode_for_service(
+    cx: &mut Context,
     fields: &Fields<'_>,
     service: &ServiceName,
 ) -> Vec<Route> {
@@ -93,19 +93,26 @@ pub(super) fn decode_of_service(
 }
 
 /// Decodes one route. If `owner` is given, the route must not set `service`.
-pub(super) fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -> Option<Route> {
+pub(super) fn route(
+    cx: &mut Context,
+    item: &Item<'_>,
+    owner: Option<&ServiceName>,
+) -> Option<Route> {
     let fields = item.map(cx, &ROUTE);
     let named = fields.get("service");
     if let (Some(_), Some(item)) = (owner, &named) {
-        let message = "a route inside a service belongs to that service; leave service out";
-        cx.fail(&item.place, Reason::Conflict, message);
+        let message = "a route inside a service belongs to that service; remove service";
+        cx.fail(&item.location, Reason::Conflict, message);
     }
     let service = match owner {
-        Some(owner) => Some(item.spot(owner.clone())),
-        None => named.as_ref().and_then(|item| Some(item.spot(ServiceName::new(item.word(cx)?)))),
+        Some(owner) => Some(item.spanned(owner.clone())),
+        None => named
+            .as_ref()
+            .and_then(|item| Some(item.spanned(ServiceName::new(item.non_blank(cx)?)))),
     };
     let decoded = route_options::decode(cx, &fields);
-    let port = check_target(cx, &fields, service.is_some() || named.is_some(), decoded.answers);
+    let port =
+        check_target(cx, &fields, service.is_some() || named.is_some(), decoded.responds_locally);
     let domain_item = fields.require(cx, "domain")?;
     let domain = domain::decode(cx, &domain_item)?;
     let path = fields.get("path");
@@ -117,10 +124,10 @@ pub(super) fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -
     let tls = tls(cx, &fields, &domain, &domain_item);
     let shared_with = shared_with(cx, &fields);
     Some(Route {
-        path: Spot::new(path_text, path.as_ref().map_or(&item.place, |item| &item.place)),
+        path: Spanned::new(path_text, path.as_ref().map_or(&item.location, |item| &item.location)),
         service,
         tls,
-        domain: domain_item.spot(domain),
+        domain: domain_item.spanned(domain),
         port,
         protocol: decoded.protocol,
         verify: decoded.verify,
@@ -129,73 +136,86 @@ pub(super) fn route(cx: &mut Cx, item: &Item<'_>, owner: Option<&ServiceName>) -
         options: decoded.options,
         password_file: decoded.password_file,
         pages: decoded.pages,
-        written: ROUTE.usable().filter_map(|key| Some((key, fields.get(key)?.place))).collect(),
+        written: ROUTE
+            .accepted()
+            .filter_map(|key| Some((key, fields.get(key)?.location)))
+            .collect(),
     })
 }
 
 /// Returns the port. `service` and `port` are required unless the proxy responds itself.
-fn check_target(cx: &mut Cx, fields: &Fields<'_>, has_service: bool, answers: bool) -> Option<u16> {
+fn check_target(
+    cx: &mut Context,
+    fields: &Fields<'_>,
+    has_service: bool,
+    responds_locally: bool,
+) -> Option<u16> {
     let port = fields.get("port");
     let number = port.as_ref().and_then(|item| item.port(cx));
-    if answers {
+    if responds_locally {
         return number;
     }
-    for (key, there) in [("service", has_service), ("port", port.is_some())] {
-        if !there {
+    for (key, is_present) in [("service", has_service), ("port", port.is_some())] {
+        if !is_present {
             let message = format!("{key} is required unless redirect or maintenance: true is set");
-            cx.fail(&fields.place, Reason::Required, message);
+            cx.fail(&fields.location, Reason::Required, message);
         }
     }
     number
 }
 
 /// Decodes the deployments that may add routes to this domain.
-fn shared_with(cx: &mut Cx, fields: &Fields<'_>) -> BTreeSet<DeploymentName> {
-    let mut made = BTreeSet::new();
+fn shared_with(cx: &mut Context, fields: &Fields<'_>) -> BTreeSet<DeploymentName> {
+    let mut deployments = BTreeSet::new();
     for entry in fields.get("shared_with").map(|item| item.one_or_many()).unwrap_or_default() {
-        let Some(text) = entry.word(cx) else { continue };
+        let Some(text) = entry.non_blank(cx) else { continue };
         if name::is_deployment_name(&text) {
-            made.insert(DeploymentName::new(text));
+            deployments.insert(DeploymentName::new(text));
         } else {
             let message = format!("\"{text}\" is not a deployment name");
-            cx.fail(&entry.place, Reason::Format, message);
+            cx.fail(&entry.location, Reason::Format, message);
         }
     }
-    made
+    deployments
 }
 
 /// Decodes `tls`. It is always `off` for the domain `*`, because no certificate covers every name.
-fn tls(cx: &mut Cx, fields: &Fields<'_>, domain: &str, of: &Item<'_>) -> Option<Spot<String>> {
-    let said = fields.get("tls").and_then(|item| Some(item.spot(item.word(cx)?)));
+fn tls(
+    cx: &mut Context,
+    fields: &Fields<'_>,
+    domain: &str,
+    domain_item: &Item<'_>,
+) -> Option<Spanned<String>> {
+    let explicit = fields.get("tls").and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
     if domain != name::ANY_HOST {
-        return said;
+        return explicit;
     }
-    if let Some(tls) = said.as_ref().filter(|tls| tls.value != "off") {
-        let message = "a route for any host has no certificate; leave tls out";
-        cx.fail(&tls.place, Reason::Conflict, message);
+    if let Some(tls) = explicit.as_ref().filter(|tls| tls.value != "off") {
+        let message = "a route for any host cannot have a certificate; remove tls";
+        cx.fail(&tls.location, Reason::Conflict, message);
     }
-    Some(of.spot("off".to_owned()))
+    Some(domain_item.spanned("off".to_owned()))
 }
 
 /// Decodes the ACME challenge type. The default is DNS-01 for wildcards and HTTP-01 otherwise. An
 /// empty provider name selects the only configured provider.
-fn challenge(cx: &mut Cx, fields: &Fields<'_>, domain: &str) -> Challenge {
+fn challenge(cx: &mut Context, fields: &Fields<'_>, domain: &str) -> Challenge {
     let is_wildcard = domain.starts_with("*.");
-    let unsaid = if is_wildcard { Challenge::Dns(String::new()) } else { Challenge::Http };
-    let Some(item) = fields.get("challenge") else { return unsaid };
-    let Some(text) = item.word(cx) else { return unsaid };
+    let default = if is_wildcard { Challenge::Dns(String::new()) } else { Challenge::Http };
+    let Some(item) = fields.get("challenge") else { return default };
+    let Some(text) = item.non_blank(cx) else { return default };
     match text.as_str() {
         "http" if is_wildcard => {
-            cx.fail(&item.place, Reason::Conflict, "a wildcard certificate needs challenge dns");
-            unsaid
+            cx.fail(&item.location, Reason::Conflict, "a wildcard certificate needs challenge dns");
+            default
         }
         "http" => Challenge::Http,
         "dns" => Challenge::Dns(String::new()),
         other => match other.strip_prefix("dns:").filter(|name| !name.is_empty()) {
             Some(name) => Challenge::Dns(name.to_owned()),
             None => {
-                cx.unknown_word(&item.place, &text, &["http", "dns", "dns:<provider>"]);
-                unsaid
+                cx.unknown_value(&item.location, &text, &["http", "dns", "dns:<provider>"]);
+                default
             }
         },
     }

@@ -3,7 +3,7 @@
 //! Interpolated text has no YAML type, so a quoted number is accepted where a number is expected.
 //! Accessors report an invalid value to the context and return `None` or skip it.
 
-use super::cx::{Cx, Fields, Item};
+use super::context::{Context, Fields, Item};
 use super::units;
 use crate::node::Value;
 use crate::{Problem, Reason};
@@ -13,75 +13,75 @@ use std::ops::RangeInclusive;
 
 impl<'n> Item<'n> {
     /// Returns the text of any scalar.
-    pub(super) fn text(&self, cx: &mut Cx) -> Option<&'n str> {
+    pub(super) fn text(&self, cx: &mut Context) -> Option<&'n str> {
         match &self.node.value {
             Value::Scalar { text, .. } => Some(text),
             Value::Null | Value::List(_) | Value::Map(_) => {
-                self.wrong_kind(cx, "text");
+                self.type_error(cx, "text");
                 None
             }
         }
     }
 
-    pub(super) fn string(&self, cx: &mut Cx) -> Option<String> {
+    pub(super) fn string(&self, cx: &mut Context) -> Option<String> {
         self.text(cx).map(str::to_owned)
     }
 
     /// Returns a string that must not be blank.
-    pub(super) fn word(&self, cx: &mut Cx) -> Option<String> {
+    pub(super) fn non_blank(&self, cx: &mut Context) -> Option<String> {
         let text = self.text(cx)?;
         if text.trim().is_empty() {
-            cx.fail(&self.place, Reason::Format, "must not be empty");
+            cx.fail(&self.location, Reason::Format, "must not be empty");
             return None;
         }
         Some(text.to_owned())
     }
 
     /// Accepts `true`, `false` and the YAML 1.1 spellings that older compose files use.
-    pub(super) fn boolean(&self, cx: &mut Cx) -> Option<bool> {
+    pub(super) fn boolean(&self, cx: &mut Context) -> Option<bool> {
         let text = self.text(cx)?;
         match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "y" | "on" => Some(true),
             "false" | "no" | "n" | "off" => Some(false),
             _ => {
                 let message = format!("expected true or false, got \"{text}\"");
-                cx.fail(&self.place, Reason::Type, message);
+                cx.fail(&self.location, Reason::Type, message);
                 None
             }
         }
     }
 
-    pub(super) fn int(&self, cx: &mut Cx, range: RangeInclusive<i64>) -> Option<i64> {
+    pub(super) fn int(&self, cx: &mut Context, range: RangeInclusive<i64>) -> Option<i64> {
         let text = self.text(cx)?;
         let Ok(number) = text.parse::<i64>() else {
             let message = format!("expected a whole number, got \"{text}\"");
-            cx.fail(&self.place, Reason::Type, message);
+            cx.fail(&self.location, Reason::Type, message);
             return None;
         };
         if !range.contains(&number) {
             let message = range_message(&range, number);
-            cx.fail(&self.place, Reason::Range, message);
+            cx.fail(&self.location, Reason::Range, message);
             return None;
         }
         Some(number)
     }
 
     /// Parses an integer between `min` and one million.
-    pub(super) fn count(&self, cx: &mut Cx, least: i64) -> Option<u32> {
-        u32::try_from(self.int(cx, least..=1_000_000)?).ok()
+    pub(super) fn count(&self, cx: &mut Context, min: i64) -> Option<u32> {
+        u32::try_from(self.int(cx, min..=1_000_000)?).ok()
     }
 
-    pub(super) fn port(&self, cx: &mut Cx) -> Option<u16> {
+    pub(super) fn port(&self, cx: &mut Context) -> Option<u16> {
         u16::try_from(self.int(cx, 1..=65_535)?).ok()
     }
 
-    pub(super) fn duration(&self, cx: &mut Cx) -> Option<Millis> {
+    pub(super) fn duration(&self, cx: &mut Context) -> Option<Millis> {
         let text = self.text(cx)?;
         let parsed = units::duration(text);
         if parsed.is_none() {
             let message = format!("expected a duration such as 30s or 1m30s, got \"{text}\"");
             let mut problem =
-                Problem::invalid(self.place.at, &self.place.path, Reason::Format, message);
+                Problem::invalid(self.location.at, &self.location.path, Reason::Format, message);
             if text.parse::<u32>().is_ok() {
                 problem.suggestion = Some(format!("{text}s"));
             }
@@ -90,25 +90,29 @@ impl<'n> Item<'n> {
         parsed
     }
 
-    pub(super) fn duration_in(&self, cx: &mut Cx, range: RangeInclusive<Millis>) -> Option<Millis> {
+    pub(super) fn duration_in(
+        &self,
+        cx: &mut Context,
+        range: RangeInclusive<Millis>,
+    ) -> Option<Millis> {
         let duration = self.duration(cx)?;
         if !range.contains(&duration) {
-            let (least, most) = (range.start(), range.end());
-            let message = format!("must be between {least} and {most}, got {duration}");
-            cx.fail(&self.place, Reason::Range, message);
+            let (min, max) = (range.start(), range.end());
+            let message = format!("must be between {min} and {max}, got {duration}");
+            cx.fail(&self.location, Reason::Range, message);
             return None;
         }
         Some(duration)
     }
 
     /// Parses a size into bytes.
-    pub(super) fn size(&self, cx: &mut Cx) -> Option<i64> {
+    pub(super) fn size(&self, cx: &mut Context) -> Option<i64> {
         let text = self.text(cx)?;
         self.parsed(cx, text, units::size(text), "a size such as 512m or 1g")
     }
 
     /// Parses a number of cores into billionths of a core. Zero means unlimited and yields `None`.
-    pub(super) fn nano_cpus(&self, cx: &mut Cx) -> Option<i64> {
+    pub(super) fn nano_cpus(&self, cx: &mut Context) -> Option<i64> {
         let text = self.text(cx)?;
         let nano =
             self.parsed(cx, text, units::nano_cpus(text), "a number of cores such as 0.5")?;
@@ -116,80 +120,80 @@ impl<'n> Item<'n> {
     }
 
     /// Parses a ratio between 0 and 1 into parts per million.
-    pub(super) fn ppm(&self, cx: &mut Cx) -> Option<u32> {
+    pub(super) fn ppm(&self, cx: &mut Context) -> Option<u32> {
         let text = self.text(cx)?;
         self.parsed(cx, text, units::ppm(text), "a number between 0 and 1")
     }
 
     /// Parses permission bits. Warns about a value such as `444`, which YAML reads as decimal.
-    pub(super) fn file_mode(&self, cx: &mut Cx) -> Option<u32> {
+    pub(super) fn file_mode(&self, cx: &mut Context) -> Option<u32> {
         let text = self.text(cx)?;
         let mode = self.parsed(cx, text, units::file_mode(text), "permission bits such as 0444")?;
         let looks_octal = text.len() == 3 && text.bytes().all(|b| (b'0'..=b'7').contains(&b));
         if looks_octal && !text.starts_with('0') {
-            cx.warn(&self.place, format!("read as decimal (octal {mode:04o}); write 0{text}"));
+            cx.warn(&self.location, format!("read as decimal (octal {mode:04o}); write 0{text}"));
         }
         Some(mode)
     }
 
-    fn parsed<T>(&self, cx: &mut Cx, text: &str, value: Option<T>, wanted: &str) -> Option<T> {
+    fn parsed<T>(&self, cx: &mut Context, text: &str, value: Option<T>, wanted: &str) -> Option<T> {
         if value.is_none() {
             let message = format!("expected {wanted}, got \"{text}\"");
-            cx.fail(&self.place, Reason::Format, message);
+            cx.fail(&self.location, Reason::Format, message);
         }
         value
     }
 
     /// Looks the text up in `words` and returns the associated value.
-    pub(super) fn choice<T: Copy>(&self, cx: &mut Cx, words: &[(&str, T)]) -> Option<T> {
+    pub(super) fn choice<T: Copy>(&self, cx: &mut Context, words: &[(&str, T)]) -> Option<T> {
         let text = self.text(cx)?;
         let found = words.iter().find(|(word, _)| *word == text).map(|(_, value)| *value);
         if found.is_none() {
             let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-            cx.unknown_word(&self.place, text, &words);
+            cx.unknown_value(&self.location, text, &words);
         }
         found
     }
 
     /// Returns the elements of a list except empty strings, which unset variables produce.
-    pub(super) fn filled(&self, cx: &mut Cx) -> Vec<Item<'n>> {
+    pub(super) fn non_empty_items(&self, cx: &mut Context) -> Vec<Item<'n>> {
         self.list(cx).into_iter().filter(|item| item.node.text() != Some("")).collect()
     }
 
-    pub(super) fn strings(&self, cx: &mut Cx) -> Vec<String> {
+    pub(super) fn strings(&self, cx: &mut Context) -> Vec<String> {
         self.list(cx).iter().filter_map(|item| item.string(cx)).collect()
     }
 
-    pub(super) fn one_or_more_strings(&self, cx: &mut Cx) -> Vec<String> {
+    pub(super) fn one_or_more_strings(&self, cx: &mut Context) -> Vec<String> {
         self.one_or_many().iter().filter_map(|item| item.string(cx)).collect()
     }
 
     /// Decodes a command: a list of arguments, or a string that is split as by a shell.
-    pub(super) fn command(&self, cx: &mut Cx) -> Option<Vec<String>> {
+    pub(super) fn command(&self, cx: &mut Context) -> Option<Vec<String>> {
         if self.is_list() {
             return Some(self.strings(cx));
         }
         match units::split_command(self.text(cx)?) {
             Ok(split) => {
                 if let Some(warning) = split.warning {
-                    cx.warn(&self.place, warning);
+                    cx.warn(&self.location, warning);
                 }
                 Some(split.words)
             }
             Err(error) => {
-                cx.fail(&self.place, Reason::Format, error.to_string());
+                cx.fail(&self.location, Reason::Format, error.to_string());
                 None
             }
         }
     }
 
     /// Decodes a map or a list of `key=value`. A missing value becomes the empty string.
-    pub(super) fn pairs(&self, cx: &mut Cx) -> BTreeMap<String, String> {
+    pub(super) fn pairs(&self, cx: &mut Context) -> BTreeMap<String, String> {
         if self.is_list() {
-            return self.filled(cx).iter().filter_map(|item| item.pair(cx)).collect();
+            return self.non_empty_items(cx).iter().filter_map(|item| item.pair(cx)).collect();
         }
         if self.is_scalar() {
-            self.wrong_kind(cx, "a map or a list");
+            self.type_error(cx, "a map or a list");
             return BTreeMap::new();
         }
         let mut pairs = BTreeMap::new();
@@ -203,12 +207,12 @@ impl<'n> Item<'n> {
         pairs
     }
 
-    fn pair(&self, cx: &mut Cx) -> Option<(String, String)> {
+    fn pair(&self, cx: &mut Context) -> Option<(String, String)> {
         let text = self.text(cx)?;
         let (key, value) = text.split_once('=').unwrap_or((text, ""));
         if key.trim().is_empty() {
             let message = format!("expected key=value, got \"{text}\"");
-            cx.fail(&self.place, Reason::Format, message);
+            cx.fail(&self.location, Reason::Format, message);
             return None;
         }
         Some((key.to_owned(), value.to_owned()))
@@ -216,77 +220,87 @@ impl<'n> Item<'n> {
 }
 
 fn range_message(range: &RangeInclusive<i64>, number: i64) -> String {
-    let (least, most) = (*range.start(), *range.end());
-    if most == i64::MAX {
-        return format!("must be at least {least}, got {number}");
+    let (min, max) = (*range.start(), *range.end());
+    if max == i64::MAX {
+        return format!("must be at least {min}, got {number}");
     }
-    format!("must be between {least} and {most}, got {number}")
+    format!("must be between {min} and {max}, got {number}")
 }
 
 impl<'n> Fields<'n> {
-    pub(super) fn string(&self, cx: &mut Cx, key: &str) -> Option<String> {
+    pub(super) fn string(&self, cx: &mut Context, key: &str) -> Option<String> {
         self.get(key)?.string(cx)
     }
 
-    pub(super) fn word(&self, cx: &mut Cx, key: &str) -> Option<String> {
-        self.get(key)?.word(cx)
+    pub(super) fn non_blank(&self, cx: &mut Context, key: &str) -> Option<String> {
+        self.get(key)?.non_blank(cx)
     }
 
     /// Like `get`, but treats an empty string, as from `user: ${RUN_AS:-}`, as absent.
-    pub(super) fn unless_empty(&self, cx: &mut Cx, key: &str) -> Option<Item<'n>> {
+    pub(super) fn unless_empty(&self, cx: &mut Context, key: &str) -> Option<Item<'n>> {
         self.get(key).filter(|item| !item.is_scalar() || item.text(cx) != Some(""))
     }
 
-    pub(super) fn word_unless_empty(&self, cx: &mut Cx, key: &str) -> Option<String> {
-        self.unless_empty(cx, key)?.word(cx)
+    pub(super) fn string_unless_empty(&self, cx: &mut Context, key: &str) -> Option<String> {
+        self.unless_empty(cx, key)?.non_blank(cx)
     }
 
     pub(super) fn choice_unless_empty<T: Copy>(
         &self,
-        cx: &mut Cx,
+        cx: &mut Context,
         key: &str,
         words: &[(&str, T)],
     ) -> Option<T> {
         self.unless_empty(cx, key)?.choice(cx, words)
     }
 
-    pub(super) fn boolean(&self, cx: &mut Cx, key: &str) -> Option<bool> {
+    pub(super) fn boolean(&self, cx: &mut Context, key: &str) -> Option<bool> {
         self.get(key)?.boolean(cx)
     }
 
-    pub(super) fn int(&self, cx: &mut Cx, key: &str, range: RangeInclusive<i64>) -> Option<i64> {
+    pub(super) fn int(
+        &self,
+        cx: &mut Context,
+        key: &str,
+        range: RangeInclusive<i64>,
+    ) -> Option<i64> {
         self.get(key)?.int(cx, range)
     }
 
-    pub(super) fn count(&self, cx: &mut Cx, key: &str, least: i64) -> Option<u32> {
-        self.get(key)?.count(cx, least)
+    pub(super) fn count(&self, cx: &mut Context, key: &str, min: i64) -> Option<u32> {
+        self.get(key)?.count(cx, min)
     }
 
-    pub(super) fn duration(&self, cx: &mut Cx, key: &str) -> Option<Millis> {
+    pub(super) fn duration(&self, cx: &mut Context, key: &str) -> Option<Millis> {
         self.get(key)?.duration(cx)
     }
 
-    pub(super) fn size(&self, cx: &mut Cx, key: &str) -> Option<i64> {
+    pub(super) fn size(&self, cx: &mut Context, key: &str) -> Option<i64> {
         self.get(key)?.size(cx)
     }
 
-    pub(super) fn strings(&self, cx: &mut Cx, key: &str) -> Vec<String> {
+    pub(super) fn strings(&self, cx: &mut Context, key: &str) -> Vec<String> {
         self.get(key).map(|item| item.strings(cx)).unwrap_or_default()
     }
 
-    pub(super) fn strings_unless_empty(&self, cx: &mut Cx, key: &str) -> Vec<String> {
+    pub(super) fn strings_unless_empty(&self, cx: &mut Context, key: &str) -> Vec<String> {
         self.strings(cx, key).into_iter().filter(|text| !text.is_empty()).collect()
     }
 
-    pub(super) fn one_or_more_strings(&self, cx: &mut Cx, key: &str) -> Vec<String> {
+    pub(super) fn one_or_more_strings(&self, cx: &mut Context, key: &str) -> Vec<String> {
         self.get(key).map(|item| item.one_or_more_strings(cx)).unwrap_or_default()
     }
 
-    pub(super) fn pairs(&self, cx: &mut Cx, key: &str) -> BTreeMap<String, String> {
+    pub(super) fn pairs(&self, cx: &mut Context, key: &str) -> BTreeMap<String, String> {
         self.get(key).map(|item| item.pairs(cx)).unwrap_or_default()
     }
 
-    pub(super) fn choice<T: Copy>(&self, cx: &mut Cx, key: &str, words: &[(&str, T)]) -> Option<T> {
+    pub(super) fn choice<T: Copy>(
+        &self,
+        cx: &mut Context,
+        key: &str,
+        words: &[(&str, T)],
+    ) -> Option<T> {
         self.get(key)?.choice(cx, words)
     }
 }

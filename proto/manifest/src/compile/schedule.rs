@@ -1,22 +1,26 @@
 //! Validates `job` and cron `schedule`. Running them is not implemented.
 
-use super::cx::{Cx, Fields, Item, Spot};
-use super::schema::{Schema, closed, h};
+use super::context::{Context, Fields, Item, Spanned};
+use super::schema::{Schema, closed, honoured};
 use crate::Reason;
 
-const JOB: Schema =
-    closed(&[h("active_deadline"), h("history"), h("max_attempts"), h("max_concurrent")]);
+const JOB: Schema = closed(&[
+    honoured("active_deadline"),
+    honoured("history"),
+    honoured("max_attempts"),
+    honoured("max_concurrent"),
+]);
 const MACROS: [&str; 4] = ["@hourly", "@daily", "@weekly", "@monthly"];
 const MONTHS: &[&str] =
     &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// Decodes `schedule` and the keys that require it.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Option<Spot<()>> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Option<Spanned<()>> {
     let schedule = fields.get("schedule");
     for key in ["schedule_timezone", "concurrency", "starting_deadline"] {
         if let Some(item) = fields.get(key).filter(|_| schedule.is_none()) {
-            cx.fail(&item.place, Reason::Required, format!("{key} needs schedule"));
+            cx.fail(&item.location, Reason::Required, format!("{key} needs schedule"));
         }
     }
     fields.choice(cx, "concurrency", &[("forbid", ()), ("allow", ()), ("replace", ())]);
@@ -28,30 +32,30 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Option<Spot<()>> {
     if let Some(text) = item.text(cx)
         && let Err(message) = check_cron(text)
     {
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
     }
-    cx.later(&item.place, "a schedule");
-    Some(item.spot(()))
+    cx.not_implemented(&item.location, "a schedule");
+    Some(item.spanned(()))
 }
 
 /// Decodes `job`.
-pub(super) fn decode_job(cx: &mut Cx, item: &Item<'_>) -> Option<()> {
+pub(super) fn decode_job(cx: &mut Context, item: &Item<'_>) -> Option<()> {
     let fields = item.map(cx, &JOB);
     fields.count(cx, "max_concurrent", 1);
     fields.count(cx, "max_attempts", 1);
     fields.count(cx, "history", 0);
     fields.duration(cx, "active_deadline");
-    cx.later(&item.place, "a job");
+    cx.not_implemented(&item.location, "a job");
     Some(())
 }
 
-fn check_timezone(cx: &mut Cx, item: &Item<'_>) {
-    let Some(text) = item.word(cx) else { return };
+fn check_timezone(cx: &mut Context, item: &Item<'_>) {
+    let Some(text) = item.non_blank(cx) else { return };
     let legal = |c: char| c.is_ascii_alphanumeric() || "/_+-".contains(c);
-    let shaped = text == "UTC" || (text.contains('/') && text.chars().all(legal));
-    if !shaped {
+    let is_valid = text == "UTC" || (text.contains('/') && text.chars().all(legal));
+    if !is_valid {
         let message = format!("expected UTC or a zone such as Europe/Berlin, got \"{text}\"");
-        cx.fail(&item.place, Reason::Format, message);
+        cx.fail(&item.location, Reason::Format, message);
     }
 }
 
@@ -62,14 +66,14 @@ fn check_cron(text: &str) -> Result<(), String> {
         return if known {
             Ok(())
         } else {
-            Err(format!("\"{text}\" is none of {}", MACROS.join(", ")))
+            Err(format!("\"{text}\" is not one of {}", MACROS.join(", ")))
         };
     }
     let fields: Vec<&str> = text.split_whitespace().collect();
     if fields.len() != 5 {
         let count = fields.len();
         return Err(format!(
-            "a schedule has five fields (minute hour day month weekday), got {count}"
+            "a schedule must have five fields (minute hour day month weekday), got {count}"
         ));
     }
     let none: &[&str] = &[];
@@ -80,24 +84,24 @@ fn check_cron(text: &str) -> Result<(), String> {
         ("month", 1, 12, MONTHS),
         ("weekday", 0, 7, DAYS),
     ];
-    for (field, (what, least, most, names)) in fields.iter().zip(rules) {
-        let legal = field.split(',').all(|part| is_cron_part(part, least, most, names));
+    for (field, (what, min, max, names)) in fields.iter().zip(rules) {
+        let legal = field.split(',').all(|part| is_cron_part(part, min, max, names));
         if !legal {
-            return Err(format!("\"{field}\" is no {what} ({least} to {most})"));
+            return Err(format!("\"{field}\" is not a valid {what} ({min} to {max})"));
         }
     }
     Ok(())
 }
 
-fn is_cron_part(part: &str, least: u32, most: u32, names: &[&str]) -> bool {
+fn is_cron_part(part: &str, min: u32, max: u32, names: &[&str]) -> bool {
     let value = |text: &str| {
         let lower = text.to_ascii_lowercase();
         let named = names.iter().position(|name| *name == lower);
         // Months count from 1, weekdays from 0.
         let named = named
             .and_then(|index| u32::try_from(index).ok())
-            .map(|index| if most == 12 { index + 1 } else { index });
-        named.or_else(|| text.parse().ok()).filter(|value| (least..=most).contains(value))
+            .map(|index| if max == 12 { index + 1 } else { index });
+        named.or_else(|| text.parse().ok()).filter(|value| (min..=max).contains(value))
     };
     let (range, step) = part.split_once('/').map_or((part, None), |(r, s)| (r, Some(s)));
     let stepped = step.is_none_or(|step| step.parse::<u32>().is_ok_and(|step| step > 0));

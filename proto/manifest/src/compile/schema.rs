@@ -78,7 +78,7 @@ const fn key(name: &'static str, treatment: Treatment, note: &'static str) -> Ke
 }
 
 /// An honoured key with its type, default and effect for the manual.
-pub(super) const fn o(
+pub(super) const fn option(
     name: &'static str,
     kind: &'static str,
     default: &'static str,
@@ -87,32 +87,32 @@ pub(super) const fn o(
     Key { kind, default, ..key(name, Treatment::Honoured, effect) }
 }
 
-pub(super) const fn h(name: &'static str) -> Key {
+pub(super) const fn honoured(name: &'static str) -> Key {
     key(name, Treatment::Honoured, "")
 }
 
-pub(super) const fn hn(name: &'static str, note: &'static str) -> Key {
+pub(super) const fn honoured_with(name: &'static str, note: &'static str) -> Key {
     key(name, Treatment::Honoured, note)
 }
 
-pub(super) const fn c(name: &'static str) -> Key {
+pub(super) const fn client_only(name: &'static str) -> Key {
     key(name, Treatment::Client, "")
 }
 
-pub(super) const fn s(name: &'static str) -> Key {
+pub(super) const fn no_effect(name: &'static str) -> Key {
     key(name, Treatment::Silent, "")
 }
 
-pub(super) const fn w(name: &'static str, why: &'static str) -> Key {
+pub(super) const fn ignored(name: &'static str, why: &'static str) -> Key {
     key(name, Treatment::Ignored, why)
 }
 
-pub(super) const fn g(name: &'static str) -> Key {
+pub(super) const fn privileged(name: &'static str) -> Key {
     key(name, Treatment::Gated, "")
 }
 
 /// A rejected key. `why` gives the reason and an alternative.
-pub(super) const fn r(name: &'static str, why: &'static str) -> Key {
+pub(super) const fn refused(name: &'static str, why: &'static str) -> Key {
     key(name, Treatment::Refused, why)
 }
 
@@ -134,8 +134,8 @@ impl Schema {
     }
 
     /// Returns the names of all keys that are not refused.
-    pub(super) fn usable(&self) -> impl Iterator<Item = &'static str> {
-        let usable = |key: &&Key| key.treatment != Treatment::Refused;
-        self.keys.iter().filter(usable).map(|key| key.name)
+    pub(super) fn accepted(&self) -> impl Iterator<Item = &'static str> {
+        let accepted = |key: &&Key| key.treatment != Treatment::Refused;
+        self.keys.iter().filter(accepted).map(|key| key.name)
     }
 }

@@ -1,6 +1,6 @@
 //! Decodes the capabilities, namespaces and sysctls of a service.
 
-use super::cx::{Cx, Fields, Item, Spot};
+use super::context::{Context, Fields, Item, Spanned};
 use super::service::Join;
 use crate::Reason;
 use crate::node::{Entry, Node};
@@ -9,7 +9,11 @@ use jaco_model::spec::{Isolation, Security};
 use std::collections::BTreeMap;
 
 /// Decodes the security settings. `admission.rs` decides which of them need privileges.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, joins: &mut Vec<Spot<Join>>) -> Security {
+pub(super) fn decode(
+    cx: &mut Context,
+    fields: &Fields<'_>,
+    joins: &mut Vec<Spanned<Join>>,
+) -> Security {
     Security {
         privileged: fields.boolean(cx, "privileged").unwrap_or_default(),
         cap_add: capabilities(cx, fields, "cap_add"),
@@ -23,18 +27,18 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>, joins: &mut Vec<Spot<Join
         cgroup_host: fields
             .choice_unless_empty(cx, "cgroup", &[("private", false), ("host", true)])
             .unwrap_or_default(),
-        cgroup_parent: fields.word_unless_empty(cx, "cgroup_parent"),
+        cgroup_parent: fields.string_unless_empty(cx, "cgroup_parent"),
     }
 }
 
 /// Decodes capability names to upper case without the optional `CAP_` prefix.
-fn capabilities(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Vec<String> {
+fn capabilities(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Vec<String> {
     let Some(item) = fields.get(key) else { return Vec::new() };
-    item.filled(cx).iter().filter_map(|item| capability(cx, item)).collect()
+    item.non_empty_items(cx).iter().filter_map(|item| capability(cx, item)).collect()
 }
 
-fn capability(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
-    let upper = item.word(cx)?.to_ascii_uppercase();
+fn capability(cx: &mut Context, item: &Item<'_>) -> Option<String> {
+    let upper = item.non_blank(cx)?.to_ascii_uppercase();
     let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
     if name != "ALL" && !CAPABILITIES.contains(&name) {
         cx.unknown_capability(item, name);
@@ -42,21 +46,22 @@ fn capability(cx: &mut Cx, item: &Item<'_>) -> Option<String> {
     Some(name.to_owned())
 }
 
-impl Cx {
+impl Context {
     fn unknown_capability(&mut self, item: &Item<'_>, name: &str) {
         let message = format!("unknown capability \"{name}\"");
-        let Spot { place, .. } = item.spot(());
-        let mut problem = crate::Problem::invalid(place.at, place.path, Reason::Unknown, message);
+        let Spanned { location, .. } = item.spanned(());
+        let mut problem =
+            crate::Problem::invalid(location.at, location.path, Reason::Unknown, message);
         problem.suggestion = self.nearest(name, CAPABILITIES.iter().copied());
         self.push(problem);
     }
 }
 
 fn isolation(
-    cx: &mut Cx,
+    cx: &mut Context,
     fields: &Fields<'_>,
     key: &'static str,
-    joins: &mut Vec<Spot<Join>>,
+    joins: &mut Vec<Spanned<Join>>,
 ) -> Isolation {
     let Some(item) = fields.unless_empty(cx, key) else { return Isolation::Default };
     let Some(text) = item.text(cx) else { return Isolation::Default };
@@ -80,7 +85,7 @@ fn isolation(
         None => {
             let mut known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
             known.push("service:<name>");
-            cx.unknown_word(&item.place, text, &known);
+            cx.unknown_value(&item.location, text, &known);
             Isolation::Default
         }
     }
@@ -95,11 +100,11 @@ pub(super) fn containers(services: &Node) -> BTreeMap<String, String> {
 /// Resolves `service:<name>`, or `container:<name>` with a `container_name` of this deployment, and
 /// records the join.
 pub(super) fn joined_service(
-    cx: &mut Cx,
+    cx: &mut Context,
     item: &Item<'_>,
     field: &'static str,
     text: &str,
-    joins: &mut Vec<Spot<Join>>,
+    joins: &mut Vec<Spanned<Join>>,
 ) -> Option<ServiceName> {
     let name = match text.strip_prefix("container:").map(|name| (name, cx.containers.get(name))) {
         Some((_, Some(service))) => service.clone(),
@@ -108,21 +113,21 @@ pub(super) fn joined_service(
                 "not supported: no service here has container_name \"{name}\"; \
                  add that service to this deployment and use service:<name>"
             );
-            cx.fail(&item.place, Reason::Unsupported, message);
+            cx.fail(&item.location, Reason::Unsupported, message);
             return None;
         }
         None => text.strip_prefix("service:")?.to_owned(),
     };
     if name.is_empty() {
-        cx.fail(&item.place, Reason::Format, "expected service:<name>");
+        cx.fail(&item.location, Reason::Format, "expected service:<name>");
         return None;
     }
     let service = ServiceName::new(name);
-    joins.push(item.spot(Join { field, service: service.clone() }));
+    joins.push(item.spanned(Join { field, service: service.clone() }));
     Some(service)
 }
 
-fn host_only(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> bool {
+fn host_only(cx: &mut Context, fields: &Fields<'_>, key: &str) -> bool {
     fields.choice_unless_empty(cx, key, &[("host", true)]).unwrap_or_default()
 }
 

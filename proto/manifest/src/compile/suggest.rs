@@ -10,22 +10,22 @@ impl Schema {
     /// Suggests a key for an unknown `word`. Tries, in order: another spelling (`stripPath`), a key
     /// of another product, a key of a nested map, a typo.
     pub(super) fn suggestion(&self, word: &str) -> Option<String> {
-        let plain = plain(word);
-        let same = |name: &&str| self::plain(name) == plain;
-        if let Some(name) = self.usable().find(same) {
+        let normalised = normalised(word);
+        let same = |name: &&str| self::normalised(name) == normalised;
+        if let Some(name) = self.accepted().find(same) {
             return Some(name.to_owned());
         }
         if let Some((_, path)) = self.synonyms.iter().find(|(name, _)| same(name)) {
             return Some((*path).to_owned());
         }
-        self.inner_key(&plain).or_else(|| nearest(word, self.usable()))
+        self.inner_key(&normalised).or_else(|| nearest(word, self.accepted()))
     }
 
     /// Returns the path of the nested key with this name, if there is exactly one.
-    fn inner_key(&self, plain: &str) -> Option<String> {
+    fn inner_key(&self, normalised: &str) -> Option<String> {
         let maps = self.keys.iter().filter_map(|key| Some((key.name, key.inner?)));
         let mut paths = maps.flat_map(|(name, inner)| {
-            let names = inner.usable().filter(|key| self::plain(key) == plain);
+            let names = inner.accepted().filter(|key| self::normalised(key) == normalised);
             names.map(move |key| format!("{name}.{key}"))
         });
         paths.next().filter(|_| paths.next().is_none())
@@ -33,7 +33,7 @@ impl Schema {
 
     /// Formats the known keys. A long list is truncated to the keys most similar to `word`.
     pub(super) fn known(&self, word: &str) -> String {
-        let mut names: Vec<&str> = self.usable().collect();
+        let mut names: Vec<&str> = self.accepted().collect();
         if names.len() <= LISTED_MAX {
             names.sort_unstable();
             return names.join(", ");
@@ -45,13 +45,13 @@ impl Schema {
 
     /// Returns true if a message can list all keys.
     pub(super) fn is_short(&self) -> bool {
-        self.usable().count() <= LISTED_MAX
+        self.accepted().count() <= LISTED_MAX
     }
 }
 
 /// Keeps only letters and digits, in lower case, so that `basicAuth`, `basic-auth` and `basic_auth`
 /// compare equal.
-fn plain(word: &str) -> String {
+fn normalised(word: &str) -> String {
     word.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 

@@ -1,9 +1,9 @@
 //! Handles Docker service templates in hostnames and volume names. Per-replica placeholders are
 //! expanded later, on the node.
 
-use super::cx::{Cx, Place, Spot};
+use super::cluster::Site;
+use super::context::{Context, Location, Spanned};
 use super::service::Draft;
-use super::site::Site;
 use crate::Reason;
 use jaco_model::DeploymentName;
 use jaco_model::spec::{MountKind, VolumeSpec};
@@ -12,46 +12,48 @@ use std::collections::BTreeMap;
 
 /// Replaces each placeholder with a sample value for validation. Reports an unknown placeholder and
 /// returns `None`.
-pub(super) fn sample(cx: &mut Cx, place: &Place, text: &str) -> Option<String> {
+pub(super) fn sample(cx: &mut Context, location: &Location, text: &str) -> Option<String> {
     let filled = expand(text, |name| {
         (PLACEHOLDERS.contains(&name) || name.starts_with(LABEL_PREFIX)).then(|| "x".to_owned())
     });
     let Some((_, rest)) = filled.split_once("{{") else { return Some(filled) };
-    cx.unknown_word(place, rest.split("}}").next().unwrap_or(rest).trim(), &PLACEHOLDERS);
+    cx.unknown_value(location, rest.split("}}").next().unwrap_or(rest).trim(), &PLACEHOLDERS);
     None
 }
 
 /// Expands templated volume names. A name that depends on the service yields one volume per
 /// service.
-pub(super) fn settle(
-    cx: &mut Cx,
-    site: &Site<'_>,
+pub(super) fn expand_volume_names(
+    cx: &mut Context,
+    cluster: &Site<'_>,
     deployment: &DeploymentName,
     drafts: &mut [Draft],
-    volumes: &mut BTreeMap<String, Spot<VolumeSpec>>,
+    volumes: &mut BTreeMap<String, Spanned<VolumeSpec>>,
 ) {
     let templated: BTreeMap<_, _> =
         volumes.extract_if(.., |_, it| it.value.name.contains("{{")).collect();
     for draft in drafts {
         if draft.container.hostname.as_ref().is_some_and(|it| it.contains("{{")) {
-            site.require_level(cx, &draft.place, "a template");
+            cluster.require_level(cx, &draft.location, "a template");
         }
-        for spot in &mut draft.mounts {
-            let MountKind::Volume { volume: key, .. } = &mut spot.value.mount.kind else {
+        for spanned in &mut draft.mounts {
+            let MountKind::Volume { volume: key, .. } = &mut spanned.value.mount.kind else {
                 continue;
             };
-            let Some(Spot { value, place }) = templated.get(key) else { continue };
-            site.require_level(cx, place, "a template");
+            let Some(Spanned { value, location }) = templated.get(key) else { continue };
+            cluster.require_level(cx, location, "a template");
             let name = expand(&value.name, |name| match name {
                 // Use Swarm's naming, so that the existing volumes of a stack are reused.
                 ".Service.Name" | ".Service.ID" => Some(format!("{deployment}_{}", draft.name)),
                 _ => draft.deploy.labels.get(name.strip_prefix(LABEL_PREFIX)?).cloned(),
             });
-            let is_of_slot =
+            let is_per_slot =
                 |name: &str| name == SLOT || name == HOSTNAME && draft.deploy.is_global();
-            if expand(&name, |name| is_of_slot(name).then(String::new)).contains("{{") {
-                let message = "a volume's name stays the same for a replica: use .Service.Name, .Service.Labels.<key> or .Task.Slot, or .Node.Hostname in a global service";
-                cx.fail(place, Reason::Unsupported, message);
+            if expand(&name, |name| is_per_slot(name).then(String::new)).contains("{{") {
+                let message = "a replica's volume name must be stable: use .Service.Name, \
+                               .Service.Labels.<key> or .Task.Slot, or .Node.Hostname in a global \
+                               service";
+                cx.fail(location, Reason::Unsupported, message);
             }
             if name != value.name {
                 *key = format!("{key}.{}", draft.name);
@@ -59,7 +61,7 @@ pub(super) fn settle(
             let per_replica = value.per_replica || name.contains("{{");
             volumes.insert(
                 key.clone(),
-                Spot::new(VolumeSpec { name, per_replica, ..value.clone() }, place),
+                Spanned::new(VolumeSpec { name, per_replica, ..value.clone() }, location),
             );
         }
     }

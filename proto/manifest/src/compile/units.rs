@@ -119,12 +119,12 @@ pub(crate) struct Split {
     pub(crate) warning: Option<&'static str>,
 }
 
-const ENDS_AT_OPERATOR: &str = "no shell reads this line, so it ends before the first operator \
-                                such as && or |; write sh -c '…' to run all of it";
-const KEEPS_OPERATOR: &str = "an unquoted ; & | < or > stays in its word, while docker compose \
-                              ends the command there; quote the word";
-const KEEPS_BACKSLASH: &str = "a backslash in double quotes stays, while docker compose drops it; \
-                               double it, or write a list";
+const ENDS_AT_OPERATOR: &str = "this command is not run by a shell, so it ends before the first \
+                                operator such as && or |; write sh -c '…' to run all of it";
+const KEEPS_OPERATOR: &str = "an unquoted ; & | < or > is kept in its argument, whereas docker \
+                              compose ends the command there; quote the argument";
+const KEEPS_BACKSLASH: &str = "a backslash in double quotes is kept, whereas docker compose drops \
+                               it; double it, or write a list";
 
 /// A syntax error in a command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +137,7 @@ impl std::fmt::Display for SplitError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             SplitError::OpenQuote(quote) => write!(f, "quote {quote} is never closed"),
-            SplitError::TrailingBackslash => f.write_str("backslash at the end escapes nothing"),
+            SplitError::TrailingBackslash => f.write_str("the command ends with a backslash"),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// The base directories and variables for loading a group of files.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Scope<'s> {
+pub(crate) struct LoadBase<'s> {
     /// Base of the relative paths in these files.
     pub(crate) directory: &'s Path,
     /// Base of the relative paths in the result.
@@ -26,28 +26,28 @@ pub(crate) fn load_compose(
     session: &mut Session<'_>,
     files: &[(PathBuf, Position)],
     field: &str,
-    scope: &Scope<'_>,
+    load_base: &LoadBase<'_>,
     chain: &mut Vec<PathBuf>,
 ) -> Option<Node> {
     let mut result: Option<Node> = None;
-    let mut is_whole = true;
+    let mut is_complete = true;
     for (path, at) in files {
-        let Scope { directory, target, variables } = *scope;
+        let LoadBase { directory, target, variables } = *load_base;
         let root = read_compose(session, path, *at, field, directory, target, variables);
         let Some(mut root) = root else {
             // Continue, so that errors in the other files are reported too.
-            is_whole = false;
+            is_complete = false;
             continue;
         };
-        include(session, &mut root, scope, chain);
+        include(session, &mut root, load_base, chain);
         extend(session, &mut root, path, target, variables);
         result = Some(match result {
-            Some(base) => merge(base, root, &mut Vec::new(), &session.marks),
+            Some(base) => merge(base, root, &mut Vec::new(), &session.merge_tags),
             None => root,
         });
     }
-    let mut result = result.filter(|_| is_whole)?;
-    drop_resets(&mut result, &session.marks);
+    let mut result = result.filter(|_| is_complete)?;
+    drop_resets(&mut result, &session.merge_tags);
     Some(result)
 }
 
@@ -66,11 +66,11 @@ pub(crate) fn read_compose(
         root.value = Value::Map(Vec::new());
     }
     if !matches!(root.value, Value::Map(_)) {
-        let message = format!("a compose file is a map, but this is {}", root.kind());
+        let message = format!("a compose file must be a map, got {}", root.kind());
         session.error(Problem::invalid(root.at, "", Reason::Type, message));
         return None;
     }
-    for_each_entry(&mut root, "services", |service| type_scalars(session, service));
+    for_each_entry(&mut root, "services", |service| normalise_scalars(session, service));
     // `x-jaco.environment` names the files that define the variables, so it is not interpolated.
     session.interpolate(&mut root, variables, "x-jaco.environment");
     rewrite(session, &mut root, directory, target);
@@ -79,7 +79,7 @@ pub(crate) fn read_compose(
 
 /// Lower-cases unquoted booleans in `environment` and `labels`, as docker compose does. Numbers
 /// keep their spelling, because `UMASK: 022` never means 18.
-fn type_scalars(session: &mut Session<'_>, service: &mut Entry) {
+fn normalise_scalars(session: &mut Session<'_>, service: &mut Entry) {
     for field in ["environment", "labels"] {
         for_each_entry(&mut service.value, field, |entry| {
             let Value::Scalar { text, plain: true } = &mut entry.value.value else { return };

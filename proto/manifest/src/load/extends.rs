@@ -121,7 +121,7 @@ impl Extender<'_, '_> {
         if let Some(start) = chain.iter().position(|link| *link == id) {
             let links = chain.iter().skip(start).chain([&id]);
             let cycle: Vec<String> = links.map(|(file, name)| self.shown(file, name)).collect();
-            self.session.refuse(at, field, format!("extends itself: {}", cycle.join(" → ")));
+            self.session.reject(at, field, format!("extends itself: {}", cycle.join(" → ")));
             return None;
         }
         if chain.len() >= MAX_CHAIN {
@@ -145,7 +145,7 @@ impl Extender<'_, '_> {
         }
         let base = self.resolve(&base_path, &base_name, chain)?;
         let mut at_service = vec!["services".to_owned(), name.to_owned()];
-        Some(merge(base, own, &mut at_service, &self.session.marks))
+        Some(merge(base, own, &mut at_service, &self.session.merge_tags))
     }
 
     /// Returns the file and service that an `extends` refers to, and the position of the reference.
@@ -159,7 +159,7 @@ impl Extender<'_, '_> {
         if let Value::Scalar { text, .. } = &extends.value.value {
             return Some((path.to_owned(), text.clone(), at));
         }
-        if !self.session.only_keys(&extends.value, field, &["service", "file"]) {
+        if !self.session.check_keys(&extends.value, field, &["service", "file"]) {
             return None;
         }
         let service = text_of(extends.value.get("service"));
@@ -172,8 +172,9 @@ impl Extender<'_, '_> {
             return Some((path.to_owned(), service, at));
         };
         if self.session.is_stdin(file_at.file) && !Path::new(&file).is_absolute() {
-            let message = format!("the relative path {file} has no meaning on standard input");
-            self.session.refuse(file_at, format!("{field}.file"), message);
+            let message =
+                format!("the relative path {file} cannot be used when reading from standard input");
+            self.session.reject(file_at, format!("{field}.file"), message);
             return None;
         }
         let directory = self.session.directory_of(file_at.file);

@@ -1,11 +1,11 @@
 //! Resolves `include`, which imports the resources of other compose files.
 
-use super::compose::{Scope, load_compose};
+use super::compose::{LoadBase, load_compose};
 use super::files::resolve;
 use super::merge::merge;
 use super::paths::take;
 use super::session::Session;
-use super::variables::{default_env_file, read_under};
+use super::variables::{default_env_file, read_env_files};
 use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Reason};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ const MAX_CHAIN: usize = 16;
 pub(crate) fn include(
     session: &mut Session<'_>,
     root: &mut Node,
-    scope: &Scope<'_>,
+    load_base: &LoadBase<'_>,
     chain: &mut Vec<PathBuf>,
 ) {
     let Some(entry) = take(root, "include") else {
@@ -38,20 +38,20 @@ pub(crate) fn include(
     };
     for (index, item) in items.iter().enumerate() {
         let field = format!("include[{index}]");
-        if let Some(included) = one(session, item, &field, scope, chain) {
+        if let Some(included) = load_included(session, item, &field, load_base, chain) {
             import(session, root, included);
         }
     }
 }
 
-fn one(
+fn load_included(
     session: &mut Session<'_>,
     item: &Node,
     field: &str,
-    scope: &Scope<'_>,
+    load_base: &LoadBase<'_>,
     chain: &mut Vec<PathBuf>,
 ) -> Option<Node> {
-    if !session.only_keys(item, field, &["path", "project_directory", "env_file"]) {
+    if !session.check_keys(item, field, &["path", "project_directory", "env_file"]) {
         return None;
     }
     let paths = paths(
@@ -76,23 +76,24 @@ fn one(
         Some(node) => files(session, node, &env_field)?,
         None => default_env_file(session, &directory),
     };
-    let variables = read_under(session, &env_files, &env_field, scope.variables)?;
+    let variables = read_env_files(session, &env_files, &env_field, load_base.variables)?;
     for (path, at) in &paths {
         if chain.contains(path) {
             let shown = session.display(path);
-            session.refuse(*at, field, format!("{shown} includes itself"));
+            session.reject(*at, field, format!("{shown} includes itself"));
             return None;
         }
     }
     if chain.len() + paths.len() > MAX_CHAIN {
-        let message = format!("files include each other more than {MAX_CHAIN} deep");
+        let message = format!("includes are nested more than {MAX_CHAIN} levels deep");
         session.error(Problem::invalid(item.at, field, Reason::Range, message));
         return None;
     }
-    let scope = Scope { directory: &directory, target: scope.target, variables: &variables };
+    let load_base =
+        LoadBase { directory: &directory, target: load_base.target, variables: &variables };
     let depth = chain.len();
     chain.extend(paths.iter().map(|(path, _)| path.clone()));
-    let result = load_compose(session, &paths, field, &scope, chain);
+    let result = load_compose(session, &paths, field, &load_base, chain);
     chain.truncate(depth);
     result
 }
@@ -123,8 +124,9 @@ pub(crate) fn files(
             return None;
         };
         if session.is_stdin(item.at.file) && !Path::new(text).is_absolute() {
-            let message = format!("the relative path {text} has no meaning on standard input");
-            session.refuse(item.at, field, message);
+            let message =
+                format!("the relative path {text} cannot be used when reading from standard input");
+            session.reject(item.at, field, message);
             return None;
         }
         let directory = session.directory_of(item.at.file);
@@ -179,7 +181,7 @@ fn add(session: &mut Session<'_>, own: &mut Vec<Entry>, entries: Vec<Entry>, sec
             Some(earlier) => {
                 let mut path = vec![section.to_owned(), entry.key];
                 earlier.value =
-                    merge(entry.value, earlier.value.clone(), &mut path, &session.marks);
+                    merge(entry.value, earlier.value.clone(), &mut path, &session.merge_tags);
             }
         }
     }

@@ -23,7 +23,7 @@ pub(crate) struct Expanded {
 
 /// An interpolation error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub(crate) struct ExpandError {
     /// Byte offset of the `$` that starts the failing expression.
     pub(crate) offset: usize,
     pub(crate) message: String,
@@ -31,8 +31,12 @@ pub(crate) struct Failure {
 }
 
 /// Expands `text`, and fails if the result grows beyond `max_bytes`.
-pub(crate) fn expand(text: &str, variables: &Variables, room: usize) -> Result<Expanded, Failure> {
-    let mut expander = Expander { variables, room, unset: Vec::new(), used: Vec::new() };
+pub(crate) fn expand(
+    text: &str,
+    variables: &Variables,
+    max_bytes: usize,
+) -> Result<Expanded, ExpandError> {
+    let mut expander = Expander { variables, max_bytes, unset: Vec::new(), used: Vec::new() };
     let text = expander.run(text, 0, 0)?;
     Ok(Expanded { text, unset: expander.unset, used: expander.used })
 }
@@ -47,7 +51,7 @@ pub(crate) fn name_len(text: &str) -> usize {
 
 struct Expander<'a> {
     variables: &'a Variables,
-    room: usize,
+    max_bytes: usize,
     unset: Vec<(String, usize)>,
     used: Vec<String>,
 }
@@ -63,7 +67,7 @@ enum Operator {
 
 impl Expander<'_> {
     /// Expands `text`, which starts at byte `base` of the scalar.
-    fn run(&mut self, text: &str, base: usize, depth: usize) -> Result<String, Failure> {
+    fn run(&mut self, text: &str, base: usize, depth: usize) -> Result<String, ExpandError> {
         let mut out = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -75,8 +79,8 @@ impl Expander<'_> {
                 tail
             } else if let Some(body) = after.strip_prefix('{') {
                 let (body, tail) = split_at_brace(body)
-                    .ok_or_else(|| failure(dollar, "`${` without its closing brace"))?;
-                out.push_str(&self.form(body, dollar, depth + 1)?);
+                    .ok_or_else(|| failure(dollar, "`${` has no closing brace"))?;
+                out.push_str(&self.expand_braced(body, dollar, depth + 1)?);
                 tail
             } else if name > 0 {
                 let (name, tail) = after.split_at(name);
@@ -91,8 +95,8 @@ impl Expander<'_> {
                 out.push('$');
                 after
             };
-            if out.len() > self.room {
-                return Err(failure(dollar, "the values make the document too large"));
+            if out.len() > self.max_bytes {
+                return Err(failure(dollar, "the document is too large after variable expansion"));
             }
         }
         out.push_str(rest);
@@ -100,9 +104,14 @@ impl Expander<'_> {
     }
 
     /// Evaluates the body of `${…}`.
-    fn form(&mut self, body: &str, dollar: usize, depth: usize) -> Result<String, Failure> {
+    fn expand_braced(
+        &mut self,
+        body: &str,
+        dollar: usize,
+        depth: usize,
+    ) -> Result<String, ExpandError> {
         if depth > MAX_DEPTH {
-            let message = format!("forms nested deeper than {MAX_DEPTH} levels");
+            let message = format!("variables are nested deeper than {MAX_DEPTH} levels");
             return Err(failure(dollar, message));
         }
         let (name, rest) = body.split_at(name_len(body));
@@ -121,7 +130,7 @@ impl Expander<'_> {
             (Some('+'), _) => (Operator::Alternative, &rest[1..]),
             _ => {
                 let message = format!("unknown form `${{{name}…}}`: use `:-`, `:?` or `:+`");
-                return Err(Failure {
+                return Err(ExpandError {
                     variable: Some(name.to_owned()),
                     ..failure(dollar, message)
                 });
@@ -149,14 +158,14 @@ impl Expander<'_> {
                     "" => format!("variable {name} {state}"),
                     reason => format!("variable {name} {state}: {reason}"),
                 };
-                Err(Failure { variable: Some(name.to_owned()), ..failure(dollar, message) })
+                Err(ExpandError { variable: Some(name.to_owned()), ..failure(dollar, message) })
             }
         }
     }
 }
 
-fn failure(offset: usize, message: impl Into<String>) -> Failure {
-    Failure { offset, message: message.into(), variable: None }
+fn failure(offset: usize, message: impl Into<String>) -> ExpandError {
+    ExpandError { offset, message: message.into(), variable: None }
 }
 
 /// Splits the text after `${` at the matching brace. Plain braces are balanced too, so that a
@@ -218,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_point_at_their_dollar() {
+    fn errors_point_at_their_dollar_sign() {
         for (text, offset, message) in [
             ("${}", 0, "needs a name"),
             ("${ A}", 0, "needs a name"),
@@ -229,9 +238,9 @@ mod tests {
             ("${NO?}", 0, "variable NO is not set"),
             ("${NO:-${NO2:?deep}}", 6, "variable NO2 is not set or empty: deep"),
         ] {
-            let fault = expand(text, &variables(), 1 << 20).unwrap_err();
-            assert_eq!(fault.offset, offset, "{text}");
-            assert!(fault.message.contains(message), "{text}: {}", fault.message);
+            let error = expand(text, &variables(), 1 << 20).unwrap_err();
+            assert_eq!(error.offset, offset, "{text}");
+            assert!(error.message.contains(message), "{text}: {}", error.message);
         }
     }
 
@@ -240,8 +249,8 @@ mod tests {
         let nested = |n: usize| format!("{}x{}", "${NO:-".repeat(n), "}".repeat(n));
         assert_eq!(check(&nested(16)), Ok("x".to_owned()));
         assert!(check(&nested(17)).unwrap_err().contains("nested deeper"));
-        let fault = expand(&"$A".repeat(100), &variables(), 50).unwrap_err();
-        assert!(fault.message.contains("too large"));
+        let error = expand(&"$A".repeat(100), &variables(), 50).unwrap_err();
+        assert!(error.message.contains("too large"));
     }
 
     proptest! {

@@ -30,7 +30,7 @@ pub(crate) struct Located {
 }
 
 /// The PATH argument, classified.
-enum Given {
+enum PathArgument {
     Directory(PathBuf),
     Compose(PathBuf),
     Overlay(PathBuf),
@@ -38,23 +38,23 @@ enum Given {
 
 /// Finds the files. Records an error and returns `None` if there is nothing to load.
 pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option<Located> {
-    let given = given(session, options)?;
+    let argument = classify_path(session, options)?;
     let from_flag = |path: &PathBuf| resolve(session.current_dir(), path);
     let flag_overlay = options.overlay.as_ref().map(from_flag);
     let flag_compose: Vec<PathBuf> = options.compose.iter().map(from_flag).collect();
-    let (directory, named) = match &given {
-        Given::Directory(path) => (path.clone(), None),
-        Given::Compose(path) | Given::Overlay(path) => {
+    let (directory, named) = match &argument {
+        PathArgument::Directory(path) => (path.clone(), None),
+        PathArgument::Compose(path) | PathArgument::Overlay(path) => {
             (path.parent().unwrap_or(path).to_owned(), Some(path.clone()))
         }
     };
-    let overlay_path = match (&given, flag_overlay) {
-        (Given::Overlay(path), None) => Some(path.clone()),
+    let overlay_path = match (&argument, flag_overlay) {
+        (PathArgument::Overlay(path), None) => Some(path.clone()),
         (_, Some(path)) => Some(path),
         // Standard input has no directory in which to search for an overlay.
-        (Given::Compose(path), None) if path == Path::new(STDIN) => None,
-        (Given::Directory(_) | Given::Compose(_), None) => {
-            first_of(session, &directory, &OVERLAY_NAMES)
+        (PathArgument::Compose(path), None) if path == Path::new(STDIN) => None,
+        (PathArgument::Directory(_) | PathArgument::Compose(_), None) => {
+            first_existing(session, &directory, &OVERLAY_NAMES)
         }
     };
     let overlay = overlay_path.map(|path| read_overlay(session, path));
@@ -63,19 +63,21 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
         Some(overlay) => (overlay, false),
         None => (None, false),
     };
-    let (paths, listed_in) = match given {
-        Given::Compose(path) => ([vec![path], flag_compose].concat(), None),
-        Given::Directory(_) | Given::Overlay(_) if !flag_compose.is_empty() => (flag_compose, None),
-        Given::Directory(_) | Given::Overlay(_) => {
-            let paths = listed(session, options, overlay.as_ref(), &directory);
+    let (paths, listed_in) = match argument {
+        PathArgument::Compose(path) => ([vec![path], flag_compose].concat(), None),
+        PathArgument::Directory(_) | PathArgument::Overlay(_) if !flag_compose.is_empty() => {
+            (flag_compose, None)
+        }
+        PathArgument::Directory(_) | PathArgument::Overlay(_) => {
+            let paths = files_from_variable(session, options, overlay.as_ref(), &directory);
             let listed_in = (!paths.is_empty()).then(|| directory.clone());
             (paths, listed_in)
         }
     };
     let compose = if paths.is_empty() {
-        beside(session, overlay.as_ref(), &directory, named.as_deref())?
+        default_compose_files(session, overlay.as_ref(), &directory, named.as_deref())?
     } else {
-        paths.into_iter().map(|path| (path.clone(), session.place(&path))).collect()
+        paths.into_iter().map(|path| (path.clone(), session.file_position(&path))).collect()
     };
     note_overrides(session, &compose);
     if is_broken {
@@ -88,22 +90,26 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
     Some(Located { compose, overlay, listed_in })
 }
 
-fn given(session: &mut Session<'_>, options: &LoadOptions) -> Option<Given> {
+fn classify_path(session: &mut Session<'_>, options: &LoadOptions) -> Option<PathArgument> {
     if options.path == Path::new(STDIN) {
-        return Some(Given::Compose(STDIN.into()));
+        return Some(PathArgument::Compose(STDIN.into()));
     }
     let path = resolve(session.current_dir(), &options.path);
     match session.kind(&path) {
-        FileKind::Directory => {
-            Some(Given::Directory(project_above(session, options, &path).unwrap_or(path)))
-        }
+        FileKind::Directory => Some(PathArgument::Directory(
+            find_parent_project(session, options, &path).unwrap_or(path),
+        )),
         FileKind::File | FileKind::Other => {
-            let at = session.place(&path);
+            let at = session.file_position(&path);
             let root = session.document(&path, at, "")?;
-            Some(if is_overlay(&root, &path) { Given::Overlay(path) } else { Given::Compose(path) })
+            Some(if is_overlay(&root, &path) {
+                PathArgument::Overlay(path)
+            } else {
+                PathArgument::Compose(path)
+            })
         }
         FileKind::Missing => {
-            let at = session.place(&path);
+            let at = session.file_position(&path);
             session.error(Problem::invalid(at, "", Reason::Required, "no such file or directory"));
             None
         }
@@ -111,7 +117,11 @@ fn given(session: &mut Session<'_>, options: &LoadOptions) -> Option<Given> {
 }
 
 /// Searches the parent directories for a project if the current directory has none.
-fn project_above(session: &mut Session<'_>, options: &LoadOptions, path: &Path) -> Option<PathBuf> {
+fn find_parent_project(
+    session: &mut Session<'_>,
+    options: &LoadOptions,
+    path: &Path,
+) -> Option<PathBuf> {
     if path != options.current_dir || !options.compose.is_empty() || options.overlay.is_some() {
         return None;
     }
@@ -130,7 +140,7 @@ fn has_any(session: &Session<'_>, directory: &Path, names: &[&str]) -> bool {
 }
 
 /// Returns the files in `COMPOSE_FILE`, unless the overlay sets `compose` or `environment`.
-fn listed(
+fn files_from_variable(
     session: &mut Session<'_>,
     options: &LoadOptions,
     overlay: Option<&Overlay>,
@@ -143,7 +153,7 @@ fn listed(
     let Some(first) = paths.first() else { return paths };
     // The first file's directory determines the deployment name, and thus the volume names.
     if first.parent() != Some(directory) && has_any(session, directory, &COMPOSE_NAMES) {
-        let notice = "COMPOSE_FILE leads to another project and is ignored; use --compose";
+        let notice = "COMPOSE_FILE points to another project and is ignored; use --compose";
         session.notices.push(notice.to_owned());
         return Vec::new();
     }
@@ -167,13 +177,13 @@ fn is_overlay(root: &Node, path: &Path) -> bool {
 }
 
 fn read_overlay(session: &mut Session<'_>, path: PathBuf) -> Option<Overlay> {
-    let at = session.place(&path);
+    let at = session.file_position(&path);
     let mut root = session.document(&path, at, "")?;
     if root.is_null() {
         root.value = Value::Map(Vec::new());
     }
     if !matches!(root.value, Value::Map(_)) {
-        let message = format!("an overlay is a map, but this is {}", root.kind());
+        let message = format!("an overlay must be a map, got {}", root.kind());
         session.error(Problem::invalid(root.at, "", Reason::Type, message));
         return None;
     }
@@ -181,7 +191,7 @@ fn read_overlay(session: &mut Session<'_>, path: PathBuf) -> Option<Overlay> {
 }
 
 /// Returns the compose files that the overlay lists, or else the default file in `directory`.
-fn beside(
+fn default_compose_files(
     session: &mut Session<'_>,
     overlay: Option<&Overlay>,
     directory: &Path,
@@ -190,12 +200,12 @@ fn beside(
     if let Some(node) = overlay.and_then(|overlay| overlay.root.get("compose")) {
         return files(session, node, "compose").filter(|files| !files.is_empty());
     }
-    if let Some(path) = first_of(session, directory, &COMPOSE_NAMES) {
-        let at = session.place(&path);
+    if let Some(path) = first_existing(session, directory, &COMPOSE_NAMES) {
+        let at = session.file_position(&path);
         return Some(vec![(path, at)]);
     }
     let next_to = named.or(overlay.map(|overlay| overlay.path.as_path())).unwrap_or(directory);
-    let at = session.place(next_to);
+    let at = session.file_position(next_to);
     let message = format!(
         "no compose file found next to {}; pass --compose explicitly",
         session.display(next_to)
@@ -205,7 +215,7 @@ fn beside(
 }
 
 /// Returns the first of `names` that exists in `directory`, and warns if others exist too.
-fn first_of(session: &mut Session<'_>, directory: &Path, names: &[&str]) -> Option<PathBuf> {
+fn first_existing(session: &mut Session<'_>, directory: &Path, names: &[&str]) -> Option<PathBuf> {
     let paths = names.iter().map(|name| directory.join(name));
     let mut found = paths.filter(|path| session.kind(path) == FileKind::File).collect::<Vec<_>>();
     if found.is_empty() {
@@ -214,7 +224,7 @@ fn first_of(session: &mut Session<'_>, directory: &Path, names: &[&str]) -> Opti
     let first = found.remove(0);
     if !found.is_empty() {
         let others: Vec<String> = found.iter().map(|path| session.display(path)).collect();
-        let at = session.place(&first);
+        let at = session.file_position(&first);
         let message = format!("used instead of {}", others.join(", "));
         session.warn(Problem::new(ErrorCode::ValidationFailed, at, "", message));
     }
@@ -232,7 +242,7 @@ fn note_overrides(session: &mut Session<'_>, compose: &[(PathBuf, Position)]) {
         let is_used = compose.iter().any(|(used, _)| *used == path);
         if !is_used && path.is_absolute() && session.kind(&path) == FileKind::File {
             let shown = session.display(&path);
-            let notice = format!("{shown} is not loaded by itself; add it with --compose");
+            let notice = format!("{shown} is not loaded automatically; add it with --compose");
             session.notices.push(notice);
         }
     }

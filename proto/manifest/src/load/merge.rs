@@ -7,12 +7,17 @@
 use crate::compile::units::split_port;
 use crate::emit::emit;
 use crate::node::{Entry, Node, Position, Value};
-use crate::yaml::{Mark, Marks};
+use crate::yaml::{MergeTag, MergeTags};
 use std::collections::BTreeMap;
 
 /// Merges `over` into `base`. `path` is the key path of both nodes; it is empty for documents.
-pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Marks) -> Node {
-    if marks.get(&over.at) == Some(&Mark::Override) {
+pub(crate) fn merge(
+    base: Node,
+    over: Node,
+    path: &mut Vec<String>,
+    merge_tags: &MergeTags,
+) -> Node {
+    if merge_tags.get(&over.at) == Some(&MergeTag::Override) {
         return over;
     }
     let rule = rule(path);
@@ -22,17 +27,17 @@ pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Mark
     let (base, over) = match rule {
         Rule::Pairs(bare) => (pairs(base, bare), pairs(over, bare)),
         Rule::Names => (names(base, path), names(over, path)),
-        Rule::Items(_) => (one_item(base), one_item(over)),
+        Rule::Items(_) => (into_list(base), into_list(over)),
         Rule::Forms(unify) if base.kind() != over.kind() => (unify(base), unify(over)),
-        Rule::Usual | Rule::Forms(_) | Rule::Replace => (base, over),
+        Rule::Standard | Rule::Forms(_) | Rule::Replace => (base, over),
     };
     let at = base.at;
     match (base.value, over.value) {
         (Value::Map(base), Value::Map(over)) if !drivers_differ(path, &base, &over) => {
-            Node { value: Value::Map(merge_maps(base, over, path, marks)), at }
+            Node { value: Value::Map(merge_maps(base, over, path, merge_tags)), at }
         }
         (Value::List(base), Value::List(over)) => {
-            let key = if let Rule::Items(key) = rule { key } else { whole };
+            let key = if let Rule::Items(key) = rule { key } else { identity_key };
             Node { value: Value::List(merge_lists(base, over, key)), at }
         }
         (value @ (Value::Map(_) | Value::List(_)), Value::Null) => Node { value, at },
@@ -48,24 +53,24 @@ fn is_pair(path: &[String]) -> bool {
 }
 
 /// Removes the nodes tagged `!reset`. Call this after all merging.
-pub(crate) fn drop_resets(node: &mut Node, marks: &Marks) {
-    let stays = |node: &Node| marks.get(&node.at) != Some(&Mark::Reset);
+pub(crate) fn drop_resets(node: &mut Node, merge_tags: &MergeTags) {
+    let is_kept = |node: &Node| merge_tags.get(&node.at) != Some(&MergeTag::Reset);
     match &mut node.value {
         Value::Null | Value::Scalar { .. } => {}
         Value::List(items) => {
-            items.retain(stays);
-            items.iter_mut().for_each(|item| drop_resets(item, marks));
+            items.retain(is_kept);
+            items.iter_mut().for_each(|item| drop_resets(item, merge_tags));
         }
         Value::Map(entries) => {
-            entries.retain(|entry| stays(&entry.value));
-            entries.iter_mut().for_each(|entry| drop_resets(&mut entry.value, marks));
+            entries.retain(|entry| is_kept(&entry.value));
+            entries.iter_mut().for_each(|entry| drop_resets(&mut entry.value, merge_tags));
         }
     }
 }
 
 /// The meaning of a `KEY` without a value.
 #[derive(Clone, Copy)]
-pub(crate) enum Bare {
+pub(crate) enum BareKey {
     /// The variable of that name, filled in later.
     Variable,
     /// The empty string.
@@ -76,11 +81,11 @@ pub(crate) enum Bare {
 #[derive(Clone, Copy)]
 enum Rule {
     /// Maps merge, lists append without duplicates, and anything else is replaced.
-    Usual,
+    Standard,
     /// The later value replaces the earlier one entirely.
     Replace,
     /// A map, or a list of `KEY=value`.
-    Pairs(Bare),
+    Pairs(BareKey),
     /// A map, or a list of its keys.
     Names,
     /// A list or a single item. Items for which the function returns the same key replace each
@@ -100,9 +105,9 @@ fn rule(path: &[String]) -> Rule {
             Rule::Replace
         }
         ["services", _, "environment"] | ["services", _, "build", "args"] => {
-            Rule::Pairs(Bare::Variable)
+            Rule::Pairs(BareKey::Variable)
         }
-        ["services", _, "annotations" | "sysctls"] | [.., "labels"] => Rule::Pairs(Bare::Empty),
+        ["services", _, "annotations" | "sysctls"] | [.., "labels"] => Rule::Pairs(BareKey::Empty),
         ["services", _, "depends_on" | "networks"] => Rule::Names,
         ["services", _, "extra_hosts"] => Rule::Forms(host_lines),
         ["services", _, "build"] => Rule::Forms(build_map),
@@ -114,8 +119,8 @@ fn rule(path: &[String]) -> Rule {
             "services",
             _,
             "env_file" | "label_file" | "dns" | "dns_search" | "dns_opt" | "tmpfs" | "expose",
-        ] => Rule::Items(whole),
-        _ => Rule::Usual,
+        ] => Rule::Items(identity_key),
+        _ => Rule::Standard,
     }
 }
 
@@ -133,7 +138,7 @@ fn merge_maps(
     base: Vec<Entry>,
     over: Vec<Entry>,
     path: &mut Vec<String>,
-    marks: &Marks,
+    merge_tags: &MergeTags,
 ) -> Vec<Entry> {
     let mut index: BTreeMap<String, usize> = BTreeMap::new();
     let mut result: Vec<Option<Entry>> = Vec::with_capacity(base.len() + over.len());
@@ -143,7 +148,7 @@ fn merge_maps(
     }
     for entry in over {
         let slot = index.get(&entry.key).and_then(|slot| result.get_mut(*slot));
-        let is_reset = marks.get(&entry.value.at) == Some(&Mark::Reset);
+        let is_reset = merge_tags.get(&entry.value.at) == Some(&MergeTag::Reset);
         match slot {
             Some(slot) if is_reset => *slot = None,
             None if is_reset => {}
@@ -151,7 +156,7 @@ fn merge_maps(
                 path.push(entry.key.clone());
                 *slot = Some(match slot.take() {
                     Some(earlier) => {
-                        let value = merge(earlier.value, entry.value, path, marks);
+                        let value = merge(earlier.value, entry.value, path, merge_tags);
                         Entry { key: earlier.key, key_at: earlier.key_at, value }
                     }
                     None => entry,
@@ -188,7 +193,7 @@ fn merge_lists(base: Vec<Node>, over: Vec<Node>, key: fn(&Node) -> String) -> Ve
 
 /// Converts a list of `KEY=value` to a map. A list with non-scalar items is returned unchanged, for
 /// compilation to report.
-pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
+pub(crate) fn pairs(node: Node, bare: BareKey) -> Node {
     let Value::List(items) = &node.value else {
         return node;
     };
@@ -202,8 +207,8 @@ pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
             (Some((key, value)), _) => {
                 (key, Value::Scalar { text: value.to_owned(), plain: false })
             }
-            (None, Bare::Variable) => (text.as_str(), Value::Null),
-            (None, Bare::Empty) => {
+            (None, BareKey::Variable) => (text.as_str(), Value::Null),
+            (None, BareKey::Empty) => {
                 (text.as_str(), Value::Scalar { text: String::new(), plain: false })
             }
         };
@@ -254,7 +259,7 @@ fn host_lines(node: Node) -> Node {
     let Value::Map(entries) = node.value else { return node };
     let mut lines = Vec::new();
     for Entry { key, value, .. } in entries {
-        for address in one_item(value).items() {
+        for address in into_list(value).items() {
             let text = format!("{key}={}", address.text().unwrap_or_default());
             lines.push(Node { value: Value::Scalar { text, plain: false }, at: address.at });
         }
@@ -272,7 +277,7 @@ fn build_map(value: Node) -> Node {
 }
 
 /// Wraps a scalar in a list.
-fn one_item(node: Node) -> Node {
+fn into_list(node: Node) -> Node {
     match node.value {
         Value::Scalar { .. } => {
             let at = node.at;
@@ -282,7 +287,7 @@ fn one_item(node: Node) -> Node {
     }
 }
 
-fn whole(node: &Node) -> String {
+fn identity_key(node: &Node) -> String {
     emit(node)
 }
 
@@ -344,10 +349,10 @@ mod tests {
     fn merged(base: &str, over: &str) -> String {
         let base = parse(base.as_bytes(), FileId(0)).unwrap();
         let over = parse(over.as_bytes(), FileId(1)).unwrap();
-        let mut marks = base.marks;
-        marks.extend(over.marks);
-        let mut node = merge(base.root, over.root, &mut Vec::new(), &marks);
-        drop_resets(&mut node, &marks);
+        let mut merge_tags = base.merge_tags;
+        merge_tags.extend(over.merge_tags);
+        let mut node = merge(base.root, over.root, &mut Vec::new(), &merge_tags);
+        drop_resets(&mut node, &merge_tags);
         emit(&node)
     }
 

@@ -28,10 +28,10 @@ pub(crate) fn choose(
 ) -> Option<NameChoice> {
     let extension = compose.get("x-jaco");
     let written = [
-        (options.name.clone().map(|name| (name, nowhere(compose))), "--name"),
+        (options.name.clone().map(|name| (name, whole_file(compose))), "--name"),
         (text_of(overlay.and_then(|overlay| overlay.get("deployment"))), "deployment"),
         (text_of(extension.and_then(|x| x.get("deployment"))), "x-jaco.deployment"),
-        (text_of(compose.get("name")).map(|(name, at)| (fitted(name), at)), "name"),
+        (text_of(compose.get("name")).map(|(name, at)| (to_deployment_name(name), at)), "name"),
     ];
     for (choice, path) in written {
         if let Some((name, at)) = choice {
@@ -41,27 +41,27 @@ pub(crate) fn choose(
     let derived = directory.file_name().and_then(|name| name.to_str());
     let Some(name) = derived.and_then(normalise_deployment_name) else {
         let message = format!(
-            "the directory name {} gives no deployment name; pass --name",
+            "cannot derive a deployment name from the directory name {}; pass --name",
             derived.unwrap_or("/")
         );
-        session.error(Problem::invalid(nowhere(compose), "name", Reason::Required, message));
+        session.error(Problem::invalid(whole_file(compose), "name", Reason::Required, message));
         return None;
     };
     Some(NameChoice { name, explicit: false })
 }
 
 /// Normalises a project name as docker compose does: lower case, without illegal characters.
-pub(super) fn of_project(text: &str) -> String {
+pub(super) fn compose_project_name(text: &str) -> String {
     let illegal = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_');
     text.to_ascii_lowercase().replace(illegal, "").trim_start_matches(['-', '_']).to_owned()
 }
 
 /// Converts compose's `name` to a valid deployment name if possible.
-fn fitted(name: String) -> String {
+fn to_deployment_name(name: String) -> String {
     if is_deployment_name(&name) {
         return name;
     }
-    normalise_deployment_name(&of_project(&name)).map_or(name, |name| name.to_string())
+    normalise_deployment_name(&compose_project_name(&name)).map_or(name, |name| name.to_string())
 }
 
 fn explicit(session: &mut Session<'_>, name: &str, at: Position, path: &str) -> Option<NameChoice> {
@@ -69,8 +69,8 @@ fn explicit(session: &mut Session<'_>, name: &str, at: Position, path: &str) -> 
         return Some(NameChoice { name: DeploymentName::new(name), explicit: true });
     }
     let message = format!(
-        "`{}` is no deployment name: at most 40 of a-z, 0-9, `-` and `_`, a letter or digit at \
-         both ends, and not jaco, internal, tasks or localhost",
+        "`{}` is not a valid deployment name: use at most 40 characters of a-z, 0-9, `-` and `_`, \
+         a letter or digit at both ends, and not jaco, internal, tasks or localhost",
         name.escape_debug()
     );
     let mut problem = Problem::invalid(at, path, Reason::Format, message);
@@ -80,6 +80,6 @@ fn explicit(session: &mut Session<'_>, name: &str, at: Position, path: &str) -> 
 }
 
 /// Returns the position that refers to the compose file as a whole.
-fn nowhere(compose: &Node) -> Position {
+fn whole_file(compose: &Node) -> Position {
     Position { file: compose.at.file, line: 0, column: 0 }
 }

@@ -118,8 +118,9 @@ impl Rewriter<'_, '_> {
             return None;
         }
         if self.session.is_stdin(at.file) {
-            let message = format!("the relative path {text} has no meaning on standard input");
-            self.session.refuse(at, path, message);
+            let message =
+                format!("the relative path {text} cannot be used when reading from standard input");
+            self.session.reject(at, path, message);
             return None;
         }
         (self.from != self.to).then(|| relative(&resolve(self.from, written), self.to))

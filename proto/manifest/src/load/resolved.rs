@@ -8,7 +8,7 @@ use jaco_model::ErrorCode;
 /// resolve them.
 pub fn check_resolved(compose: &Node, problems: &mut Problems) {
     let leftover = |at: Position, path: String, field: &str| {
-        let message = "only files can resolve this; apply with `jaco apply`".to_owned();
+        let message = "the server cannot read local files; use `jaco apply`".to_owned();
         Problem::new(ErrorCode::EnvFileUnresolved, at, path, message).with("field", field)
     };
     if let Some(entry) = compose.entry("include") {

@@ -1,11 +1,11 @@
 //! The state of one load: file cache, diagnostics, merge tags and resource limits.
 
-use super::env::{EnvEntry, EnvFormat, parse_env};
+use super::dotenv::{EnvEntry, EnvFormat, parse_env};
 use super::files::{FileKind, Files};
 use super::interpolate::{Variables, expand};
 use crate::node::{FileId, Node, Position, Value};
 use crate::problem::{Problem, Problems, Reason};
-use crate::yaml::{self, MAX_NODES, Marks, syntax};
+use crate::yaml::{self, MAX_NODES, MergeTags, syntax};
 use jaco_model::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -42,7 +42,7 @@ pub(crate) struct Session<'a> {
     pub(crate) home: Option<&'a str>,
     pub(crate) problems: Problems,
     pub(crate) notices: Vec<String>,
-    pub(crate) marks: Marks,
+    pub(crate) merge_tags: MergeTags,
     /// The variables that the files refer to.
     pub(crate) used: BTreeSet<String>,
     sources: Vec<Source>,
@@ -61,7 +61,7 @@ impl<'a> Session<'a> {
             home: None,
             problems: Problems::default(),
             notices: Vec::new(),
-            marks: Marks::new(),
+            merge_tags: MergeTags::new(),
             used: BTreeSet::new(),
             sources: Vec::new(),
             by_path: BTreeMap::new(),
@@ -90,7 +90,7 @@ impl<'a> Session<'a> {
     }
 
     /// Reports `validation_failed` with the reason `format`.
-    pub(crate) fn refuse(
+    pub(crate) fn reject(
         &mut self,
         at: Position,
         path: impl Into<String>,
@@ -100,7 +100,7 @@ impl<'a> Session<'a> {
     }
 
     /// Reports the keys of a map that are not in `known`. Returns true if all keys are known.
-    pub(crate) fn only_keys(&mut self, node: &Node, path: &str, known: &[&str]) -> bool {
+    pub(crate) fn check_keys(&mut self, node: &Node, path: &str, known: &[&str]) -> bool {
         let Value::Map(entries) = &node.value else {
             return true;
         };
@@ -145,7 +145,7 @@ impl<'a> Session<'a> {
     }
 
     /// Returns a position that refers to a whole file, which need not have been read.
-    pub(crate) fn place(&mut self, path: &Path) -> Position {
+    pub(crate) fn file_position(&mut self, path: &Path) -> Position {
         let file = match self.by_path.get(path) {
             Some(file) => *file,
             None => self.add_source(path),
@@ -234,7 +234,7 @@ impl<'a> Session<'a> {
         let (file, text) = self.text(path, at, field)?;
         match yaml::parse(text.as_bytes(), file) {
             Ok(parsed) => {
-                self.marks.extend(parsed.marks);
+                self.merge_tags.extend(parsed.merge_tags);
                 self.parsed.insert(file, parsed.root.clone());
                 Some(parsed.root)
             }
@@ -326,7 +326,7 @@ impl<'a> Session<'a> {
                     if !self.warned_unset.insert(name.clone()) {
                         continue;
                     }
-                    let at = self.dollar_at(at, text, offset);
+                    let at = self.dollar_position(at, text, offset);
                     let message = format!("variable {name} is not set; it becomes empty");
                     let code = ErrorCode::InterpolationFailed;
                     self.warn(Problem::new(code, at, path, message).with("variable", name));
@@ -334,7 +334,7 @@ impl<'a> Session<'a> {
                 Some(expanded.text)
             }
             Err(failure) => {
-                let at = self.dollar_at(at, text, failure.offset);
+                let at = self.dollar_position(at, text, failure.offset);
                 let code = ErrorCode::InterpolationFailed;
                 let mut problem = Problem::new(code, at, path, failure.message);
 
@@ -351,7 +351,7 @@ impl<'a> Session<'a> {
     ///
     /// In every scalar style, the n-th `$` of the value is the n-th `$` after the scalar's start in
     /// the source. Only a `$` written as an escape sequence is missed.
-    fn dollar_at(&mut self, start: Position, text: &str, offset: usize) -> Position {
+    fn dollar_position(&mut self, start: Position, text: &str, offset: usize) -> Position {
         if self.problems.errors.len() + self.problems.warnings.len() >= MAX_KEPT {
             return start;
         }

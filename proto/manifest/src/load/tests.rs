@@ -9,11 +9,11 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 /// The working directory of every case.
-const HERE: &str = "/home/u/shop";
+const WORKING_DIR: &str = "/home/u/shop";
 
 fn options(line: &str) -> LoadOptions {
     let mut options =
-        LoadOptions { current_dir: HERE.into(), path: ".".into(), ..Default::default() };
+        LoadOptions { current_dir: WORKING_DIR.into(), path: ".".into(), ..Default::default() };
     options.process_env.insert("HOST_VAR".to_owned(), "from the process".to_owned());
     let mut words = line.split_whitespace().skip(1).map(str::to_owned);
     while let Some(word) = words.next() {
@@ -67,12 +67,15 @@ fn run(case: &str) -> String {
     let mut parts = input.split("\n-- ");
     let command = parts.next().unwrap().lines().last().unwrap();
     let mut files = MemFiles::default();
-    files.add_directory(HERE);
+    files.add_directory(WORKING_DIR);
     for part in parts {
         let (path, content) = part.split_once(" --").unwrap();
         let content = content.strip_prefix('\n').unwrap_or_default();
-        let path =
-            if path == "-" { path.into() } else { resolve(Path::new(HERE), Path::new(path)) };
+        let path = if path == "-" {
+            path.into()
+        } else {
+            resolve(Path::new(WORKING_DIR), Path::new(path))
+        };
         files.add(path, format!("{content}\n"));
     }
     format!("{input}\n----\n{}", describe(&options(command), &files))
@@ -101,7 +104,7 @@ fn golden_scripts() {
 
 fn load_text(text: &str) -> Result<Loaded, Problems> {
     let mut files = MemFiles::default();
-    files.add(format!("{HERE}/compose.yaml"), text);
+    files.add(format!("{WORKING_DIR}/compose.yaml"), text);
     load(&options("load"), &files)
 }
 
@@ -123,8 +126,8 @@ fn copies_are_bounded() {
 fn interpolated_text_is_bounded() {
     let uses: String = (0..20_000).map(|n| format!("  a{n}: $BIG\n")).collect();
     let mut files = MemFiles::default();
-    files.add(format!("{HERE}/compose.yaml"), format!("services:\nx-a:\n{uses}"));
-    files.add(format!("{HERE}/.env"), format!("BIG={}", "x".repeat(1 << 20)));
+    files.add(format!("{WORKING_DIR}/compose.yaml"), format!("services:\nx-a:\n{uses}"));
+    files.add(format!("{WORKING_DIR}/.env"), format!("BIG={}", "x".repeat(1 << 20)));
     let problems = load(&options("load"), &files).unwrap_err();
     assert!(problems.errors.iter().any(|p| p.message.contains("too large")));
 }
@@ -133,7 +136,10 @@ fn interpolated_text_is_bounded() {
 fn values_never_change_structure() {
     for value in ["a: b", "- x", "{k: v}", "x\ny: z", "null", "~", "# c", "&a", "*a", "'"] {
         let mut files = MemFiles::default();
-        files.add(format!("{HERE}/compose.yaml"), "services: {a: {image: $V, tty: \"${V}\"}}");
+        files.add(
+            format!("{WORKING_DIR}/compose.yaml"),
+            "services: {a: {image: $V, tty: \"${V}\"}}",
+        );
         let mut options = options("load");
         options.env.push(format!("V={value}"));
         let loaded = load(&options, &files).unwrap();
@@ -155,9 +161,9 @@ proptest! {
     ) {
         let mut files = MemFiles::default();
         let text = format!("{top}services:\n{body}");
-        files.add(format!("{HERE}/compose.yaml"), text.clone());
-        files.add(format!("{HERE}/b.yaml"), text);
-        files.add(format!("{HERE}/e"), "A=1\n");
+        files.add(format!("{WORKING_DIR}/compose.yaml"), text.clone());
+        files.add(format!("{WORKING_DIR}/b.yaml"), text);
+        files.add(format!("{WORKING_DIR}/e"), "A=1\n");
         if let Err(problems) = load(&options("load"), &files) {
             prop_assert!(!problems.errors.is_empty());
         }

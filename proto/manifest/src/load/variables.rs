@@ -1,11 +1,11 @@
 //! Collects the interpolation variables from env files, the process environment and `--env`.
 
-use super::env::EnvFormat;
+use super::dotenv::EnvFormat;
 use super::extends::text_of;
 use super::files::{FileKind, resolve};
 use super::interpolate::{Variables, expand, name_len};
 use super::locate::Located;
-use super::name::of_project;
+use super::name::compose_project_name;
 use super::session::{STDIN, Session};
 use super::{LoadOptions, include};
 use crate::node::{Node, Position};
@@ -52,7 +52,7 @@ pub(super) fn read(
         None if options.path == Path::new(STDIN) => Vec::new(),
         None => default_env_file(session, located.listed_in.as_deref().unwrap_or(directory)),
     };
-    let mut variables = read_under(session, &files, "environment", &outer)?;
+    let mut variables = read_env_files(session, &files, "environment", &outer)?;
     let name = variables.get(PROJECT_NAME).filter(|name| !name.is_empty()).cloned();
     if let Some(name) = options.name.clone().or_else(|| project_name(&roots, &variables, directory))
     {
@@ -63,7 +63,7 @@ pub(super) fn read(
 
 /// Reads variables from `files`. Later files override earlier ones, and `outer` overrides all of
 /// them.
-pub(super) fn read_under(
+pub(super) fn read_env_files(
     session: &mut Session<'_>,
     files: &[(PathBuf, Position)],
     field: &str,
@@ -71,7 +71,7 @@ pub(super) fn read_under(
 ) -> Option<Variables> {
     let mut variables = outer.clone();
     for file in files {
-        let entries = session.env_file(file, field, EnvFormat::Usual, &variables)?;
+        let entries = session.env_file(file, field, EnvFormat::Standard, &variables)?;
         let own = entries.into_iter().filter(|entry| !outer.contains_key(&entry.key));
         variables.extend(own.map(|entry| (entry.key, entry.value)));
     }
@@ -91,7 +91,7 @@ pub(super) fn default_env_file(
     if !session.notices.contains(&notice) {
         session.notices.push(notice);
     }
-    let at = session.place(&path);
+    let at = session.file_position(&path);
     vec![(path, at)]
 }
 
@@ -112,7 +112,7 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
             Some((key, value)) => (key, Some(value.to_owned())),
             None => (item.as_str(), options.process_env.get(item).cloned()),
         };
-        let at = session.place(directory);
+        let at = session.file_position(directory);
         if key.is_empty() || name_len(key) != key.len() {
             let message = format!("`{}` is not a variable name", key.escape_debug());
             session
@@ -120,7 +120,7 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
         } else if let Some(value) = value {
             variables.insert(key.to_owned(), value);
         } else {
-            let message = format!("{key} is not set in this process");
+            let message = format!("{key} is not set in the environment");
             session.warn(Problem::invalid(at, "--env", Reason::Required, message));
         }
     }
@@ -129,8 +129,10 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
 
 fn project_name(roots: &[Node], variables: &Variables, directory: &Path) -> Option<String> {
     match roots.iter().rev().find_map(|root| text_of(root.get("name"))) {
-        Some((text, _)) => Some(of_project(&expand(&text, variables, MAX_BYTES).ok()?.text)),
-        None => Some(of_project(directory.file_name()?.to_str()?)),
+        Some((text, _)) => {
+            Some(compose_project_name(&expand(&text, variables, MAX_BYTES).ok()?.text))
+        }
+        None => Some(compose_project_name(directory.file_name()?.to_str()?)),
     }
 }
 
@@ -149,7 +151,7 @@ pub(super) fn compose_files(
     let mut outer = options.process_env.clone();
     // `COMPOSE_FILE` from the process environment applies only to the working directory.
     outer.retain(|key, _| key != "COMPOSE_FILE" || directory == options.current_dir);
-    let variables = read_under(&mut session, &files, "", &outer).unwrap_or(outer);
+    let variables = read_env_files(&mut session, &files, "", &outer).unwrap_or(outer);
     let get = |key: &str| variables.get(key).map(String::as_str).filter(|text| !text.is_empty());
     let separator = get("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
     let listed = get("COMPOSE_FILE").into_iter().flat_map(|list| list.split(separator));
@@ -162,6 +164,6 @@ fn flag_files(
     options: &LoadOptions,
     directory: &Path,
 ) -> Vec<(PathBuf, Position)> {
-    let at = session.place(directory);
+    let at = session.file_position(directory);
     options.env_files.iter().map(|path| (resolve(&options.current_dir, path), at)).collect()
 }

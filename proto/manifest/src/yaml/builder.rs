@@ -3,7 +3,9 @@
 //! Each key and value counts against [`MAX_NODES`]. An alias counts as the size of its target and
 //! is checked before the copy is made. Anchored values have a separate limit.
 
-use super::{MAX_DEPTH, MAX_KEY_CHARS, MAX_NODES, Mark, Marks, Parsed, TOO_MANY_NODES, syntax};
+use super::{
+    MAX_DEPTH, MAX_KEY_CHARS, MAX_NODES, MergeTag, MergeTags, Parsed, TOO_MANY_NODES, syntax,
+};
 use crate::emit::is_plain;
 use crate::node::{Entry, FileId, Node, Position, Value};
 use crate::problem::Problem;
@@ -17,7 +19,7 @@ const CORE: &str = "tag:yaml.org,2002:";
 
 /// A finished node with its size.
 #[derive(Clone, Debug)]
-struct Piece {
+struct SizedNode {
     node: Node,
     /// Number of keys and values, including the node itself.
     size: usize,
@@ -62,7 +64,7 @@ struct Key {
 enum Cast {
     AsWritten,
     Text,
-    Nothing,
+    Null,
     MergeKey,
 }
 
@@ -73,10 +75,10 @@ pub(super) struct Builder {
     documents: usize,
     nodes: usize,
     anchored: usize,
-    anchors: BTreeMap<usize, Piece>,
+    anchors: BTreeMap<usize, SizedNode>,
     frames: Vec<Frame>,
     root: Option<Node>,
-    marks: Marks,
+    merge_tags: MergeTags,
 }
 
 impl Builder {
@@ -89,7 +91,7 @@ impl Builder {
             anchors: BTreeMap::new(),
             frames: Vec::new(),
             root: None,
-            marks: Marks::new(),
+            merge_tags: MergeTags::new(),
         }
     }
 
@@ -114,42 +116,42 @@ impl Builder {
         if text.contains('\0') {
             return Err(syntax(at, "text with a NUL character"));
         }
-        let is_key = self.wants_key();
-        let (cast, mark) = self.read_tag(tag, at)?;
-        if is_key && mark.is_some() {
-            return Err(syntax(at, "a merge tag belongs before a value, not before a key"));
+        let is_key = self.expects_key();
+        let (cast, merge_tag) = self.read_tag(tag, at)?;
+        if is_key && merge_tag.is_some() {
+            return Err(syntax(at, "a merge tag must come before a value, not before a key"));
         }
         let plain = style == ScalarStyle::Plain && cast != Cast::Text;
         if is_key {
-            self.keep_anchor(anchor, &scalar_piece(at, text, plain))?;
+            self.keep_anchor(anchor, &scalar_node(at, text, plain))?;
             let is_merge = cast == Cast::MergeKey || (plain && text == "<<");
             return self.key(text.to_owned(), is_merge, at);
         }
-        let piece = match cast {
-            Cast::Nothing => null_piece(at),
-            Cast::AsWritten if plain && is_null_word(text) => null_piece(at),
-            Cast::AsWritten | Cast::Text | Cast::MergeKey => scalar_piece(at, text, plain),
+        let sized = match cast {
+            Cast::Null => null_node(at),
+            Cast::AsWritten if plain && is_null_word(text) => null_node(at),
+            Cast::AsWritten | Cast::Text | Cast::MergeKey => scalar_node(at, text, plain),
         };
-        self.keep_anchor(anchor, &piece)?;
-        self.value(piece)
+        self.keep_anchor(anchor, &sized)?;
+        self.value(sized)
     }
 
     pub(super) fn alias(&mut self, anchor: usize, at: Position) -> Result<(), Problem> {
         // The parser rejects unknown anchors, so a missing one belongs to a value that is still
         // open.
-        let Some(piece) = self.anchors.get(&anchor) else {
-            return Err(syntax(at, "the alias stands inside the value it refers to"));
+        let Some(sized) = self.anchors.get(&anchor) else {
+            return Err(syntax(at, "the alias is inside the value it refers to"));
         };
-        let (size, height) = (piece.size, piece.height);
+        let (size, height) = (sized.size, sized.height);
         self.charge(size, at)?;
         self.check_depth(height, at)?;
-        let Some(piece) = self.anchors.get(&anchor).cloned() else {
+        let Some(sized) = self.anchors.get(&anchor).cloned() else {
             return Ok(());
         };
-        if !self.wants_key() {
-            return self.value(piece);
+        if !self.expects_key() {
+            return self.value(sized);
         }
-        match piece.node.value {
+        match sized.node.value {
             Value::Scalar { text, .. } => self.key(text, false, at),
             Value::Null | Value::List(_) | Value::Map(_) => Err(syntax(at, "a key must be text")),
         }
@@ -191,15 +193,15 @@ impl Builder {
             }
         };
         let node = Node { value, at: frame.at };
-        let piece = Piece { node, size: frame.size, height: frame.height };
-        self.keep_anchor(frame.anchor, &piece)?;
-        self.value(piece)
+        let sized = SizedNode { node, size: frame.size, height: frame.height };
+        self.keep_anchor(frame.anchor, &sized)?;
+        self.value(sized)
     }
 
     pub(super) fn finish(self) -> Parsed {
         let start = Position { file: self.file, line: 1, column: 1 };
         let root = self.root.unwrap_or(Node { value: Value::Null, at: start });
-        Parsed { root, marks: self.marks }
+        Parsed { root, merge_tags: self.merge_tags }
     }
 
     fn open(
@@ -209,21 +211,21 @@ impl Builder {
         at: Position,
         kind: Kind,
     ) -> Result<(), Problem> {
-        if self.wants_key() {
+        if self.expects_key() {
             return Err(syntax(at, "a key must be text"));
         }
         self.charge(1, at)?;
         self.check_depth(1, at)?;
         let (cast, _) = self.read_tag(tag, at)?;
         if cast != Cast::AsWritten {
-            return Err(syntax(at, "the tag does not fit a map or a list"));
+            return Err(syntax(at, "this tag cannot be applied to a map or a list"));
         }
         self.frames.push(Frame { at, anchor, size: 1, height: 1, kind });
         Ok(())
     }
 
     /// Returns true if the next scalar is a key.
-    fn wants_key(&self) -> bool {
+    fn expects_key(&self) -> bool {
         match self.frames.last().map(|frame| &frame.kind) {
             Some(Kind::Map(map)) => map.key.is_none(),
             Some(Kind::List(_)) | None => false,
@@ -252,19 +254,19 @@ impl Builder {
         Ok(())
     }
 
-    fn value(&mut self, piece: Piece) -> Result<(), Problem> {
+    fn value(&mut self, sized: SizedNode) -> Result<(), Problem> {
         let Some(frame) = self.frames.last_mut() else {
-            self.root = Some(piece.node);
+            self.root = Some(sized.node);
             return Ok(());
         };
-        frame.size += piece.size;
-        frame.height = frame.height.max(piece.height + 1);
+        frame.size += sized.size;
+        frame.height = frame.height.max(sized.height + 1);
         match &mut frame.kind {
-            Kind::List(items) => items.push(piece.node),
+            Kind::List(items) => items.push(sized.node),
             Kind::Map(map) => match map.key.take() {
-                Some(key) if key.is_merge => merge_into(&mut map.merged, piece.node)?,
+                Some(key) if key.is_merge => merge_into(&mut map.merged, sized.node)?,
                 Some(key) => {
-                    map.entries.push(Entry { key: key.text, key_at: key.at, value: piece.node });
+                    map.entries.push(Entry { key: key.text, key_at: key.at, value: sized.node });
                 }
                 None => {}
             },
@@ -287,16 +289,16 @@ impl Builder {
         Ok(())
     }
 
-    fn keep_anchor(&mut self, anchor: usize, piece: &Piece) -> Result<(), Problem> {
+    fn keep_anchor(&mut self, anchor: usize, sized: &SizedNode) -> Result<(), Problem> {
         // The parser uses id 0 for values without an anchor.
         if anchor == 0 {
             return Ok(());
         }
-        self.anchored += piece.size;
+        self.anchored += sized.size;
         if self.anchored > MAX_ANCHORED {
-            return Err(syntax(piece.node.at, "too much content under anchors"));
+            return Err(syntax(sized.node.at, "too much content under anchors"));
         }
-        self.anchors.insert(anchor, piece.clone());
+        self.anchors.insert(anchor, sized.clone());
         Ok(())
     }
 
@@ -304,23 +306,23 @@ impl Builder {
         &mut self,
         tag: Option<&Tag>,
         at: Position,
-    ) -> Result<(Cast, Option<Mark>), Problem> {
+    ) -> Result<(Cast, Option<MergeTag>), Problem> {
         let Some(tag) = tag else {
             return Ok((Cast::AsWritten, None));
         };
         let full = format!("{}{}", tag.handle, tag.suffix);
-        let mark = match full.as_str() {
-            "!reset" => Some(Mark::Reset),
-            "!override" => Some(Mark::Override),
+        let merge_tag = match full.as_str() {
+            "!reset" => Some(MergeTag::Reset),
+            "!override" => Some(MergeTag::Override),
             _ => None,
         };
-        if let Some(mark) = mark {
-            self.marks.insert(at, mark);
-            return Ok((Cast::AsWritten, Some(mark)));
+        if let Some(merge_tag) = merge_tag {
+            self.merge_tags.insert(at, merge_tag);
+            return Ok((Cast::AsWritten, Some(merge_tag)));
         }
         let cast = match full.strip_prefix(CORE).unwrap_or(&full) {
             "str" | "!" => Cast::Text,
-            "null" => Cast::Nothing,
+            "null" => Cast::Null,
             "merge" => Cast::MergeKey,
             "int" | "float" | "bool" | "map" | "seq" => Cast::AsWritten,
             _ => return Err(syntax(at, format!("unknown tag `{tag}`"))),
@@ -368,15 +370,15 @@ fn merge_into(merged: &mut Vec<Entry>, node: Node) -> Result<(), Problem> {
     Ok(())
 }
 
-fn null_piece(at: Position) -> Piece {
-    Piece { node: Node { value: Value::Null, at }, size: 1, height: 0 }
+fn null_node(at: Position) -> SizedNode {
+    SizedNode { node: Node { value: Value::Null, at }, size: 1, height: 0 }
 }
 
-fn scalar_piece(at: Position, text: &str, plain: bool) -> Piece {
+fn scalar_node(at: Position, text: &str, plain: bool) -> SizedNode {
     // Text that needs quotes when emitted cannot be a number or boolean. Treating it as quoted
     // loses nothing and lets every tree round-trip.
     let value = Value::Scalar { text: text.to_owned(), plain: plain && is_plain(text) };
-    Piece { node: Node { value, at }, size: 1, height: 0 }
+    SizedNode { node: Node { value, at }, size: 1, height: 0 }
 }
 
 fn is_null_word(text: &str) -> bool {

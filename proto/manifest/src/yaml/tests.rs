@@ -50,15 +50,15 @@ fn merged_values_keep_their_positions() {
 }
 
 #[test]
-fn refusals_have_positions() {
-    for (text, fault) in [
+fn errors_have_positions() {
+    for (text, error) in [
         ("a: 1\nb:\n  c: 1\n  c: 2\n", "f:4:3: b: duplicate key \"c\""),
         ("a:\n\tb: 1\n", "f:2:"),
         ("a: 1\n---\nb: 2\n", "f:2:1: more than one document"),
         ("a: !ref x\n", "f:1:4: unknown tag `!ref`"),
         ("a: !!binary x\n", "f:1:4: unknown tag"),
         ("a: *x\n", "f:1:4: "),
-        ("a: &a [*a]\n", "f:1:8: the alias stands inside"),
+        ("a: &a [*a]\n", "f:1:8: the alias is inside"),
         ("a: {<<: 1}\n", "f:1:9: `<<` takes a map"),
         ("a: {<<: [1]}\n", "f:1:10: `<<` takes a map"),
         ("{a: 1}: b\n", "f:1:1: a key must be text"),
@@ -68,22 +68,22 @@ fn refusals_have_positions() {
         ("a:\n  b: \"x\n  c: \"y\"\n", "f:2:6: "),
         ("a:\n  b: [\n  x\n  ]\n  b: 1\n", "f:5:3: a: duplicate key"),
         ("a: 'x\n", "f:"),
-        ("!reset a: 1\n", "f:1:1: a merge tag belongs before a value"),
+        ("!reset a: 1\n", "f:1:1: a merge tag must come before a value"),
         ("\"\\u0007\": 1\n", "f:1:1: a key has a control character"),
     ] {
         let out = check(text);
-        assert!(out.starts_with(fault), "{text:?}: {out}");
+        assert!(out.starts_with(error), "{text:?}: {out}");
     }
     assert!(parse_document("a: !reset 1\n", "f").is_err());
 }
 
 #[test]
-fn bytes_that_are_no_text() {
-    let fault = |bytes: &[u8]| parse(bytes, FileId(0)).unwrap_err().text("f");
-    assert_eq!(fault(b"a: 1\nb: \xff\n"), "f:2:4: not UTF-8 text; save the file as UTF-8");
-    assert_eq!(fault(b"a: 1\nb: \0\n"), "f:2:4: binary file: it has a NUL byte");
-    assert_eq!(fault(b"\x7fELF\x02\x01\x01\0"), "f:1:8: binary file: it has a NUL byte");
-    assert!(fault(&vec![b'a'; MAX_BYTES + 1]).contains("the limit is 4 MiB"));
+fn binary_input_is_rejected() {
+    let error = |bytes: &[u8]| parse(bytes, FileId(0)).unwrap_err().text("f");
+    assert_eq!(error(b"a: 1\nb: \xff\n"), "f:2:4: not UTF-8 text; save the file as UTF-8");
+    assert_eq!(error(b"a: 1\nb: \0\n"), "f:2:4: binary file: it has a NUL byte");
+    assert_eq!(error(b"\x7fELF\x02\x01\x01\0"), "f:1:8: binary file: it has a NUL byte");
+    assert!(error(&vec![b'a'; MAX_BYTES + 1]).contains("the limit is 4 MiB"));
 }
 
 #[test]
@@ -186,7 +186,7 @@ proptest! {
 }
 
 #[test]
-fn every_truncation_is_read_or_refused() {
+fn no_truncation_makes_it_panic() {
     for end in 0..VALID.len() {
         let _ = parse(&VALID.as_bytes()[..end], FileId(0));
     }

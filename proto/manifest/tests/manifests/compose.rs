@@ -23,10 +23,10 @@ fn projects_resolve_as_with_docker_compose() {
     assert!(!cases.is_empty());
     let check = |case: &Case| match differences(case) {
         Ok(text) => case.check(&text).err(),
-        Err(fault) => Some(format!("{}: {fault}", case.name())),
+        Err(failure) => Some(format!("{}: {failure}", case.name())),
     };
-    let faults: Vec<String> = cases.iter().filter_map(check).collect();
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    let failures: Vec<String> = cases.iter().filter_map(check).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 /// The differences from docker compose; a case lists the intended ones under `expected`.

@@ -7,15 +7,15 @@ use jaco_manifest::{Loaded, Outcome, emit, parse_document};
 fn broken_manifests_say_exactly_what_is_wrong() {
     let cases = Case::all("broken");
     assert!(cases.len() >= 150, "only {} broken manifests", cases.len());
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for case in &cases {
         let actual = broken(case);
         if !actual.starts_with("error[") {
-            faults.push(format!("{} has no error:\n{actual}", case.name()));
+            failures.push(format!("{} has no error:\n{actual}", case.name()));
         }
-        faults.extend(case.check(&actual).err());
+        failures.extend(case.check(&actual).err());
     }
-    assert!(faults.is_empty(), "{} differ:\n{}", faults.len(), faults.join("\n"));
+    assert!(failures.is_empty(), "{} differ:\n{}", failures.len(), failures.join("\n"));
 }
 
 fn broken(case: &Case) -> String {
@@ -34,7 +34,7 @@ fn broken(case: &Case) -> String {
 fn good_manifests_compile_to_their_specs() {
     let cases = Case::all("good");
     assert!(cases.len() >= 20, "only {} good manifests", cases.len());
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for case in &cases {
         let outcome = good(case);
         let mut actual = describe(&outcome.problems, &outcome.not_in_version);
@@ -44,9 +44,9 @@ fn good_manifests_compile_to_their_specs() {
         let spec = outcome.spec.unwrap_or_else(|| panic!("{}:\n{actual}", case.name()));
         actual.push_str(&serde_json::to_string_pretty(&spec).unwrap());
         actual.push('\n');
-        faults.extend(case.check(&actual).err());
+        failures.extend(case.check(&actual).err());
     }
-    assert!(faults.is_empty(), "{} differ:\n{}", faults.len(), faults.join("\n"));
+    assert!(failures.is_empty(), "{} differ:\n{}", failures.len(), failures.join("\n"));
 }
 
 /// Compiles a case as the client does, and checks that the server derives the same spec from the
@@ -65,7 +65,12 @@ fn good(case: &Case) -> Outcome {
     );
     // `apply` rejects unimplemented features, so the server never receives them.
     if outcome.not_in_version.is_empty() {
-        assert_eq!(server.spec, outcome.spec, "{}: the server reads another spec", case.name());
+        assert_eq!(
+            server.spec,
+            outcome.spec,
+            "{}: the server compiles a different spec",
+            case.name()
+        );
     }
     outcome
 }

@@ -81,7 +81,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_damaged_manifest_compiles_or_points_at_the_fault(
+    fn a_mutated_manifest_compiles_or_reports_a_position(
         which in 0usize..1_000,
         edits in proptest::collection::vec((0usize..2, edit()), 1..4),
     ) {

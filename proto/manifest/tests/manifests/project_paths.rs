@@ -4,7 +4,7 @@ use crate::support::{PROJECT, compile_for, load_project};
 use jaco_manifest::{MemFiles, Outcome, Site};
 use jaco_model::spec::{Mount, MountKind};
 
-fn compile(volumes: &str, site: Site<'_>) -> Outcome {
+fn compile(volumes: &str, cluster: Site<'_>) -> Outcome {
     let mut files = MemFiles::default();
     let compose = format!("services: {{app: {{image: x, volumes: [{volumes}]}}}}");
     for (path, text) in
@@ -12,7 +12,7 @@ fn compile(volumes: &str, site: Site<'_>) -> Outcome {
     {
         files.add(format!("{PROJECT}/{path}"), text);
     }
-    compile_for(&load_project(&files).unwrap(), &files, site)
+    compile_for(&load_project(&files).unwrap(), &files, cluster)
 }
 
 /// The mounts, files and node of the service, or the first error.
@@ -25,7 +25,7 @@ fn summary(outcome: Outcome) -> String {
         MountKind::Volume { volume, .. } => format!("volume {volume}"),
         _ => it.bind_source().unwrap().to_owned(),
     };
-    let files = spec.files().map(|it| format!("travels {}", it.source));
+    let files = spec.files().map(|it| format!("uploads {}", it.source));
     let nodes = service.placement.constraints.iter().map(|it| format!("on {}", it.value));
     service
         .container
@@ -43,14 +43,14 @@ fn on<'a>(node: &str, directory: &'a str) -> Site<'a> {
 }
 
 #[test]
-fn data_is_bound_in_place_and_the_rest_travels() {
+fn data_is_bound_in_place_and_other_files_are_uploaded() {
     for (volumes, expected) in [
-        ("./conf/app.conf:/a", "travels ./conf/app.conf"),
-        ("./conf:/a:ro, ../shared:/b:ro", "travels ./conf, travels ./../shared"),
+        ("./conf/app.conf:/a", "uploads ./conf/app.conf"),
+        ("./conf:/a:ro, ../shared:/b:ro", "uploads ./conf, uploads ./../shared"),
         ("./conf:/a", "/srv/p/conf, on a"),
         ("./conf:/a, ./conf/app.conf:/b:ro", "/srv/p/conf, /srv/p/conf/app.conf, on a"),
         (".:/a:ro, ./data:/b", "/srv/p, /srv/p/data, on a"),
-        ("./con:/a, ./conf:/b:ro", "/srv/p/con, travels ./conf, on a"),
+        ("./con:/a, ./conf:/b:ro", "/srv/p/con, uploads ./conf, on a"),
         ("./app.sqlite:/a, ./touched:/b", "/srv/p/app.sqlite, /srv/p/touched, on a"),
         (
             "./数据:/a, ./日志:/b, ../example.com:/c",
@@ -66,22 +66,26 @@ fn data_is_bound_in_place_and_the_rest_travels() {
 #[test]
 fn data_never_moves_to_an_empty_place() {
     let first = compile("./data:/a", on("a", "/srv/p")).spec;
-    let later = Site { bound: first.as_ref().unwrap().bound_paths(), ..on("b", "/srv/q") };
-    for (volumes, site, expected) in [
-        ("./data:/a", later.clone(), "/srv/p/data, on a"),
-        ("./data:/a", Site { directory: None, node: None, ..later.clone() }, "/srv/p/data, on a"),
-        ("./data:/a", Site { rebinds: true, ..later }, "/srv/q/data, on b"),
+    let unimplemented = Site { bound: first.as_ref().unwrap().bound_paths(), ..on("b", "/srv/q") };
+    for (volumes, cluster, expected) in [
+        ("./data:/a", unimplemented.clone(), "/srv/p/data, on a"),
+        (
+            "./data:/a",
+            Site { directory: None, node: None, ..unimplemented.clone() },
+            "/srv/p/data, on a",
+        ),
+        ("./data:/a", Site { rebinds: true, ..unimplemented }, "/srv/q/data, on b"),
         ("./data:/a", Site { volumes: ["data".into()].into(), ..on("a", "/srv/p") }, "volume data"),
         ("./data:/a", Site { level: 3, ..on("a", "/srv/p") }, "volume data"),
         ("./conf:/a", Site { level: 3, ..on("a", "/srv/p") }, "version_skew"),
         (
             "./conf:/a:ro",
             Site { volumes: ["conf".into()].into(), rebinds: true, ..Site::default() },
-            "travels ./conf",
+            "uploads ./conf",
         ),
         ("./conf:/a", Site::default(), "bind_mount_invalid"),
     ] {
-        assert_eq!(summary(compile(volumes, site.clone())), expected, "{site:?}");
+        assert_eq!(summary(compile(volumes, cluster.clone())), expected, "{cluster:?}");
     }
 }
 
@@ -89,17 +93,17 @@ fn data_never_moves_to_an_empty_place() {
 fn a_higher_feature_level_replaces_no_container() {
     let volumes = "/srv/media:/m, ./data:/d, ./empty:/e:ro, /anonymous";
     let old = compile(volumes, Site { level: 1, ..on("a", "/srv/p") }).spec.unwrap();
-    let site = Site {
+    let cluster = Site {
         current: Some(&old),
         volumes: old.volumes.keys().cloned().collect(),
         ..on("a", "/srv/p")
     };
-    let new = compile(volumes, site).spec.unwrap();
+    let new = compile(volumes, cluster).spec.unwrap();
     assert_eq!(new, old);
 }
 
 #[test]
-fn a_data_file_has_one_writer_and_is_never_made_anew() {
+fn a_data_file_has_one_writer_and_is_never_recreated() {
     let service = compile("./app.sqlite:/app.db", on("a", "/srv/p"))
         .spec
         .unwrap()

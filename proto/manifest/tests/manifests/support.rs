@@ -102,8 +102,8 @@ pub(crate) fn compile_loaded(loaded: &Loaded, files: &MemFiles) -> Outcome {
     )
 }
 
-pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, site: Site<'_>) -> Outcome {
-    let look = |path: &str| {
+pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, cluster: Site<'_>) -> Outcome {
+    let path_kind = |path: &str| {
         let path = loaded.compose_dir.join(path);
         match files.kind(&path) {
             Ok(FileKind::Missing) => PathKind::Missing,
@@ -116,8 +116,8 @@ pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, site: Site<'_>) -> 
     let mut input = Input::new(&loaded.compose, loaded.problems.files.clone());
     input.overlay = loaded.overlay.as_ref();
     input.name = Some(loaded.name.name.as_str());
-    input.look = Some(&look);
-    input.site = site;
+    input.look = Some(&path_kind);
+    input.site = cluster;
     input.bind_paths.push("/project".to_owned());
     // With this setting, the broken cases report each gated field.
     input.requires_label = true;
@@ -126,7 +126,7 @@ pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, site: Site<'_>) -> 
 }
 
 /// Formats all problems for a golden file.
-pub(crate) fn describe(problems: &Problems, later: &[Problem]) -> String {
+pub(crate) fn describe(problems: &Problems, unimplemented: &[Problem]) -> String {
     let mut text = String::new();
     for problem in &problems.errors {
         let reason = problem.reason.map(|reason| format!("/{}", reason.as_str()));
@@ -136,7 +136,7 @@ pub(crate) fn describe(problems: &Problems, later: &[Problem]) -> String {
     for problem in &problems.warnings {
         line(&mut text, "warning", problem, problems);
     }
-    for problem in later {
+    for problem in unimplemented {
         line(&mut text, "later", problem, problems);
     }
     text

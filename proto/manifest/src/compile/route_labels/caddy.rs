@@ -4,7 +4,7 @@
 //! same site are merged, so a directive applies to all services of the site.
 
 use super::CANDIDATES_MAX;
-use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, unknown};
+use super::candidate::{Candidate, Keys, LabelledService, Scheme, Translated, unknown};
 use crate::compile::service::Draft;
 use std::collections::BTreeMap;
 
@@ -17,26 +17,27 @@ struct Directive<'d> {
 }
 
 /// Returns true if the service declares a site.
-pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+pub(super) fn is_used(service: &LabelledService<'_>) -> bool {
     service.labels().any(|(key, value)| is_site(key, value))
 }
 
 /// Returns the candidates of all services.
-pub(super) fn read<'d>(all: &[Labelled<'d>]) -> Vec<Candidate<'d>> {
+pub(super) fn read<'d>(all: &[LabelledService<'d>]) -> Vec<Candidate<'d>> {
     let mut sites: BTreeMap<String, Vec<Directive<'d>>> = BTreeMap::new();
     let mut directives = all.iter().flat_map(directives);
     for directive in directives.by_ref().take(10 * CANDIDATES_MAX) {
         sites.entry(directive.host().to_ascii_lowercase()).or_default().push(directive);
     }
     // An unread directive might be a guard, so no site is translated in that case.
-    let is_cut = directives.next().is_some();
+    let is_truncated = directives.next().is_some();
     let mut found = Vec::new();
     for site in sites.values() {
-        let keys = if is_cut { Err("there are too many labels".to_owned()) } else { shared(site) };
+        let keys =
+            if is_truncated { Err("there are too many labels".to_owned()) } else { shared(site) };
         let proxies = site.iter().filter(|it| it.words() == ["reverse_proxy"]);
         match keys {
             Ok(keys) => found.extend(proxies.map(|it| it.proxy(keys.clone()))),
-            Err(why) => found.extend(site.first().map(|it| it.candidate("", Err(why)))),
+            Err(reason) => found.extend(site.first().map(|it| it.candidate("", Err(reason)))),
         }
     }
     found
@@ -54,7 +55,7 @@ fn unnumbered(word: &str) -> &str {
     word.rsplit_once('_').filter(|it| is_number(it.1)).map_or(word, |it| it.0)
 }
 
-fn directives<'d>(service: &Labelled<'d>) -> impl Iterator<Item = Directive<'d>> {
+fn directives<'d>(service: &LabelledService<'d>) -> impl Iterator<Item = Directive<'d>> {
     let sites: BTreeMap<_, _> =
         service.labels().filter(|(key, value)| is_site(key, value)).collect();
     service.labels().flat_map(move |(label, value)| {
@@ -65,7 +66,7 @@ fn directives<'d>(service: &Labelled<'d>) -> impl Iterator<Item = Directive<'d>>
 }
 
 /// Returns the keys that all routes of a site share.
-fn shared(site: &[Directive<'_>]) -> Understood<Keys> {
+fn shared(site: &[Directive<'_>]) -> Translated<Keys> {
     let mut keys = Keys::default();
     for directive in site {
         let Directive { address, label, value, .. } = *directive;
@@ -119,7 +120,7 @@ impl<'d> Directive<'d> {
         self.candidate(path, set.map(|()| keys))
     }
 
-    fn candidate(&self, path: &str, keys: Understood<Keys>) -> Candidate<'d> {
+    fn candidate(&self, path: &str, keys: Translated<Keys>) -> Candidate<'d> {
         let scheme = if self.address.starts_with("http://") { Scheme::Http } else { Scheme::Https };
         let block = self.label.split('.').next().unwrap_or_default();
         Candidate { scheme, ..Candidate::new(self.service, block, Some(self.host()), path, keys) }

@@ -1,6 +1,6 @@
 //! Types shared by the label readers: labelled services (input) and route candidates (output).
 
-use crate::compile::cx::{Cx, Item};
+use crate::compile::context::{Context, Item};
 use crate::compile::routes::{self, Route};
 use crate::compile::service::Draft;
 use crate::compile::service_index::Services;
@@ -15,11 +15,11 @@ const KEYS_MAX: usize = 100;
 
 /// A translated value, or the reason why translation failed. Reasons may name labels but never
 /// contain a password hash.
-pub(super) type Understood<T = ()> = Result<T, String>;
+pub(super) type Translated<T = ()> = Result<T, String>;
 
 /// Returns the error for a label that has no equivalent.
-pub(super) fn unknown<T>(label: &str) -> Understood<T> {
-    Err(format!("{label} is not understood"))
+pub(super) fn unknown<T>(label: &str) -> Translated<T> {
+    Err(format!("{label} cannot be translated"))
 }
 
 /// Splits a comma-separated list and drops empty items.
@@ -28,19 +28,20 @@ pub(super) fn split(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A service with access to the labels, ports and mounts that a proxy reads.
-pub(super) struct Labelled<'d> {
+pub(super) struct LabelledService<'d> {
     pub(super) draft: &'d Draft,
     node: &'d Node,
 }
 
-impl<'d> Labelled<'d> {
-    pub(super) fn all(services: &Services<'d>, compose: &'d Node) -> Vec<Labelled<'d>> {
+impl<'d> LabelledService<'d> {
+    pub(super) fn all(services: &Services<'d>, compose: &'d Node) -> Vec<LabelledService<'d>> {
         let Some(Value::Map(entries)) = compose.get("services").map(|it| &it.value) else {
             return Vec::new();
         };
         let nodes: BTreeMap<_, _> = entries.iter().map(|it| (it.key.as_str(), &it.value)).collect();
-        let labelled =
-            |draft: &'d Draft| Some(Labelled { draft, node: nodes.get(draft.name.as_str())? });
+        let labelled = |draft: &'d Draft| {
+            Some(LabelledService { draft, node: nodes.get(draft.name.as_str())? })
+        };
         services.iter().filter_map(labelled).collect()
     }
 
@@ -82,7 +83,7 @@ fn scalars(node: &Node) -> Vec<&str> {
 pub(super) struct Keys(BTreeMap<Vec<String>, Value>);
 
 impl Keys {
-    pub(super) fn set(&mut self, path: &[&str], text: &str) -> Understood {
+    pub(super) fn set(&mut self, path: &[&str], text: &str) -> Translated {
         self.insert(path, scalar(text))
     }
 
@@ -90,7 +91,7 @@ impl Keys {
         &mut self,
         path: &[&str],
         texts: impl Iterator<Item = &'t str>,
-    ) -> Understood {
+    ) -> Translated {
         let node = |text| Node { value: scalar(text), at: Position::default() };
         let items: Vec<Node> = texts.map(node).collect();
         if items.is_empty() {
@@ -100,7 +101,7 @@ impl Keys {
     }
 
     /// Rejects a conflicting second value, because overwriting the first could drop a guard.
-    fn insert(&mut self, path: &[&str], value: Value) -> Understood {
+    fn insert(&mut self, path: &[&str], value: Value) -> Translated {
         if self.0.len() >= KEYS_MAX {
             return Err(format!("it has more than {KEYS_MAX} options"));
         }
@@ -136,7 +137,7 @@ pub(super) struct Candidate<'d> {
     pub(super) path: String,
     pub(super) scheme: Scheme,
     pub(super) priority: i64,
-    pub(super) keys: Understood<Keys>,
+    pub(super) keys: Translated<Keys>,
     /// True if proxy configuration outside the compose file may add guards.
     pub(super) is_unconfirmed: bool,
     /// True for a per-host copy of a host-less candidate.
@@ -150,7 +151,7 @@ impl<'d> Candidate<'d> {
         label: &str,
         host: Option<&str>,
         path: &str,
-        keys: Understood<Keys>,
+        keys: Translated<Keys>,
     ) -> Candidate<'d> {
         let host = host.filter(|host| *host != ANY_HOST).map(|host| {
             let host = host.trim_end_matches('.').to_lowercase();
@@ -175,30 +176,30 @@ impl<'d> Candidate<'d> {
         }
     }
 
-    pub(super) fn is_at(&self, route: &Route) -> bool {
+    pub(super) fn has_address_of(&self, route: &Route) -> bool {
         self.host.as_ref() == Some(&route.domain.value) && self.path == route.path.value
     }
 
     /// Returns true if the original proxy may have preferred this candidate for requests that match
     /// `other`.
     pub(super) fn outranks(&self, other: &Candidate<'_>) -> bool {
-        let meets =
+        let shares_scheme =
             self.scheme == other.scheme || [self.scheme, other.scheme].contains(&Scheme::Any);
         let is_same = || {
             (&self.service.name, &self.path, &self.keys)
                 == (&other.service.name, &other.path, &other.keys)
         };
         let covers = self.host == other.host && other.path.starts_with(&self.path);
-        meets && covers && self.priority >= other.priority && !is_same()
+        shares_scheme && covers && self.priority >= other.priority && !is_same()
     }
 
-    pub(super) fn route(&self) -> Understood<Route> {
+    pub(super) fn route(&self) -> Translated<Route> {
         let mut keys = self.keys.clone()?;
         if self.service.container.network_mode != NetworkMode::Networks {
-            return Err("the service has no network of its own".to_owned());
+            return Err("the service sets network_mode".to_owned());
         }
         if self.host.is_none() || self.is_implied {
-            return Err("it names no host".to_owned());
+            return Err("it specifies no host".to_owned());
         }
         keys.set(&["service"], self.service.name.as_str())?;
         if self.scheme == Scheme::Http {
@@ -208,16 +209,16 @@ impl<'d> Candidate<'d> {
     }
 
     /// Returns a route that responds to this candidate's requests with 403.
-    pub(super) fn barrier(&self) -> Option<Route> {
+    pub(super) fn deny_route(&self) -> Option<Route> {
         let mut keys = Keys::default();
         keys.set(&["maintenance", "status"], "403").ok()?;
         keys.set(&["maintenance", "body"], "Forbidden").ok()?;
         self.decode(keys).ok()
     }
 
-    fn decode(&self, keys: Keys) -> Understood<Route> {
-        let place = self.service.place.clone();
-        let mut node = Node { value: Value::Null, at: place.at };
+    fn decode(&self, keys: Keys) -> Translated<Route> {
+        let location = self.service.location.clone();
+        let mut node = Node { value: Value::Null, at: location.at };
         node.set(&["domain"], scalar(self.host.as_deref().unwrap_or_default()));
         if !self.path.is_empty() {
             node.set(&["path"], scalar(&self.path));
@@ -227,10 +228,10 @@ impl<'d> Candidate<'d> {
             node.set(&path.iter().map(String::as_str).collect::<Vec<_>>(), value);
         }
         // A separate context keeps decoding errors from failing the whole manifest.
-        let mut cx = Cx::default();
-        let route = routes::route(&mut cx, &Item { node: &node, place }, None);
-        let faults: Vec<String> = cx.errors.into_iter().map(|fault| fault.message).collect();
-        route.filter(|_| faults.is_empty()).ok_or_else(|| faults.join(", "))
+        let mut cx = Context::default();
+        let route = routes::route(&mut cx, &Item { node: &node, location }, None);
+        let errors: Vec<String> = cx.errors.into_iter().map(|error| error.message).collect();
+        route.filter(|_| errors.is_empty()).ok_or_else(|| errors.join(", "))
     }
 
     /// Host and path, for messages.
@@ -239,21 +240,21 @@ impl<'d> Candidate<'d> {
     }
 
     /// Adds a notice that describes the resulting route.
-    pub(super) fn announce(&self, cx: &mut Cx, route: &Route) {
+    pub(super) fn report_translated(&self, cx: &mut Context, route: &Route) {
         let options = ["basic_auth", "ip_allow", "rate_limit", "strip_path", "headers"];
         let mut parts = vec![format!("port {}", route.port.unwrap_or_default())];
         parts.extend(
             options.into_iter().filter(|it| route.written.contains_key(it)).map(Into::into),
         );
         let message = format!("route {} from {}: {}", self.address(), self.label, parts.join(", "));
-        cx.notice(&self.service.place, &message);
+        cx.notice(&self.service.location, &message);
         if self.is_unconfirmed {
             cx.unconfirmed_routes.push((route.domain.value.clone(), self.path.clone()));
         }
     }
 
     /// Warns that the candidate was not translated, and shows the route to write instead.
-    pub(super) fn explain(&self, cx: &mut Cx, why: &str) {
+    pub(super) fn report_skipped(&self, cx: &mut Context, reason: &str) {
         if self.is_implied {
             return;
         }
@@ -263,9 +264,9 @@ impl<'d> Candidate<'d> {
             path => format!(", path: {path}, path_match: characters"),
         };
         let message = format!(
-            "no route from {label}: {why}; change that, or write it with its guards under \
+            "no route from {label}: {reason}; fix that, or add the route with its access rules to \
              x-jaco.routes of the service: {{domain: {host}{path}, port: PORT}}"
         );
-        cx.warn(&self.service.place, message);
+        cx.warn(&self.service.location, message);
     }
 }

@@ -1,6 +1,6 @@
 //! Translates Traefik middlewares into route options.
 
-use super::candidate::{Keys, Understood, split, unknown};
+use super::candidate::{Keys, Translated, split, unknown};
 use super::traefik::{Settings, is_true, local_name};
 use crate::compile::route_access::password_file;
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ impl<'c> Chain<'c> {
     }
 
     /// Adds a list of middlewares by name.
-    pub(super) fn add(&mut self, names: &str) -> Understood {
+    pub(super) fn add(&mut self, names: &str) -> Translated {
         for name in split(names) {
             self.length += 1;
             if self.length > LENGTH_MAX {
@@ -53,7 +53,9 @@ impl<'c> Chain<'c> {
             }
             let name = local_name(name);
             let Some(Some(settings)) = self.defined.get(&name) else {
-                return Err(format!("the middleware {name} is not defined once in these labels"));
+                return Err(format!(
+                    "the middleware {name} is missing or defined inconsistently in these labels"
+                ));
             };
             for (key, value) in settings {
                 let label = format!("traefik.http.middlewares.{name}.{key}");
@@ -64,7 +66,7 @@ impl<'c> Chain<'c> {
     }
 
     /// Returns the route keys for the given path prefix.
-    pub(super) fn keys_for(&self, path: &str) -> Understood<Keys> {
+    pub(super) fn keys_for(&self, path: &str) -> Translated<Keys> {
         let mut keys = self.keys.clone();
         for (side, names) in &self.removed {
             keys.set_list(&["headers", side, "remove"], names.iter().copied())?;
@@ -74,14 +76,16 @@ impl<'c> Chain<'c> {
             Some(prefix) if prefix == path || prefix == path.trim_end_matches('/') => {
                 keys.set(&["strip_path"], "true")?;
             }
-            Some(prefix) => return Err(format!("stripprefix {prefix} is not its PathPrefix")),
+            Some(prefix) => {
+                return Err(format!("stripprefix {prefix} differs from its PathPrefix"));
+            }
             None => {}
         }
         Ok(keys)
     }
 
     /// Translates one middleware option. Returns `None` if it has no equivalent.
-    fn option(&mut self, all: &Settings<'c>, key: &'c str, value: &'c str) -> Option<Understood> {
+    fn option(&mut self, all: &Settings<'c>, key: &'c str, value: &'c str) -> Option<Translated> {
         Some(match (key, value) {
             ("chain.middlewares", _) => self.add(value),
             ("redirectscheme.scheme", "https") | ("headers.sslredirect", "true") => {
@@ -107,20 +111,20 @@ impl<'c> Chain<'c> {
         })
     }
 
-    fn users(&mut self, list: &str) -> Understood {
+    fn users(&mut self, list: &str) -> Translated {
         if password_file(&list.replace(',', "\n")).is_err() {
-            let way = "`htpasswd -nB NAME | sed 's/[$]/$$/g'` prints one for a compose file";
-            return Err(format!("basicauth.users needs bcrypt hashes, not apr1 or SHA-1 ({way})"));
+            let hint = "`htpasswd -nB NAME | sed 's/[$]/$$/g'` prints one for a compose file";
+            return Err(format!("basicauth.users needs bcrypt hashes, not apr1 or SHA-1 ({hint})"));
         }
         self.keys.set_list(&["basic_auth", "users"], split(list))
     }
 
-    fn forward(&mut self, all: &Settings<'_>) -> Understood {
+    fn forward(&mut self, all: &Settings<'_>) -> Translated {
         let removes = all.get("basicauth.removeheader").is_some_and(|value| is_true(value));
         self.keys.set(&["basic_auth", "forward"], if removes { "false" } else { "true" })
     }
 
-    fn rate_limit(&mut self, all: &Settings<'_>) -> Understood {
+    fn rate_limit(&mut self, all: &Settings<'_>) -> Translated {
         let get = |key: &str, default| all.get(key).copied().unwrap_or(default);
         let per = match get("ratelimit.period", "1s") {
             "1" | "1s" => "second",
@@ -137,7 +141,7 @@ impl<'c> Chain<'c> {
         keys.iter().try_for_each(|(key, value)| self.keys.set(&["rate_limit", key], value))
     }
 
-    fn header(&mut self, all: &Settings<'_>, option: &'c str, value: &str) -> Option<Understood> {
+    fn header(&mut self, all: &Settings<'_>, option: &'c str, value: &str) -> Option<Translated> {
         let (side, name, value) = match option.split_once('.').unwrap_or((option, "")) {
             ("customrequestheaders", name) => ("request", name, value.to_owned()),
             ("customresponseheaders", name) => ("response", name, value.to_owned()),

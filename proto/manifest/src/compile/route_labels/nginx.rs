@@ -3,21 +3,22 @@
 //! nginx-proxy keeps passwords and per-host settings in its own files, so every candidate is marked
 //! as unconfirmed.
 
-use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
+use super::candidate::{Candidate, Keys, LabelledService, Scheme, Translated, split, unknown};
 
 const HOST: &str = "VIRTUAL_HOST";
 const PASSWORDS: &str = "/etc/nginx/htpasswd";
 
 /// Returns true if the service sets `VIRTUAL_HOST`.
-pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+pub(super) fn is_used(service: &LabelledService<'_>) -> bool {
     variable(service, HOST).is_some()
 }
 
 /// Returns the candidates of all services.
-pub(super) fn read<'d>(all: &[Labelled<'d>]) -> impl Iterator<Item = Candidate<'d>> {
-    let keeper = all.iter().find(|service| service.mounts(PASSWORDS)).map(|it| &it.draft.name);
+pub(super) fn read<'d>(all: &[LabelledService<'d>]) -> impl Iterator<Item = Candidate<'d>> {
+    let password_holder =
+        all.iter().find(|service| service.mounts(PASSWORDS)).map(|it| &it.draft.name);
     all.iter().flat_map(move |service| {
-        let keys = match keeper {
+        let keys = match password_holder {
             Some(name) => Err(format!("{PASSWORDS} of {name} may hold a password for it")),
             None => keys(service),
         };
@@ -26,21 +27,25 @@ pub(super) fn read<'d>(all: &[Labelled<'d>]) -> impl Iterator<Item = Candidate<'
     })
 }
 
-fn candidate<'d>(service: &Labelled<'d>, host: &str, keys: Understood<Keys>) -> Candidate<'d> {
+fn candidate<'d>(
+    service: &LabelledService<'d>,
+    host: &str,
+    keys: Translated<Keys>,
+) -> Candidate<'d> {
     let path = variable(service, "VIRTUAL_PATH").unwrap_or("/");
-    let mut made = Candidate::new(service.draft, HOST, Some(host), path, keys);
-    made.is_unconfirmed = true;
+    let mut candidate = Candidate::new(service.draft, HOST, Some(host), path, keys);
+    candidate.is_unconfirmed = true;
     if !path.starts_with('/') {
         // In nginx, a regular expression takes precedence over any prefix.
-        made.priority = i64::MAX;
+        candidate.priority = i64::MAX;
     }
     if variable(service, "HTTPS_METHOD") == Some("nohttps") {
-        made.scheme = Scheme::Http;
+        candidate.scheme = Scheme::Http;
     }
-    made
+    candidate
 }
 
-fn keys(service: &Labelled<'_>) -> Understood<Keys> {
+fn keys(service: &LabelledService<'_>) -> Translated<Keys> {
     if let Some((label, _)) =
         service.labels().find(|it| it.0.starts_with("com.github.nginx-proxy."))
     {
@@ -63,6 +68,6 @@ fn keys(service: &Labelled<'_>) -> Understood<Keys> {
     Ok(keys)
 }
 
-fn variable<'d>(service: &Labelled<'d>, name: &str) -> Option<&'d str> {
+fn variable<'d>(service: &LabelledService<'d>, name: &str) -> Option<&'d str> {
     service.draft.container.environment.get(name).map(|it| it.trim()).filter(|it| !it.is_empty())
 }

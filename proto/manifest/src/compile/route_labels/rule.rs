@@ -19,7 +19,7 @@ pub(super) struct Term<'r> {
 /// Returns the alternatives of a rule. An invalid rule yields one term that matches everything.
 pub(super) fn parse(rule: &str) -> Vec<Term<'_>> {
     let mut parser = Parser(rule);
-    let terms = (rule.len() <= LENGTH_MAX).then(|| parser.any(0)).flatten();
+    let terms = (rule.len() <= LENGTH_MAX).then(|| parser.or_expression(0)).flatten();
     terms.filter(|_| parser.0.trim().is_empty()).unwrap_or_else(|| everything("the syntax"))
 }
 
@@ -49,32 +49,32 @@ impl<'r> Term<'r> {
 struct Parser<'r>(&'r str);
 
 impl<'r> Parser<'r> {
-    fn any(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
-        let mut terms = self.all(depth)?;
+    fn or_expression(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        let mut terms = self.and_expression(depth)?;
         while terms.len() <= TERMS_MAX && self.eat("||") {
-            terms.extend(self.all(depth)?);
+            terms.extend(self.and_expression(depth)?);
         }
         (terms.len() <= TERMS_MAX).then_some(terms)
     }
 
-    fn all(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
-        let mut terms = self.one(depth)?;
+    fn and_expression(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        let mut terms = self.operand(depth)?;
         while terms.len() <= TERMS_MAX && self.eat("&&") {
-            let more = self.one(depth)?;
+            let more = self.operand(depth)?;
             terms = terms.iter().flat_map(|a| more.iter().filter_map(|b| a.and(*b))).collect();
         }
         Some(terms)
     }
 
-    fn one(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+    fn operand(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
         if depth > DEPTH_MAX {
             return None;
         }
         if self.eat("!") {
-            return self.one(depth + 1).map(|_| everything("!"));
+            return self.operand(depth + 1).map(|_| everything("!"));
         }
         if self.eat("(") {
-            return self.any(depth + 1).filter(|_| self.eat(")"));
+            return self.or_expression(depth + 1).filter(|_| self.eat(")"));
         }
         let name = self.until("(")?.trim();
         let mut terms = Vec::new();

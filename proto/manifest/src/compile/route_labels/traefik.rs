@@ -1,9 +1,9 @@
 //! Reads Traefik routers and services, and the static configuration found in the compose file.
 
-use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
+use super::candidate::{Candidate, Keys, LabelledService, Scheme, Translated, split, unknown};
 use super::middleware::Chain;
 use super::{CANDIDATES_MAX, rule};
-use crate::compile::cx::Cx;
+use crate::compile::context::Context;
 use std::collections::BTreeMap;
 
 /// Values by lower-case key.
@@ -28,17 +28,17 @@ pub(super) struct Traefik<'d> {
     /// Flags and variables of the proxy's own service.
     flags: Settings<'d>,
     /// True if `flags` is the entire static configuration.
-    is_in_sight: bool,
+    is_config_complete: bool,
 }
 
 /// Returns true if the service has a Traefik rule.
-pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+pub(super) fn is_used(service: &LabelledService<'_>) -> bool {
     let labels = labels(service);
     !is_off(labels.get("enable")) && labels.keys().any(|key| key.rsplit('.').next() == Some("rule"))
 }
 
 impl<'d> Traefik<'d> {
-    pub(super) fn new(all: &[Labelled<'d>]) -> Traefik<'d> {
+    pub(super) fn new(all: &[LabelledService<'d>]) -> Traefik<'d> {
         let (mut middlewares, mut flags, mut proxies) =
             (BTreeMap::new(), Settings::new(), Vec::new());
         for service in all {
@@ -57,33 +57,38 @@ impl<'d> Traefik<'d> {
             }
         }
         let files = ["traefik.y", "traefik.toml", "/etc/traefik"];
-        let is_in_sight = matches!(proxies[..], [one] if !files.iter().any(|it| one.mounts(it)))
+        let is_config_complete = matches!(proxies[..], [one] if !files.iter().any(|it| one.mounts(it)))
             && !flags.keys().any(|key| key == "configfile" || key.ends_with(".constraints"));
-        Traefik { middlewares, flags, is_in_sight }
+        Traefik { middlewares, flags, is_config_complete }
     }
 
     /// Returns the candidates of one service.
-    pub(super) fn read(&self, cx: &mut Cx, service: &Labelled<'d>) -> Vec<Candidate<'d>> {
+    pub(super) fn read(
+        &self,
+        cx: &mut Context,
+        service: &LabelledService<'d>,
+    ) -> Vec<Candidate<'d>> {
         let labels = labels(service);
         let default = |provider| self.flags.get(&format!("providers.{provider}.exposedbydefault"));
         if is_off(labels.get("enable").or_else(|| default("docker").or(default("swarm")))) {
             return Vec::new();
         }
-        let place = &service.draft.place;
+        let location = &service.draft.location;
         let is_rule = |key: &&String| key.rsplit('.').next() == Some("rule");
         for key in labels.keys().filter(is_rule).filter(|key| !key.starts_with("http.routers.")) {
             let message = format!("no route from traefik.{key}; write a route, or publish a port");
-            cx.warn(place, message);
+            cx.warn(location, message);
         }
-        let stray = labels.keys().find(|key| !KNOWN.iter().any(|known| key.starts_with(known)));
+        let unknown_label =
+            labels.keys().find(|key| !KNOWN.iter().any(|known| key.starts_with(known)));
         let backends = named(&labels, "http.services.");
         let mut found = Vec::new();
         for (name, router) in named(&labels, "http.routers.") {
             let label = format!("traefik.http.routers.{name}");
             if !router.contains_key("rule") {
-                cx.warn(place, format!("no route from {label}; give it a rule"));
+                cx.warn(location, format!("no route from {label}; add a rule"));
             } else if found.len() <= CANDIDATES_MAX {
-                let keys = match stray {
+                let keys = match unknown_label {
                     Some(key) => unknown(&format!("traefik.{key}")),
                     None => backend(service, &router, &backends),
                 };
@@ -95,10 +100,10 @@ impl<'d> Traefik<'d> {
 
     fn router(
         &self,
-        service: &Labelled<'d>,
+        service: &LabelledService<'d>,
         label: &str,
         router: &Settings<'d>,
-        keys: Understood<Keys>,
+        keys: Translated<Keys>,
     ) -> Vec<Candidate<'d>> {
         let get = |key: &str| router.get(key).copied();
         let entries: Vec<&str> = split(get("entrypoints").unwrap_or("web,websecure")).collect();
@@ -127,14 +132,14 @@ impl<'d> Traefik<'d> {
                 None => checked.clone().and_then(|_| chain.keys_for(term.path)),
             };
             let plain = Candidate::new(service.draft, label, term.host, term.path, keys);
-            Candidate { scheme, priority, is_unconfirmed: !self.is_in_sight, ..plain }
+            Candidate { scheme, priority, is_unconfirmed: !self.is_config_complete, ..plain }
         };
         rule::parse(rule).into_iter().map(candidate).collect()
     }
 
     /// Adds the middlewares of a router's entry points. A router that lists no entry points uses
     /// all of them.
-    fn add_entry_points(&self, chain: &mut Chain<'_>, names: Option<&str>) -> Understood {
+    fn add_entry_points(&self, chain: &mut Chain<'_>, names: Option<&str>) -> Translated {
         let is_usual = |name: &&str| matches!(*name, "web" | "websecure");
         if let Some(other) = names.into_iter().flat_map(split).find(|name| !is_usual(name)) {
             return unknown(&format!("the entry point {other}"));
@@ -157,7 +162,7 @@ impl<'d> Traefik<'d> {
     }
 }
 
-fn check_router(label: &str, router: &Settings<'_>) -> Understood {
+fn check_router(label: &str, router: &Settings<'_>) -> Translated {
     let read =
         ["rule", "entrypoints", "middlewares", "priority", "service", "tls", "tls.certresolver"];
     let is_known = |key: &str| read.contains(&key) || key.starts_with("tls.domains");
@@ -169,16 +174,18 @@ fn check_router(label: &str, router: &Settings<'_>) -> Understood {
 
 /// Returns the route keys for the Traefik service that a router targets.
 fn backend(
-    service: &Labelled<'_>,
+    service: &LabelledService<'_>,
     router: &Settings<'_>,
     backends: &BTreeMap<String, Settings<'_>>,
-) -> Understood<Keys> {
+) -> Translated<Keys> {
     let chosen = match router.get("service") {
         Some(name) => {
             let missing = || format!("its service {name} is not defined in the same labels");
             Some(backends.get_key_value(&local_name(name)).ok_or_else(missing)?)
         }
-        None if backends.len() > 1 => return Err("it names none of its services".to_owned()),
+        None if backends.len() > 1 => {
+            return Err("several Traefik services are defined and it selects none".to_owned());
+        }
         None => backends.first_key_value(),
     };
     let (mut keys, mut port) = (Keys::default(), service.only_port());
@@ -212,14 +219,14 @@ fn is_off(value: Option<&&str>) -> bool {
 }
 
 /// Returns the Traefik labels without their `traefik.` prefix.
-fn labels<'d>(service: &Labelled<'d>) -> Settings<'d> {
+fn labels<'d>(service: &LabelledService<'d>) -> Settings<'d> {
     let own =
         |key: &str| Some(key.trim().to_ascii_lowercase().strip_prefix("traefik.")?.to_owned());
     service.labels().filter_map(|(key, value)| Some((own(key)?, value))).collect()
 }
 
 /// Collects settings given as `--a.b=c`, `--a.b c` or `TRAEFIK_A_B=c`.
-fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
+fn flags_of<'d>(service: &LabelledService<'d>) -> Settings<'d> {
     let container = &service.draft.container;
     let mut flags = Settings::new();
     for (name, value) in &container.environment {

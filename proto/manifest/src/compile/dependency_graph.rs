@@ -1,9 +1,9 @@
 //! Checks the dependency graph of services (`depends_on`, links, shared namespaces and
 //! `volumes_from`) for unknown targets and cycles.
 
-use super::cx::{Cx, Place, Spot};
-use super::depends::{condition_word, started};
-use super::resolve::restart;
+use super::context::{Context, Location, Spanned};
+use super::depends_on::{condition_name, started};
+use super::resolve_service::restart;
 use super::service::Draft;
 use super::service_index::Services;
 use crate::{Problem, Problems, Reason};
@@ -13,24 +13,35 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the checked dependencies of a service. Optional dependencies on absent services are
 /// dropped.
-pub(super) fn dependencies(cx: &mut Cx, draft: &Draft, services: &Services<'_>) -> Vec<Dependency> {
+pub(super) fn dependencies(
+    cx: &mut Context,
+    draft: &Draft,
+    services: &Services<'_>,
+) -> Vec<Dependency> {
     let mut kept: BTreeMap<ServiceName, Dependency> = BTreeMap::new();
-    let links =
-        draft.links.iter().map(|link| Spot::new(started(link.value.service.as_str()), &link.place));
+    let links = draft
+        .links
+        .iter()
+        .map(|link| Spanned::new(started(link.value.service.as_str()), &link.location));
     // Links come last, so that an explicit `depends_on` keeps its condition.
-    for spot in draft.depends_on.iter().cloned().chain(links) {
-        if !kept.contains_key(&spot.value.service) && check(cx, draft, &spot, services) {
-            kept.insert(spot.value.service.clone(), spot.value);
+    for spanned in draft.depends_on.iter().cloned().chain(links) {
+        if !kept.contains_key(&spanned.value.service) && check(cx, draft, &spanned, services) {
+            kept.insert(spanned.value.service.clone(), spanned.value);
         }
     }
     kept.into_values().collect()
 }
 
 /// Reports an invalid dependency. Returns true if the dependency is kept.
-fn check(cx: &mut Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Services<'_>) -> bool {
-    let dependency = &spot.value;
+fn check(
+    cx: &mut Context,
+    draft: &Draft,
+    spanned: &Spanned<Dependency>,
+    services: &Services<'_>,
+) -> bool {
+    let dependency = &spanned.value;
     let target = &dependency.service;
-    let Place { at, path } = &spot.place;
+    let Location { at, path } = &spanned.location;
     if *target == draft.name {
         let message = format!("{target} cannot depend on itself");
         cx.push(
@@ -42,35 +53,39 @@ fn check(cx: &mut Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Service
     }
     let Some(other) = services.enabled(target) else {
         if !dependency.required {
-            cx.warn(&spot.place, format!("{target} is not part of this run, not waited for"));
+            cx.warn(
+                &spanned.location,
+                format!("ignored: optional dependency {target} is not deployed"),
+            );
             return false;
         }
-        let problem = missing(cx, draft, spot, services);
+        let problem = missing_dependency(cx, draft, spanned, services);
         cx.push(problem);
         return false;
     };
-    if dependency.condition == Condition::ServiceCompletedSuccessfully && never_ends(other) {
+    if dependency.condition == Condition::ServiceCompletedSuccessfully && never_exits(other) {
         let message = format!(
-            "{target} never ends: service_completed_successfully needs restart: no or \
+            "{target} is always restarted: service_completed_successfully needs restart: no or \
              on-failure, or a job"
         );
         cx.push(
             Problem::new(ErrorCode::UnsupportedDependsOnCondition, *at, path, message)
                 .with("service", &draft.name)
                 .with("depends_on", target)
-                .with("condition", condition_word(dependency.condition)),
+                .with("condition", condition_name(dependency.condition)),
         );
     }
     true
 }
 
 /// Defaults `restart` to `on-failure` for services whose completion another service waits for.
-pub(super) fn let_awaited_services_end(drafts: &mut [Draft]) {
-    let dependencies = drafts.iter().flat_map(|draft| &draft.depends_on).map(|spot| &spot.value);
+pub(super) fn default_awaited_restart(drafts: &mut [Draft]) {
+    let dependencies =
+        drafts.iter().flat_map(|draft| &draft.depends_on).map(|spanned| &spanned.value);
     let awaited = dependencies.filter(|it| it.condition == Condition::ServiceCompletedSuccessfully);
     let awaited: BTreeSet<_> = awaited.map(|it| it.service.clone()).collect();
     for draft in
-        drafts.iter_mut().filter(|draft| awaited.contains(&draft.name) && never_ends(draft))
+        drafts.iter_mut().filter(|draft| awaited.contains(&draft.name) && never_exits(draft))
     {
         draft
             .restart
@@ -78,19 +93,24 @@ pub(super) fn let_awaited_services_end(drafts: &mut [Draft]) {
     }
 }
 
-fn never_ends(draft: &Draft) -> bool {
+fn never_exits(draft: &Draft) -> bool {
     let job = draft.deploy.is_job() || draft.options.is_job();
     !job && restart(draft).condition == RestartCondition::Any
 }
 
-fn missing(cx: &Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Services<'_>) -> Problem {
-    let target = &spot.value.service;
+fn missing_dependency(
+    cx: &Context,
+    draft: &Draft,
+    spanned: &Spanned<Dependency>,
+    services: &Services<'_>,
+) -> Problem {
+    let target = &spanned.value.service;
     let message = if services.is_disabled(target) {
         format!("{target} is disabled by its profiles; pass --profile, or set required: false")
     } else {
         format!("no service \"{target}\" in this deployment")
     };
-    let Place { at, path } = &spot.place;
+    let Location { at, path } = &spanned.location;
     let mut problem = Problem::new(ErrorCode::UnknownDependsOnService, *at, path, message)
         .with("service", &draft.name)
         .with("depends_on", target);
@@ -99,53 +119,60 @@ fn missing(cx: &Cx, draft: &Draft, spot: &Spot<Dependency>, services: &Services<
 }
 
 /// Checks the targets of shared namespaces and of `volumes_from`.
-pub(super) fn check_joins(cx: &mut Cx, draft: &Draft, services: &Services<'_>) {
-    let joins = draft.joins.iter().map(|join| (&join.value.service, &join.place));
-    let sources = draft.volumes_from.iter().map(|from| (&from.value.service, &from.place));
-    for (service, place) in joins.chain(sources) {
+pub(super) fn check_joins(cx: &mut Context, draft: &Draft, services: &Services<'_>) {
+    let joins = draft.joins.iter().map(|join| (&join.value.service, &join.location));
+    let sources = draft.volumes_from.iter().map(|from| (&from.value.service, &from.location));
+    for (service, location) in joins.chain(sources) {
         if *service == draft.name {
-            cx.fail(place, Reason::Conflict, format!("{service} cannot refer to itself"));
+            cx.fail(location, Reason::Conflict, format!("{service} cannot refer to itself"));
         } else if services.enabled(service).is_none() {
-            unknown_service(cx, service.as_str(), place, services);
+            unknown_service(cx, service.as_str(), location, services);
         }
     }
 }
 
 /// Reports `unknown_service` and suggests the closest name.
-pub(super) fn unknown_service(cx: &mut Cx, name: &str, place: &Place, services: &Services<'_>) {
+pub(super) fn unknown_service(
+    cx: &mut Context,
+    name: &str,
+    location: &Location,
+    services: &Services<'_>,
+) {
     let message = if services.is_disabled(&ServiceName::new(name)) {
         format!("service \"{name}\" is disabled by its profiles")
     } else {
         format!("no service \"{name}\" in the compose file")
     };
-    let mut problem = Problem::new(ErrorCode::UnknownService, place.at, &place.path, message)
+    let mut problem = Problem::new(ErrorCode::UnknownService, location.at, &location.path, message)
         .with("service", name);
     problem.suggestion = cx.nearest(name, services.names());
     cx.push(problem);
 }
 
-type Edges<'d> = BTreeMap<&'d ServiceName, Vec<(&'d ServiceName, &'d Place)>>;
+type Edges<'d> = BTreeMap<&'d ServiceName, Vec<(&'d ServiceName, &'d Location)>>;
 
 /// Reports each cycle once, with its path, at the entry that closes it.
-pub(super) fn check_cycles(cx: &mut Cx, services: &Services<'_>) {
+pub(super) fn check_cycles(cx: &mut Context, services: &Services<'_>) {
     let mut edges: Edges<'_> = services.iter().map(|draft| (&draft.name, Vec::new())).collect();
     for draft in services.iter() {
-        let waits = draft.depends_on.iter().map(|spot| (&spot.value.service, &spot.place));
-        let links = draft.links.iter().map(|spot| (&spot.value.service, &spot.place));
-        let joins = draft.joins.iter().map(|spot| (&spot.value.service, &spot.place));
-        let sources = draft.volumes_from.iter().map(|spot| (&spot.value.service, &spot.place));
+        let waits =
+            draft.depends_on.iter().map(|spanned| (&spanned.value.service, &spanned.location));
+        let links = draft.links.iter().map(|spanned| (&spanned.value.service, &spanned.location));
+        let joins = draft.joins.iter().map(|spanned| (&spanned.value.service, &spanned.location));
+        let sources =
+            draft.volumes_from.iter().map(|spanned| (&spanned.value.service, &spanned.location));
         let all = waits.chain(links).chain(joins).chain(sources);
         let known = all.filter(|(to, _)| **to != draft.name && services.enabled(to).is_some());
         edges.entry(&draft.name).or_default().extend(known);
     }
     for _ in 0..Problems::MAX_REPORTED {
-        let Some((cycle, place)) = find_cycle(&mut edges) else { return };
+        let Some((cycle, location)) = find_cycle(&mut edges) else { return };
         let mut names: Vec<&str> = cycle.iter().map(|name| name.as_str()).collect();
         names.push(names[0]);
         let path = names.join(" -> ");
         let message = format!("services depend on each other: {path}");
         cx.push(
-            Problem::new(ErrorCode::InvalidDependsOn, place.at, &place.path, message)
+            Problem::new(ErrorCode::InvalidDependsOn, location.at, &location.path, message)
                 .with("service", names[0])
                 .with("cycle", &path),
         );
@@ -156,20 +183,20 @@ pub(super) fn check_cycles(cx: &mut Cx, services: &Services<'_>) {
 }
 
 /// Finds a cycle and the location of the edge that closes it.
-fn find_cycle<'d>(edges: &mut Edges<'d>) -> Option<(Vec<&'d ServiceName>, &'d Place)> {
+fn find_cycle<'d>(edges: &mut Edges<'d>) -> Option<(Vec<&'d ServiceName>, &'d Location)> {
     strip_leaves(edges);
     // Every remaining service has an outgoing edge, so any walk runs into a cycle.
     let mut at = *edges.keys().next()?;
     let mut walked: Vec<&ServiceName> = Vec::new();
     let mut seen = BTreeSet::new();
-    let mut place = None;
+    let mut location = None;
     while seen.insert(at) {
         walked.push(at);
         let (next, entry) = edges.get(at)?.iter().find(|(to, _)| edges.contains_key(to))?;
-        (at, place) = (*next, Some(*entry));
+        (at, location) = (*next, Some(*entry));
     }
     let start = walked.iter().position(|name| *name == at)?;
-    Some((walked.split_off(start), place?))
+    Some((walked.split_off(start), location?))
 }
 
 /// Repeatedly removes services without remaining dependencies (Kahn's algorithm).

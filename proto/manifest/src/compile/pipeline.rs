@@ -1,18 +1,19 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
 use super::admission::{ALLOW_LABEL, gated_fields};
-use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::objects::ObjectSource;
-use super::options::Options;
+use super::context::{Context, Fields, Item, Location, Spanned};
+use super::dns_providers::Provider;
 use super::project_paths::ProjectPaths;
-use super::providers::Provider;
-use super::resolve::{self, World};
+use super::resolve_service::{self, Declarations};
 use super::route_secrets::RouteSecrets;
+use super::secrets_configs::ObjectSource;
 use super::service::{self, Draft};
 use super::service_index::Services;
-use super::top::{self, Cluster};
+use super::service_options::Options;
+use super::top_level::{self, TopLevel};
 use super::{
-    Input, Outcome, graph, networks, objects, port_checks, route_checks, storage, volumes,
+    Input, Outcome, dependency_graph, networks, port_checks, resolve_mounts, route_checks,
+    secrets_configs, volumes,
 };
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
@@ -21,21 +22,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Compiles the documents of one deployment.
 pub fn compile(input: &Input<'_>) -> Outcome {
-    let mut cx = Cx::default();
+    let mut cx = Context::default();
     let root = Item::root(input.compose);
-    if top::check_v1(&mut cx, &root) {
+    if top_level::check_v1(&mut cx, &root) {
         return finish(cx, input, None);
     }
-    let compiled = documents(&mut cx, input, &root);
-    let privileged = admit(&mut cx, input, &compiled);
-    let Compiled { spec, name_derived, wanted, wanted_configs, builds, .. } = compiled;
+    let compiled = compile_documents(&mut cx, input, &root);
+    let privileged = check_admission(&mut cx, input, &compiled);
     Outcome {
-        name_derived,
-        wanted,
-        wanted_configs,
+        name_derived: compiled.name_derived,
+        wanted: compiled.needed_secrets,
+        wanted_configs: compiled.needed_configs,
         privileged,
-        builds,
-        ..finish(cx, input, Some(spec))
+        builds: compiled.builds,
+        ..finish(cx, input, Some(compiled.spec))
     }
 }
 
@@ -43,50 +43,50 @@ struct Compiled {
     builds: BTreeMap<ServiceName, super::Build>,
     spec: DeploymentSpec,
     name_derived: bool,
-    places: BTreeMap<ServiceName, Place>,
-    wanted: BTreeMap<String, ObjectSource>,
-    wanted_configs: BTreeMap<String, ObjectSource>,
+    locations: BTreeMap<ServiceName, Location>,
+    needed_secrets: BTreeMap<String, ObjectSource>,
+    needed_configs: BTreeMap<String, ObjectSource>,
 }
 
-fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
-    let fields = root.map(cx, &top::COMPOSE);
-    refuse_unresolved(cx, input);
-    let overlay = input.overlay.map(|node| top::decode_overlay(cx, &Item::root(node)));
+fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Compiled {
+    let fields = root.map(cx, &top_level::COMPOSE);
+    reject_unresolved(cx, input);
+    let overlay = input.overlay.map(|node| top_level::decode_overlay(cx, &Item::root(node)));
     let mut overlay = overlay.unwrap_or_default();
-    let mut extension = top::decode_extension(cx, &fields);
-    let written = top::written_name(cx, &overlay, &extension, &fields);
-    let named = top::deployment_name(cx, input.name, written.as_ref(), input.directory);
+    let mut extension = top_level::decode_extension(cx, &fields);
+    let written = top_level::written_name(cx, &overlay, &extension, &fields);
+    let named = top_level::deployment_name(cx, input.name, written.as_ref(), input.directory);
     // Continue with a placeholder name, so that the remaining errors are reported too.
     let (name, name_derived) = named.unwrap_or_else(|| (DeploymentName::new("unnamed"), false));
     let mut declared = networks::decode_declared(cx, &fields);
     let mut volumes = volumes::decode_declared(cx, &fields, &name);
-    let objects = objects::decode_declared(cx, &fields);
+    let objects = secrets_configs::decode_declared(cx, &fields);
     let mut drafts = decode_services(cx, input, &fields);
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
     networks::resolve_builtin(cx, &mut declared, &mut drafts);
     // This must precede `complete_draft`, which sets another default restart policy.
-    graph::let_awaited_services_end(&mut drafts);
+    dependency_graph::default_awaited_restart(&mut drafts);
     port_checks::share_with_daemon(cx, &mut drafts);
-    drafts.iter_mut().for_each(|draft| complete(cx, input, &name, &objects, draft));
-    super::templates::settle(cx, &input.site, &name, &mut drafts, &mut volumes);
-    let paths = ProjectPaths::settle(cx, input, &mut drafts, |key| volumes.contains_key(key));
+    drafts.iter_mut().for_each(|draft| complete_draft(cx, input, &name, &objects, draft));
+    super::templates::expand_volume_names(cx, &input.site, &name, &mut drafts, &mut volumes);
+    let paths = ProjectPaths::resolve(cx, input, &mut drafts, |key| volumes.contains_key(key));
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
-    let volumes = storage::volumes(cx, &name, volumes, &services);
-    let world = World { networks: &declared, volumes: &volumes };
+    let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
+    let declarations = Declarations { networks: &declared, volumes: &volumes };
     let mut specs = BTreeMap::new();
     for draft in services.iter() {
-        let mounts = storage::mounts(cx, draft, &services, &volumes);
-        let mut spec = resolve::resolve(cx, draft, &draft.options, mounts, &world);
-        spec.depends_on = graph::dependencies(cx, draft, &services);
-        graph::check_joins(cx, draft, &services);
-        spec.container.files.extend(storage::inherited_files(cx, draft, &services));
+        let mounts = resolve_mounts::mounts(cx, draft, &services, &volumes);
+        let mut spec = resolve_service::resolve(cx, draft, &draft.options, mounts, &declarations);
+        spec.depends_on = dependency_graph::dependencies(cx, draft, &services);
+        dependency_graph::check_joins(cx, draft, &services);
+        spec.container.files.extend(resolve_mounts::inherited_files(cx, draft, &services));
         specs.insert(draft.name.clone(), spec);
     }
     add_link_aliases(&services, &mut specs);
-    check_groups(cx, &services, &specs);
+    check_shared_namespaces(cx, &services, &specs);
     paths.pin(&drafts, &mut specs);
-    graph::check_cycles(cx, &services);
+    dependency_graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
     let mut secrets = RouteSecrets::new(&input.secrets, &input.configs);
     let from_labels = overlay.routes_from_labels || extension.routes_from_labels;
@@ -95,7 +95,8 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
     let acme_dns = merge_dns_providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
     port_checks::check(cx, &services);
     check_names(cx, &name, &services);
-    let places = services.iter().map(|draft| (draft.name.clone(), draft.place.clone())).collect();
+    let locations =
+        services.iter().map(|draft| (draft.name.clone(), draft.location.clone())).collect();
     let spec = DeploymentSpec {
         networks: used_networks(declared, &specs),
         services: specs,
@@ -107,21 +108,21 @@ fn documents(cx: &mut Cx, input: &Input<'_>, root: &Item<'_>) -> Compiled {
         secrets: secrets.used,
         name,
     };
-    let RouteSecrets { wanted, wanted_configs, .. } = secrets;
+    let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
     let builds = services
         .iter()
         .filter_map(|draft| Some((draft.name.clone(), draft.build.clone()?)))
         .collect();
-    Compiled { spec, name_derived, places, wanted, wanted_configs, builds }
+    Compiled { spec, name_derived, locations, needed_secrets, needed_configs, builds }
 }
 
 /// Fills in the parts of a service that come from outside its own map: the name of a built image,
 /// secrets and configs, and the cluster's defaults.
-fn complete(
-    cx: &mut Cx,
+fn complete_draft(
+    cx: &mut Context,
     input: &Input<'_>,
     name: &DeploymentName,
-    objects: &objects::Declared,
+    objects: &secrets_configs::Declared,
     draft: &mut Draft,
 ) {
     if draft.container.image.is_empty() {
@@ -130,19 +131,19 @@ fn complete(
     // Keyed by target, so that the last of several files with the same target wins.
     let mut files = BTreeMap::new();
     for reference in &draft.objects {
-        input.site.require_level(cx, &reference.place, "a secret or config of a service");
+        input.site.require_level(cx, &reference.location, "a secret or config of a service");
         files.extend(objects.mount(cx, reference).map(|file| (file.target.clone(), file)));
     }
     draft.container.files = files.into_values().collect();
-    input.site.settle_defaults(cx, draft, input.look);
+    input.site.apply_defaults(cx, draft, input.look);
 }
 
 /// Merges the DNS providers (jaco.yaml overrides `x-jaco`) and collects their secrets.
 fn merge_dns_providers(
-    cx: &mut Cx,
-    overlay: &mut Cluster,
-    extension: &mut Cluster,
-    objects: &objects::Declared,
+    cx: &mut Context,
+    overlay: &mut TopLevel,
+    extension: &mut TopLevel,
+    objects: &secrets_configs::Declared,
     secrets: &mut RouteSecrets<'_>,
 ) -> BTreeMap<String, DnsProvider> {
     let mut all = std::mem::take(&mut extension.providers);
@@ -158,24 +159,24 @@ fn merge_dns_providers(
 }
 
 /// Rejects `include`, `env_file` and other keys that the client should have resolved.
-fn refuse_unresolved(cx: &mut Cx, input: &Input<'_>) {
+fn reject_unresolved(cx: &mut Context, input: &Input<'_>) {
     let mut leftovers = Problems::default();
     crate::check_resolved(input.compose, &mut leftovers);
     cx.errors.append(&mut leftovers.errors);
 }
 
-fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<Draft> {
+fn decode_services(cx: &mut Context, input: &Input<'_>, fields: &Fields<'_>) -> Vec<Draft> {
     let Some(item) = fields.require(cx, "services") else { return Vec::new() };
     let mut drafts: Vec<Draft> = Vec::new();
-    let mut folded: BTreeMap<String, String> = BTreeMap::new();
+    let mut by_lower_case: BTreeMap<String, String> = BTreeMap::new();
     cx.containers = super::security::containers(item.node);
-    for (key, place, value) in item.entries(cx) {
+    for (key, location, value) in item.entries(cx) {
         // Service names become DNS names, which are case-insensitive.
-        if let Some(other) = folded.insert(key.to_ascii_lowercase(), key.to_owned()) {
+        if let Some(other) = by_lower_case.insert(key.to_ascii_lowercase(), key.to_owned()) {
             let message = format!("differs from service {other} only by case");
-            cx.fail(&place, Reason::Conflict, message);
+            cx.fail(&location, Reason::Conflict, message);
         }
-        drafts.push(service::decode(cx, key, &place, &value));
+        drafts.push(service::decode(cx, key, &location, &value));
     }
     let enabled = drafts.iter().any(|draft| !input.disabled.contains(draft.name.as_str()));
     if !enabled && item.is_map() {
@@ -184,7 +185,7 @@ fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<D
         } else {
             "every service is disabled by its profiles"
         };
-        cx.fail(&item.place, Reason::Required, message);
+        cx.fail(&item.location, Reason::Required, message);
     }
     drafts
 }
@@ -192,16 +193,16 @@ fn decode_services(cx: &mut Cx, input: &Input<'_>, fields: &Fields<'_>) -> Vec<D
 /// Merges service options. Precedence, highest first: jaco.yaml, the service's `x-jaco`, the
 /// top-level `x-jaco`.
 fn merge_options(
-    cx: &mut Cx,
+    cx: &mut Context,
     drafts: &mut [Draft],
-    overlay: &mut Cluster,
-    extension: &mut Cluster,
+    overlay: &mut TopLevel,
+    extension: &mut TopLevel,
     input: &Input<'_>,
 ) {
     let by_name: BTreeMap<String, usize> =
         drafts.iter().enumerate().map(|(i, draft)| (draft.name.to_string(), i)).collect();
-    let mut unknown: Vec<Spot<String>> = Vec::new();
-    let mut layer = |drafts: &mut [Draft], list: Vec<(Spot<String>, Options)>, over: bool| {
+    let mut unknown: Vec<Spanned<String>> = Vec::new();
+    let mut layer = |drafts: &mut [Draft], list: Vec<(Spanned<String>, Options)>, over: bool| {
         for (name, options) in list {
             let target = by_name.get(&name.value).and_then(|index| drafts.get_mut(*index));
             let Some(draft) = target else {
@@ -216,15 +217,15 @@ fn merge_options(
     layer(drafts, std::mem::take(&mut overlay.services), true);
     let services = Services::new(drafts, &input.disabled);
     for name in unknown {
-        graph::unknown_service(cx, &name.value, &name.place, &services);
+        dependency_graph::unknown_service(cx, &name.value, &name.location, &services);
     }
 }
 
 /// Returns the routes grouped by source, highest precedence first.
 fn route_sources(
     drafts: &mut [Draft],
-    overlay: &mut Cluster,
-    extension: &mut Cluster,
+    overlay: &mut TopLevel,
+    extension: &mut TopLevel,
     input: &Input<'_>,
 ) -> Vec<route_checks::Source> {
     let own = drafts
@@ -261,7 +262,11 @@ fn add_link_aliases(services: &Services<'_>, specs: &mut BTreeMap<ServiceName, S
 
 /// Checks that services sharing a namespace have the same replica count and placement, because they
 /// must run on the same node.
-fn check_groups(cx: &mut Cx, services: &Services<'_>, specs: &BTreeMap<ServiceName, ServiceSpec>) {
+fn check_shared_namespaces(
+    cx: &mut Context,
+    services: &Services<'_>,
+    specs: &BTreeMap<ServiceName, ServiceSpec>,
+) {
     for draft in services.iter() {
         for join in &draft.joins {
             let (Some(own), Some(other)) = (specs.get(&draft.name), specs.get(&join.value.service))
@@ -269,38 +274,38 @@ fn check_groups(cx: &mut Cx, services: &Services<'_>, specs: &BTreeMap<ServiceNa
                 continue;
             };
             let field = join.value.field;
-            let fault = if own.mode != other.mode {
-                Some("as many replicas")
+            let mismatch = if own.mode != other.mode {
+                Some("the same number of replicas")
             } else if own.placement != Default::default() && own.placement != other.placement {
                 Some("the same placement")
             } else {
                 None
             };
-            if let Some(what) = fault {
-                let message = format!("{field} needs {what} as {}", other.name);
-                cx.fail(&join.place, Reason::Conflict, message);
+            if let Some(what) = mismatch {
+                let message = format!("{field} requires {what} as {}", other.name);
+                cx.fail(&join.location, Reason::Conflict, message);
             }
         }
     }
 }
 
-fn check_names(cx: &mut Cx, deployment: &DeploymentName, services: &Services<'_>) {
+fn check_names(cx: &mut Context, deployment: &DeploymentName, services: &Services<'_>) {
     for draft in services.iter() {
         let id = jaco_model::name::replica_id(deployment, &draft.name, 0);
         // A DNS label has at most 63 bytes (RFC 1035, 2.3.4).
         if id.as_str().len() > 63 {
-            cx.warn(&draft.place, format!("replica {id} is too long for a DNS name of its own"));
+            cx.warn(&draft.location, format!("replica name {id} is too long to be a DNS name"));
         }
     }
 }
 
 /// Returns the declared networks, plus the implicit network if a service joins it.
 fn used_networks(
-    declared: BTreeMap<String, Spot<NetworkSpec>>,
+    declared: BTreeMap<String, Spanned<NetworkSpec>>,
     specs: &BTreeMap<ServiceName, ServiceSpec>,
 ) -> BTreeMap<String, NetworkSpec> {
     let mut networks: BTreeMap<String, NetworkSpec> =
-        declared.into_iter().map(|(key, spot)| (key, spot.value)).collect();
+        declared.into_iter().map(|(key, spanned)| (key, spanned.value)).collect();
     let on_default = specs.values().flat_map(|spec| &spec.container.networks);
     if on_default.into_iter().any(|attachment| attachment.network == networks::DEFAULT) {
         networks.entry(networks::DEFAULT.to_owned()).or_default();
@@ -310,8 +315,8 @@ fn used_networks(
 
 /// Returns the gated fields of each service, and checks for [`ALLOW_LABEL`] if the cluster requires
 /// it. Authorising the caller is left to the server.
-fn admit(
-    cx: &mut Cx,
+fn check_admission(
+    cx: &mut Context,
     input: &Input<'_>,
     compiled: &Compiled,
 ) -> BTreeMap<ServiceName, Vec<String>> {
@@ -324,11 +329,11 @@ fn admit(
         }
         let label = service.container.labels.get(ALLOW_LABEL).map(String::as_str);
         if input.requires_label && label != Some("true") {
-            let place = compiled.places.get(name).cloned().unwrap_or_default();
+            let location = compiled.locations.get(name).cloned().unwrap_or_default();
             let list = fields.join(", ");
             let message = format!("needs the label {ALLOW_LABEL}: \"true\" for {list}");
             cx.push(
-                Problem::new(ErrorCode::PrivilegedRequired, place.at, &place.path, message)
+                Problem::new(ErrorCode::PrivilegedRequired, location.at, &location.path, message)
                     .with("service", name)
                     .with("fields", &list)
                     .with("needs", "label"),
@@ -339,12 +344,12 @@ fn admit(
     privileged
 }
 
-fn finish(cx: Cx, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outcome {
-    let Cx { errors, warnings, mut later, mut fields, uploads, .. } = cx;
+fn finish(cx: Context, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outcome {
+    let Context { errors, warnings, mut unimplemented, mut fields, uploads, .. } = cx;
     let mut problems = Problems { files: input.files.clone(), errors, warnings };
     problems.finish();
-    later.sort_by(|a, b| (a.at, &a.path, &a.message).cmp(&(b.at, &b.path, &b.message)));
-    later.dedup();
+    unimplemented.sort_by(|a, b| (a.at, &a.path, &a.message).cmp(&(b.at, &b.path, &b.message)));
+    unimplemented.dedup();
     fields.sort_by(|a, b| (a.at, &a.path).cmp(&(b.at, &b.path)));
     fields.dedup();
     Outcome {
@@ -356,7 +361,7 @@ fn finish(cx: Cx, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outcome {
         notices: cx.notices,
         unconfirmed_routes: cx.unconfirmed_routes,
         fields,
-        not_in_version: later,
+        not_in_version: unimplemented,
         wanted: BTreeMap::new(),
         wanted_configs: BTreeMap::new(),
         privileged: BTreeMap::new(),

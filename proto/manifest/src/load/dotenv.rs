@@ -7,7 +7,7 @@ use crate::yaml::syntax;
 use std::collections::BTreeSet;
 
 /// Maximum total size of a file's values after variable expansion, in bytes.
-const MAX_VALUES: usize = 4 << 20;
+const MAX_VALUE_BYTES: usize = 4 << 20;
 
 /// Maximum key length in bytes. Matches the limit on YAML keys, which these keys become.
 const MAX_KEY: usize = 256;
@@ -20,7 +20,7 @@ const BLANKS: [char; 3] = [' ', '\t', '\u{a0}'];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EnvFormat {
     /// Supports quotes, comments and variable references.
-    Usual,
+    Standard,
     /// Everything after `=` up to the end of the line is the value.
     Raw,
     /// Like [`EnvFormat::Standard`], but keys may be label names.
@@ -56,7 +56,7 @@ pub(crate) fn parse_env(
         outer,
         seen: outer.clone(),
         used,
-        room: MAX_VALUES,
+        bytes_left: MAX_VALUE_BYTES,
     };
     let mut entries = Vec::new();
     while !reader.rest.is_empty() {
@@ -83,7 +83,7 @@ struct Reader<'a> {
     /// Variables visible to references: earlier entries of this file, overridden by `outer`.
     seen: Variables,
     used: &'a mut BTreeSet<String>,
-    room: usize,
+    bytes_left: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -100,8 +100,9 @@ impl<'a> Reader<'a> {
             self.skip_blanks();
         }
         let at = self.position();
-        let signs: &[char] = if self.format == EnvFormat::Usual { &['=', ':'] } else { &['='] };
-        let ends_key = |c: char| c.is_whitespace() || signs.contains(&c);
+        let separators: &[char] =
+            if self.format == EnvFormat::Standard { &['=', ':'] } else { &['='] };
+        let ends_key = |c: char| c.is_whitespace() || separators.contains(&c);
         let key_len = self.rest.find(ends_key).unwrap_or(self.rest.len());
         let key = self.advance(key_len);
         self.skip_blanks();
@@ -109,7 +110,7 @@ impl<'a> Reader<'a> {
             let message = format!("`{}` is not a variable name", key.escape_debug());
             return Err(Box::new(syntax(at, message)));
         }
-        if !self.rest.starts_with(signs) {
+        if !self.rest.starts_with(separators) {
             if !self.at_end_or_comment() {
                 return Err(Box::new(syntax(at, format!("expected `=` after {key}"))));
             }
@@ -123,7 +124,7 @@ impl<'a> Reader<'a> {
         }
         self.advance(1);
         let value = self.value(problems)?;
-        self.room = self.room.saturating_sub(value.len());
+        self.bytes_left = self.bytes_left.saturating_sub(value.len());
         if !self.outer.contains_key(key) {
             self.seen.insert(key.to_owned(), value.clone());
         }
@@ -139,7 +140,7 @@ impl<'a> Reader<'a> {
             EnvFormat::Labels => {
                 !key.is_empty() && key.bytes().all(|b| b.is_ascii_graphic() && b != b'#')
             }
-            EnvFormat::Usual | EnvFormat::Raw => !key.is_empty() && key.chars().all(inner),
+            EnvFormat::Standard | EnvFormat::Raw => !key.is_empty() && key.chars().all(inner),
         }
     }
 
@@ -185,7 +186,7 @@ impl<'a> Reader<'a> {
         at: Position,
         problems: &mut Problems,
     ) -> Result<String, Box<Problem>> {
-        let expanded = expand(template, &self.seen, self.room)
+        let expanded = expand(template, &self.seen, self.bytes_left)
             .map_err(|failure| Box::new(syntax(at, failure.message)))?;
         self.used.extend(expanded.used);
         if !expanded.unset.is_empty() {
@@ -236,7 +237,7 @@ impl<'a> Reader<'a> {
 }
 
 fn unterminated(at: Position) -> Box<Problem> {
-    Box::new(syntax(at, "a quote without its closing quote"))
+    Box::new(syntax(at, "missing closing quote"))
 }
 
 /// Returns the length of an unquoted value, which ends at the line end or at a `#` after
@@ -300,13 +301,13 @@ mod tests {
         );
         let entries: Vec<_> =
             entries.iter().map(|entry| format!("{}={:?}", entry.key, entry.value)).collect();
-        let faults =
+        let errors =
             problems.errors.iter().chain(&problems.warnings).map(|p| p.text("f")).collect();
-        (entries.join(" "), faults)
+        (entries.join(" "), errors)
     }
 
     #[test]
-    fn the_format() {
+    fn parses_every_syntax_variant() {
         for (text, entries) in [
             ("A=1\nB = two words \n", r#"A="1" B="two words""#),
             ("export A=1\r\n# no\r\n\r\n  C=3 # yes\r\n", r#"A="1" C="3""#),
@@ -320,7 +321,7 @@ mod tests {
             ("# old Mac\rA=1\rB=2\r", r#"A="1" B="2""#),
             ("A=x=y", r#"A="x=y""#),
         ] {
-            assert_eq!(read(text, EnvFormat::Usual), (entries.to_owned(), vec![]), "{text}");
+            assert_eq!(read(text, EnvFormat::Standard), (entries.to_owned(), vec![]), "{text}");
         }
         let raw = read("A='x' # ${B}\n", EnvFormat::Raw);
         assert_eq!(raw, (r##"A="'x' # ${B}""##.to_owned(), vec![]));
@@ -329,18 +330,18 @@ mod tests {
     }
 
     #[test]
-    fn faults_have_positions_and_reading_goes_on() {
-        let (entries, faults) =
-            read("A/=x\nBARE\nA=\"x\" y\nC=${NO}\nD=${\n E F=1\nG='x", EnvFormat::Usual);
+    fn errors_have_positions_and_parsing_continues() {
+        let (entries, errors) =
+            read("A/=x\nBARE\nA=\"x\" y\nC=${NO}\nD=${\n E F=1\nG='x", EnvFormat::Standard);
         assert_eq!(entries, r#"C="""#);
         assert_eq!(
-            faults,
+            errors,
             [
                 "f:1:1: `A/` is not a variable name",
                 "f:3:7: text after the closing quote; quote the whole value",
-                "f:5:3: `${` without its closing brace",
+                "f:5:3: `${` has no closing brace",
                 "f:6:2: expected `=` after E",
-                "f:7:3: a quote without its closing quote",
+                "f:7:3: missing closing quote",
                 "f:4:3: a variable in this value is not set and becomes empty; single quotes keep a `$`",
             ]
         );
@@ -352,7 +353,7 @@ mod tests {
         for n in 1..40 {
             text.push_str(&format!("A{n}=${{A{0}}}${{A{0}}}\n", n - 1));
         }
-        let (_, faults) = read(&text, EnvFormat::Usual);
-        assert!(faults.iter().any(|fault| fault.contains("too large")), "{faults:?}");
+        let (_, errors) = read(&text, EnvFormat::Standard);
+        assert!(errors.iter().any(|error| error.contains("too large")), "{errors:?}");
     }
 }

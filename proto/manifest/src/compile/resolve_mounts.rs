@@ -1,6 +1,6 @@
 //! Resolves the mounts of all services against the declared volumes, including `volumes_from`.
 
-use super::cx::{Cx, Spot};
+use super::context::{Context, Spanned};
 use super::mounts::MountDraft;
 use super::service::Draft;
 use super::service_index::Services;
@@ -12,22 +12,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the declared volumes plus the volumes derived from relative paths.
 pub(super) fn volumes(
-    cx: &mut Cx,
+    cx: &mut Context,
     deployment: &DeploymentName,
-    declared: BTreeMap<String, Spot<VolumeSpec>>,
+    declared: BTreeMap<String, Spanned<VolumeSpec>>,
     services: &Services<'_>,
 ) -> BTreeMap<String, VolumeSpec> {
     let is_declared: BTreeSet<String> = declared.keys().cloned().collect();
     let mut volumes: BTreeMap<String, VolumeSpec> =
-        declared.into_iter().map(|(key, spot)| (key, spot.value)).collect();
-    let mut made: BTreeMap<String, &str> = BTreeMap::new();
-    for spot in services.iter().flat_map(|draft| &draft.mounts) {
-        let MountDraft { mount, project_path, labels, .. } = &spot.value;
+        declared.into_iter().map(|(key, spanned)| (key, spanned.value)).collect();
+    let mut derived: BTreeMap<String, &str> = BTreeMap::new();
+    for spanned in services.iter().flat_map(|draft| &draft.mounts) {
+        let MountDraft { mount, project_path, labels, .. } = &spanned.value;
         let MountKind::Volume { volume: key, .. } = &mount.kind else { continue };
         if let Some(path) = project_path {
-            let first = *made.entry(key.clone()).or_insert(path);
+            let first = *derived.entry(key.clone()).or_insert(path);
             if first != path || is_declared.contains(key) {
-                cx.push(taken(spot, path, key));
+                cx.push(volume_key_conflict(spanned, path, key));
             }
             volumes.entry(key.clone()).or_insert_with(|| volumes::plain(deployment, key));
         }
@@ -41,32 +41,34 @@ pub(super) fn volumes(
 
 /// Returns the error for a path whose derived volume key is already in use. Unrelated mounts must
 /// never share a volume by accident.
-fn taken(spot: &Spot<MountDraft>, path: &str, key: &str) -> Problem {
-    let message = format!("./{path}: would become the volume {key}, which is another one already");
-    Problem::new(ErrorCode::BindMountInvalid, spot.place.at, &spot.place.path, message)
+fn volume_key_conflict(spanned: &Spanned<MountDraft>, path: &str, key: &str) -> Problem {
+    let message =
+        format!("./{path}: would become the volume {key}, but that name is already in use");
+    Problem::new(ErrorCode::BindMountInvalid, spanned.location.at, &spanned.location.path, message)
 }
 
 /// Returns the mounts of a service, including those inherited through `volumes_from`.
 pub(super) fn mounts(
-    cx: &mut Cx,
+    cx: &mut Context,
     draft: &Draft,
     services: &Services<'_>,
     volumes: &BTreeMap<String, VolumeSpec>,
 ) -> Vec<Mount> {
-    for spot in &draft.mounts {
-        check_declared(cx, spot, volumes);
+    for spanned in &draft.mounts {
+        check_declared(cx, spanned, volumes);
     }
-    let mut mounts: Vec<Mount> = draft.mounts.iter().map(|spot| spot.value.mount.clone()).collect();
+    let mut mounts: Vec<Mount> =
+        draft.mounts.iter().map(|spanned| spanned.value.mount.clone()).collect();
     // The service's own mounts take precedence over inherited mounts with the same target.
     let mut targets: BTreeSet<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
     targets.extend(draft.container.files.iter().map(|file| file.target.clone()));
     for from in &draft.volumes_from {
         let Some(source) = services.enabled(&from.value.service) else { continue };
-        if !cx.expand(&from.place, source.mounts.len()) {
+        if !cx.charge_expansion(&from.location, source.mounts.len()) {
             continue;
         }
-        for spot in &source.mounts {
-            let mut mount = spot.value.mount.clone();
+        for spanned in &source.mounts {
+            let mut mount = spanned.value.mount.clone();
             mount.read_only |= from.value.read_only;
             if targets.insert(mount.target.clone()) {
                 mounts.push(mount);
@@ -78,18 +80,18 @@ pub(super) fn mounts(
 
 /// Returns the project files that a service inherits through `volumes_from`.
 pub(super) fn inherited_files(
-    cx: &mut Cx,
+    cx: &mut Context,
     draft: &Draft,
     services: &Services<'_>,
 ) -> Vec<FileMount> {
-    let own = draft.mounts.iter().map(|spot| &spot.value.mount.target);
+    let own = draft.mounts.iter().map(|spanned| &spanned.value.mount.target);
     let mut targets: BTreeSet<_> =
         own.chain(draft.container.files.iter().map(|file| &file.target)).collect();
     let mut files = Vec::new();
     for from in &draft.volumes_from {
         let source = services
             .enabled(&from.value.service)
-            .filter(|it| cx.expand(&from.place, it.container.files.len()));
+            .filter(|it| cx.charge_expansion(&from.location, it.container.files.len()));
         for file in source.into_iter().flat_map(|it| &it.container.files) {
             if matches!(file.source, FileSource::Project(_)) && targets.insert(&file.target) {
                 files.push(FileMount {
@@ -102,9 +104,19 @@ pub(super) fn inherited_files(
     files
 }
 
-fn check_declared(cx: &mut Cx, spot: &Spot<MountDraft>, volumes: &BTreeMap<String, VolumeSpec>) {
-    let MountKind::Volume { volume, .. } = &spot.value.mount.kind else { return };
+fn check_declared(
+    cx: &mut Context,
+    spanned: &Spanned<MountDraft>,
+    volumes: &BTreeMap<String, VolumeSpec>,
+) {
+    let MountKind::Volume { volume, .. } = &spanned.value.mount.kind else { return };
     if !volumes.contains_key(volume) {
-        cx.undeclared(ErrorCode::UnknownVolume, "volume", volume, &spot.place, volumes.keys());
+        cx.undeclared(
+            ErrorCode::UnknownVolume,
+            "volume",
+            volume,
+            &spanned.location,
+            volumes.keys(),
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Decodes `acme_dns`: the DNS providers that publish a deployment's DNS-01 challenge records.
 
-use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::schema::{Schema, closed, h};
+use super::context::{Context, Fields, Item, Location, Spanned};
+use super::schema::{Schema, closed, honoured};
 use crate::Reason;
 use jaco_model::Millis;
 use jaco_model::spec::{DnsMethod, DnsProvider, TsigAlgorithm};
@@ -9,33 +9,38 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 const RFC2136: Schema = closed(&[
-    h("algorithm"),
-    h("cname"),
-    h("key_name"),
-    h("key_secret"),
-    h("propagation"),
-    h("resolvers"),
-    h("server"),
-    h("type"),
-    h("zone"),
+    honoured("algorithm"),
+    honoured("cname"),
+    honoured("key_name"),
+    honoured("key_secret"),
+    honoured("propagation"),
+    honoured("resolvers"),
+    honoured("server"),
+    honoured("type"),
+    honoured("zone"),
 ]);
 const WEBHOOK: Schema = closed(&[
-    h("cname"),
-    h("headers_secret"),
-    h("propagation"),
-    h("resolvers"),
-    h("type"),
-    h("url"),
+    honoured("cname"),
+    honoured("headers_secret"),
+    honoured("propagation"),
+    honoured("resolvers"),
+    honoured("type"),
+    honoured("url"),
 ]);
-const CLOUDFLARE: Schema =
-    closed(&[h("cname"), h("propagation"), h("resolvers"), h("token_secret"), h("type")]);
+const CLOUDFLARE: Schema = closed(&[
+    honoured("cname"),
+    honoured("propagation"),
+    honoured("resolvers"),
+    honoured("token_secret"),
+    honoured("type"),
+]);
 const ROUTE53: Schema = closed(&[
-    h("cname"),
-    h("credentials_secret"),
-    h("propagation"),
-    h("resolvers"),
-    h("type"),
-    h("zone_id"),
+    honoured("cname"),
+    honoured("credentials_secret"),
+    honoured("propagation"),
+    honoured("resolvers"),
+    honoured("type"),
+    honoured("zone_id"),
 ]);
 /// Upper bound of `propagation`; equal to the lifetime of an ACME order.
 const PROPAGATION_MAX: Millis = Millis::secs(3_600);
@@ -48,7 +53,7 @@ const NAME_MAX: usize = 63;
 #[derive(Clone, Debug)]
 pub(super) struct Provider {
     pub(super) provider: DnsProvider,
-    pub(super) secret: Option<Spot<String>>,
+    pub(super) secret: Option<Spanned<String>>,
 }
 
 #[derive(Clone, Copy)]
@@ -61,24 +66,25 @@ enum Kind {
 }
 
 /// Decodes all providers. Invalid providers are reported and skipped.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> BTreeMap<String, Provider> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, Provider> {
     let Some(item) = fields.get("acme_dns") else { return BTreeMap::new() };
     let mut providers = BTreeMap::new();
-    for (name, place, value) in item.entries(cx) {
+    for (name, location, value) in item.entries(cx) {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(is_legal) {
             let message = format!(
-                "\"{name}\" is no provider's name: 1 to {NAME_MAX} of letters, 0-9, -, _, ."
+                "\"{name}\" is not a valid provider name: use 1 to {NAME_MAX} letters, digits, \
+                 dashes, underscores or dots"
             );
-            cx.fail(&place, Reason::Format, message);
+            cx.fail(&location, Reason::Format, message);
         }
-        let made = provider(cx, &value);
-        providers.extend(made.map(|made| (name.to_owned(), made)));
+        let decoded = provider(cx, &value);
+        providers.extend(decoded.map(|decoded| (name.to_owned(), decoded)));
     }
     providers
 }
 
-fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
+fn provider(cx: &mut Context, item: &Item<'_>) -> Option<Provider> {
     let types = [
         ("cloudflare", Kind::Cloudflare),
         ("route53", Kind::Route53),
@@ -89,14 +95,14 @@ fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
     // `type` selects the schema, so it is read before the keys are checked.
     let Some(node) = item.node.get("type") else {
         if item.is_map() || item.node.is_null() {
-            cx.fail(&item.place, Reason::Required, "type is required");
+            cx.fail(&item.location, Reason::Required, "type is required");
         } else {
-            item.wrong_kind(cx, "a map");
+            item.type_error(cx, "a map");
         }
         return None;
     };
-    let place = Place { at: node.at, path: format!("{}.type", item.place.path) };
-    let kind = Item { node, place: place.clone() }.choice(cx, &types)?;
+    let location = Location { at: node.at, path: format!("{}.type", item.location.path) };
+    let kind = Item { node, location: location.clone() }.choice(cx, &types)?;
     let (fields, method, secret) = match kind {
         Kind::Cloudflare => {
             let fields = item.map(cx, &CLOUDFLARE);
@@ -119,8 +125,9 @@ fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
             (fields, method, secret.flatten())
         }
         Kind::Exec => {
-            let message = "not supported: exec providers belong into jacod.yaml; use webhook here";
-            cx.fail(&place, Reason::Unsupported, message);
+            let message =
+                "not supported: exec providers are allowed only in jacod.yaml; use webhook here";
+            cx.fail(&location, Reason::Unsupported, message);
             return None;
         }
     };
@@ -136,22 +143,22 @@ fn provider(cx: &mut Cx, item: &Item<'_>) -> Option<Provider> {
     })
 }
 
-fn cloudflare(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)> {
+fn cloudflare(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<String>)> {
     let secret = required(cx, fields, "token_secret")?;
     Some((DnsMethod::Cloudflare { token_secret: secret.value.clone() }, secret))
 }
 
-fn route53(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)> {
-    let zone_id = fields.word(cx, "zone_id");
+fn route53(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<String>)> {
+    let zone_id = fields.non_blank(cx, "zone_id");
     let secret = required(cx, fields, "credentials_secret")?;
     Some((DnsMethod::Route53 { credentials_secret: secret.value.clone(), zone_id }, secret))
 }
 
-fn rfc2136(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)> {
+fn rfc2136(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<String>)> {
     let server = required(cx, fields, "server");
     let key_name = required(cx, fields, "key_name");
     let secret = required(cx, fields, "key_secret");
-    let zone = fields.word(cx, "zone");
+    let zone = fields.non_blank(cx, "zone");
     let algorithms = TsigAlgorithm::ALL.map(|algorithm| (algorithm.name(), algorithm));
     let algorithm = fields.choice(cx, "algorithm", &algorithms).unwrap_or_default();
     let secret = secret?;
@@ -165,34 +172,35 @@ fn rfc2136(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Spot<String>)
     Some((method, secret))
 }
 
-fn webhook(cx: &mut Cx, fields: &Fields<'_>) -> Option<(DnsMethod, Option<Spot<String>>)> {
-    let secret = fields.get("headers_secret").and_then(|item| Some(item.spot(item.word(cx)?)));
+fn webhook(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Option<Spanned<String>>)> {
+    let secret =
+        fields.get("headers_secret").and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
     let item = fields.require(cx, "url")?;
-    let url = item.word(cx)?;
+    let url = item.non_blank(cx)?;
     if !url.starts_with("https://") {
-        cx.fail(&item.place, Reason::Format, format!("expected an https URL, got \"{url}\""));
+        cx.fail(&item.location, Reason::Format, format!("expected an https URL, got \"{url}\""));
         return None;
     }
     let headers_secret = secret.as_ref().map(|secret| secret.value.clone());
     Some((DnsMethod::Webhook { url, headers_secret }, secret))
 }
 
-fn required(cx: &mut Cx, fields: &Fields<'_>, key: &str) -> Option<Spot<String>> {
+fn required(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Option<Spanned<String>> {
     let item = fields.require(cx, key)?;
-    Some(item.spot(item.word(cx)?))
+    Some(item.spanned(item.non_blank(cx)?))
 }
 
-fn resolvers(cx: &mut Cx, fields: &Fields<'_>) -> Vec<SocketAddr> {
+fn resolvers(cx: &mut Context, fields: &Fields<'_>) -> Vec<SocketAddr> {
     let Some(item) = fields.get("resolvers") else { return Vec::new() };
     let mut found = Vec::new();
     for item in item.list(cx) {
         let Some(text) = item.text(cx) else { continue };
-        let alone = text.parse().map(|address| SocketAddr::new(address, PORT));
-        match text.parse().or(alone) {
+        let with_default_port = text.parse().map(|address| SocketAddr::new(address, PORT));
+        match text.parse().or(with_default_port) {
             Ok(address) => found.push(address),
             Err(_) => {
-                let message = format!("\"{text}\" is no address; expected one such as 192.0.2.1");
-                cx.fail(&item.place, Reason::Format, message);
+                let message = format!("expected an IP address such as 192.0.2.1, got \"{text}\"");
+                cx.fail(&item.location, Reason::Format, message);
             }
         }
     }

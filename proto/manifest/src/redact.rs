@@ -11,7 +11,7 @@ pub const MASKED: &str = "***";
 //~ redact
 pub fn mask(document: &mut Node) -> bool {
     // `|` rather than `||`, because both passes must run.
-    mask_secrets(document) | mask_values(document, false)
+    mask_secrets(document) | redact_values(document, false)
 }
 
 /// Redacts only inline secrets (`content`). Returns true if there were any.
@@ -20,7 +20,7 @@ pub fn mask_secrets(document: &mut Node) -> bool {
     let mut hidden = false;
     let secrets = entry_mut(document, "secrets").and_then(entries_mut);
     for content in secrets.into_iter().flatten().filter_map(|one| entry_mut(one, "content")) {
-        content.value = masked();
+        content.value = redacted_value();
         hidden = true;
     }
     hidden
@@ -33,7 +33,7 @@ pub fn looks_secret(name: &str) -> bool {
 }
 
 /// Redacts passwords in URLs and, if `are_variables`, secret `KEY: value` and `KEY=value` entries.
-fn mask_values(node: &mut Node, are_variables: bool) -> bool {
+fn redact_values(node: &mut Node, are_variables: bool) -> bool {
     let is_secret = |name: &str| are_variables && looks_secret(name);
     let mut hidden = false;
     match &mut node.value {
@@ -49,7 +49,7 @@ fn mask_values(node: &mut Node, are_variables: bool) -> bool {
             *text = shown;
         }
         Value::List(items) => {
-            items.iter_mut().for_each(|it| hidden |= mask_values(it, are_variables))
+            items.iter_mut().for_each(|it| hidden |= redact_values(it, are_variables))
         }
         Value::Map(entries) => {
             for Entry { key, value, .. } in entries {
@@ -57,10 +57,10 @@ fn mask_values(node: &mut Node, are_variables: bool) -> bool {
                 let has_variables = matches!(key.as_str(), "environment" | "args")
                     || (key.starts_with("x-") && key != "x-jaco");
                 if is_secret(key) && value.text().is_some() {
-                    value.value = masked();
+                    value.value = redacted_value();
                     hidden = true;
                 }
-                hidden |= mask_values(value, are_variables || has_variables);
+                hidden |= redact_values(value, are_variables || has_variables);
             }
         }
     }
@@ -83,7 +83,7 @@ fn without_passwords(text: &str) -> String {
     parts.join("://")
 }
 
-fn masked() -> Value {
+fn redacted_value() -> Value {
     Value::Scalar { text: MASKED.to_owned(), plain: false }
 }
 
@@ -109,7 +109,7 @@ mod tests {
     use crate::{emit, parse_document};
 
     #[test]
-    fn a_secret_that_is_written_out_is_hidden() {
+    fn inline_secrets_are_redacted() {
         let text = "secrets: {cert: {content: hush}, other: {file: ./x}}";
         let mut document = parse_document(text, "compose.yaml").unwrap();
         assert!(mask(&mut document));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_in_addresses_and_anchors_are_hidden() {
+    fn passwords_in_urls_and_anchors_are_redacted() {
         let text = "x-env: &env {DB_PASS: hush, URL: 'pg://u:hush@/hush@db/x'}\n\
                     services: {keycloak: {image: 'a:1@sha256:0', environment: *env, \
                     command: 'run redis://:hush@cache http://web:80 a@b', \

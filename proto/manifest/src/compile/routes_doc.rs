@@ -91,14 +91,15 @@ fn examples_of_the_manual_do_what_they_show() {
     for block in page.split("```yaml\n").skip(1) {
         let example = block.split("```").next().unwrap();
         let outcome = compiled(&overlay(example));
-        let faults = outcome.problems.errors.iter().chain(&outcome.problems.warnings);
-        let faults: Vec<_> = faults.chain(&outcome.not_in_version).map(|p| p.text("")).collect();
-        assert!(faults.is_empty(), "{example}{faults:#?}");
+        let problems = outcome.problems.errors.iter().chain(&outcome.problems.warnings);
+        let problems: Vec<_> =
+            problems.chain(&outcome.not_in_version).map(|p| p.text("")).collect();
+        assert!(problems.is_empty(), "{example}{problems:#?}");
         used.extend(outcome.fields.iter().map(|field| without_indices(&field.path)));
         writeln!(shown, "{example}---").unwrap();
         for (path, value) in options(&outcome) {
-            let usual = bare.get(&path.replace(|c: char| c.is_ascii_digit(), "0"));
-            if usual != Some(&value) {
+            let default = bare.get(&path.replace(|c: char| c.is_ascii_digit(), "0"));
+            if default != Some(&value) {
                 writeln!(shown, "{path}: {value}").unwrap();
             }
         }

@@ -3,7 +3,7 @@
 //! Compiles a manifest that contains every kind of map and lists the keys of each schema, with
 //! types and defaults if the schema has them.
 
-use super::cx::MAPS;
+use super::context::MAPS;
 use super::schema::{Key, Schema, Treatment};
 use super::{Input, compile};
 use crate::interface::check;
@@ -94,9 +94,9 @@ pub(super) fn maps() -> Vec<(&'static str, String, Schema)> {
     // jaco.yaml has the keys of the top-level x-jaco.
     input.overlay = other.get("x-jaco");
     compile(&input);
-    let maps = MAPS.take().into_iter().map(|(place, schema)| {
-        let path = place.path.split('.').map(general).collect::<Vec<_>>().join(".");
-        (FILES[usize::from(place.at.file.0)], path, schema)
+    let maps = MAPS.take().into_iter().map(|(location, schema)| {
+        let path = location.path.split('.').map(generalise).collect::<Vec<_>>().join(".");
+        (FILES[usize::from(location.at.file.0)], path, schema)
     });
     maps.collect()
 }
@@ -113,7 +113,7 @@ fn keys_of_manifests_stay() {
 }
 
 /// Generalises a path segment: `any2` becomes `*`, and `ports[0]` becomes `ports[]`.
-fn general(part: &str) -> String {
+fn generalise(part: &str) -> String {
     if part.starts_with("any") {
         return "*".to_owned();
     }

@@ -1,22 +1,22 @@
 //! Decodes a service's Docker `healthcheck`.
 
-use super::cx::{Cx, Fields, Item};
-use super::schema::{Schema, compose, h, hn};
+use super::context::{Context, Fields, Item};
+use super::schema::{Schema, compose, honoured, honoured_with};
 use crate::Reason;
 use jaco_model::spec::{Healthcheck, HealthcheckTest};
 
 const HEALTHCHECK: Schema = compose(&[
-    h("disable"),
-    h("interval"),
-    h("retries"),
-    hn("start_interval", "needs engine API 1.44"),
-    h("start_period"),
-    h("test"),
-    h("timeout"),
+    honoured("disable"),
+    honoured("interval"),
+    honoured("retries"),
+    honoured_with("start_interval", "needs engine API 1.44"),
+    honoured("start_period"),
+    honoured("test"),
+    honoured("timeout"),
 ]);
 
 /// Decodes `healthcheck`.
-pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Healthcheck> {
+pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Healthcheck> {
     let item = service.get("healthcheck")?;
     let fields = item.map(cx, &HEALTHCHECK);
     if fields.is_empty() {
@@ -35,9 +35,9 @@ pub(super) fn decode(cx: &mut Cx, service: &Fields<'_>) -> Option<Healthcheck> {
     })
 }
 
-fn test(cx: &mut Cx, item: &Item<'_>) -> Option<HealthcheckTest> {
+fn test(cx: &mut Context, item: &Item<'_>) -> Option<HealthcheckTest> {
     if item.is_scalar() {
-        let line = item.word(cx)?;
+        let line = item.non_blank(cx)?;
         return Some(if line == "NONE" {
             HealthcheckTest::Disabled
         } else {
@@ -53,17 +53,22 @@ fn test(cx: &mut Cx, item: &Item<'_>) -> Option<HealthcheckTest> {
         ("CMD-SHELL", [_, _, ..]) => {
             let message =
                 "the shell runs only the first word after CMD-SHELL; join them, or use CMD";
-            cx.warn(&item.place, message);
+            cx.warn(&item.location, message);
             let shell = ["/bin/sh", "-c"].map(str::to_owned);
             Some(HealthcheckTest::Command([&shell, rest].concat()))
         }
         ("CMD" | "CMD-SHELL", []) => {
-            cx.fail(&item.place, Reason::Format, format!("{kind} needs a program"));
+            cx.fail(
+                &item.location,
+                Reason::Format,
+                format!("{kind} must be followed by a command"),
+            );
             None
         }
         _ => {
-            let message = format!("a test list starts with CMD, CMD-SHELL or NONE, got \"{kind}\"");
-            cx.fail(&item.place, Reason::Format, message);
+            let message =
+                format!("a test list must start with CMD, CMD-SHELL or NONE, got \"{kind}\"");
+            cx.fail(&item.location, Reason::Format, message);
             None
         }
     }

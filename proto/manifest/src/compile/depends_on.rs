@@ -1,13 +1,14 @@
 //! Decodes `depends_on` and `links` of a service.
 
-use super::cx::{Cx, Fields, Item, Place, Spot};
-use super::schema::{Schema, compose, h};
+use super::context::{Context, Fields, Item, Location, Spanned};
+use super::schema::{Schema, compose, honoured};
 use super::service::Link;
 use crate::Problem;
 use jaco_model::spec::{Condition, Dependency};
 use jaco_model::{ErrorCode, ServiceName};
 
-const DEPENDENCY: Schema = compose(&[h("condition"), h("required"), h("restart")]);
+const DEPENDENCY: Schema =
+    compose(&[honoured("condition"), honoured("required"), honoured("restart")]);
 const CONDITIONS: [(&str, Condition); 3] = [
     ("service_started", Condition::ServiceStarted),
     ("service_healthy", Condition::ServiceHealthy),
@@ -15,23 +16,23 @@ const CONDITIONS: [(&str, Condition); 3] = [
 ];
 
 /// Returns the compose spelling of a condition.
-pub(super) fn condition_word(condition: Condition) -> &'static str {
+pub(super) fn condition_name(condition: Condition) -> &'static str {
     let word = CONDITIONS.iter().find(|(_, other)| *other == condition);
     word.map_or("service_started", |(word, _)| word)
 }
 
 /// Decodes `depends_on`: a list of names, or a map with conditions.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<Dependency>> {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<Dependency>> {
     let Some(item) = fields.get("depends_on") else { return Vec::new() };
     if item.is_list() {
         let list = item.list(cx);
         return list
             .iter()
-            .filter_map(|entry| Some(entry.spot(started(&entry.word(cx)?))))
+            .filter_map(|entry| Some(entry.spanned(started(&entry.non_blank(cx)?))))
             .collect();
     }
     let entries = item.entries(cx);
-    entries.iter().map(|(name, place, value)| dependency(cx, name, place, value)).collect()
+    entries.iter().map(|(name, location, value)| dependency(cx, name, location, value)).collect()
 }
 
 /// Returns the default dependency, which the list form of `depends_on` implies.
@@ -44,7 +45,12 @@ pub(super) fn started(service: &str) -> Dependency {
     }
 }
 
-fn dependency(cx: &mut Cx, name: &str, place: &Place, item: &Item<'_>) -> Spot<Dependency> {
+fn dependency(
+    cx: &mut Context,
+    name: &str,
+    location: &Location,
+    item: &Item<'_>,
+) -> Spanned<Dependency> {
     let fields = item.map(cx, &DEPENDENCY);
     let mut dependency = started(name);
     if let Some(item) = fields.get("condition") {
@@ -52,10 +58,10 @@ fn dependency(cx: &mut Cx, name: &str, place: &Place, item: &Item<'_>) -> Spot<D
     }
     dependency.required = fields.boolean(cx, "required").unwrap_or(true);
     dependency.restart = fields.boolean(cx, "restart").unwrap_or_default();
-    Spot::new(dependency, place)
+    Spanned::new(dependency, location)
 }
 
-fn condition(cx: &mut Cx, service: &str, item: &Item<'_>) -> Option<Condition> {
+fn condition(cx: &mut Context, service: &str, item: &Item<'_>) -> Option<Condition> {
     let text = item.text(cx)?;
     if let Some((_, condition)) = CONDITIONS.iter().find(|(word, _)| *word == text) {
         return Some(*condition);
@@ -63,7 +69,7 @@ fn condition(cx: &mut Cx, service: &str, item: &Item<'_>) -> Option<Condition> {
     let words: Vec<&str> = CONDITIONS.iter().map(|(word, _)| *word).collect();
     let message = format!("unknown condition \"{text}\", expected one of {}", words.join(", "));
     let code = ErrorCode::UnsupportedDependsOnCondition;
-    let mut problem = Problem::new(code, item.place.at, &item.place.path, message)
+    let mut problem = Problem::new(code, item.location.at, &item.location.path, message)
         .with("depends_on", service)
         .with("condition", text);
     problem.suggestion = cx.nearest(text, words);
@@ -72,16 +78,16 @@ fn condition(cx: &mut Cx, service: &str, item: &Item<'_>) -> Option<Condition> {
 }
 
 /// Decodes `links`: `service[:alias]`.
-pub(super) fn decode_links(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<Link>> {
+pub(super) fn decode_links(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<Link>> {
     let Some(item) = fields.get("links") else { return Vec::new() };
     item.list(cx).iter().filter_map(|entry| link(cx, entry)).collect()
 }
 
-fn link(cx: &mut Cx, item: &Item<'_>) -> Option<Spot<Link>> {
-    let text = item.word(cx)?;
+fn link(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<Link>> {
+    let text = item.non_blank(cx)?;
     let (service, alias) = match text.split_once(':') {
         Some((service, alias)) => (service, Some(alias.to_owned())),
         None => (text.as_str(), None),
     };
-    Some(item.spot(Link { service: ServiceName::new(service), alias }))
+    Some(item.spanned(Link { service: ServiceName::new(service), alias }))
 }

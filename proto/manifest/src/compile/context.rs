@@ -21,10 +21,10 @@ pub struct Field {
 
 /// Collects the diagnostics and side outputs of one compilation.
 #[derive(Debug, Default)]
-pub(super) struct Cx {
+pub(super) struct Context {
     pub(super) errors: Vec<Problem>,
     pub(super) warnings: Vec<Problem>,
-    pub(super) later: Vec<Problem>,
+    pub(super) unimplemented: Vec<Problem>,
     pub(super) notices: Vec<String>,
     pub(super) unconfirmed_routes: Vec<(String, String)>,
     pub(super) fields: Vec<Field>,
@@ -39,7 +39,7 @@ pub(super) struct Cx {
 #[cfg(test)]
 thread_local! {
     /// Every map that was decoded, with its schema.
-    pub(super) static MAPS: std::cell::RefCell<Vec<(Place, Schema)>> = const {
+    pub(super) static MAPS: std::cell::RefCell<Vec<(Location, Schema)>> = const {
         std::cell::RefCell::new(Vec::new())
     };
 }
@@ -51,48 +51,48 @@ const EXPANDED_MAX: usize = 10_000;
 
 /// The position and field path that a diagnostic refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) at: Position,
     pub(super) path: String,
 }
 
 /// A decoded value with its source location.
 #[derive(Clone, Debug)]
-pub(super) struct Spot<T> {
+pub(super) struct Spanned<T> {
     pub(super) value: T,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
 /// A YAML node with its source location.
 #[derive(Clone, Debug)]
 pub(super) struct Item<'n> {
     pub(super) node: &'n Node,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
 /// A map whose keys were checked against a schema.
 #[derive(Clone, Debug)]
 pub(super) struct Fields<'n> {
     node: &'n Node,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
-impl Cx {
-    pub(super) fn fail(&mut self, place: &Place, reason: Reason, message: impl Into<String>) {
-        self.errors.push(Problem::invalid(place.at, &place.path, reason, message));
+impl Context {
+    pub(super) fn fail(&mut self, location: &Location, reason: Reason, message: impl Into<String>) {
+        self.errors.push(Problem::invalid(location.at, &location.path, reason, message));
     }
 
     pub(super) fn push(&mut self, problem: Problem) {
         self.errors.push(problem);
     }
 
-    pub(super) fn warn(&mut self, place: &Place, message: impl Into<String>) {
+    pub(super) fn warn(&mut self, location: &Location, message: impl Into<String>) {
         let code = ErrorCode::ValidationFailed;
-        self.warnings.push(Problem::new(code, place.at, &place.path, message));
+        self.warnings.push(Problem::new(code, location.at, &location.path, message));
     }
 
-    pub(super) fn notice(&mut self, place: &Place, message: &str) {
-        self.notices.push(format!("{}: {message}", place.path));
+    pub(super) fn notice(&mut self, location: &Location, message: &str) {
+        self.notices.push(format!("{}: {message}", location.path));
     }
 
     /// Returns the candidate closest to `word`. Gives up once there are far more errors than will
@@ -103,51 +103,56 @@ impl Cx {
         candidates: impl IntoIterator<Item = &'c str>,
     ) -> Option<String> {
         let candidates = candidates.into_iter().take(CANDIDATES_MAX);
-        if self.is_reported() { nearest(word, candidates) } else { None }
+        if self.will_be_reported() { nearest(word, candidates) } else { None }
     }
 
     /// Returns true if the next error is likely to be shown to the user.
-    fn is_reported(&self) -> bool {
+    fn will_be_reported(&self) -> bool {
         self.errors.len() < 2 * Problems::MAX_REPORTED
     }
 
     /// Counts `count` ports or mounts against [`EXPANDED_MAX`]. Returns false if the limit is
     /// exceeded, which is reported once.
-    pub(super) fn expand(&mut self, place: &Place, count: usize) -> bool {
+    pub(super) fn charge_expansion(&mut self, location: &Location, count: usize) -> bool {
         self.expanded = self.expanded.saturating_add(count);
         let fits = self.expanded <= EXPANDED_MAX;
         if !fits && !self.overflowed {
             self.overflowed = true;
             let message = format!("the deployment has more than {EXPANDED_MAX} ports and mounts");
-            self.fail(place, Reason::Range, message);
+            self.fail(location, Reason::Range, message);
         }
         fits
     }
 
     /// Records the use of a feature that is validated but not implemented.
-    pub(super) fn later(&mut self, place: &Place, what: &str) {
+    pub(super) fn not_implemented(&mut self, location: &Location, what: &str) {
         let message = format!("{what} is not in this version yet");
-        self.later.push(Problem::invalid(place.at, &place.path, Reason::Unsupported, message));
+        self.unimplemented.push(Problem::invalid(
+            location.at,
+            &location.path,
+            Reason::Unsupported,
+            message,
+        ));
     }
 
     /// Reports a value that is not one of `words`.
-    pub(super) fn unknown_word(&mut self, place: &Place, word: &str, words: &[&str]) {
+    pub(super) fn unknown_value(&mut self, location: &Location, word: &str, words: &[&str]) {
         let message = format!("unknown value \"{word}\", expected one of {}", words.join(", "));
-        let mut problem = Problem::invalid(place.at, &place.path, Reason::Unknown, message);
+        let mut problem = Problem::invalid(location.at, &location.path, Reason::Unknown, message);
         problem.suggestion = self.nearest(word, words.iter().copied());
         self.push(problem);
     }
 
     fn check_key(&mut self, path: &str, entry: &Entry, schema: &Schema) {
-        let place = Place { at: entry.key_at, path: join(path, &entry.key) };
+        let location = Location { at: entry.key_at, path: join(path, &entry.key) };
         let Some(key) = schema.find(&entry.key) else {
-            return self.check_unknown(&place, &entry.key, schema);
+            return self.check_unknown(&location, &entry.key, schema);
         };
         self.fields.push(Field {
-            path: place.path.clone(),
+            path: location.path.clone(),
             treatment: key.treatment,
             note: key.note,
-            at: place.at,
+            at: location.at,
         });
         // An empty or false value has no effect, so it needs no diagnostic.
         let is_off = is_blank(&entry.value) || matches!(entry.value.text(), Some("" | "false"));
@@ -155,19 +160,20 @@ impl Cx {
             return;
         }
         match key.treatment {
-            Treatment::Ignored => self.warn(&place, format!("ignored: {}", key.note)),
-            Treatment::Refused => self.refuse(&place, key),
+            Treatment::Ignored => self.warn(&location, format!("ignored: {}", key.note)),
+            Treatment::Refused => self.refuse(&location, key),
             Treatment::Honoured | Treatment::Client | Treatment::Silent | Treatment::Gated => {}
         }
     }
 
-    fn check_unknown(&mut self, place: &Place, key: &str, schema: &Schema) {
+    fn check_unknown(&mut self, location: &Location, key: &str, schema: &Schema) {
         if schema.extensions && key.starts_with("x-") {
-            let (path, treatment, note) = (place.path.clone(), Treatment::Silent, "extension");
-            return self.fields.push(Field { path, treatment, note, at: place.at });
+            let (path, treatment, note) = (location.path.clone(), Treatment::Silent, "extension");
+            return self.fields.push(Field { path, treatment, note, at: location.at });
         }
-        let mut problem = Problem::invalid(place.at, &place.path, Reason::Unknown, "unknown field");
-        if self.is_reported() {
+        let mut problem =
+            Problem::invalid(location.at, &location.path, Reason::Unknown, "unknown field");
+        if self.will_be_reported() {
             problem.suggestion = schema.suggestion(key);
             // A long list of keys would bury the suggestion.
             let is_listed = schema.is_short() || problem.suggestion.is_none();
@@ -178,51 +184,51 @@ impl Cx {
         self.push(problem);
     }
 
-    fn refuse(&mut self, place: &Place, key: &Key) {
+    fn refuse(&mut self, location: &Location, key: &Key) {
         if !key.legacy {
             let message = format!("not supported: {}", key.note);
-            return self.fail(place, Reason::Unsupported, message);
+            return self.fail(location, Reason::Unsupported, message);
         }
-        let message = format!("key of an old file format; use {}", key.note);
+        let message = format!("legacy compose key; use {}", key.note);
         self.push(
-            Problem::new(ErrorCode::LegacyComposeField, place.at, &place.path, message)
+            Problem::new(ErrorCode::LegacyComposeField, location.at, &location.path, message)
                 .with("modern_equivalent", key.note),
         );
     }
 }
 
-impl<T> Spot<T> {
-    pub(super) fn new(value: T, place: &Place) -> Spot<T> {
-        Spot { value, place: place.clone() }
+impl<T> Spanned<T> {
+    pub(super) fn new(value: T, location: &Location) -> Spanned<T> {
+        Spanned { value, location: location.clone() }
     }
 }
 
 impl<'n> Item<'n> {
     pub(super) fn root(node: &'n Node) -> Item<'n> {
-        Item { node, place: Place { at: node.at, path: String::new() } }
+        Item { node, location: Location { at: node.at, path: String::new() } }
     }
 
     /// Checks a map's keys against `schema`. A scalar or list is reported and treated as an empty
     /// map.
-    pub(super) fn map(&self, cx: &mut Cx, schema: &Schema) -> Fields<'n> {
+    pub(super) fn map(&self, cx: &mut Context, schema: &Schema) -> Fields<'n> {
         #[cfg(test)]
-        MAPS.with_borrow_mut(|maps| maps.push((self.place.clone(), *schema)));
+        MAPS.with_borrow_mut(|maps| maps.push((self.location.clone(), *schema)));
         match &self.node.value {
             Value::Map(entries) => {
                 for entry in entries {
-                    cx.check_key(&self.place.path, entry, schema);
+                    cx.check_key(&self.location.path, entry, schema);
                 }
             }
             Value::Null => {}
-            Value::Scalar { .. } | Value::List(_) => self.no_map(cx, schema),
+            Value::Scalar { .. } | Value::List(_) => self.report_not_a_map(cx, schema),
         }
-        Fields { node: self.node, place: self.place.clone() }
+        Fields { node: self.node, location: self.location.clone() }
     }
 
-    fn no_map(&self, cx: &mut Cx, schema: &Schema) {
+    fn report_not_a_map(&self, cx: &mut Context, schema: &Schema) {
         let message = format!("expected a map, got {}", self.node.kind());
-        let place = &self.place;
-        let mut problem = Problem::invalid(place.at, &place.path, Reason::Type, message);
+        let location = &self.location;
+        let mut problem = Problem::invalid(location.at, &location.path, Reason::Type, message);
         if schema.is_short() {
             problem = problem.with_known(schema.known(""));
         }
@@ -230,31 +236,31 @@ impl<'n> Item<'n> {
     }
 
     /// Returns key, key location and value of each entry in a map with user-defined keys.
-    pub(super) fn entries(&self, cx: &mut Cx) -> Vec<(&'n str, Place, Item<'n>)> {
+    pub(super) fn entries(&self, cx: &mut Context) -> Vec<(&'n str, Location, Item<'n>)> {
         match &self.node.value {
             Value::Map(entries) => entries.iter().map(|entry| self.entry(entry)).collect(),
             Value::Null => Vec::new(),
             Value::Scalar { .. } | Value::List(_) => {
-                self.wrong_kind(cx, "a map");
+                self.type_error(cx, "a map");
                 Vec::new()
             }
         }
     }
 
-    fn entry(&self, entry: &'n Entry) -> (&'n str, Place, Item<'n>) {
-        let path = join(&self.place.path, &entry.key);
-        let key = Place { at: entry.key_at, path: path.clone() };
-        let value = Item { node: &entry.value, place: Place { at: entry.value.at, path } };
+    fn entry(&self, entry: &'n Entry) -> (&'n str, Location, Item<'n>) {
+        let path = join(&self.location.path, &entry.key);
+        let key = Location { at: entry.key_at, path: path.clone() };
+        let value = Item { node: &entry.value, location: Location { at: entry.value.at, path } };
         (&entry.key, key, value)
     }
 
     /// Returns the elements of a list. A scalar or map is reported.
-    pub(super) fn list(&self, cx: &mut Cx) -> Vec<Item<'n>> {
+    pub(super) fn list(&self, cx: &mut Context) -> Vec<Item<'n>> {
         match &self.node.value {
             Value::List(nodes) => self.elements(nodes),
             Value::Null => Vec::new(),
             Value::Scalar { .. } | Value::Map(_) => {
-                self.wrong_kind(cx, "a list");
+                self.type_error(cx, "a list");
                 Vec::new()
             }
         }
@@ -272,14 +278,14 @@ impl<'n> Item<'n> {
     fn elements(&self, nodes: &'n [Node]) -> Vec<Item<'n>> {
         let item = |(index, node): (usize, &'n Node)| Item {
             node,
-            place: Place { at: node.at, path: format!("{}[{index}]", self.place.path) },
+            location: Location { at: node.at, path: format!("{}[{index}]", self.location.path) },
         };
         nodes.iter().enumerate().map(item).collect()
     }
 
-    pub(super) fn wrong_kind(&self, cx: &mut Cx, wanted: &str) {
+    pub(super) fn type_error(&self, cx: &mut Context, wanted: &str) {
         let message = format!("expected {wanted}, got {}", self.node.kind());
-        cx.fail(&self.place, Reason::Type, message);
+        cx.fail(&self.location, Reason::Type, message);
     }
 
     pub(super) fn is_scalar(&self) -> bool {
@@ -295,8 +301,8 @@ impl<'n> Item<'n> {
     }
 
     /// Attaches this item's location to `value`.
-    pub(super) fn spot<T>(&self, value: T) -> Spot<T> {
-        Spot::new(value, &self.place)
+    pub(super) fn spanned<T>(&self, value: T) -> Spanned<T> {
+        Spanned::new(value, &self.location)
     }
 }
 
@@ -304,7 +310,10 @@ impl<'n> Fields<'n> {
     /// Returns the value of `key`. Null counts as absent.
     pub(super) fn get(&self, key: &str) -> Option<Item<'n>> {
         let node = self.node.get(key).filter(|node| !node.is_null())?;
-        Some(Item { node, place: Place { at: node.at, path: join(&self.place.path, key) } })
+        Some(Item {
+            node,
+            location: Location { at: node.at, path: join(&self.location.path, key) },
+        })
     }
 
     pub(super) fn has(&self, key: &str) -> bool {
@@ -312,11 +321,11 @@ impl<'n> Fields<'n> {
     }
 
     /// Like `get`, but reports an error if the key is absent.
-    pub(super) fn require(&self, cx: &mut Cx, key: &str) -> Option<Item<'n>> {
+    pub(super) fn require(&self, cx: &mut Context, key: &str) -> Option<Item<'n>> {
         let found = self.get(key);
         if found.is_none() {
             let message = format!("{key} is required");
-            cx.fail(&self.place, Reason::Required, message);
+            cx.fail(&self.location, Reason::Required, message);
         }
         found
     }

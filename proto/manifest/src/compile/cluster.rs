@@ -1,7 +1,7 @@
 //! The cluster that a manifest is compiled for, and the defaults that depend on it.
 
 use super::PathKind;
-use super::cx::{Cx, Place};
+use super::context::{Context, Location};
 use super::deploy::default_restart;
 use super::service::Draft;
 use crate::Problem;
@@ -49,49 +49,55 @@ impl Default for Site<'_> {
 }
 
 impl Site<'_> {
-    pub(super) fn is_current(&self) -> bool {
+    pub(super) fn has_compose_level(&self) -> bool {
         self.level >= level::COMPOSE
     }
 
     /// Returns true if the feature level allows `feature`; otherwise reports an error.
-    pub(super) fn require_level(&self, cx: &mut Cx, place: &Place, feature: &str) -> bool {
-        if !self.is_current() {
+    pub(super) fn require_level(
+        &self,
+        cx: &mut Context,
+        location: &Location,
+        feature: &str,
+    ) -> bool {
+        if !self.has_compose_level() {
             let (needed, version) = (level::COMPOSE, level::first_version(level::COMPOSE));
             let message = format!(
-                "{feature} needs feature level {needed}; when all members run {version}: jaco cluster feature raise"
+                "{feature} needs feature level {needed}; when all members run {version}: jaco \
+                 cluster feature raise"
             );
-            cx.push(Problem::new(ErrorCode::VersionSkew, place.at, &place.path, message));
+            cx.push(Problem::new(ErrorCode::VersionSkew, location.at, &location.path, message));
         }
-        self.is_current()
+        self.has_compose_level()
     }
 
     /// Applies the defaults that depend on the feature level, so that nodes of different versions
     /// compile a manifest identically.
-    pub(super) fn settle_defaults(
+    pub(super) fn apply_defaults(
         &self,
-        cx: &mut Cx,
+        cx: &mut Context,
         draft: &mut Draft,
-        look: Option<&dyn Fn(&str) -> PathKind>,
+        path_kind: Option<&dyn Fn(&str) -> PathKind>,
     ) {
         let running = self.current.and_then(|spec| spec.services.get(&draft.name));
         // Keep the policy of a deployed service: a worker that exits after some jobs may rely on
         // being restarted.
         let restarts_always =
             running.is_some_and(|it| it.restart.condition == RestartCondition::Any);
-        if self.is_current() && draft.may_complete && !restarts_always {
+        if self.has_compose_level() && draft.may_complete && !restarts_always {
             draft.restart.get_or_insert_with(|| default_restart(RestartCondition::UnlessCompleted));
         }
-        for spot in &mut draft.mounts {
-            let target = &spot.value.mount.target;
+        for spanned in &mut draft.mounts {
+            let target = &spanned.value.mount.target;
             let before =
                 running.and_then(|it| it.container.mounts.iter().find(|it| it.target == *target));
-            match &mut spot.value.mount.kind {
+            match &mut spanned.value.mount.kind {
                 MountKind::Bind { source, create_host_path, .. }
-                    if spot.value.creates_by_default =>
+                    if spanned.value.creates_by_default =>
                 {
-                    let path = spot.value.project_path.as_ref();
+                    let path = spanned.value.project_path.as_ref();
                     *create_host_path = match before.map(|it| &it.kind) {
-                        _ if !self.is_current() => false,
+                        _ if !self.has_compose_level() => false,
                         // Keep the deployed value, because changing it would replace the container.
                         Some(MountKind::Bind { source: old, create_host_path, .. })
                             if !self.rebinds
@@ -102,19 +108,21 @@ impl Site<'_> {
                         // A path that has content must not be created empty on another node.
                         _ => {
                             draft.deploy.is_global() && path.is_none()
-                                || !look.is_some_and(|look| {
+                                || !path_kind.is_some_and(|path_kind| {
                                     matches!(
-                                        look(path.unwrap_or(source)),
+                                        path_kind(path.unwrap_or(source)),
                                         PathKind::File(_) | PathKind::NonEmptyDir
                                     )
                                 })
                         }
                     };
                 }
-                MountKind::Tmpfs { options, .. } if !self.is_current() && !options.is_empty() => {
+                MountKind::Tmpfs { options, .. }
+                    if !self.has_compose_level() && !options.is_empty() =>
+                {
                     let options = std::mem::take(options).join(",");
                     cx.warn(
-                        &spot.place,
+                        &spanned.location,
                         format!("ignored below feature level {}: {options}", level::COMPOSE),
                     );
                 }

@@ -3,7 +3,7 @@
 //! The forms listed for a field are those that `testdata/compose` compares with docker compose.
 
 use super::schema::{Key, Treatment};
-use super::{interface, service_keys};
+use super::{interface_test, service_keys};
 use crate::node::{FileId, Node};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -66,8 +66,8 @@ fn page() -> String {
             }
         }
     }
-    page.push_str("\n## Old spellings\n\nRefused with `legacy_compose_field`.\n");
-    page.push_str("\n| field | write instead |\n|---|---|\n");
+    page.push_str("\n## Legacy fields\n\nThese are rejected with `legacy_compose_field`.\n");
+    page.push_str("\n| field | replacement |\n|---|---|\n");
     for key in service_keys::SERVICE.keys.iter().filter(|key| key.legacy) {
         line(&mut page, &[&format!("`{}`", key.name), &format!("`{}`", key.note)]);
     }
@@ -76,9 +76,9 @@ fn page() -> String {
 
 /// Returns all compose keys by path, except legacy keys and `x-jaco`.
 fn fields() -> BTreeMap<String, &'static Key> {
-    let maps = interface::maps().into_iter().filter(|(file, ..)| *file == "compose.yaml");
+    let maps = interface_test::maps().into_iter().filter(|(file, ..)| *file == "compose.yaml");
     let keys = maps.flat_map(|(_, path, schema)| {
-        schema.keys.iter().map(move |key| (super::cx::join(&path, key.name), key))
+        schema.keys.iter().map(move |key| (super::context::join(&path, key.name), key))
     });
     keys.filter(|(path, key)| !key.legacy && !path.contains("x-jaco")).collect()
 }

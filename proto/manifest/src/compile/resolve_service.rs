@@ -1,11 +1,11 @@
 //! Turns a service draft into a spec: applies precedence and defaults, and checks rules that span
 //! several fields.
 
-use super::cx::{Cx, Place, Spot};
+use super::context::{Context, Location, Spanned};
 use super::deploy::{Policy, default_restart};
 use super::networks;
-use super::options::Options;
 use super::service::Draft;
+use super::service_options::Options;
 use crate::{Problem, Reason};
 use jaco_model::spec::{
     FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
@@ -19,13 +19,13 @@ use std::collections::BTreeMap;
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
 
 /// The deployment's top-level networks and volumes.
-pub(super) struct World<'a> {
-    pub(super) networks: &'a BTreeMap<String, Spot<NetworkSpec>>,
+pub(super) struct Declarations<'a> {
+    pub(super) networks: &'a BTreeMap<String, Spanned<NetworkSpec>>,
     pub(super) volumes: &'a BTreeMap<String, VolumeSpec>,
 }
 
 /// Properties of a service from which several defaults are derived.
-struct Facts {
+struct ServiceTraits {
     mode: ServiceMode,
     local_volume: bool,
     /// A local volume that may not be recreated on another node.
@@ -39,23 +39,23 @@ struct Facts {
 
 /// Resolves every default of one service.
 pub(super) fn resolve(
-    cx: &mut Cx,
+    cx: &mut Context,
     draft: &Draft,
     options: &Options,
     mounts: Vec<Mount>,
-    world: &World<'_>,
+    declarations: &Declarations<'_>,
 ) -> ServiceSpec {
     let placement = placement(cx, draft, options);
     let mode = mode(cx, draft, options, placement.policy);
-    let facts = Facts::of(draft, options, mode, &mounts, world);
+    let traits = ServiceTraits::of(draft, options, mode, &mounts, declarations);
     let mut container = draft.container.clone();
     container.mounts = mounts;
-    container.networks = attachments(cx, draft, options, world);
-    let probe = options.probe.as_ref().map(|probe| named_probe(&probe.value, &draft.name));
-    let update = policy(&draft.deploy.update, options, &facts, FailureAction::Rollback);
-    let rollback = policy(&draft.deploy.rollback, options, &facts, FailureAction::Pause);
-    check_orders(cx, draft, options, &facts);
-    check_one_replica(cx, draft, mode);
+    container.networks = attachments(cx, draft, options, declarations);
+    let probe = options.probe.as_ref().map(|probe| with_default_host(&probe.value, &draft.name));
+    let update = policy(&draft.deploy.update, options, &traits, FailureAction::Rollback);
+    let rollback = policy(&draft.deploy.rollback, options, &traits, FailureAction::Pause);
+    check_orders(cx, draft, options, &traits);
+    check_mac_address(cx, draft, mode);
     check_pinned(cx, draft, &placement, mode);
     ServiceSpec {
         start_limit: value(&options.start_limit)
@@ -65,10 +65,10 @@ pub(super) fn resolve(
         depends_on: Vec::new(),
         ports: draft.ports.iter().map(|port| port.value.clone()).collect(),
         labels: draft.deploy.labels.clone(),
-        on_node_loss: facts.node_loss(value(&options.on_node_loss)),
-        singleton: facts.singleton,
+        on_node_loss: traits.node_loss(value(&options.on_node_loss)),
+        singleton: traits.singleton,
         partition_grace: value(&options.partition_grace).flatten(),
-        rebalance: value(&options.rebalance).unwrap_or(!facts.local_volume),
+        rebalance: value(&options.rebalance).unwrap_or(!traits.local_volume),
         name: draft.name.clone(),
         mode,
         placement,
@@ -79,8 +79,8 @@ pub(super) fn resolve(
     }
 }
 
-fn value<T: Clone>(spot: &Option<Spot<T>>) -> Option<T> {
-    spot.as_ref().map(|spot| spot.value.clone())
+fn value<T: Clone>(spanned: &Option<Spanned<T>>) -> Option<T> {
+    spanned.as_ref().map(|spanned| spanned.value.clone())
 }
 
 /// Returns `deploy.restart_policy` if set, otherwise `restart`, otherwise "always restart".
@@ -89,16 +89,16 @@ pub(super) fn restart(draft: &Draft) -> RestartPolicy {
     written.unwrap_or_else(|| default_restart(RestartCondition::Any))
 }
 
-impl Facts {
+impl ServiceTraits {
     fn of(
         draft: &Draft,
         options: &Options,
         mode: ServiceMode,
         mounts: &[Mount],
-        world: &World<'_>,
-    ) -> Facts {
+        declarations: &Declarations<'_>,
+    ) -> ServiceTraits {
         let named = mounts.iter().filter_map(|mount| match &mount.kind {
-            MountKind::Volume { volume, .. } => world.volumes.get(volume),
+            MountKind::Volume { volume, .. } => declarations.volumes.get(volume),
             MountKind::Anonymous
             | MountKind::Bind { .. }
             | MountKind::Tmpfs { .. }
@@ -106,9 +106,9 @@ impl Facts {
         });
         let (local, shared): (Vec<_>, Vec<_>) = named.partition(|volume| volume.is_node_local());
         let host_port =
-            |port: &Spot<_>| is_published(&port.value) && port.value.mode == PortMode::Host;
-        let alone = matches!(mode, ServiceMode::Replicated { replicas: 1 });
-        Facts {
+            |port: &Spanned<_>| is_published(&port.value) && port.value.mode == PortMode::Host;
+        let is_single = matches!(mode, ServiceMode::Replicated { replicas: 1 });
+        ServiceTraits {
             mode,
             local_volume: !local.is_empty(),
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
@@ -118,18 +118,18 @@ impl Facts {
             host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),
             // A single replica on network storage must not overlap with its replacement.
-            singleton: value(&options.singleton).unwrap_or(alone && !shared.is_empty()),
+            singleton: value(&options.singleton).unwrap_or(is_single && !shared.is_empty()),
         }
     }
 
     /// Names a resource that the old instance must release before a new instance can start.
-    fn exclusive(&self) -> Option<&'static str> {
+    fn exclusive_resource(&self) -> Option<&'static str> {
         [
             (self.local_volume, "a local volume"),
-            (self.host_port, "a port of mode: host"),
+            (self.host_port, "a port with mode: host"),
             (self.devices, "devices"),
             (self.singleton, "singleton: true"),
-            (self.host_folder, "a writable folder of the host"),
+            (self.host_folder, "a writable host directory"),
             (self.host_network, "network_mode: host"),
         ]
         .into_iter()
@@ -158,14 +158,19 @@ fn is_published(port: &jaco_model::spec::PortSpec) -> bool {
     port.published.is_some()
 }
 
-fn mode(cx: &mut Cx, draft: &Draft, options: &Options, placement: PlacementPolicy) -> ServiceMode {
+fn mode(
+    cx: &mut Context,
+    draft: &Draft,
+    options: &Options,
+    placement: PlacementPolicy,
+) -> ServiceMode {
     if placement == PlacementPolicy::Global {
         if let Some(replicas) = &options.replicas {
-            let message = "replicas has no meaning with placement: global";
-            cx.fail(&replicas.place, Reason::Conflict, message);
+            let message = "replicas cannot be combined with placement: global";
+            cx.fail(&replicas.location, Reason::Conflict, message);
         }
         if let Some(replicas) = &draft.deploy.replicas {
-            cx.warn(&replicas.place, "ignored: a global service has one replica on each node");
+            cx.warn(&replicas.location, "ignored: a global service has one replica on each node");
         }
         return ServiceMode::Global;
     }
@@ -173,27 +178,28 @@ fn mode(cx: &mut Cx, draft: &Draft, options: &Options, placement: PlacementPolic
         && a.value != b.value
     {
         let message = format!("differs from deploy.replicas ({})", a.value);
-        cx.fail(&b.place, Reason::Conflict, message);
+        cx.fail(&b.location, Reason::Conflict, message);
     }
     let written = options.replicas.as_ref().or(draft.deploy.replicas.as_ref());
     let replicas = written.or(draft.scale.as_ref()).map_or(1, |replicas| replicas.value);
     ServiceMode::Replicated { replicas }
 }
 
-fn placement(cx: &mut Cx, draft: &Draft, options: &Options) -> Placement {
+fn placement(cx: &mut Context, draft: &Draft, options: &Options) -> Placement {
     let native =
         if draft.deploy.is_global() { PlacementPolicy::Global } else { PlacementPolicy::Spread };
     let policy = value(&options.placement).unwrap_or(native);
     let mut hosts = value(&options.hosts).unwrap_or_default();
     match (policy, &options.hosts) {
         (PlacementPolicy::Hosts, _) if hosts.is_empty() => {
-            let place = options.placement.as_ref().map_or(&draft.place, |spot| &spot.place);
+            let location =
+                options.placement.as_ref().map_or(&draft.location, |spanned| &spanned.location);
             let message = "placement: hosts needs a non-empty list of hosts";
-            cx.fail(place, Reason::Required, message);
+            cx.fail(location, Reason::Required, message);
         }
         (PlacementPolicy::Hosts, _) | (_, None) => {}
-        (_, Some(spot)) => {
-            cx.warn(&spot.place, "ignored: hosts only counts with placement: hosts");
+        (_, Some(spanned)) => {
+            cx.warn(&spanned.location, "ignored: hosts applies only with placement: hosts");
             hosts.clear();
         }
     }
@@ -204,19 +210,20 @@ fn placement(cx: &mut Cx, draft: &Draft, options: &Options) -> Placement {
         hosts,
         constraints: value(&options.constraints).unwrap_or_else(|| deploy.constraints.clone()),
         preferences: value(&options.preferences).unwrap_or_else(|| deploy.preferences.clone()),
-        max_per_node: value(&options.max_per_node).or(deploy.max_per_node).filter(|most| *most > 0),
+        max_per_node: value(&options.max_per_node).or(deploy.max_per_node).filter(|max| *max > 0),
     }
 }
 
-fn check_pinned(cx: &mut Cx, draft: &Draft, placement: &Placement, mode: ServiceMode) {
+fn check_pinned(cx: &mut Context, draft: &Draft, placement: &Placement, mode: ServiceMode) {
     let ServiceMode::Replicated { replicas } = mode else { return };
     let hosts = u32::try_from(placement.hosts.len()).unwrap_or(u32::MAX);
     if placement.policy != PlacementPolicy::Hosts || hosts == 0 || replicas <= hosts {
         return;
     }
-    let host_port = |port: &Spot<_>| is_published(&port.value) && port.value.mode == PortMode::Host;
+    let host_port =
+        |port: &Spanned<_>| is_published(&port.value) && port.value.mode == PortMode::Host;
     let message = format!("cannot place {replicas} replicas on {hosts} pinned hosts");
-    let Place { at, path } = &draft.place;
+    let Location { at, path } = &draft.location;
     if placement.max_per_node == Some(1) || draft.ports.iter().any(host_port) {
         let names: Vec<&str> = placement.hosts.iter().map(|host| host.as_str()).collect();
         let code = ErrorCode::ReplicasExceedPinnedHosts;
@@ -227,35 +234,35 @@ fn check_pinned(cx: &mut Cx, draft: &Draft, placement: &Placement, mode: Service
                 .with("hosts", names.join(", ")),
         );
     }
-    cx.warn(&draft.place, format!("{message} without sharing a host"));
+    cx.warn(&draft.location, format!("{message} without sharing a host"));
 }
 
-fn check_one_replica(cx: &mut Cx, draft: &Draft, mode: ServiceMode) {
+fn check_mac_address(cx: &mut Context, draft: &Draft, mode: ServiceMode) {
     let several = !matches!(mode, ServiceMode::Replicated { replicas: 0 | 1 });
-    if let Some(place) = draft.mac_address_at.as_ref().filter(|_| several) {
-        let message = "not supported: one MAC address for several replicas; leave it out";
-        cx.fail(place, Reason::Unsupported, message);
+    if let Some(location) = draft.mac_address_at.as_ref().filter(|_| several) {
+        let message = "not supported: one MAC address for several replicas; remove it";
+        cx.fail(location, Reason::Unsupported, message);
     }
 }
 
 fn policy(
     written: &Policy,
     options: &Options,
-    facts: &Facts,
+    traits: &ServiceTraits,
     failure_action: FailureAction,
 ) -> UpdatePolicy {
-    let default = match facts.exclusive() {
+    let default = match traits.exclusive_resource() {
         Some(_) => UpdateOrder::StopFirst,
         None => UpdateOrder::StartFirst,
     };
     // An impossible start-first falls back to the default; `check_orders` warns about it.
-    let is_possible = |order: &&Spot<_>| {
-        order.value == UpdateOrder::StopFirst || !(facts.local_volume || facts.host_port)
+    let is_possible = |order: &&Spanned<_>| {
+        order.value == UpdateOrder::StopFirst || !(traits.local_volume || traits.host_port)
     };
     let explicit = written.order.as_ref().filter(is_possible);
     let order = explicit.map_or(default, |order| order.value);
     let parallelism = written.parallelism.unwrap_or(1);
-    let all = match facts.mode {
+    let all = match traits.mode {
         ServiceMode::Replicated { replicas } => replicas.max(1),
         ServiceMode::Global => u32::MAX,
     };
@@ -277,26 +284,28 @@ fn policy(
 }
 
 /// Reports an explicit `start-first` that cannot be honoured.
-fn check_orders(cx: &mut Cx, draft: &Draft, options: &Options, facts: &Facts) {
+fn check_orders(cx: &mut Context, draft: &Draft, options: &Options, traits: &ServiceTraits) {
     for policy in [&draft.deploy.update, &draft.deploy.rollback] {
         let Some(order) = policy.order.as_ref() else { continue };
         if order.value == UpdateOrder::StopFirst {
             continue;
         }
-        if let Some(what) = facts.exclusive().filter(|_| facts.local_volume || facts.host_port) {
+        if let Some(what) =
+            traits.exclusive_resource().filter(|_| traits.local_volume || traits.host_port)
+        {
             cx.warn(
-                &order.place,
+                &order.location,
                 format!("start-first is impossible with {what}; stop-first is used"),
             );
         } else if value(&options.singleton) == Some(true) {
             let message = "start-first is impossible with singleton: true; use stop-first";
-            cx.fail(&order.place, Reason::Conflict, message);
+            cx.fail(&order.location, Reason::Conflict, message);
         }
     }
 }
 
 /// Defaults the `Host` header of HTTP probes to the service name.
-fn named_probe(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
+fn with_default_host(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
     let mut probe = probe.clone();
     for probe in [&mut probe.readiness, &mut probe.liveness].into_iter().flatten() {
         if let ProbeCheck::Http(http) = &mut probe.check
@@ -309,32 +318,32 @@ fn named_probe(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
 }
 
 fn attachments(
-    cx: &mut Cx,
+    cx: &mut Context,
     draft: &Draft,
     options: &Options,
-    world: &World<'_>,
+    declarations: &Declarations<'_>,
 ) -> Vec<NetworkAttachment> {
     if draft.container.network_mode != NetworkMode::Networks {
         return Vec::new();
     }
     let chosen = options.networks.as_ref().filter(|networks| !networks.value.is_empty());
-    let mut spots: Vec<Spot<NetworkAttachment>> = match chosen {
+    let mut requested: Vec<Spanned<NetworkAttachment>> = match chosen {
         Some(networks) => {
-            let written = |spot: &Spot<String>| {
-                let key = networks::canonical_key(&spot.value);
+            let written = |spanned: &Spanned<String>| {
+                let key = networks::canonical_key(&spanned.value);
                 let own = draft.networks.iter().find(|own| own.value.network == key);
                 let attachment = own.map(|own| own.value.clone());
-                Spot::new(attachment.unwrap_or_else(|| networks::named(key)), &spot.place)
+                Spanned::new(attachment.unwrap_or_else(|| networks::named(key)), &spanned.location)
             };
             networks.value.iter().map(written).collect()
         }
         None => draft.networks.clone(),
     };
-    if spots.is_empty() {
-        spots.push(Spot::new(networks::named(networks::DEFAULT), &draft.place));
+    if requested.is_empty() {
+        requested.push(Spanned::new(networks::named(networks::DEFAULT), &draft.location));
     }
-    spots.retain(|spot| is_declared(cx, spot, world));
-    let mut attachments: Vec<_> = spots.into_iter().map(|spot| spot.value).collect();
+    requested.retain(|spanned| is_declared(cx, spanned, declarations));
+    let mut attachments: Vec<_> = requested.into_iter().map(|spanned| spanned.value).collect();
     attachments.sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| a.network.cmp(&b.network)));
     // Containers are named after their replica, so `container_name` becomes a DNS alias.
     let alias = draft.container_name.as_ref().filter(|name| *name != draft.name.as_str());
@@ -346,11 +355,21 @@ fn attachments(
     attachments
 }
 
-fn is_declared(cx: &mut Cx, spot: &Spot<NetworkAttachment>, world: &World<'_>) -> bool {
-    let key = &spot.value.network;
-    if key == networks::DEFAULT || world.networks.contains_key(key) {
+fn is_declared(
+    cx: &mut Context,
+    spanned: &Spanned<NetworkAttachment>,
+    declarations: &Declarations<'_>,
+) -> bool {
+    let key = &spanned.value.network;
+    if key == networks::DEFAULT || declarations.networks.contains_key(key) {
         return true;
     }
-    cx.undeclared(ErrorCode::UnknownNetwork, "network", key, &spot.place, world.networks.keys());
+    cx.undeclared(
+        ErrorCode::UnknownNetwork,
+        "network",
+        key,
+        &spanned.location,
+        declarations.networks.keys(),
+    );
     false
 }

@@ -1,7 +1,7 @@
 //! Decodes the JACO-specific options of a service, from jaco.yaml or `x-jaco`.
 
-use super::cx::{Cx, Fields, Item, Spot};
-use super::schema::{Schema, closed, h, r};
+use super::context::{Context, Fields, Item, Spanned};
+use super::schema::{Schema, closed, honoured, refused};
 use super::{constraints, probe, schedule};
 use crate::Reason;
 use jaco_model::spec::{
@@ -14,60 +14,60 @@ macro_rules! service_keys {
     ($($own:expr),+) => {
         closed(&[
             $($own,)+
-            r("compose_service", "no such key; make name equal the compose service"),
-            h("concurrency"),
-            h("constraints"),
-            h("drain_timeout"),
-            h("hosts"),
-            h("job"),
-            h("max_per_node"),
-            h("networks"),
-            h("on_node_loss"),
-            h("partition"),
-            h("placement"),
-            h("preferences"),
-            h("probe"),
-            h("rebalance"),
-            h("replicas"),
-            h("schedule"),
-            h("schedule_timezone"),
-            h("singleton"),
-            h("start_limit"),
-            h("starting_deadline"),
-            h("update"),
+            refused("compose_service", "this key does not exist; set name to the compose service"),
+            honoured("concurrency"),
+            honoured("constraints"),
+            honoured("drain_timeout"),
+            honoured("hosts"),
+            honoured("job"),
+            honoured("max_per_node"),
+            honoured("networks"),
+            honoured("on_node_loss"),
+            honoured("partition"),
+            honoured("placement"),
+            honoured("preferences"),
+            honoured("probe"),
+            honoured("rebalance"),
+            honoured("replicas"),
+            honoured("schedule"),
+            honoured("schedule_timezone"),
+            honoured("singleton"),
+            honoured("start_limit"),
+            honoured("starting_deadline"),
+            honoured("update"),
         ])
     };
 }
 
 /// `services[*]` of jaco.yaml.
-pub(super) const OVERLAY: Schema = service_keys!(h("name"));
+pub(super) const OVERLAY: Schema = service_keys!(honoured("name"));
 /// `services.<name>.x-jaco` of a compose file.
-pub(super) const EXTENSION: Schema = service_keys!(h("routes"));
+pub(super) const EXTENSION: Schema = service_keys!(honoured("routes"));
 
-const UPDATE: Schema = closed(&[h("max_unavailable")]);
-const NODE_LOSS: Schema = closed(&[h("action"), h("grace")]);
-const PARTITION: Schema = closed(&[h("action"), h("grace")]);
+const UPDATE: Schema = closed(&[honoured("max_unavailable")]);
+const NODE_LOSS: Schema = closed(&[honoured("action"), honoured("grace")]);
+const PARTITION: Schema = closed(&[honoured("action"), honoured("grace")]);
 
 /// The options from one source. `None` means not set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Options {
-    pub(super) replicas: Option<Spot<u32>>,
-    pub(super) placement: Option<Spot<PlacementPolicy>>,
-    pub(super) hosts: Option<Spot<Vec<NodeName>>>,
-    pub(super) networks: Option<Spot<Vec<Spot<String>>>>,
-    pub(super) constraints: Option<Spot<Vec<Constraint>>>,
-    pub(super) preferences: Option<Spot<Vec<Preference>>>,
-    pub(super) max_per_node: Option<Spot<u32>>,
-    pub(super) probe: Option<Spot<ProbeSpec>>,
-    pub(super) start_limit: Option<Spot<Millis>>,
-    pub(super) max_unavailable: Option<Spot<u32>>,
-    pub(super) drain_timeout: Option<Spot<Millis>>,
-    pub(super) on_node_loss: Option<Spot<NodeLossPolicy>>,
-    pub(super) singleton: Option<Spot<bool>>,
-    pub(super) partition_grace: Option<Spot<Option<Millis>>>,
-    pub(super) rebalance: Option<Spot<bool>>,
-    pub(super) schedule: Option<Spot<()>>,
-    pub(super) job: Option<Spot<()>>,
+    pub(super) replicas: Option<Spanned<u32>>,
+    pub(super) placement: Option<Spanned<PlacementPolicy>>,
+    pub(super) hosts: Option<Spanned<Vec<NodeName>>>,
+    pub(super) networks: Option<Spanned<Vec<Spanned<String>>>>,
+    pub(super) constraints: Option<Spanned<Vec<Constraint>>>,
+    pub(super) preferences: Option<Spanned<Vec<Preference>>>,
+    pub(super) max_per_node: Option<Spanned<u32>>,
+    pub(super) probe: Option<Spanned<ProbeSpec>>,
+    pub(super) start_limit: Option<Spanned<Millis>>,
+    pub(super) max_unavailable: Option<Spanned<u32>>,
+    pub(super) drain_timeout: Option<Spanned<Millis>>,
+    pub(super) on_node_loss: Option<Spanned<NodeLossPolicy>>,
+    pub(super) singleton: Option<Spanned<bool>>,
+    pub(super) partition_grace: Option<Spanned<Option<Millis>>>,
+    pub(super) rebalance: Option<Spanned<bool>>,
+    pub(super) schedule: Option<Spanned<()>>,
+    pub(super) job: Option<Spanned<()>>,
 }
 
 impl Options {
@@ -100,7 +100,7 @@ impl Options {
 }
 
 /// Decodes the keys that jaco.yaml and `x-jaco` have in common.
-pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Options {
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
     let placements = [
         ("spread", PlacementPolicy::Spread),
         ("pack", PlacementPolicy::Pack),
@@ -139,23 +139,23 @@ pub(super) fn decode(cx: &mut Cx, fields: &Fields<'_>) -> Options {
 }
 
 fn read<'n, T>(
-    cx: &mut Cx,
+    cx: &mut Context,
     fields: &Fields<'n>,
     key: &str,
-    decode: impl FnOnce(&mut Cx, &Item<'n>) -> Option<T>,
-) -> Option<Spot<T>> {
+    decode: impl FnOnce(&mut Context, &Item<'n>) -> Option<T>,
+) -> Option<Spanned<T>> {
     let item = fields.get(key)?;
     let value = decode(cx, &item)?;
-    Some(item.spot(value))
+    Some(item.spanned(value))
 }
 
-fn hosts(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<NodeName>> {
+fn hosts(cx: &mut Context, item: &Item<'_>) -> Option<Vec<NodeName>> {
     let mut hosts: Vec<NodeName> = Vec::new();
     let mut seen = BTreeSet::new();
     for entry in item.list(cx) {
-        let Some(name) = entry.word(cx) else { continue };
+        let Some(name) = entry.non_blank(cx) else { continue };
         if !seen.insert(name.clone()) {
-            cx.fail(&entry.place, Reason::Conflict, format!("{name} is listed twice"));
+            cx.fail(&entry.location, Reason::Conflict, format!("{name} is listed twice"));
         } else {
             hosts.push(NodeName::new(name));
         }
@@ -163,12 +163,12 @@ fn hosts(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<NodeName>> {
     Some(hosts)
 }
 
-fn networks(cx: &mut Cx, item: &Item<'_>) -> Option<Vec<Spot<String>>> {
+fn networks(cx: &mut Context, item: &Item<'_>) -> Option<Vec<Spanned<String>>> {
     let list = item.list(cx);
-    Some(list.iter().filter_map(|entry| Some(entry.spot(entry.word(cx)?))).collect())
+    Some(list.iter().filter_map(|entry| Some(entry.spanned(entry.non_blank(cx)?))).collect())
 }
 
-fn node_loss(cx: &mut Cx, item: &Item<'_>) -> Option<NodeLossPolicy> {
+fn node_loss(cx: &mut Context, item: &Item<'_>) -> Option<NodeLossPolicy> {
     let fields = item.map(cx, &NODE_LOSS);
     let actions = [("reschedule", NodeLossAction::Reschedule), ("wait", NodeLossAction::Wait)];
     let grace = fields.duration(cx, "grace");
@@ -176,7 +176,7 @@ fn node_loss(cx: &mut Cx, item: &Item<'_>) -> Option<NodeLossPolicy> {
 }
 
 /// Returns the grace period of `partition: {action: stop}`, or `None` for `run`.
-fn partition_grace(cx: &mut Cx, item: &Item<'_>) -> Option<Millis> {
+fn partition_grace(cx: &mut Context, item: &Item<'_>) -> Option<Millis> {
     let fields = item.map(cx, &PARTITION);
     if fields.choice(cx, "action", &[("run", false), ("stop", true)]) != Some(true) {
         // The value is unused, but still validated.

@@ -1,11 +1,11 @@
 //! Inlines `env_file`, `label_file` and seccomp profiles into services, and fills in environment
 //! variables that have no value.
 
-use super::env::{EnvEntry, EnvFormat};
+use super::dotenv::{EnvEntry, EnvFormat};
 use super::extends::text_of;
 use super::files::{FileKind, resolve};
 use super::interpolate::Variables;
-use super::merge::{Bare, pairs};
+use super::merge::{BareKey, pairs};
 use super::paths::{for_each_entry, get_mut, take};
 use super::session::Session;
 use crate::node::{Entry, Node, Position, Value};
@@ -14,39 +14,39 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Inlines the files of every service. Relative paths are resolved against `directory`.
-pub(crate) fn fold(
+pub(crate) fn inline_files(
     session: &mut Session<'_>,
     root: &mut Node,
     directory: &Path,
     variables: &Variables,
 ) {
-    let mut folder = Folder { session, directory, variables };
+    let mut inliner = Inliner { session, directory, variables };
     for_each_entry(root, "services", |service| {
         if matches!(service.value.value, Value::Map(_)) {
-            folder.service(service);
+            inliner.service(service);
         }
     });
 }
 
-struct Folder<'f, 'a> {
+struct Inliner<'f, 'a> {
     session: &'f mut Session<'a>,
     directory: &'f Path,
     variables: &'f Variables,
 }
 
 /// One entry of `env_file` or `label_file`.
-struct Wanted {
+struct FileRef {
     path: PathBuf,
     /// True for a relative path in a manifest from standard input. It has already been reported and
     /// must not be read.
-    is_lost: bool,
+    is_unresolvable: bool,
     at: Position,
     field: String,
     required: bool,
     format: EnvFormat,
 }
 
-impl Folder<'_, '_> {
+impl Inliner<'_, '_> {
     fn service(&mut self, service: &mut Entry) {
         let path = format!("services.{}", service.key);
         let node = &mut service.value;
@@ -56,16 +56,16 @@ impl Folder<'_, '_> {
                 .for_each(|option| self.inline_profile(option, &format!("{path}.security_opt")));
         }
         for (from, to, format, bare) in [
-            ("env_file", "environment", EnvFormat::Usual, Bare::Variable),
-            ("label_file", "labels", EnvFormat::Labels, Bare::Empty),
+            ("env_file", "environment", EnvFormat::Standard, BareKey::Variable),
+            ("label_file", "labels", EnvFormat::Labels, BareKey::Empty),
         ] {
             if let Some(files) = take(node, from) {
-                let wanted = self.wanted(&files.value, &format!("{path}.{from}"), format);
-                self.fold_into(node, &files, (to, bare), wanted);
+                let referenced = self.file_refs(&files.value, &format!("{path}.{from}"), format);
+                self.merge_into(node, &files, (to, bare), referenced);
             }
         }
         if let Some(environment) = get_mut(node, "environment") {
-            self.fill(environment);
+            self.fill_bare_variables(environment);
         }
     }
 
@@ -88,7 +88,7 @@ impl Folder<'_, '_> {
         }
     }
 
-    fn wanted(&mut self, node: &Node, field: &str, format: EnvFormat) -> Vec<Wanted> {
+    fn file_refs(&mut self, node: &Node, field: &str, format: EnvFormat) -> Vec<FileRef> {
         match &node.value {
             Value::Null => Vec::new(),
             Value::List(items) => {
@@ -105,10 +105,10 @@ impl Folder<'_, '_> {
         }
     }
 
-    fn item(&mut self, node: &Node, field: String, format: EnvFormat) -> Option<Wanted> {
-        let wanted = |text: &str, at, required, format| Wanted {
+    fn item(&mut self, node: &Node, field: String, format: EnvFormat) -> Option<FileRef> {
+        let referenced = |text: &str, at, required, format| FileRef {
             path: resolve(self.directory, Path::new(text)),
-            is_lost: self.session.is_stdin(node.at.file) && !Path::new(text).is_absolute(),
+            is_unresolvable: self.session.is_stdin(node.at.file) && !Path::new(text).is_absolute(),
             at,
             field: field.clone(),
             required,
@@ -116,7 +116,7 @@ impl Folder<'_, '_> {
         };
         let Value::Map(entries) = &node.value else {
             if let Value::Scalar { text, .. } = &node.value {
-                return Some(wanted(text, node.at, true, format));
+                return Some(referenced(text, node.at, true, format));
             }
             let message = format!("expected a path, found {}", node.kind());
             self.session.error(Problem::invalid(node.at, field, Reason::Type, message));
@@ -128,7 +128,7 @@ impl Folder<'_, '_> {
                 Value::Scalar { text, .. } => text.as_str(),
                 Value::Null | Value::List(_) | Value::Map(_) => "",
             };
-            let fault = match (entry.key.as_str(), text.to_ascii_lowercase().as_str()) {
+            let error = match (entry.key.as_str(), text.to_ascii_lowercase().as_str()) {
                 ("path", _) if !text.is_empty() => {
                     path = Some((text, entry.value.at));
                     continue;
@@ -150,7 +150,7 @@ impl Folder<'_, '_> {
                     (entry.key_at, Reason::Unknown, message)
                 }
             };
-            let (at, reason, message) = fault;
+            let (at, reason, message) = error;
             let field = format!("{field}.{}", entry.key);
             self.session.error(Problem::invalid(at, field, reason, message));
             return None;
@@ -160,34 +160,34 @@ impl Folder<'_, '_> {
             self.session.error(Problem::invalid(node.at, field, Reason::Required, "missing"));
             return None;
         };
-        Some(wanted(text, at, required, format))
+        Some(referenced(text, at, required, format))
     }
 
     /// Merges the entries of the files into the field `to` of `node`. Existing keys take
     /// precedence.
-    fn fold_into(
+    fn merge_into(
         &mut self,
         node: &mut Node,
         files: &Entry,
-        (to, bare): (&str, Bare),
-        wanted: Vec<Wanted>,
+        (to, bare): (&str, BareKey),
+        referenced: Vec<FileRef>,
     ) {
-        let mut folded: BTreeMap<String, (String, Position)> = BTreeMap::new();
+        let mut inlined: BTreeMap<String, (String, Position)> = BTreeMap::new();
         // Lookup order for references: project variables, the service's `environment`, earlier
         // files.
-        let mut outer = written(node.get("environment"));
+        let mut outer = explicit_variables(node.get("environment"));
         outer.extend(self.variables.clone());
-        for file in wanted {
+        for file in referenced {
             let entries = self.entries(&file, &outer);
             if !self.session.charge_nodes(2 * entries.len(), file.at) {
                 return;
             }
             for EnvEntry { key, value, at } in entries {
                 outer.entry(key.clone()).or_insert_with(|| value.clone());
-                folded.insert(key, (value, at));
+                inlined.insert(key, (value, at));
             }
         }
-        if folded.is_empty() {
+        if inlined.is_empty() {
             return;
         }
         let (key_at, explicit) = match take(node, to) {
@@ -204,9 +204,9 @@ impl Folder<'_, '_> {
             }
         };
         for entry in &entries {
-            folded.remove(&entry.key);
+            inlined.remove(&entry.key);
         }
-        entries.extend(folded.into_iter().map(|(key, (text, at))| Entry {
+        entries.extend(inlined.into_iter().map(|(key, (text, at))| Entry {
             key,
             key_at: at,
             value: Node { value: Value::Scalar { text, plain: false }, at },
@@ -215,10 +215,10 @@ impl Folder<'_, '_> {
         put(node, Entry { key: to.to_owned(), key_at, value });
     }
 
-    fn entries(&mut self, file: &Wanted, outer: &Variables) -> Vec<EnvEntry> {
+    fn entries(&mut self, file: &FileRef, outer: &Variables) -> Vec<EnvEntry> {
         let is_missing = || self.session.kind(&file.path) == FileKind::Missing;
         let is_charged = |session: &mut Session<'_>| session.charge_nodes(outer.len(), file.at);
-        if file.is_lost || (!file.required && is_missing()) || !is_charged(self.session) {
+        if file.is_unresolvable || (!file.required && is_missing()) || !is_charged(self.session) {
             return Vec::new();
         }
         self.session
@@ -228,7 +228,7 @@ impl Folder<'_, '_> {
 
     /// Sets each `KEY` without a value from the variable of that name, or removes it if the
     /// variable is unset.
-    fn fill(&mut self, environment: &mut Node) {
+    fn fill_bare_variables(&mut self, environment: &mut Node) {
         match &mut environment.value {
             Value::Map(entries) => entries.retain_mut(|entry| {
                 if entry.value.is_null() {
@@ -259,9 +259,9 @@ impl Folder<'_, '_> {
 }
 
 /// Returns the entries of a service's `environment` that have a value.
-fn written(environment: Option<&Node>) -> Variables {
+fn explicit_variables(environment: Option<&Node>) -> Variables {
     let Some(Value::Map(entries)) =
-        environment.map(|node| pairs(node.clone(), Bare::Variable).value)
+        environment.map(|node| pairs(node.clone(), BareKey::Variable).value)
     else {
         return Variables::new();
     };

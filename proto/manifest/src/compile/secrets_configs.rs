@@ -1,8 +1,8 @@
 //! Decodes secrets and configs ("objects"): top-level declarations and references from services.
 
-use super::cx::{CANDIDATES_MAX, Cx, Fields, Item, Place, Spot};
+use super::context::{CANDIDATES_MAX, Context, Fields, Item, Location, Spanned};
 use super::networks::external;
-use super::schema::{Key, Schema, compose, h, r};
+use super::schema::{Key, Schema, compose, honoured, refused};
 use super::{Upload, UploadSource};
 use crate::{Problem, Reason};
 pub(super) use jaco_model::spec::ObjectKind as Kind;
@@ -10,20 +10,26 @@ use jaco_model::spec::{FileMount, FileSource, ObjectRef};
 use jaco_model::{ContentId, ErrorCode};
 use std::collections::BTreeMap;
 
-const STORED: &str = "JACO stores them itself; use file, environment or content";
+const NO_DRIVERS: &str = "JACO stores secrets and configs itself; use file, environment or content";
 const KEYS: &[Key] = &[
-    h("content"),
-    r("driver", STORED),
-    r("driver_opts", STORED),
-    h("environment"),
-    h("external"),
-    h("file"),
-    h("labels"),
-    h("name"),
-    r("template_driver", STORED),
+    honoured("content"),
+    refused("driver", NO_DRIVERS),
+    refused("driver_opts", NO_DRIVERS),
+    honoured("environment"),
+    honoured("external"),
+    honoured("file"),
+    honoured("labels"),
+    honoured("name"),
+    refused("template_driver", NO_DRIVERS),
 ];
 const OBJECT: Schema = compose(KEYS);
-const REFERENCE: Schema = compose(&[h("gid"), h("mode"), h("source"), h("target"), h("uid")]);
+const REFERENCE: Schema = compose(&[
+    honoured("gid"),
+    honoured("mode"),
+    honoured("source"),
+    honoured("target"),
+    honoured("uid"),
+]);
 
 /// One entry of a service's `secrets` or `configs`.
 #[derive(Clone, Debug)]
@@ -46,7 +52,7 @@ struct Object {
     source: Option<ObjectSource>,
     /// Name in the cluster; used only for external objects.
     name: String,
-    place: Place,
+    location: Location,
 }
 
 /// The source of a secret's or config's content.
@@ -61,23 +67,29 @@ pub enum ObjectSource {
 }
 
 /// Decodes top-level `secrets` and `configs`.
-pub(super) fn decode_declared(cx: &mut Cx, root: &Fields<'_>) -> Declared {
+pub(super) fn decode_declared(cx: &mut Context, root: &Fields<'_>) -> Declared {
     Declared {
         secrets: objects(cx, root, "secrets", Kind::Secret),
         configs: objects(cx, root, "configs", Kind::Config),
     }
 }
 
-fn objects(cx: &mut Cx, root: &Fields<'_>, key: &str, kind: Kind) -> BTreeMap<String, Object> {
-    let mut places = BTreeMap::new();
-    let Some(item) = root.get(key) else { return places };
-    for (name, place, value) in item.entries(cx) {
-        places.insert(name.to_owned(), declared(cx, kind, name, &place, &value));
+fn objects(cx: &mut Context, root: &Fields<'_>, key: &str, kind: Kind) -> BTreeMap<String, Object> {
+    let mut by_key = BTreeMap::new();
+    let Some(item) = root.get(key) else { return by_key };
+    for (name, location, value) in item.entries(cx) {
+        by_key.insert(name.to_owned(), declared(cx, kind, name, &location, &value));
     }
-    places
+    by_key
 }
 
-fn declared(cx: &mut Cx, kind: Kind, key: &str, place: &Place, item: &Item<'_>) -> Object {
+fn declared(
+    cx: &mut Context,
+    kind: Kind,
+    key: &str,
+    location: &Location,
+    item: &Item<'_>,
+) -> Object {
     let fields = item.map(cx, &OBJECT);
     let old_name = fields.get("external").and_then(|item| external(cx, &item));
     let external = old_name.is_some();
@@ -88,54 +100,55 @@ fn declared(cx: &mut Cx, kind: Kind, key: &str, place: &Place, item: &Item<'_>) 
         .filter(|it| !it.is_empty())
         .or(old_name.flatten())
         .unwrap_or_else(|| key.to_owned());
-    let file = fields.word(cx, "file").map(ObjectSource::File);
-    let variable = fields.word(cx, "environment").map(ObjectSource::Environment);
+    let file = fields.non_blank(cx, "file").map(ObjectSource::File);
+    let variable = fields.non_blank(cx, "environment").map(ObjectSource::Environment);
     let content = fields.string(cx, "content").map(ObjectSource::Content);
     // Labels are validated but not stored.
     fields.pairs(cx, "labels");
     match (external, sources.as_slice()) {
         (true, []) | (false, [_]) => {}
         (true, [source, ..]) => {
-            cx.warn(place, format!("ignored: the {source} of an external {kind}"));
+            cx.warn(location, format!("ignored: the {source} of an external {kind}"));
         }
         (false, []) => {
             let message = "needs one of file, environment, content or external: true";
-            cx.fail(place, Reason::Required, message);
+            cx.fail(location, Reason::Required, message);
         }
         (false, [first, second, ..]) => {
-            let message = format!("{first} and {second} exclude each other");
-            cx.fail(place, Reason::Conflict, message);
+            let message = format!("{first} and {second} are mutually exclusive");
+            cx.fail(location, Reason::Conflict, message);
         }
     }
     if kind == Kind::Secret && !external && sources == ["content"] {
-        cx.warn(place, "the secret's content is readable in the file itself");
+        cx.warn(location, "the secret is in plain text in the compose file");
     }
     Object {
         source: file.or(variable).or(content).filter(|_| !external),
         name,
-        place: place.clone(),
+        location: location.clone(),
     }
 }
 
 /// Decodes `secrets` and `configs` of a service.
-pub(super) fn decode_references(cx: &mut Cx, fields: &Fields<'_>) -> Vec<Spot<Reference>> {
+pub(super) fn decode_references(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<Reference>> {
     let mut references = Vec::new();
     for (key, kind) in [("secrets", Kind::Secret), ("configs", Kind::Config)] {
         let Some(item) = fields.get(key) else { continue };
         for entry in item.list(cx) {
-            references.extend(reference(cx, kind, &entry).map(|reference| entry.spot(reference)));
+            references
+                .extend(reference(cx, kind, &entry).map(|reference| entry.spanned(reference)));
         }
     }
     references
 }
 
-fn reference(cx: &mut Cx, kind: Kind, item: &Item<'_>) -> Option<Reference> {
+fn reference(cx: &mut Context, kind: Kind, item: &Item<'_>) -> Option<Reference> {
     let plain = |name| ObjectRef { kind, name, external: false, uid: 0, gid: 0, mode: 0o444 };
     if !item.is_map() {
-        return Some(Reference { object: plain(item.word(cx)?), target: None });
+        return Some(Reference { object: plain(item.non_blank(cx)?), target: None });
     }
     let fields = item.map(cx, &REFERENCE);
-    let mut object = plain(fields.require(cx, "source")?.word(cx)?);
+    let mut object = plain(fields.require(cx, "source")?.non_blank(cx)?);
     let mut id = |key| {
         fields
             .int(cx, key, 0..=i64::from(u32::MAX))
@@ -144,15 +157,19 @@ fn reference(cx: &mut Cx, kind: Kind, item: &Item<'_>) -> Option<Reference> {
     };
     (object.uid, object.gid) = (id("uid"), id("gid"));
     object.mode = fields.get("mode").and_then(|item| item.file_mode(cx)).unwrap_or(object.mode);
-    Some(Reference { object, target: fields.word(cx, "target") })
+    Some(Reference { object, target: fields.non_blank(cx, "target") })
 }
 
 impl Declared {
     /// Resolves a reference to a file mount and records its upload. Returns `None` if the object is
     /// not declared.
-    pub(super) fn mount(&self, cx: &mut Cx, reference: &Spot<Reference>) -> Option<FileMount> {
+    pub(super) fn mount(
+        &self,
+        cx: &mut Context,
+        reference: &Spanned<Reference>,
+    ) -> Option<FileMount> {
         let Reference { mut object, target } = reference.value.clone();
-        self.require(cx, object.kind, &object.name, &reference.place);
+        self.require(cx, object.kind, &object.name, &reference.location);
         let declared = self.of(object.kind).get(&object.name)?;
         let target = match (target.as_ref().unwrap_or(&object.name), object.kind) {
             (target, _) if target.starts_with('/') => target.clone(),
@@ -166,7 +183,7 @@ impl Declared {
         if let Some(value) = declared.source.clone() {
             cx.uploads.insert(
                 source.to_string(),
-                Upload::new(UploadSource::Object(value), &declared.place),
+                Upload::new(UploadSource::Object(value), &declared.location),
             );
         }
         // The daemon fills in the content id after the upload.
@@ -190,7 +207,13 @@ impl Declared {
     }
 
     /// Returns true if the object is declared; otherwise reports an error.
-    pub(super) fn require(&self, cx: &mut Cx, kind: Kind, name: &str, place: &Place) -> bool {
+    pub(super) fn require(
+        &self,
+        cx: &mut Context,
+        kind: Kind,
+        name: &str,
+        location: &Location,
+    ) -> bool {
         let declared = self.of(kind);
         let code = match kind {
             Kind::Secret => ErrorCode::UnknownSecret,
@@ -199,7 +222,7 @@ impl Declared {
         if declared.contains_key(name) {
             return true;
         }
-        cx.undeclared(code, kind.as_str(), name, place, declared.keys());
+        cx.undeclared(code, kind.as_str(), name, location, declared.keys());
         false
     }
 }
@@ -207,28 +230,28 @@ impl Declared {
 /// Maximum number of names listed in one message.
 const LISTED_MAX: usize = 20;
 
-fn joined(names: &[&str]) -> String {
+fn join_truncated(names: &[&str]) -> String {
     match names.split_at_checked(LISTED_MAX) {
         Some((first, rest)) if !rest.is_empty() => format!("{}, …", first.join(", ")),
         Some(_) | None => names.join(", "),
     }
 }
 
-impl Cx {
+impl Context {
     /// Reports a reference to an undeclared network, volume, secret or config.
     pub(super) fn undeclared<'d>(
         &mut self,
         code: ErrorCode,
         kind: &'static str,
         name: &str,
-        place: &Place,
+        location: &Location,
         declared: impl Iterator<Item = &'d String>,
     ) {
         let names: Vec<&str> = declared.map(String::as_str).take(CANDIDATES_MAX).collect();
         let message = format!("{kind} \"{name}\" is not declared");
-        let mut problem = Problem::new(code, place.at, &place.path, message).with(kind, name);
+        let mut problem = Problem::new(code, location.at, &location.path, message).with(kind, name);
         if !names.is_empty() {
-            let list = joined(&names);
+            let list = join_truncated(&names);
             problem.message.push_str(&format!(", declared: {list}"));
             problem = problem.with("declared", list);
         }
