@@ -1,15 +1,15 @@
-//! A resolved compose document in the long forms that `docker compose config` prints.
+//! Normalises a resolved compose document to the long forms that `docker compose config` prints.
 //!
-//! The result loads to the same deployment again. For that, relative paths stay relative, and
-//! networks and volumes get no `name` that the file did not give them.
+//! The result must load to the same deployment. Relative paths therefore stay relative, and
+//! networks and volumes get no generated `name`.
 
 use crate::compile::units;
 use crate::load::Loaded;
 use crate::node::{Entry, Node, Position, Value};
 use serde_json::{Value as Json, json};
 
-/// The compose document with long forms, sorted keys and doubled dollar signs. Values that follow
-/// no form of their field stay as they are.
+/// Returns the compose document with long forms, sorted keys and `$` escaped as `$$`. Values with
+/// invalid syntax are left unchanged.
 pub fn canonical(loaded: &Loaded) -> Node {
     let Json::Object(mut root) = to_json(&loaded.compose) else { return loaded.compose.clone() };
     root.remove("version");
@@ -20,7 +20,7 @@ pub fn canonical(loaded: &Loaded) -> Node {
         if service["network_mode"].is_null() && service["networks"].is_null() {
             service["networks"] = json!(["default"]);
         }
-        lengthen(service, &mut Vec::new());
+        expand_short_forms(service, &mut Vec::new());
         has_default |= service["networks"].get("default").is_some();
     }
     if has_default && let Json::Object(networks) = root.entry("networks").or_insert(json!({})) {
@@ -28,16 +28,17 @@ pub fn canonical(loaded: &Loaded) -> Node {
     }
     for section in ["configs", "networks", "secrets", "volumes"] {
         let all = root.get_mut(section).and_then(Json::as_object_mut).into_iter().flatten();
-        all.for_each(|(_, value)| declaration(value));
+        all.for_each(|(_, value)| normalise_declaration(value));
     }
     to_node(&root.into())
 }
 
-/// A tree as JSON. Unquoted text becomes a number or a boolean if that keeps its spelling.
+/// Converts a tree to JSON. An unquoted scalar becomes a number or boolean if that preserves its
+/// spelling.
 pub fn to_json(node: &Node) -> Json {
     match &node.value {
         Value::Null => Json::Null,
-        Value::Scalar { text, plain: true } => typed(text),
+        Value::Scalar { text, plain: true } => parse_scalar(text),
         Value::Scalar { text, plain: false } => text.as_str().into(),
         Value::List(items) => items.iter().map(to_json).collect(),
         Value::Map(entries) => entries.iter().map(|it| (&it.key, to_json(&it.value))).collect(),
@@ -50,6 +51,7 @@ fn to_node(json: &Json) -> Node {
         Json::Null => Value::Null,
         Json::Bool(_) | Json::Number(_) => Value::Scalar { text: json.to_string(), plain: true },
         Json::String(text) => {
+            // Quote strings that a YAML 1.1 parser would read as a boolean or a number.
             let words = ["true", "false", "yes", "no", "on", "off", "y", "n"];
             let is_number = text.trim_start_matches(['-', '+', '.']).starts_with(char::is_numeric);
             let plain = !is_number && !words.contains(&text.to_lowercase().as_str());
@@ -68,28 +70,32 @@ fn to_node(json: &Json) -> Node {
     Node { value, at }
 }
 
-/// Rewrites a network, volume, secret or config.
-fn declaration(value: &mut Json) {
+/// Normalises a top-level network, volume, secret or config.
+fn normalise_declaration(value: &mut Json) {
     if value.is_null() {
         *value = json!({});
     }
+    // `external: {name: x}` is the legacy form of `name: x` with `external: true`.
     if let Some(name) = value["external"].get("name").cloned() {
         *value = with_defaults(value, &json!({ "name": name }));
         value["external"] = true.into();
     }
-    lengthen(value, &mut Vec::new());
+    expand_short_forms(value, &mut Vec::new());
 }
 
-/// Rewrites a value and all below it; `path` has the keys that lead there from the service.
-fn lengthen(value: &mut Json, path: &mut Vec<String>) {
+/// Recursively rewrites `value` to long forms. `path` is its key path within the service.
+fn expand_short_forms(value: &mut Json, path: &mut Vec<String>) {
     if let Some(long) = long_form(value, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
         *value = long;
     } else if let Json::Array(items) = value {
-        items.iter_mut().filter(|item| item.is_object()).for_each(|item| lengthen(item, path));
+        items
+            .iter_mut()
+            .filter(|item| item.is_object())
+            .for_each(|item| expand_short_forms(item, path));
     } else if let Json::Object(map) = value {
         for (key, value) in map.iter_mut().filter(|(key, _)| !key.starts_with("x-")) {
             path.push(key.clone());
-            lengthen(value, path);
+            expand_short_forms(value, path);
             path.pop();
         }
     }
@@ -117,7 +123,7 @@ fn long_form(value: &Json, path: &[&str]) -> Option<Json> {
         [.., "cpus" | "gw_priority" | "pids_limit" | "priority" | "replicas" | "retries"]
         | ["attachable" | "external" | "init" | "internal" | "privileged" | "read_only"]
         | ["cpu_shares" | "scale" | "stdin_open" | "tty"] => {
-            Some(typed(&text(value)?.to_lowercase()))
+            Some(parse_scalar(&text(value)?.to_lowercase()))
         }
         [.., "cpuset" | "user"] => Some(text(value)?.into()),
         [
@@ -144,7 +150,7 @@ fn long_form(value: &Json, path: &[&str]) -> Option<Json> {
     }
 }
 
-/// A map, or a list of `key=value`, as a map of texts.
+/// Converts a map, or a list of `key=value`, to a map of strings.
 fn pairs(value: &Json) -> Option<Json> {
     if let Json::Object(map) = value {
         return Some(map.iter().map(|(key, it)| (key, text(it).unwrap_or_default())).collect());
@@ -156,7 +162,7 @@ fn pairs(value: &Json) -> Option<Json> {
     value.as_array()?.iter().filter(|item| *item != "").map(|item| text(item).map(pair)).collect()
 }
 
-/// A list of names, or a map by name, as a map with defaults.
+/// Converts a list of names, or a map by name, to a map with `defaults` filled in.
 fn names(value: &Json, defaults: &Json) -> Option<Json> {
     if let Json::Object(map) = value {
         return Some(map.iter().map(|(key, it)| (key, with_defaults(it, defaults))).collect());
@@ -164,7 +170,7 @@ fn names(value: &Json, defaults: &Json) -> Option<Json> {
     value.as_array()?.iter().map(|item| Some((text(item)?, defaults.clone()))).collect()
 }
 
-/// Either form of `extra_hosts` as a list of `host=address`.
+/// Converts either form of `extra_hosts` to a list of `host=address`.
 fn hosts(value: &Json) -> Option<Json> {
     let mut lines = Vec::new();
     for (host, addresses) in value.as_object().into_iter().flatten() {
@@ -181,13 +187,13 @@ fn hosts(value: &Json) -> Option<Json> {
 }
 
 fn ports(items: &[Json]) -> Option<Json> {
-    /// Most ports of one service that are written out.
-    const MOST: usize = 2_000;
+    /// A service with more ports than this keeps its short forms.
+    const MAX_PORTS: usize = 2_000;
     let defaults = json!({ "mode": "ingress", "protocol": "tcp" });
     let mut ports = Vec::new();
     for item in items {
         let long = if item.is_object() { vec![item.clone()] } else { port_range(&text(item)?)? };
-        if ports.len() + long.len() > MOST {
+        if ports.len() + long.len() > MAX_PORTS {
             return None;
         }
         for mut port in long.iter().map(|port| with_defaults(port, &defaults)) {
@@ -202,7 +208,7 @@ fn ports(items: &[Json]) -> Option<Json> {
     Some(ports.into())
 }
 
-/// The ports of one short form.
+/// Expands a short form, which may be a range, to one long form per port.
 fn port_range(short: &str) -> Option<Vec<Json>> {
     let range = |text: &str| {
         let (from, to) = text.split_once('-').unwrap_or((text, text));
@@ -259,7 +265,7 @@ fn with_defaults(value: &Json, defaults: &Json) -> Json {
     }
 }
 
-/// Any scalar as text.
+/// Returns a scalar of any type as a string.
 fn text(value: &Json) -> Option<String> {
     match value {
         Json::String(text) => Some(text.clone()),
@@ -268,7 +274,8 @@ fn text(value: &Json) -> Option<String> {
     }
 }
 
-fn typed(written: &str) -> Json {
+/// Parses a number or boolean if it round-trips unchanged; otherwise returns a string.
+fn parse_scalar(written: &str) -> Json {
     let value = written.parse().ok().filter(|value| text(value).as_deref() == Some(written));
     value.unwrap_or_else(|| written.into())
 }

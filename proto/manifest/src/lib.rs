@@ -1,8 +1,8 @@
-//! jaco.yaml and compose files to deployment specs, with positions in every error.
+//! Compiles compose files and jaco.yaml into deployment specs, with a position in every error.
 //!
-//! Two halves. Loading ([`node`] and what feeds it) turns files into one tree of nodes that know
-//! where they were written. Compiling turns that tree into a `jaco_model::spec::DeploymentSpec`
-//! and a fate for every field. Nothing here opens a file by itself: the caller gives a `Files`.
+//! [`load()`] turns the files into trees of [`node::Node`] that record source positions.
+//! [`compile()`] turns those trees into a `jaco_model::spec::DeploymentSpec` and reports the
+//! treatment of each field. The crate does no I/O: the caller supplies a [`Files`].
 
 #![forbid(unsafe_code)]
 
@@ -13,9 +13,9 @@ mod emit;
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
 mod load;
-mod mask;
 pub mod node;
 mod problem;
+mod redact;
 mod yaml;
 
 pub use canonical::{canonical, to_json};
@@ -27,6 +27,6 @@ pub use emit::emit;
 pub use load::{
     FileKind, Files, LoadOptions, Loaded, MemFiles, NameChoice, Variables, check_resolved, load,
 };
-pub use mask::{MASKED, looks_secret, mask, mask_secrets};
 pub use problem::{Problem, Problems, Reason};
+pub use redact::{MASKED, looks_secret, mask, mask_secrets};
 pub use yaml::{MAX_BYTES, MAX_DEPTH, MAX_NODES, parse_document, parse_document_of};

@@ -1,17 +1,20 @@
-//! JSON shapes of the API: what answers and requests look like on the wire and with `-o json`.
+//! JSON bodies of API requests and responses, also printed by `-o json`.
 //!
-//! Keys are the compatibility surface: they are added, never renamed. Optional ones are left out
-//! when unset; lists are never null. One thing has one name everywhere; where an older key says the
-//! same it stays beside it. What is added to an answer has a default, because a daemon that was not
-//! restarted after an update does not send it, and what is added to a request is left out when
-//! unset, because that daemon refuses it.
+//! Compatibility rules:
+//!
+//! - Keys may be added but never renamed. A concept has the same key everywhere, and older keys
+//!   remain as aliases.
+//! - Optional keys are omitted when unset. Lists are never null.
+//! - A new response key needs a default, because a daemon that has not been restarted since an
+//!   update does not send it.
+//! - A new request key must be omitted when unset, because such a daemon rejects it.
 
 mod certificate;
 mod deploy;
 mod image;
-mod look;
 mod node;
 mod resource;
+mod status;
 mod why;
 
 pub use certificate::CertificateView;
@@ -24,11 +27,6 @@ pub use deploy::{
 pub use image::{
     CredentialView, EngineImage, ImageView, Login, PruneRequest, PrunedView, PushRequest,
 };
-pub use look::{
-    DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,
-    PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView, RouteEntry, RouteRow,
-    RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow, VolumeView,
-};
 pub use node::{
     CapacityView, ChangeSettingsRequest, ClusterView, DrainNodeRequest, FeatureView, InitRequest,
     InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, LabelNodeRequest,
@@ -39,17 +37,22 @@ pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, ObjectRequest, ObjectView, PathKind,
     ProjectFiles, RemovedView, VolumeChoice,
 };
+pub use status::{
+    DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,
+    PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView, RouteEntry, RouteRow,
+    RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow, VolumeView,
+};
 pub use why::{WhyQuestion, WhyStep, WhyView};
 
 use crate::Fault;
 use serde::{Deserialize, Serialize};
 
-/// The body of every failed call.
+/// The body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// The fault; the first by position when there are several.
+    /// The error; the first by position if there are several.
     pub error: Fault,
-    /// All faults of a manifest, at most 50.
+    /// All errors of a manifest, at most 50.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<Fault>,
 }

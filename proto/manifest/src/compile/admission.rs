@@ -1,20 +1,20 @@
-//! Admission: which parts of a service's effective configuration need privileges.
+//! Admission control: finds the fields of a service that need privileges ("gated" fields).
 //!
-//! One function over the resolved spec, used by validate, plan, apply, rollback and restore, so
-//! that no way of writing a thing gets around it.
+//! The check runs on the resolved spec, so no alternative syntax can bypass it. Validate, plan,
+//! apply, rollback and restore all use it.
 
 use jaco_model::spec::{
     Hook, Isolation, Mount, MountKind, NetworkMode, Security, ServiceSpec, VolumeSpec,
 };
 use std::collections::BTreeMap;
 
-/// The label that admits gated fields, with the exact text `true`.
+/// The label that allows gated fields. Its value must be exactly `true`.
 pub const ALLOW_LABEL: &str = "jaco.io/allow-privileged";
-/// Host directories that a service may bind freely unless the cluster says otherwise.
+/// Default of `admission.bind_paths`: host directories that can be bound without privileges.
 pub const DEFAULT_BIND_PATHS: [&str; 3] = ["/srv", "/mnt", "/media"];
 
-/// Docker's default set, and two that stay inside the container.
-const FREE_CAPABILITIES: [&str; 16] = [
+/// Docker's default capabilities, plus `IPC_LOCK` and `SYS_NICE`.
+const UNPRIVILEGED_CAPABILITIES: [&str; 16] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
@@ -32,11 +32,11 @@ const FREE_CAPABILITIES: [&str; 16] = [
     "SYS_CHROOT",
     "SYS_NICE",
 ];
-/// Free to read, never to write.
-const READABLE: [&str; 4] =
+/// Host paths that can be bound without privileges if the mount is read-only.
+const READ_ONLY_PATHS: [&str; 4] =
     ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/ssl/certs"];
-/// Gated whatever the cluster's free paths are.
-const NEVER_FREE: [&str; 11] = [
+/// Host paths that need privileges regardless of `admission.bind_paths`.
+const PROTECTED_PATHS: [&str; 11] = [
     "/proc",
     "/sys",
     "/dev",
@@ -50,11 +50,11 @@ const NEVER_FREE: [&str; 11] = [
     "/usr/local/bin/jaco",
 ];
 
-/// The gated fields of one service, sorted, as users write them; empty needs no privileges.
+/// Returns the sorted compose names of the fields of `service` that need privileges.
 pub fn gated_fields(
     service: &ServiceSpec,
     volumes: &BTreeMap<String, VolumeSpec>,
-    free_paths: &[String],
+    allowed_paths: &[String],
 ) -> Vec<String> {
     let container = &service.container;
     let mut fields = Vec::new();
@@ -68,7 +68,7 @@ pub fn gated_fields(
         (!resources.device_cgroup_rules.is_empty(), "device_cgroup_rules"),
         (resources.oom_score_adj.is_some_and(|score| score < 0), "oom_score_adj"),
         (resources.oom_kill_disable == Some(true), "oom_kill_disable"),
-        (options.clone().any(|value| names_the_host(value)), "logging.options"),
+        (options.clone().any(|value| is_host_path(value)), "logging.options"),
         (hooks(&container.post_start), "post_start.privileged"),
         (hooks(&container.pre_stop), "pre_stop.privileged"),
     ] {
@@ -77,7 +77,7 @@ pub fn gated_fields(
         }
     }
     fields.extend(
-        container.mounts.iter().filter_map(|mount| gated_mount(mount, volumes, free_paths)),
+        container.mounts.iter().filter_map(|mount| gated_mount(mount, volumes, allowed_paths)),
     );
     fields.sort();
     fields.dedup();
@@ -85,7 +85,7 @@ pub fn gated_fields(
 }
 
 fn gated_security(security: &Security, fields: &mut Vec<String>) {
-    let capability = |name: &String| !FREE_CAPABILITIES.contains(&name.as_str());
+    let capability = |name: &String| !UNPRIVILEGED_CAPABILITIES.contains(&name.as_str());
     let option = |option: &String| {
         !matches!(
             option.as_str(),
@@ -110,25 +110,25 @@ fn gated_security(security: &Security, fields: &mut Vec<String>) {
     }
 }
 
-/// Whether a kernel parameter belongs to the container alone.
+/// Returns true if the sysctl affects only the container's namespaces.
 fn is_namespaced(sysctl: &str) -> bool {
     ["net.", "kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|start| sysctl.starts_with(start))
         || sysctl == "kernel.sem"
 }
 
-fn names_the_host(value: &str) -> bool {
+fn is_host_path(value: &str) -> bool {
     ["/", "unix:", "unixgram:", "file:"].iter().any(|start| value.starts_with(start))
 }
 
 fn gated_mount(
     mount: &Mount,
     volumes: &BTreeMap<String, VolumeSpec>,
-    free_paths: &[String],
+    allowed_paths: &[String],
 ) -> Option<String> {
     match &mount.kind {
         MountKind::Bind { source, .. } => {
-            let free = is_free_bind(source, mount.read_only, free_paths);
-            (!free).then(|| format!("volumes ({source})"))
+            let allowed = is_unprivileged_bind(source, mount.read_only, allowed_paths);
+            (!allowed).then(|| format!("volumes ({source})"))
         }
         MountKind::Volume { volume, .. } => {
             let options = &volumes.get(volume)?.driver_opts;
@@ -138,21 +138,23 @@ fn gated_mount(
     }
 }
 
-fn is_free_bind(source: &str, read_only: bool, free_paths: &[String]) -> bool {
-    let path = lexical(source);
+fn is_unprivileged_bind(source: &str, read_only: bool, allowed_paths: &[String]) -> bool {
+    // Normalise first, so that `/srv/../etc` does not pass as being under `/srv`.
+    let path = normalise_path(source);
     let under = |root: &str| {
         path == root || path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'))
     };
-    if read_only && READABLE.iter().any(|root| under(root)) {
+    if read_only && READ_ONLY_PATHS.iter().any(|root| under(root)) {
         return true;
     }
-    let never =
-        path == "/" || path.ends_with("/docker.sock") || NEVER_FREE.iter().any(|root| under(root));
-    !never && free_paths.iter().any(|root| under(root.trim_end_matches('/')))
+    let is_protected = path == "/"
+        || path.ends_with("/docker.sock")
+        || PROTECTED_PATHS.iter().any(|root| under(root));
+    !is_protected && allowed_paths.iter().any(|root| under(root.trim_end_matches('/')))
 }
 
-/// The path without `.`, `..` and doubled slashes. Symbolic links are the node's to resolve.
-pub(super) fn lexical(path: &str) -> String {
+/// Removes `.`, `..` and repeated slashes. Symbolic links can only be resolved on the node.
+pub(super) fn normalise_path(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {
@@ -166,7 +168,7 @@ pub(super) fn lexical(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Options of the local driver that reach the host's files.
+/// Returns true if these options of the `local` volume driver expose host files.
 fn binds_a_host_path(options: &BTreeMap<String, String>) -> bool {
     let option = |key: &str| options.get(key).map(String::as_str).unwrap_or_default();
     let network = matches!(option("type"), "nfs" | "nfs4" | "cifs");
@@ -179,8 +181,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_binds() {
-        let free = DEFAULT_BIND_PATHS.map(str::to_owned);
+    fn unprivileged_binds() {
+        let allowed = DEFAULT_BIND_PATHS.map(str::to_owned);
         for (source, read_only, expected) in [
             ("/srv", false, true),
             ("/srv/app/data", false, true),
@@ -193,11 +195,11 @@ mod tests {
             ("/", true, false),
             ("/home/me", false, false),
         ] {
-            assert_eq!(is_free_bind(source, read_only, &free), expected, "{source}");
+            assert_eq!(is_unprivileged_bind(source, read_only, &allowed), expected, "{source}");
         }
         let all = ["/etc".to_owned(), "/".to_owned()];
-        assert!(!is_free_bind("/etc/passwd", true, &all));
-        assert!(!is_free_bind("/var/run/docker.sock", true, &all));
+        assert!(!is_unprivileged_bind("/etc/passwd", true, &all));
+        assert!(!is_unprivileged_bind("/var/run/docker.sock", true, &all));
     }
 
     #[test]

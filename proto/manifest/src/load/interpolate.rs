@@ -1,17 +1,17 @@
-//! `$VAR` and `${VAR…}` in one text.
+//! Expands `$VAR` and `${VAR…}` in a string.
 //!
-//! Works on text that YAML has already decoded, so a value can change what a scalar says but
-//! never the structure around it. Only the branch that is taken is expanded, as in a shell.
+//! Expansion runs after YAML parsing, so a value can change a scalar but never the document's
+//! structure. Only the branch that is taken is expanded, as in a shell.
 
 use std::collections::BTreeMap;
 
-/// Deepest nesting of forms: `${A:-${B:-…}}`.
+/// Maximum nesting depth, as in `${A:-${B:-…}}`.
 const MAX_DEPTH: usize = 16;
 
 /// Values by variable name.
 pub type Variables = BTreeMap<String, String>;
 
-/// An expanded text.
+/// The result of [`expand`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expanded {
     pub(crate) text: String,
@@ -21,23 +21,27 @@ pub(crate) struct Expanded {
     pub(crate) used: Vec<String>,
 }
 
-/// Why a text cannot be expanded.
+/// An interpolation error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    /// Byte offset of the `$` of the faulty form.
+pub(crate) struct ExpandError {
+    /// Byte offset of the `$` that starts the failing expression.
     pub(crate) offset: usize,
     pub(crate) message: String,
     pub(crate) variable: Option<String>,
 }
 
-/// Expands `text`; the result may have at most `room` bytes.
-pub(crate) fn expand(text: &str, variables: &Variables, room: usize) -> Result<Expanded, Failure> {
-    let mut expander = Expander { variables, room, unset: Vec::new(), used: Vec::new() };
+/// Expands `text`, and fails if the result grows beyond `max_bytes`.
+pub(crate) fn expand(
+    text: &str,
+    variables: &Variables,
+    max_bytes: usize,
+) -> Result<Expanded, ExpandError> {
+    let mut expander = Expander { variables, max_bytes, unset: Vec::new(), used: Vec::new() };
     let text = expander.run(text, 0, 0)?;
     Ok(Expanded { text, unset: expander.unset, used: expander.used })
 }
 
-/// How many bytes at the start of `text` form a variable name; 0 for none.
+/// Returns the length of the variable name at the start of `text`, or 0 if there is none.
 pub(crate) fn name_len(text: &str) -> usize {
     let legal = |(at, b): (usize, u8)| {
         b == b'_' || b.is_ascii_alphabetic() || (at > 0 && b.is_ascii_digit())
@@ -47,7 +51,7 @@ pub(crate) fn name_len(text: &str) -> usize {
 
 struct Expander<'a> {
     variables: &'a Variables,
-    room: usize,
+    max_bytes: usize,
     unset: Vec<(String, usize)>,
     used: Vec<String>,
 }
@@ -63,7 +67,7 @@ enum Operator {
 
 impl Expander<'_> {
     /// Expands `text`, which starts at byte `base` of the scalar.
-    fn run(&mut self, text: &str, base: usize, depth: usize) -> Result<String, Failure> {
+    fn run(&mut self, text: &str, base: usize, depth: usize) -> Result<String, ExpandError> {
         let mut out = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -75,8 +79,8 @@ impl Expander<'_> {
                 tail
             } else if let Some(body) = after.strip_prefix('{') {
                 let (body, tail) = split_at_brace(body)
-                    .ok_or_else(|| failure(dollar, "`${` without its closing brace"))?;
-                out.push_str(&self.form(body, dollar, depth + 1)?);
+                    .ok_or_else(|| failure(dollar, "`${` has no closing brace"))?;
+                out.push_str(&self.expand_braced(body, dollar, depth + 1)?);
                 tail
             } else if name > 0 {
                 let (name, tail) = after.split_at(name);
@@ -87,27 +91,34 @@ impl Expander<'_> {
                 }
                 tail
             } else {
+                // Any other `$`, as in `$(date)` or `$1`, is literal.
                 out.push('$');
                 after
             };
-            if out.len() > self.room {
-                return Err(failure(dollar, "the values make the document too large"));
+            if out.len() > self.max_bytes {
+                return Err(failure(dollar, "the document is too large after variable expansion"));
             }
         }
         out.push_str(rest);
         Ok(out)
     }
 
-    /// What stands between the braces of `${…}`.
-    fn form(&mut self, body: &str, dollar: usize, depth: usize) -> Result<String, Failure> {
+    /// Evaluates the body of `${…}`.
+    fn expand_braced(
+        &mut self,
+        body: &str,
+        dollar: usize,
+        depth: usize,
+    ) -> Result<String, ExpandError> {
         if depth > MAX_DEPTH {
-            let message = format!("forms nested deeper than {MAX_DEPTH} levels");
+            let message = format!("variables are nested deeper than {MAX_DEPTH} levels");
             return Err(failure(dollar, message));
         }
         let (name, rest) = body.split_at(name_len(body));
         if name.is_empty() {
             return Err(failure(dollar, "`${` needs a name of letters, digits and `_`"));
         }
+        // With a colon, an empty variable is treated as unset.
         let (or_empty, rest) = match rest.strip_prefix(':') {
             Some(rest) => (true, rest),
             None => (false, rest),
@@ -119,7 +130,7 @@ impl Expander<'_> {
             (Some('+'), _) => (Operator::Alternative, &rest[1..]),
             _ => {
                 let message = format!("unknown form `${{{name}…}}`: use `:-`, `:?` or `:+`");
-                return Err(Failure {
+                return Err(ExpandError {
                     variable: Some(name.to_owned()),
                     ..failure(dollar, message)
                 });
@@ -147,18 +158,18 @@ impl Expander<'_> {
                     "" => format!("variable {name} {state}"),
                     reason => format!("variable {name} {state}: {reason}"),
                 };
-                Err(Failure { variable: Some(name.to_owned()), ..failure(dollar, message) })
+                Err(ExpandError { variable: Some(name.to_owned()), ..failure(dollar, message) })
             }
         }
     }
 }
 
-fn failure(offset: usize, message: impl Into<String>) -> Failure {
-    Failure { offset, message: message.into(), variable: None }
+fn failure(offset: usize, message: impl Into<String>) -> ExpandError {
+    ExpandError { offset, message: message.into(), variable: None }
 }
 
-/// Splits what follows `${` at the brace that closes it. Plain braces count too, so that a
-/// default may be a JSON object.
+/// Splits the text after `${` at the matching brace. Plain braces are balanced too, so that a
+/// default can be a JSON object.
 fn split_at_brace(text: &str) -> Option<(&str, &str)> {
     let mut open = 0_usize;
     for (at, b) in text.bytes().enumerate() {
@@ -216,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_point_at_their_dollar() {
+    fn errors_point_at_their_dollar_sign() {
         for (text, offset, message) in [
             ("${}", 0, "needs a name"),
             ("${ A}", 0, "needs a name"),
@@ -227,9 +238,9 @@ mod tests {
             ("${NO?}", 0, "variable NO is not set"),
             ("${NO:-${NO2:?deep}}", 6, "variable NO2 is not set or empty: deep"),
         ] {
-            let fault = expand(text, &variables(), 1 << 20).unwrap_err();
-            assert_eq!(fault.offset, offset, "{text}");
-            assert!(fault.message.contains(message), "{text}: {}", fault.message);
+            let error = expand(text, &variables(), 1 << 20).unwrap_err();
+            assert_eq!(error.offset, offset, "{text}");
+            assert!(error.message.contains(message), "{text}: {}", error.message);
         }
     }
 
@@ -238,8 +249,8 @@ mod tests {
         let nested = |n: usize| format!("{}x{}", "${NO:-".repeat(n), "}".repeat(n));
         assert_eq!(check(&nested(16)), Ok("x".to_owned()));
         assert!(check(&nested(17)).unwrap_err().contains("nested deeper"));
-        let fault = expand(&"$A".repeat(100), &variables(), 50).unwrap_err();
-        assert!(fault.message.contains("too large"));
+        let error = expand(&"$A".repeat(100), &variables(), 50).unwrap_err();
+        assert!(error.message.contains("too large"));
     }
 
     proptest! {

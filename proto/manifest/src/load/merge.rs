@@ -1,18 +1,23 @@
-//! One compose tree over another, by the rules of compose.
+//! Merges compose trees by the rules of the compose specification.
 //!
-//! Maps merge key by key. Lists append, except that items which mean the same thing (a volume at
-//! one target, a port, a secret) replace each other; a few lists, such as `command`, are replaced
-//! whole. `!reset` drops a field, `!override` replaces it whole.
+//! Maps merge by key. Lists are appended, but an item replaces an earlier item with the same
+//! identity (mount target, port, secret). A few lists, such as `command`, are replaced entirely.
+//! `!reset` removes a field and `!override` replaces it entirely.
 
 use crate::compile::units::split_port;
 use crate::emit::emit;
 use crate::node::{Entry, Node, Position, Value};
-use crate::yaml::{Mark, Marks};
+use crate::yaml::{MergeTag, MergeTags};
 use std::collections::BTreeMap;
 
-/// Merges `over` over `base`. `path` is where both stand: empty for documents.
-pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Marks) -> Node {
-    if marks.get(&over.at) == Some(&Mark::Override) {
+/// Merges `over` into `base`. `path` is the key path of both nodes; it is empty for documents.
+pub(crate) fn merge(
+    base: Node,
+    over: Node,
+    path: &mut Vec<String>,
+    merge_tags: &MergeTags,
+) -> Node {
+    if merge_tags.get(&over.at) == Some(&MergeTag::Override) {
         return over;
     }
     let rule = rule(path);
@@ -22,21 +27,22 @@ pub(crate) fn merge(base: Node, over: Node, path: &mut Vec<String>, marks: &Mark
     let (base, over) = match rule {
         Rule::Pairs(bare) => (pairs(base, bare), pairs(over, bare)),
         Rule::Names => (names(base, path), names(over, path)),
-        Rule::Items(_) => (one_item(base), one_item(over)),
+        Rule::Items(_) => (into_list(base), into_list(over)),
         Rule::Forms(unify) if base.kind() != over.kind() => (unify(base), unify(over)),
-        Rule::Usual | Rule::Forms(_) | Rule::Replace => (base, over),
+        Rule::Standard | Rule::Forms(_) | Rule::Replace => (base, over),
     };
     let at = base.at;
     match (base.value, over.value) {
         (Value::Map(base), Value::Map(over)) if !drivers_differ(path, &base, &over) => {
-            Node { value: Value::Map(merge_maps(base, over, path, marks)), at }
+            Node { value: Value::Map(merge_maps(base, over, path, merge_tags)), at }
         }
         (Value::List(base), Value::List(over)) => {
-            let key = if let Rule::Items(key) = rule { key } else { whole };
+            let key = if let Rule::Items(key) = rule { key } else { identity_key };
             Node { value: Value::List(merge_lists(base, over, key)), at }
         }
         (value @ (Value::Map(_) | Value::List(_)), Value::Null) => Node { value, at },
-        // Under `environment` and `labels` a key without a value has a meaning of its own.
+        // Null keeps the base value, except in `environment` and `labels`, where it is a value
+        // itself.
         (value, Value::Null) if !is_pair(path) => Node { value, at },
         (_, value) => Node { value, at: over.at },
     }
@@ -46,45 +52,46 @@ fn is_pair(path: &[String]) -> bool {
     path.split_last().is_some_and(|(_, parent)| matches!(rule(parent), Rule::Pairs(_)))
 }
 
-/// Removes what is tagged `!reset`, after all merging.
-pub(crate) fn drop_resets(node: &mut Node, marks: &Marks) {
-    let stays = |node: &Node| marks.get(&node.at) != Some(&Mark::Reset);
+/// Removes the nodes tagged `!reset`. Call this after all merging.
+pub(crate) fn drop_resets(node: &mut Node, merge_tags: &MergeTags) {
+    let is_kept = |node: &Node| merge_tags.get(&node.at) != Some(&MergeTag::Reset);
     match &mut node.value {
         Value::Null | Value::Scalar { .. } => {}
         Value::List(items) => {
-            items.retain(stays);
-            items.iter_mut().for_each(|item| drop_resets(item, marks));
+            items.retain(is_kept);
+            items.iter_mut().for_each(|item| drop_resets(item, merge_tags));
         }
         Value::Map(entries) => {
-            entries.retain(|entry| stays(&entry.value));
-            entries.iter_mut().for_each(|entry| drop_resets(&mut entry.value, marks));
+            entries.retain(|entry| is_kept(&entry.value));
+            entries.iter_mut().for_each(|entry| drop_resets(&mut entry.value, merge_tags));
         }
     }
 }
 
-/// What a `KEY` without a value stands for.
+/// The meaning of a `KEY` without a value.
 #[derive(Clone, Copy)]
-pub(crate) enum Bare {
+pub(crate) enum BareKey {
     /// The variable of that name, filled in later.
     Variable,
-    /// Empty text.
+    /// The empty string.
     Empty,
 }
 
-/// How the value at one path merges.
+/// The merge strategy for one key path.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// Maps merge, lists append without repeats, anything else is replaced.
-    Usual,
-    /// The later value wins whole.
+    /// Maps merge, lists append without duplicates, and anything else is replaced.
+    Standard,
+    /// The later value replaces the earlier one entirely.
     Replace,
     /// A map, or a list of `KEY=value`.
-    Pairs(Bare),
+    Pairs(BareKey),
     /// A map, or a list of its keys.
     Names,
-    /// A list, or one item of it; items with the same key replace each other.
+    /// A list or a single item. Items for which the function returns the same key replace each
+    /// other.
     Items(fn(&Node) -> String),
-    /// As usual, once values of two forms are brought into one.
+    /// Like `Standard`, after the function has converted both values to the same form.
     Forms(fn(Node) -> Node),
 }
 
@@ -98,9 +105,9 @@ fn rule(path: &[String]) -> Rule {
             Rule::Replace
         }
         ["services", _, "environment"] | ["services", _, "build", "args"] => {
-            Rule::Pairs(Bare::Variable)
+            Rule::Pairs(BareKey::Variable)
         }
-        ["services", _, "annotations" | "sysctls"] | [.., "labels"] => Rule::Pairs(Bare::Empty),
+        ["services", _, "annotations" | "sysctls"] | [.., "labels"] => Rule::Pairs(BareKey::Empty),
         ["services", _, "depends_on" | "networks"] => Rule::Names,
         ["services", _, "extra_hosts"] => Rule::Forms(host_lines),
         ["services", _, "build"] => Rule::Forms(build_map),
@@ -112,12 +119,12 @@ fn rule(path: &[String]) -> Rule {
             "services",
             _,
             "env_file" | "label_file" | "dns" | "dns_search" | "dns_opt" | "tmpfs" | "expose",
-        ] => Rule::Items(whole),
-        _ => Rule::Usual,
+        ] => Rule::Items(identity_key),
+        _ => Rule::Standard,
     }
 }
 
-/// Options of one logging driver mean nothing to another.
+/// Returns true if two `logging` maps name different drivers, whose options must not be mixed.
 fn drivers_differ(path: &[String], base: &[Entry], over: &[Entry]) -> bool {
     let driver = |entries: &[Entry]| {
         entries.iter().find(|entry| entry.key == "driver").map(|entry| emit(&entry.value))
@@ -131,7 +138,7 @@ fn merge_maps(
     base: Vec<Entry>,
     over: Vec<Entry>,
     path: &mut Vec<String>,
-    marks: &Marks,
+    merge_tags: &MergeTags,
 ) -> Vec<Entry> {
     let mut index: BTreeMap<String, usize> = BTreeMap::new();
     let mut result: Vec<Option<Entry>> = Vec::with_capacity(base.len() + over.len());
@@ -141,7 +148,7 @@ fn merge_maps(
     }
     for entry in over {
         let slot = index.get(&entry.key).and_then(|slot| result.get_mut(*slot));
-        let is_reset = marks.get(&entry.value.at) == Some(&Mark::Reset);
+        let is_reset = merge_tags.get(&entry.value.at) == Some(&MergeTag::Reset);
         match slot {
             Some(slot) if is_reset => *slot = None,
             None if is_reset => {}
@@ -149,7 +156,7 @@ fn merge_maps(
                 path.push(entry.key.clone());
                 *slot = Some(match slot.take() {
                     Some(earlier) => {
-                        let value = merge(earlier.value, entry.value, path, marks);
+                        let value = merge(earlier.value, entry.value, path, merge_tags);
                         Entry { key: earlier.key, key_at: earlier.key_at, value }
                     }
                     None => entry,
@@ -184,8 +191,9 @@ fn merge_lists(base: Vec<Node>, over: Vec<Node>, key: fn(&Node) -> String) -> Ve
     result
 }
 
-/// A list of `KEY=value` as a map. A list with other things in it stays, for the schema to refuse.
-pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
+/// Converts a list of `KEY=value` to a map. A list with non-scalar items is returned unchanged, for
+/// compilation to report.
+pub(crate) fn pairs(node: Node, bare: BareKey) -> Node {
     let Value::List(items) = &node.value else {
         return node;
     };
@@ -199,8 +207,8 @@ pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
             (Some((key, value)), _) => {
                 (key, Value::Scalar { text: value.to_owned(), plain: false })
             }
-            (None, Bare::Variable) => (text.as_str(), Value::Null),
-            (None, Bare::Empty) => {
+            (None, BareKey::Variable) => (text.as_str(), Value::Null),
+            (None, BareKey::Empty) => {
                 (text.as_str(), Value::Scalar { text: String::new(), plain: false })
             }
         };
@@ -217,7 +225,7 @@ pub(crate) fn pairs(node: Node, bare: Bare) -> Node {
     Node { value: Value::Map(entries), at: node.at }
 }
 
-/// A list of names as a map from name to what compose takes for a bare name.
+/// Converts a list of names to a map from name to the default options.
 fn names(node: Node, path: &[String]) -> Node {
     let Value::List(items) = &node.value else {
         return node;
@@ -246,12 +254,12 @@ fn started(at: Position) -> Value {
     Value::Map(vec![Entry { key: "condition".to_owned(), key_at: at, value }])
 }
 
-/// A map of hosts as a list of `host=address`.
+/// Converts a map of hosts to a list of `host=address`.
 fn host_lines(node: Node) -> Node {
     let Value::Map(entries) = node.value else { return node };
     let mut lines = Vec::new();
     for Entry { key, value, .. } in entries {
-        for address in one_item(value).items() {
+        for address in into_list(value).items() {
             let text = format!("{key}={}", address.text().unwrap_or_default());
             lines.push(Node { value: Value::Scalar { text, plain: false }, at: address.at });
         }
@@ -259,7 +267,7 @@ fn host_lines(node: Node) -> Node {
     Node { value: Value::List(lines), at: node.at }
 }
 
-/// A directory as `{context: <directory>}`.
+/// Converts the short form of `build` to `{context: <directory>}`.
 fn build_map(value: Node) -> Node {
     if value.text().is_none() {
         return value;
@@ -268,8 +276,8 @@ fn build_map(value: Node) -> Node {
     Node { value: Value::Map(vec![Entry { key: "context".to_owned(), key_at: at, value }]), at }
 }
 
-/// A lone item as a list of one.
-fn one_item(node: Node) -> Node {
+/// Wraps a scalar in a list.
+fn into_list(node: Node) -> Node {
     match node.value {
         Value::Scalar { .. } => {
             let at = node.at;
@@ -279,11 +287,11 @@ fn one_item(node: Node) -> Node {
     }
 }
 
-fn whole(node: &Node) -> String {
+fn identity_key(node: &Node) -> String {
     emit(node)
 }
 
-/// A field of a long form as text; empty when absent.
+/// Returns a field of a long form, or the empty string if it is absent.
 fn field<'n>(node: &'n Node, key: &str) -> &'n str {
     node.get(key).and_then(Node::text).unwrap_or_default()
 }
@@ -292,7 +300,7 @@ fn port_key(node: &Node) -> String {
     port_parts(node).join(" ")
 }
 
-/// Address, published port, target and protocol of a port in either form.
+/// Returns the address, published port, target and protocol of a port in either form.
 pub(super) fn port_parts(node: &Node) -> [&str; 4] {
     node.text().map(split_port).unwrap_or_else(|| {
         let protocol = Some(field(node, "protocol")).filter(|p| !p.is_empty()).unwrap_or("tcp");
@@ -316,14 +324,11 @@ fn volume_key(node: &Node) -> String {
 fn device_key(node: &Node) -> String {
     match &node.value {
         Value::Scalar { .. } => volume_key(node),
-        Value::Null | Value::List(_) | Value::Map(_) => {
-            let target = field(node, "target");
-            if target.is_empty() { field(node, "source").to_owned() } else { target.to_owned() }
-        }
+        Value::Null | Value::List(_) | Value::Map(_) => object_key(node),
     }
 }
 
-/// Where a secret or config appears in the container, or its name.
+/// Identifies a secret or config by its target, or else by its name.
 fn object_key(node: &Node) -> String {
     match &node.value {
         Value::Scalar { text, .. } => text.clone(),
@@ -344,10 +349,10 @@ mod tests {
     fn merged(base: &str, over: &str) -> String {
         let base = parse(base.as_bytes(), FileId(0)).unwrap();
         let over = parse(over.as_bytes(), FileId(1)).unwrap();
-        let mut marks = base.marks;
-        marks.extend(over.marks);
-        let mut node = merge(base.root, over.root, &mut Vec::new(), &marks);
-        drop_resets(&mut node, &marks);
+        let mut merge_tags = base.merge_tags;
+        merge_tags.extend(over.merge_tags);
+        let mut node = merge(base.root, over.root, &mut Vec::new(), &merge_tags);
+        drop_resets(&mut node, &merge_tags);
         emit(&node)
     }
 

@@ -1,11 +1,11 @@
-//! The variables of interpolation: environment files, the caller's process, and `--env`.
+//! Collects the interpolation variables from env files, the process environment and `--env`.
 
-use super::env::EnvFormat;
+use super::dotenv::EnvFormat;
 use super::extends::text_of;
 use super::files::{FileKind, resolve};
 use super::interpolate::{Variables, expand, name_len};
 use super::locate::Located;
-use super::name::of_project;
+use super::name::compose_project_name;
 use super::session::{STDIN, Session};
 use super::{LoadOptions, include};
 use crate::node::{Node, Position};
@@ -17,16 +17,17 @@ use std::path::{Path, PathBuf};
 
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
-/// The variables of a project, and the names of those that the caller's process gave.
+/// The variables of a project.
 pub(super) struct Project {
     pub(super) variables: Variables,
+    /// Names of the variables taken from the process environment.
     pub(super) inherited: BTreeSet<String>,
     /// `COMPOSE_PROJECT_NAME`, if the user set it.
     pub(super) name: Option<String>,
 }
 
-/// Reads all sources, later ones over earlier ones. `None` if a file cannot be read: every variable
-/// would be reported missing, and hide the cause.
+/// Reads all sources of variables. Returns `None` if a file cannot be read, because reporting every
+/// variable as unset would hide the cause.
 pub(super) fn read(
     session: &mut Session<'_>,
     options: &LoadOptions,
@@ -39,7 +40,8 @@ pub(super) fn read(
     let named = overlay
         .map(|node| (node, "environment"))
         .or(extension.map(|node| (node, "x-jaco.environment")));
-    // A project that names its environment gives the same result in every shell.
+    // A project that sets `environment` ignores the process environment, so that it loads
+    // identically in every shell.
     let mut outer = if named.is_some() { Variables::new() } else { options.process_env.clone() };
     let flags = flags(session, options, directory);
     let inherited = outer.keys().filter(|key| !flags.contains_key(*key)).cloned().collect();
@@ -50,7 +52,7 @@ pub(super) fn read(
         None if options.path == Path::new(STDIN) => Vec::new(),
         None => default_env_file(session, located.listed_in.as_deref().unwrap_or(directory)),
     };
-    let mut variables = read_under(session, &files, "environment", &outer)?;
+    let mut variables = read_env_files(session, &files, "environment", &outer)?;
     let name = variables.get(PROJECT_NAME).filter(|name| !name.is_empty()).cloned();
     if let Some(name) = options.name.clone().or_else(|| project_name(&roots, &variables, directory))
     {
@@ -59,8 +61,9 @@ pub(super) fn read(
     Some(Project { variables, inherited, name })
 }
 
-/// The variables of some files, later ones over earlier ones, and `outer` over them all.
-pub(super) fn read_under(
+/// Reads variables from `files`. Later files override earlier ones, and `outer` overrides all of
+/// them.
+pub(super) fn read_env_files(
     session: &mut Session<'_>,
     files: &[(PathBuf, Position)],
     field: &str,
@@ -68,7 +71,7 @@ pub(super) fn read_under(
 ) -> Option<Variables> {
     let mut variables = outer.clone();
     for file in files {
-        let entries = session.env_file(file, field, EnvFormat::Usual, &variables)?;
+        let entries = session.env_file(file, field, EnvFormat::Standard, &variables)?;
         let own = entries.into_iter().filter(|entry| !outer.contains_key(&entry.key));
         variables.extend(own.map(|entry| (entry.key, entry.value)));
     }
@@ -88,11 +91,12 @@ pub(super) fn default_env_file(
     if !session.notices.contains(&notice) {
         session.notices.push(notice);
     }
-    let at = session.place(&path);
+    let at = session.file_position(&path);
     vec![(path, at)]
 }
 
-/// The compose files before interpolation. Their faults are reported when they are read for their content.
+/// Parses the compose files without interpolation. Errors are discarded here, because loading
+/// reports them later.
 fn roots(session: &mut Session<'_>, located: &Located) -> Vec<Node> {
     let before = session.problems.errors.len();
     let roots =
@@ -108,7 +112,7 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
             Some((key, value)) => (key, Some(value.to_owned())),
             None => (item.as_str(), options.process_env.get(item).cloned()),
         };
-        let at = session.place(directory);
+        let at = session.file_position(directory);
         if key.is_empty() || name_len(key) != key.len() {
             let message = format!("`{}` is not a variable name", key.escape_debug());
             session
@@ -116,7 +120,7 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
         } else if let Some(value) = value {
             variables.insert(key.to_owned(), value);
         } else {
-            let message = format!("{key} is not set in this process");
+            let message = format!("{key} is not set in the environment");
             session.warn(Problem::invalid(at, "--env", Reason::Required, message));
         }
     }
@@ -125,13 +129,15 @@ fn flags(session: &mut Session<'_>, options: &LoadOptions, directory: &Path) -> 
 
 fn project_name(roots: &[Node], variables: &Variables, directory: &Path) -> Option<String> {
     match roots.iter().rev().find_map(|root| text_of(root.get("name"))) {
-        Some((text, _)) => Some(of_project(&expand(&text, variables, MAX_BYTES).ok()?.text)),
-        None => Some(of_project(directory.file_name()?.to_str()?)),
+        Some((text, _)) => {
+            Some(compose_project_name(&expand(&text, variables, MAX_BYTES).ok()?.text))
+        }
+        None => Some(compose_project_name(directory.file_name()?.to_str()?)),
     }
 }
 
-/// The files that `COMPOSE_FILE` lists for a directory. Faults of environment files are reported
-/// when they are read for interpolation.
+/// Returns the files that `COMPOSE_FILE` lists for a directory. Errors in env files are discarded
+/// here and reported when the files are read for interpolation.
 pub(super) fn compose_files(
     session: &Session<'_>,
     options: &LoadOptions,
@@ -143,9 +149,9 @@ pub(super) fn compose_files(
         files = default_env_file(&mut session, directory);
     }
     let mut outer = options.process_env.clone();
-    // The shell's setting is about the directory that the shell is in.
+    // `COMPOSE_FILE` from the process environment applies only to the working directory.
     outer.retain(|key, _| key != "COMPOSE_FILE" || directory == options.current_dir);
-    let variables = read_under(&mut session, &files, "", &outer).unwrap_or(outer);
+    let variables = read_env_files(&mut session, &files, "", &outer).unwrap_or(outer);
     let get = |key: &str| variables.get(key).map(String::as_str).filter(|text| !text.is_empty());
     let separator = get("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
     let listed = get("COMPOSE_FILE").into_iter().flat_map(|list| list.split(separator));
@@ -158,6 +164,6 @@ fn flag_files(
     options: &LoadOptions,
     directory: &Path,
 ) -> Vec<(PathBuf, Position)> {
-    let at = session.place(directory);
+    let at = session.file_position(directory);
     options.env_files.iter().map(|path| (resolve(&options.current_dir, path), at)).collect()
 }

@@ -1,6 +1,6 @@
-//! The input and the output of the readers: services with their labels, and routes to be.
+//! Types shared by the label readers: labelled services (input) and route candidates (output).
 
-use crate::compile::cx::{Cx, Item};
+use crate::compile::context::{Context, Item};
 use crate::compile::routes::{self, Route};
 use crate::compile::service::Draft;
 use crate::compile::service_index::Services;
@@ -10,36 +10,38 @@ use jaco_model::name::ANY_HOST;
 use jaco_model::spec::{NetworkMode, Protocol};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Keys of one route. Each is compared with those before it.
+/// Maximum number of keys per route, because inserting them into a tree is quadratic.
 const KEYS_MAX: usize = 100;
 
-/// A translation, or the reason why there is none. Reasons name labels, never a hash.
-pub(super) type Understood<T = ()> = Result<T, String>;
+/// A translated value, or the reason why translation failed. Reasons may name labels but never
+/// contain a password hash.
+pub(super) type Translated<T = ()> = Result<T, String>;
 
-/// The reason for a label without an equivalent.
-pub(super) fn unknown<T>(label: &str) -> Understood<T> {
-    Err(format!("{label} is not understood"))
+/// Returns the error for a label that has no equivalent.
+pub(super) fn unknown<T>(label: &str) -> Translated<T> {
+    Err(format!("{label} cannot be translated"))
 }
 
-/// The parts of a list with commas.
+/// Splits a comma-separated list and drops empty items.
 pub(super) fn split(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-/// A service as a proxy sees it.
-pub(super) struct Labelled<'d> {
+/// A service with access to the labels, ports and mounts that a proxy reads.
+pub(super) struct LabelledService<'d> {
     pub(super) draft: &'d Draft,
     node: &'d Node,
 }
 
-impl<'d> Labelled<'d> {
-    pub(super) fn all(services: &Services<'d>, compose: &'d Node) -> Vec<Labelled<'d>> {
+impl<'d> LabelledService<'d> {
+    pub(super) fn all(services: &Services<'d>, compose: &'d Node) -> Vec<LabelledService<'d>> {
         let Some(Value::Map(entries)) = compose.get("services").map(|it| &it.value) else {
             return Vec::new();
         };
         let nodes: BTreeMap<_, _> = entries.iter().map(|it| (it.key.as_str(), &it.value)).collect();
-        let labelled =
-            |draft: &'d Draft| Some(Labelled { draft, node: nodes.get(draft.name.as_str())? });
+        let labelled = |draft: &'d Draft| {
+            Some(LabelledService { draft, node: nodes.get(draft.name.as_str())? })
+        };
         services.iter().filter_map(labelled).collect()
     }
 
@@ -59,7 +61,7 @@ impl<'d> Labelled<'d> {
         all.pop_first().filter(|_| all.is_empty())
     }
 
-    /// Whether a volume, a config or a secret of the service has this text in a path.
+    /// Returns true if an entry of the service's `volumes`, `configs` or `secrets` contains `part`.
     pub(super) fn mounts(&self, part: &str) -> bool {
         let lists =
             ["volumes", "configs", "secrets"].into_iter().filter_map(|it| self.node.get(it));
@@ -76,12 +78,12 @@ fn scalars(node: &Node) -> Vec<&str> {
     }
 }
 
-/// Keys of a route as a user would write them, so that the same decoder checks them.
+/// Route keys in manifest form, so that the ordinary route decoder validates them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys(BTreeMap<Vec<String>, Value>);
 
 impl Keys {
-    pub(super) fn set(&mut self, path: &[&str], text: &str) -> Understood {
+    pub(super) fn set(&mut self, path: &[&str], text: &str) -> Translated {
         self.insert(path, scalar(text))
     }
 
@@ -89,7 +91,7 @@ impl Keys {
         &mut self,
         path: &[&str],
         texts: impl Iterator<Item = &'t str>,
-    ) -> Understood {
+    ) -> Translated {
         let node = |text| Node { value: scalar(text), at: Position::default() };
         let items: Vec<Node> = texts.map(node).collect();
         if items.is_empty() {
@@ -98,8 +100,8 @@ impl Keys {
         self.insert(path, Value::List(items))
     }
 
-    /// Refuses a second value: of two guards, one would be lost.
-    fn insert(&mut self, path: &[&str], value: Value) -> Understood {
+    /// Rejects a conflicting second value, because overwriting the first could drop a guard.
+    fn insert(&mut self, path: &[&str], value: Value) -> Translated {
         if self.0.len() >= KEYS_MAX {
             return Err(format!("it has more than {KEYS_MAX} options"));
         }
@@ -115,7 +117,7 @@ fn scalar(text: &str) -> Value {
     Value::Scalar { text: text.to_owned(), plain: true }
 }
 
-/// The schemes on which the old proxy served a candidate.
+/// The schemes on which the original proxy served a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scheme {
     Http,
@@ -123,38 +125,40 @@ pub(super) enum Scheme {
     Any,
 }
 
-/// A host and a path prefix that the old proxy led to a service. If it is not understood, they cover
-/// at least the requests that it got.
+/// A host and path prefix that the original proxy routed to a service. If translation failed, host
+/// and path cover at least the requests that the original rule matched.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate<'d> {
     pub(super) service: &'d Draft,
-    /// The label or variable that it comes from.
+    /// The label or variable that defines the candidate.
     pub(super) label: String,
-    /// `None` may be any host.
+    /// `None` matches any host.
     pub(super) host: Option<String>,
     pub(super) path: String,
     pub(super) scheme: Scheme,
     pub(super) priority: i64,
-    pub(super) keys: Understood<Keys>,
-    /// Whether the proxy's own configuration, which is out of sight, may add guards.
+    pub(super) keys: Translated<Keys>,
+    /// True if proxy configuration outside the compose file may add guards.
     pub(super) is_unconfirmed: bool,
-    /// Whether it stands for one without a host.
+    /// True for a per-host copy of a host-less candidate.
     pub(super) is_implied: bool,
 }
 
 impl<'d> Candidate<'d> {
-    /// A candidate for both schemes, whose priority is the length of its path.
+    /// Creates a candidate for both schemes, with the path length as its priority.
     pub(super) fn new(
         service: &'d Draft,
         label: &str,
         host: Option<&str>,
         path: &str,
-        keys: Understood<Keys>,
+        keys: Translated<Keys>,
     ) -> Candidate<'d> {
         let host = host.filter(|host| *host != ANY_HOST).map(|host| {
             let host = host.trim_end_matches('.').to_lowercase();
             domain::ascii(&host).map_or_else(|| host.clone(), Into::into)
         });
+        // A pattern cannot be translated. Its literal prefix is kept, so that its requests can be
+        // blocked.
         let literal = path.split(['{', '*', '?', '#', '%']).next().filter(|it| it.starts_with('/'));
         let literal = literal.and_then(|it| it.split("..").next()).unwrap_or_default();
         let keys = if literal == path { keys } else { unknown(&format!("the path {path}")) };
@@ -172,29 +176,30 @@ impl<'d> Candidate<'d> {
         }
     }
 
-    pub(super) fn is_at(&self, route: &Route) -> bool {
+    pub(super) fn has_address_of(&self, route: &Route) -> bool {
         self.host.as_ref() == Some(&route.domain.value) && self.path == route.path.value
     }
 
-    /// Whether the old proxy may have given this one the requests of another.
+    /// Returns true if the original proxy may have preferred this candidate for requests that match
+    /// `other`.
     pub(super) fn outranks(&self, other: &Candidate<'_>) -> bool {
-        let meets =
+        let shares_scheme =
             self.scheme == other.scheme || [self.scheme, other.scheme].contains(&Scheme::Any);
         let is_same = || {
             (&self.service.name, &self.path, &self.keys)
                 == (&other.service.name, &other.path, &other.keys)
         };
         let covers = self.host == other.host && other.path.starts_with(&self.path);
-        meets && covers && self.priority >= other.priority && !is_same()
+        shares_scheme && covers && self.priority >= other.priority && !is_same()
     }
 
-    pub(super) fn route(&self) -> Understood<Route> {
+    pub(super) fn route(&self) -> Translated<Route> {
         let mut keys = self.keys.clone()?;
         if self.service.container.network_mode != NetworkMode::Networks {
-            return Err("the service has no network of its own".to_owned());
+            return Err("the service sets network_mode".to_owned());
         }
         if self.host.is_none() || self.is_implied {
-            return Err("it names no host".to_owned());
+            return Err("it specifies no host".to_owned());
         }
         keys.set(&["service"], self.service.name.as_str())?;
         if self.scheme == Scheme::Http {
@@ -203,17 +208,17 @@ impl<'d> Candidate<'d> {
         self.decode(keys)
     }
 
-    /// A route without a service that refuses the requests of this candidate.
-    pub(super) fn barrier(&self) -> Option<Route> {
+    /// Returns a route that responds to this candidate's requests with 403.
+    pub(super) fn deny_route(&self) -> Option<Route> {
         let mut keys = Keys::default();
         keys.set(&["maintenance", "status"], "403").ok()?;
         keys.set(&["maintenance", "body"], "Forbidden").ok()?;
         self.decode(keys).ok()
     }
 
-    fn decode(&self, keys: Keys) -> Understood<Route> {
-        let place = self.service.place.clone();
-        let mut node = Node { value: Value::Null, at: place.at };
+    fn decode(&self, keys: Keys) -> Translated<Route> {
+        let location = self.service.location.clone();
+        let mut node = Node { value: Value::Null, at: location.at };
         node.set(&["domain"], scalar(self.host.as_deref().unwrap_or_default()));
         if !self.path.is_empty() {
             node.set(&["path"], scalar(&self.path));
@@ -222,10 +227,11 @@ impl<'d> Candidate<'d> {
         for (path, value) in keys.0 {
             node.set(&path.iter().map(String::as_str).collect::<Vec<_>>(), value);
         }
-        let mut cx = Cx::default();
-        let route = routes::route(&mut cx, &Item { node: &node, place }, None);
-        let faults: Vec<String> = cx.errors.into_iter().map(|fault| fault.message).collect();
-        route.filter(|_| faults.is_empty()).ok_or_else(|| faults.join(", "))
+        // A separate context keeps decoding errors from failing the whole manifest.
+        let mut cx = Context::default();
+        let route = routes::route(&mut cx, &Item { node: &node, location }, None);
+        let errors: Vec<String> = cx.errors.into_iter().map(|error| error.message).collect();
+        route.filter(|_| errors.is_empty()).ok_or_else(|| errors.join(", "))
     }
 
     /// Host and path, for messages.
@@ -233,22 +239,22 @@ impl<'d> Candidate<'d> {
         format!("{}{}", self.host.as_deref().unwrap_or(ANY_HOST), self.path)
     }
 
-    /// Tells the route that it has become.
-    pub(super) fn announce(&self, cx: &mut Cx, route: &Route) {
+    /// Adds a notice that describes the resulting route.
+    pub(super) fn report_translated(&self, cx: &mut Context, route: &Route) {
         let options = ["basic_auth", "ip_allow", "rate_limit", "strip_path", "headers"];
         let mut parts = vec![format!("port {}", route.port.unwrap_or_default())];
         parts.extend(
             options.into_iter().filter(|it| route.written.contains_key(it)).map(Into::into),
         );
         let message = format!("route {} from {}: {}", self.address(), self.label, parts.join(", "));
-        cx.notice(&self.service.place, &message);
+        cx.notice(&self.service.location, &message);
         if self.is_unconfirmed {
             cx.unconfirmed_routes.push((route.domain.value.clone(), self.path.clone()));
         }
     }
 
-    /// Tells why it has not become a route, and the route to write.
-    pub(super) fn explain(&self, cx: &mut Cx, why: &str) {
+    /// Warns that the candidate was not translated, and shows the route to write instead.
+    pub(super) fn report_skipped(&self, cx: &mut Context, reason: &str) {
         if self.is_implied {
             return;
         }
@@ -258,9 +264,9 @@ impl<'d> Candidate<'d> {
             path => format!(", path: {path}, path_match: characters"),
         };
         let message = format!(
-            "no route from {label}: {why}; change that, or write it with its guards under \
+            "no route from {label}: {reason}; fix that, or add the route with its access rules to \
              x-jaco.routes of the service: {{domain: {host}{path}, port: PORT}}"
         );
-        cx.warn(&self.service.place, message);
+        cx.warn(&self.service.location, message);
     }
 }

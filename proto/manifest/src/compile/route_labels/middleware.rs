@@ -1,14 +1,15 @@
-//! Traefik's middlewares that mean the same as options of a route.
+//! Translates Traefik middlewares into route options.
 
-use super::candidate::{Keys, Understood, split, unknown};
+use super::candidate::{Keys, Translated, split, unknown};
 use super::traefik::{Settings, is_true, local_name};
 use crate::compile::route_access::password_file;
 use std::collections::BTreeMap;
 
-/// Middlewares of one router. It also ends chains that hold themselves.
+/// Maximum number of middlewares per router. Also stops recursive chains.
 const LENGTH_MAX: usize = 32;
 
-/// Options of `headers` for one response header, and its value if the option is a switch.
+/// Options of the `headers` middleware that set one response header: option, header name, and the
+/// fixed value if the option is a boolean.
 const HEADERS: [(&str, &str, Option<&str>); 7] = [
     ("browserxssfilter", "x-xss-protection", Some("1; mode=block")),
     ("contentsecuritypolicy", "content-security-policy", None),
@@ -27,7 +28,7 @@ pub(super) struct Chain<'c> {
     stripped: Option<&'c str>,
     /// Headers that are removed, by `request` or `response`.
     removed: BTreeMap<&'static str, Vec<&'c str>>,
-    /// Whether plain requests are sent to HTTPS.
+    /// True if plain HTTP requests are redirected to HTTPS.
     pub(super) redirects: bool,
 }
 
@@ -44,7 +45,7 @@ impl<'c> Chain<'c> {
     }
 
     /// Adds a list of middlewares by name.
-    pub(super) fn add(&mut self, names: &str) -> Understood {
+    pub(super) fn add(&mut self, names: &str) -> Translated {
         for name in split(names) {
             self.length += 1;
             if self.length > LENGTH_MAX {
@@ -52,7 +53,9 @@ impl<'c> Chain<'c> {
             }
             let name = local_name(name);
             let Some(Some(settings)) = self.defined.get(&name) else {
-                return Err(format!("the middleware {name} is not defined once in these labels"));
+                return Err(format!(
+                    "the middleware {name} is missing or defined inconsistently in these labels"
+                ));
             };
             for (key, value) in settings {
                 let label = format!("traefik.http.middlewares.{name}.{key}");
@@ -62,8 +65,8 @@ impl<'c> Chain<'c> {
         Ok(())
     }
 
-    /// The keys of the route with this path.
-    pub(super) fn keys_for(&self, path: &str) -> Understood<Keys> {
+    /// Returns the route keys for the given path prefix.
+    pub(super) fn keys_for(&self, path: &str) -> Translated<Keys> {
         let mut keys = self.keys.clone();
         for (side, names) in &self.removed {
             keys.set_list(&["headers", side, "remove"], names.iter().copied())?;
@@ -73,14 +76,16 @@ impl<'c> Chain<'c> {
             Some(prefix) if prefix == path || prefix == path.trim_end_matches('/') => {
                 keys.set(&["strip_path"], "true")?;
             }
-            Some(prefix) => return Err(format!("stripprefix {prefix} is not its PathPrefix")),
+            Some(prefix) => {
+                return Err(format!("stripprefix {prefix} differs from its PathPrefix"));
+            }
             None => {}
         }
         Ok(keys)
     }
 
-    /// Takes one option of a middleware; `None` when it has no equivalent.
-    fn option(&mut self, all: &Settings<'c>, key: &'c str, value: &'c str) -> Option<Understood> {
+    /// Translates one middleware option. Returns `None` if it has no equivalent.
+    fn option(&mut self, all: &Settings<'c>, key: &'c str, value: &'c str) -> Option<Translated> {
         Some(match (key, value) {
             ("chain.middlewares", _) => self.add(value),
             ("redirectscheme.scheme", "https") | ("headers.sslredirect", "true") => {
@@ -106,20 +111,20 @@ impl<'c> Chain<'c> {
         })
     }
 
-    fn users(&mut self, list: &str) -> Understood {
+    fn users(&mut self, list: &str) -> Translated {
         if password_file(&list.replace(',', "\n")).is_err() {
-            let way = "`htpasswd -nB NAME | sed 's/[$]/$$/g'` prints one for a compose file";
-            return Err(format!("basicauth.users needs bcrypt hashes, not apr1 or SHA-1 ({way})"));
+            let hint = "`htpasswd -nB NAME | sed 's/[$]/$$/g'` prints one for a compose file";
+            return Err(format!("basicauth.users needs bcrypt hashes, not apr1 or SHA-1 ({hint})"));
         }
         self.keys.set_list(&["basic_auth", "users"], split(list))
     }
 
-    fn forward(&mut self, all: &Settings<'_>) -> Understood {
+    fn forward(&mut self, all: &Settings<'_>) -> Translated {
         let removes = all.get("basicauth.removeheader").is_some_and(|value| is_true(value));
         self.keys.set(&["basic_auth", "forward"], if removes { "false" } else { "true" })
     }
 
-    fn rate_limit(&mut self, all: &Settings<'_>) -> Understood {
+    fn rate_limit(&mut self, all: &Settings<'_>) -> Translated {
         let get = |key: &str, default| all.get(key).copied().unwrap_or(default);
         let per = match get("ratelimit.period", "1s") {
             "1" | "1s" => "second",
@@ -128,6 +133,7 @@ impl<'c> Chain<'c> {
             _ => return Err("ratelimit.period is not 1s, 1m or 1h".to_owned()),
         };
         let requests = get("ratelimit.average", "0");
+        // In Traefik, an average of 0 disables the limit.
         if requests == "0" {
             return Ok(());
         }
@@ -135,7 +141,7 @@ impl<'c> Chain<'c> {
         keys.iter().try_for_each(|(key, value)| self.keys.set(&["rate_limit", key], value))
     }
 
-    fn header(&mut self, all: &Settings<'_>, option: &'c str, value: &str) -> Option<Understood> {
+    fn header(&mut self, all: &Settings<'_>, option: &'c str, value: &str) -> Option<Translated> {
         let (side, name, value) = match option.split_once('.').unwrap_or((option, "")) {
             ("customrequestheaders", name) => ("request", name, value.to_owned()),
             ("customresponseheaders", name) => ("response", name, value.to_owned()),
@@ -146,6 +152,7 @@ impl<'c> Chain<'c> {
                 (_, name, fixed) => ("response", *name, fixed.unwrap_or(value).to_owned()),
             },
         };
+        // In Traefik, an empty value removes the header.
         if value.is_empty() {
             self.removed.entry(side).or_default().push(name);
             return Some(Ok(()));

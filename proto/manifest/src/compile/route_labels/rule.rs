@@ -1,24 +1,25 @@
-//! Rules of Traefik's routers (versions 2 and 3), as alternatives of a host and a path prefix.
+//! Parses Traefik router rules (v2 and v3) into disjunctive normal form over host and path prefix.
 //!
-//! Other matchers and negations count as true, so that the terms cover all that the rule matches.
+//! Other matchers and negations are treated as true, so the terms match a superset of the requests
+//! that the rule matches.
 
 const DEPTH_MAX: usize = 16;
 const TERMS_MAX: usize = 100;
 const LENGTH_MAX: usize = 8 << 10;
 
-/// Requests for a host, or for any, whose path has a prefix.
+/// Matches requests by an optional host and a path prefix.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Term<'r> {
     pub(super) host: Option<&'r str>,
     pub(super) path: &'r str,
-    /// The part of the rule that matches only some of them.
+    /// An unsupported part of the rule that narrows the match further.
     pub(super) unknown: Option<&'r str>,
 }
 
-/// The alternatives of a rule.
+/// Returns the alternatives of a rule. An invalid rule yields one term that matches everything.
 pub(super) fn parse(rule: &str) -> Vec<Term<'_>> {
     let mut parser = Parser(rule);
-    let terms = (rule.len() <= LENGTH_MAX).then(|| parser.any(0)).flatten();
+    let terms = (rule.len() <= LENGTH_MAX).then(|| parser.or_expression(0)).flatten();
     terms.filter(|_| parser.0.trim().is_empty()).unwrap_or_else(|| everything("the syntax"))
 }
 
@@ -27,7 +28,7 @@ fn everything(unknown: &str) -> Vec<Term<'_>> {
 }
 
 impl<'r> Term<'r> {
-    /// The requests that are in both; `None` when there are none.
+    /// Returns the intersection of two terms, or `None` if it is empty.
     fn and(self, other: Term<'r>) -> Option<Term<'r>> {
         let (short, long) =
             if self.path.len() < other.path.len() { (self, other) } else { (other, self) };
@@ -44,36 +45,36 @@ impl<'r> Term<'r> {
     }
 }
 
-/// The text that is left.
+/// A recursive descent parser over the remaining input.
 struct Parser<'r>(&'r str);
 
 impl<'r> Parser<'r> {
-    fn any(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
-        let mut terms = self.all(depth)?;
+    fn or_expression(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        let mut terms = self.and_expression(depth)?;
         while terms.len() <= TERMS_MAX && self.eat("||") {
-            terms.extend(self.all(depth)?);
+            terms.extend(self.and_expression(depth)?);
         }
         (terms.len() <= TERMS_MAX).then_some(terms)
     }
 
-    fn all(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
-        let mut terms = self.one(depth)?;
+    fn and_expression(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+        let mut terms = self.operand(depth)?;
         while terms.len() <= TERMS_MAX && self.eat("&&") {
-            let more = self.one(depth)?;
+            let more = self.operand(depth)?;
             terms = terms.iter().flat_map(|a| more.iter().filter_map(|b| a.and(*b))).collect();
         }
         Some(terms)
     }
 
-    fn one(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
+    fn operand(&mut self, depth: usize) -> Option<Vec<Term<'r>>> {
         if depth > DEPTH_MAX {
             return None;
         }
         if self.eat("!") {
-            return self.one(depth + 1).map(|_| everything("!"));
+            return self.operand(depth + 1).map(|_| everything("!"));
         }
         if self.eat("(") {
-            return self.any(depth + 1).filter(|_| self.eat(")"));
+            return self.or_expression(depth + 1).filter(|_| self.eat(")"));
         }
         let name = self.until("(")?.trim();
         let mut terms = Vec::new();

@@ -1,15 +1,15 @@
-//! Traefik's routers and services, and its static configuration as far as the compose file has it.
+//! Reads Traefik routers and services, and the static configuration found in the compose file.
 
-use super::candidate::{Candidate, Keys, Labelled, Scheme, Understood, split, unknown};
+use super::candidate::{Candidate, Keys, LabelledService, Scheme, Translated, split, unknown};
 use super::middleware::Chain;
 use super::{CANDIDATES_MAX, rule};
-use crate::compile::cx::Cx;
+use crate::compile::context::Context;
 use std::collections::BTreeMap;
 
-/// Values by key in lower case.
+/// Values by lower-case key.
 pub(super) type Settings<'d> = BTreeMap<String, &'d str>;
 
-/// Beginnings of labels that are read, or have no bearing on an HTTP route.
+/// Prefixes of labels that are either translated or irrelevant to HTTP routes.
 const KNOWN: [&str; 8] = [
     "enable",
     "docker.",
@@ -23,22 +23,22 @@ const KNOWN: [&str; 8] = [
 
 /// The part of Traefik's configuration that all services share.
 pub(super) struct Traefik<'d> {
-    /// `None` for a name with two definitions.
+    /// `None` for a name with conflicting definitions.
     middlewares: BTreeMap<String, Option<Settings<'d>>>,
     /// Flags and variables of the proxy's own service.
     flags: Settings<'d>,
-    /// Whether the flags are all of the static configuration.
-    is_in_sight: bool,
+    /// True if `flags` is the entire static configuration.
+    is_config_complete: bool,
 }
 
-/// Whether a service has a rule for Traefik.
-pub(super) fn is_used(service: &Labelled<'_>) -> bool {
+/// Returns true if the service has a Traefik rule.
+pub(super) fn is_used(service: &LabelledService<'_>) -> bool {
     let labels = labels(service);
     !is_off(labels.get("enable")) && labels.keys().any(|key| key.rsplit('.').next() == Some("rule"))
 }
 
 impl<'d> Traefik<'d> {
-    pub(super) fn new(all: &[Labelled<'d>]) -> Traefik<'d> {
+    pub(super) fn new(all: &[LabelledService<'d>]) -> Traefik<'d> {
         let (mut middlewares, mut flags, mut proxies) =
             (BTreeMap::new(), Settings::new(), Vec::new());
         for service in all {
@@ -47,6 +47,7 @@ impl<'d> Traefik<'d> {
                 known.take_if(|known| *known != settings);
             }
             let own = flags_of(service);
+            // Traefik's own service is recognised by its flags.
             if own
                 .keys()
                 .any(|key| key.starts_with("providers.") || key.starts_with("entrypoints."))
@@ -56,33 +57,38 @@ impl<'d> Traefik<'d> {
             }
         }
         let files = ["traefik.y", "traefik.toml", "/etc/traefik"];
-        let is_in_sight = matches!(proxies[..], [one] if !files.iter().any(|it| one.mounts(it)))
+        let is_config_complete = matches!(proxies[..], [one] if !files.iter().any(|it| one.mounts(it)))
             && !flags.keys().any(|key| key == "configfile" || key.ends_with(".constraints"));
-        Traefik { middlewares, flags, is_in_sight }
+        Traefik { middlewares, flags, is_config_complete }
     }
 
-    /// The candidates of one service.
-    pub(super) fn read(&self, cx: &mut Cx, service: &Labelled<'d>) -> Vec<Candidate<'d>> {
+    /// Returns the candidates of one service.
+    pub(super) fn read(
+        &self,
+        cx: &mut Context,
+        service: &LabelledService<'d>,
+    ) -> Vec<Candidate<'d>> {
         let labels = labels(service);
         let default = |provider| self.flags.get(&format!("providers.{provider}.exposedbydefault"));
         if is_off(labels.get("enable").or_else(|| default("docker").or(default("swarm")))) {
             return Vec::new();
         }
-        let place = &service.draft.place;
+        let location = &service.draft.location;
         let is_rule = |key: &&String| key.rsplit('.').next() == Some("rule");
         for key in labels.keys().filter(is_rule).filter(|key| !key.starts_with("http.routers.")) {
             let message = format!("no route from traefik.{key}; write a route, or publish a port");
-            cx.warn(place, message);
+            cx.warn(location, message);
         }
-        let stray = labels.keys().find(|key| !KNOWN.iter().any(|known| key.starts_with(known)));
+        let unknown_label =
+            labels.keys().find(|key| !KNOWN.iter().any(|known| key.starts_with(known)));
         let backends = named(&labels, "http.services.");
         let mut found = Vec::new();
         for (name, router) in named(&labels, "http.routers.") {
             let label = format!("traefik.http.routers.{name}");
             if !router.contains_key("rule") {
-                cx.warn(place, format!("no route from {label}; give it a rule"));
+                cx.warn(location, format!("no route from {label}; add a rule"));
             } else if found.len() <= CANDIDATES_MAX {
-                let keys = match stray {
+                let keys = match unknown_label {
                     Some(key) => unknown(&format!("traefik.{key}")),
                     None => backend(service, &router, &backends),
                 };
@@ -94,10 +100,10 @@ impl<'d> Traefik<'d> {
 
     fn router(
         &self,
-        service: &Labelled<'d>,
+        service: &LabelledService<'d>,
         label: &str,
         router: &Settings<'d>,
-        keys: Understood<Keys>,
+        keys: Translated<Keys>,
     ) -> Vec<Candidate<'d>> {
         let get = |key: &str| router.get(key).copied();
         let entries: Vec<&str> = split(get("entrypoints").unwrap_or("web,websecure")).collect();
@@ -112,12 +118,13 @@ impl<'d> Traefik<'d> {
         let added = self.add_entry_points(&mut chain, get("entrypoints"));
         let added = added.and_then(|()| chain.add(get("middlewares").unwrap_or_default()));
         if chain.redirects && scheme == Scheme::Http {
-            // Routes with a certificate do that by themselves.
+            // Routes with a certificate redirect to HTTPS by default.
             return Vec::new();
         }
         let checked = added.and(check_router(label, router)).and(keys);
         let rule = get("rule").unwrap_or_default();
         let priority = get("priority").and_then(|it| it.parse().ok()).filter(|it| *it != 0);
+        // Traefik's default priority is the length of the rule.
         let priority = priority.unwrap_or(i64::try_from(rule.len()).unwrap_or(i64::MAX));
         let candidate = |term: rule::Term<'_>| {
             let keys = match term.unknown {
@@ -125,13 +132,14 @@ impl<'d> Traefik<'d> {
                 None => checked.clone().and_then(|_| chain.keys_for(term.path)),
             };
             let plain = Candidate::new(service.draft, label, term.host, term.path, keys);
-            Candidate { scheme, priority, is_unconfirmed: !self.is_in_sight, ..plain }
+            Candidate { scheme, priority, is_unconfirmed: !self.is_config_complete, ..plain }
         };
         rule::parse(rule).into_iter().map(candidate).collect()
     }
 
-    /// Adds the middlewares of a router's entry points; one that names none is on all.
-    fn add_entry_points(&self, chain: &mut Chain<'_>, names: Option<&str>) -> Understood {
+    /// Adds the middlewares of a router's entry points. A router that lists no entry points uses
+    /// all of them.
+    fn add_entry_points(&self, chain: &mut Chain<'_>, names: Option<&str>) -> Translated {
         let is_usual = |name: &&str| matches!(*name, "web" | "websecure");
         if let Some(other) = names.into_iter().flat_map(split).find(|name| !is_usual(name)) {
             return unknown(&format!("the entry point {other}"));
@@ -145,6 +153,7 @@ impl<'d> Traefik<'d> {
                 if key.starts_with("http.middlewares") {
                     chain.add(value)?;
                 } else if key == "http.tls.options" || (key == "address" && !is_everywhere()) {
+                    // TLS options or a specific listen address may restrict access.
                     return unknown(&format!("--entrypoints.{name}.{key}"));
                 }
             }
@@ -153,7 +162,7 @@ impl<'d> Traefik<'d> {
     }
 }
 
-fn check_router(label: &str, router: &Settings<'_>) -> Understood {
+fn check_router(label: &str, router: &Settings<'_>) -> Translated {
     let read =
         ["rule", "entrypoints", "middlewares", "priority", "service", "tls", "tls.certresolver"];
     let is_known = |key: &str| read.contains(&key) || key.starts_with("tls.domains");
@@ -163,18 +172,20 @@ fn check_router(label: &str, router: &Settings<'_>) -> Understood {
         .map_or(Ok(()), |key| unknown(&format!("{label}.{key}")))
 }
 
-/// The keys for the Traefik service that a router leads to.
+/// Returns the route keys for the Traefik service that a router targets.
 fn backend(
-    service: &Labelled<'_>,
+    service: &LabelledService<'_>,
     router: &Settings<'_>,
     backends: &BTreeMap<String, Settings<'_>>,
-) -> Understood<Keys> {
+) -> Translated<Keys> {
     let chosen = match router.get("service") {
         Some(name) => {
             let missing = || format!("its service {name} is not defined in the same labels");
             Some(backends.get_key_value(&local_name(name)).ok_or_else(missing)?)
         }
-        None if backends.len() > 1 => return Err("it names none of its services".to_owned()),
+        None if backends.len() > 1 => {
+            return Err("several Traefik services are defined and it selects none".to_owned());
+        }
         None => backends.first_key_value(),
     };
     let (mut keys, mut port) = (Keys::default(), service.only_port());
@@ -194,7 +205,7 @@ fn backend(
     Ok(keys)
 }
 
-/// A name without the provider, if that is the one of labels.
+/// Strips the `@docker` or `@swarm` provider suffix and converts to lower case.
 pub(super) fn local_name(name: &str) -> String {
     name.trim_end_matches("@docker").trim_end_matches("@swarm").to_ascii_lowercase()
 }
@@ -207,15 +218,15 @@ fn is_off(value: Option<&&str>) -> bool {
     value.is_some_and(|value| !is_true(value))
 }
 
-/// The labels for Traefik, without `traefik.`.
-fn labels<'d>(service: &Labelled<'d>) -> Settings<'d> {
+/// Returns the Traefik labels without their `traefik.` prefix.
+fn labels<'d>(service: &LabelledService<'d>) -> Settings<'d> {
     let own =
         |key: &str| Some(key.trim().to_ascii_lowercase().strip_prefix("traefik.")?.to_owned());
     service.labels().filter_map(|(key, value)| Some((own(key)?, value))).collect()
 }
 
-/// `--a.b=c`, `--a.b c` and `TRAEFIK_A_B=c` of a service.
-fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
+/// Collects settings given as `--a.b=c`, `--a.b c` or `TRAEFIK_A_B=c`.
+fn flags_of<'d>(service: &LabelledService<'d>) -> Settings<'d> {
     let container = &service.draft.container;
     let mut flags = Settings::new();
     for (name, value) in &container.environment {
@@ -229,7 +240,7 @@ fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
         let (key, value) = flag.split_once('=').unwrap_or((flag, next));
         let mut key = key.to_ascii_lowercase();
         if key.ends_with(".middlewares") {
-            // A repeated flag adds to its list.
+            // The flag can be repeated, so each occurrence gets a unique key.
             key = format!("{key}[{}]", flags.len());
         }
         flags.insert(key, value);
@@ -237,7 +248,7 @@ fn flags_of<'d>(service: &Labelled<'d>) -> Settings<'d> {
     flags
 }
 
-/// The settings below a prefix, by the name that follows it.
+/// Groups settings of the form `<prefix><name>.<key>` by name.
 fn named<'d>(settings: &Settings<'d>, prefix: &str) -> BTreeMap<String, Settings<'d>> {
     let mut found: BTreeMap<String, Settings<'d>> = BTreeMap::new();
     for (key, value) in settings {

@@ -1,4 +1,4 @@
-//! The format of environment and label files.
+//! Parser for the `.env` format of environment and label files.
 
 use super::interpolate::{Variables, expand};
 use crate::node::{FileId, Position};
@@ -6,23 +6,24 @@ use crate::problem::{Problem, Problems};
 use crate::yaml::syntax;
 use std::collections::BTreeSet;
 
-/// Most bytes that the values of one file may grow to by references.
-const MAX_VALUES: usize = 4 << 20;
+/// Maximum total size of a file's values after variable expansion, in bytes.
+const MAX_VALUE_BYTES: usize = 4 << 20;
 
-/// Longest key in bytes: what a YAML key may have, since these become such keys.
+/// Maximum key length in bytes. Matches the limit on YAML keys, which these keys become.
 const MAX_KEY: usize = 256;
 
-/// White space within a line; text copied from a web page has no-break spaces.
+/// Whitespace within a line. Includes the no-break space, which is common in text copied from web
+/// pages.
 const BLANKS: [char; 3] = [' ', '\t', '\u{a0}'];
 
-/// How values are written.
+/// The syntax variant of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EnvFormat {
-    /// Quotes, comments and references.
-    Usual,
+    /// Supports quotes, comments and variable references.
+    Standard,
     /// Everything after `=` up to the end of the line is the value.
     Raw,
-    /// As [`EnvFormat::Usual`], but keys may be label names.
+    /// Like [`EnvFormat::Standard`], but keys may be label names.
     Labels,
 }
 
@@ -31,11 +32,11 @@ pub(crate) enum EnvFormat {
 pub(crate) struct EnvEntry {
     pub(crate) key: String,
     pub(crate) value: String,
-    /// Where the key stands.
+    /// Position of the key.
     pub(crate) at: Position,
 }
 
-/// Reads all entries in order; the variables they refer to go to `used`, faults to `problems`.
+/// Parses all entries in order. Referenced variables are added to `used` and errors to `problems`.
 pub(crate) fn parse_env(
     text: &str,
     file: FileId,
@@ -44,6 +45,7 @@ pub(crate) fn parse_env(
     used: &mut BTreeSet<String>,
     problems: &mut Problems,
 ) -> Vec<EnvEntry> {
+    // Normalise CRLF, or lone CR if the file has no LF at all.
     let text = text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n");
     let mut reader = Reader {
         rest: &text,
@@ -54,7 +56,7 @@ pub(crate) fn parse_env(
         outer,
         seen: outer.clone(),
         used,
-        room: MAX_VALUES,
+        bytes_left: MAX_VALUE_BYTES,
     };
     let mut entries = Vec::new();
     while !reader.rest.is_empty() {
@@ -78,14 +80,14 @@ struct Reader<'a> {
     file: FileId,
     format: EnvFormat,
     outer: &'a Variables,
-    /// Earlier keys of this file, under `outer`.
+    /// Variables visible to references: earlier entries of this file, overridden by `outer`.
     seen: Variables,
     used: &'a mut BTreeSet<String>,
-    room: usize,
+    bytes_left: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// The entry of the current line, if it has one. Leaves the rest of its last line.
+    /// Parses the entry on the current line, if any. Does not consume the rest of its last line.
     fn entry(&mut self, problems: &mut Problems) -> Result<Option<EnvEntry>, Box<Problem>> {
         self.skip_blanks();
         if self.at_end_or_comment() {
@@ -98,8 +100,9 @@ impl<'a> Reader<'a> {
             self.skip_blanks();
         }
         let at = self.position();
-        let signs: &[char] = if self.format == EnvFormat::Usual { &['=', ':'] } else { &['='] };
-        let ends_key = |c: char| c.is_whitespace() || signs.contains(&c);
+        let separators: &[char] =
+            if self.format == EnvFormat::Standard { &['=', ':'] } else { &['='] };
+        let ends_key = |c: char| c.is_whitespace() || separators.contains(&c);
         let key_len = self.rest.find(ends_key).unwrap_or(self.rest.len());
         let key = self.advance(key_len);
         self.skip_blanks();
@@ -107,10 +110,11 @@ impl<'a> Reader<'a> {
             let message = format!("`{}` is not a variable name", key.escape_debug());
             return Err(Box::new(syntax(at, message)));
         }
-        if !self.rest.starts_with(signs) {
+        if !self.rest.starts_with(separators) {
             if !self.at_end_or_comment() {
                 return Err(Box::new(syntax(at, format!("expected `=` after {key}"))));
             }
+            // A bare `KEY` takes its value from the outer variables.
             self.used.insert(key.to_owned());
             return Ok(self.outer.get(key).map(|value| EnvEntry {
                 key: key.to_owned(),
@@ -120,7 +124,7 @@ impl<'a> Reader<'a> {
         }
         self.advance(1);
         let value = self.value(problems)?;
-        self.room = self.room.saturating_sub(value.len());
+        self.bytes_left = self.bytes_left.saturating_sub(value.len());
         if !self.outer.contains_key(key) {
             self.seen.insert(key.to_owned(), value.clone());
         }
@@ -136,7 +140,7 @@ impl<'a> Reader<'a> {
             EnvFormat::Labels => {
                 !key.is_empty() && key.bytes().all(|b| b.is_ascii_graphic() && b != b'#')
             }
-            EnvFormat::Usual | EnvFormat::Raw => !key.is_empty() && key.chars().all(inner),
+            EnvFormat::Standard | EnvFormat::Raw => !key.is_empty() && key.chars().all(inner),
         }
     }
 
@@ -182,11 +186,11 @@ impl<'a> Reader<'a> {
         at: Position,
         problems: &mut Problems,
     ) -> Result<String, Box<Problem>> {
-        let expanded = expand(template, &self.seen, self.room)
+        let expanded = expand(template, &self.seen, self.bytes_left)
             .map_err(|failure| Box::new(syntax(at, failure.message)))?;
         self.used.extend(expanded.used);
         if !expanded.unset.is_empty() {
-            // Without the name, which may be the end of a password.
+            // Omit the variable name: it may be part of a password that contains `$`.
             let message =
                 "a variable in this value is not set and becomes empty; single quotes keep a `$`";
             problems.warnings.push(syntax(at, message));
@@ -216,7 +220,7 @@ impl<'a> Reader<'a> {
         Position { file: self.file, line: self.line, column: self.column }
     }
 
-    /// Takes the next `len` bytes, which end at a character.
+    /// Consumes `len` bytes, which must end on a character boundary.
     fn advance(&mut self, len: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at(len);
         for c in taken.chars() {
@@ -233,10 +237,11 @@ impl<'a> Reader<'a> {
 }
 
 fn unterminated(at: Position) -> Box<Problem> {
-    Box::new(syntax(at, "a quote without its closing quote"))
+    Box::new(syntax(at, "missing closing quote"))
 }
 
-/// Up to the end of the line or to a `#` that a blank precedes.
+/// Returns the length of an unquoted value, which ends at the line end or at a `#` after
+/// whitespace.
 fn unquoted_len(text: &str, line_end: usize) -> usize {
     let bytes = text.as_bytes();
     let is_comment =
@@ -244,7 +249,7 @@ fn unquoted_len(text: &str, line_end: usize) -> usize {
     (0..line_end).find(is_comment).unwrap_or(line_end)
 }
 
-/// The offset of the first `'` that no backslash escapes.
+/// Returns the offset of the first unescaped `'`.
 fn single_quoted_len(text: &str) -> Option<usize> {
     let mut is_escaped = false;
     text.bytes().position(|byte| {
@@ -254,7 +259,7 @@ fn single_quoted_len(text: &str) -> Option<usize> {
     })
 }
 
-/// The template of a double-quoted value and the offset of the closing quote.
+/// Unescapes a double-quoted value. Also returns the offset of the closing quote.
 fn double_quoted(text: &str) -> Option<(String, usize)> {
     let mut out = String::new();
     let mut chars = text.char_indices().peekable();
@@ -270,6 +275,7 @@ fn double_quoted(text: &str) -> Option<(String, usize)> {
                     't' => "\t",
                     '"' => "\"",
                     '\\' => "\\",
+                    // Interpolation turns `$$` into a literal `$`.
                     _ => "$$",
                 });
             }
@@ -295,13 +301,13 @@ mod tests {
         );
         let entries: Vec<_> =
             entries.iter().map(|entry| format!("{}={:?}", entry.key, entry.value)).collect();
-        let faults =
+        let errors =
             problems.errors.iter().chain(&problems.warnings).map(|p| p.text("f")).collect();
-        (entries.join(" "), faults)
+        (entries.join(" "), errors)
     }
 
     #[test]
-    fn the_format() {
+    fn parses_every_syntax_variant() {
         for (text, entries) in [
             ("A=1\nB = two words \n", r#"A="1" B="two words""#),
             ("export A=1\r\n# no\r\n\r\n  C=3 # yes\r\n", r#"A="1" C="3""#),
@@ -315,7 +321,7 @@ mod tests {
             ("# old Mac\rA=1\rB=2\r", r#"A="1" B="2""#),
             ("A=x=y", r#"A="x=y""#),
         ] {
-            assert_eq!(read(text, EnvFormat::Usual), (entries.to_owned(), vec![]), "{text}");
+            assert_eq!(read(text, EnvFormat::Standard), (entries.to_owned(), vec![]), "{text}");
         }
         let raw = read("A='x' # ${B}\n", EnvFormat::Raw);
         assert_eq!(raw, (r##"A="'x' # ${B}""##.to_owned(), vec![]));
@@ -324,18 +330,18 @@ mod tests {
     }
 
     #[test]
-    fn faults_have_positions_and_reading_goes_on() {
-        let (entries, faults) =
-            read("A/=x\nBARE\nA=\"x\" y\nC=${NO}\nD=${\n E F=1\nG='x", EnvFormat::Usual);
+    fn errors_have_positions_and_parsing_continues() {
+        let (entries, errors) =
+            read("A/=x\nBARE\nA=\"x\" y\nC=${NO}\nD=${\n E F=1\nG='x", EnvFormat::Standard);
         assert_eq!(entries, r#"C="""#);
         assert_eq!(
-            faults,
+            errors,
             [
                 "f:1:1: `A/` is not a variable name",
                 "f:3:7: text after the closing quote; quote the whole value",
-                "f:5:3: `${` without its closing brace",
+                "f:5:3: `${` has no closing brace",
                 "f:6:2: expected `=` after E",
-                "f:7:3: a quote without its closing quote",
+                "f:7:3: missing closing quote",
                 "f:4:3: a variable in this value is not set and becomes empty; single quotes keep a `$`",
             ]
         );
@@ -347,7 +353,7 @@ mod tests {
         for n in 1..40 {
             text.push_str(&format!("A{n}=${{A{0}}}${{A{0}}}\n", n - 1));
         }
-        let (_, faults) = read(&text, EnvFormat::Usual);
-        assert!(faults.iter().any(|fault| fault.contains("too large")), "{faults:?}");
+        let (_, errors) = read(&text, EnvFormat::Standard);
+        assert!(errors.iter().any(|error| error.contains("too large")), "{errors:?}");
     }
 }
