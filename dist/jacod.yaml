@@ -1,30 +1,30 @@
 # Configuration of jacod. Every key is commented out at its default. An unknown key is an error;
 # `jaco doctor --config` checks this file and prints every value with its origin.
-# Environment variables win over this file: JACO_ and the key in capitals, dots as underscores.
+# Environment variables override this file: JACO_ and the key in capitals, dots as underscores.
 
-# Durable state; a local file system.
+# Directory of the durable state; must be on a local file system.
 #data_dir: /var/lib/jaco
 
-# This node's name, unique in the cluster; fixed once it is in one. Default: the host's name up to
-# the first dot.
+# This node's name. It must be unique in the cluster and cannot change after joining. Default: the
+# hostname up to the first dot.
 #node_name: node-1
 
-# Where nodes join, and where the other members connect. 0.0.0.0 is one private address of this
-# host; a host that has none opens neither port until both are set.
+# Listen addresses of the join API and the peer transport. 0.0.0.0 selects one private address of
+# this host; without a private address, neither port opens until both keys are set.
 #listen_addr: 0.0.0.0:7000
 #cluster_addr: 0.0.0.0:7001
 
-# Host, without port, by which others reach this node, if it is not where it listens.
+# Host (without port) at which other nodes reach this node, if it differs from the listen address.
 #advertise_addr: ""
 
-# The local API and the group that may use it. Membership equals root on this host.
+# The local API socket and the group that may use it. Members effectively have root on this host.
 #unix_socket: /var/run/jaco/jaco.sock
 #socket_group: jaco
 
 # Docker Engine, API 1.41 or newer.
 #docker_host: unix:///var/run/docker.sock
 
-# Labels for placement constraints; jaco.io/zone also spreads the votes of the cluster.
+# Labels for placement constraints. Raft voters are also spread across values of jaco.io/zone.
 #node_labels:
 #  disk: ssd
 
@@ -33,12 +33,12 @@
 # auto, journald, json or text.
 #log_format: auto
 
-# Kept back from placement. Memory: 0 is the larger of 256MiB and 5 % of the host's.
+# Resources reserved for the host. Memory 0 means the larger of 256MiB and 5 % of the total.
 #reserved:
 #  cpus: 0.1
 #  memory: 0
 
-# Host directories that a service may bind without more rights.
+# Host directories that an unprivileged service may bind.
 #admission:
 #  bind_paths: [/srv, /mnt, /media]
 
