@@ -1,4 +1,4 @@
-//! The program name decides: `jacod` is the daemon, any other name the command line.
+//! The entry point. Invoked as `jacod`, the binary is the daemon; otherwise it is the command line.
 
 #![deny(unsafe_code)]
 

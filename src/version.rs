@@ -1,11 +1,11 @@
-//! What this binary calls itself.
+//! Version information of this binary.
 
 use jaco_model::view::VersionView;
 
 /// The version line, such as `v0.1.0`.
 pub(crate) const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
-/// Version, commit and build date; the latter two are `unknown` in a build outside a checkout.
+/// Returns version, commit and build date. The last two are `unknown` outside a git checkout.
 pub(crate) fn view() -> VersionView {
     VersionView {
         version: VERSION.to_owned(),

@@ -1,8 +1,8 @@
-//! From what was typed to what argh understands.
+//! Command-line parsing: normalises the arguments, then passes them to argh.
 //!
-//! argh knows neither `--key=value` nor `-abc` nor flags of the whole program after a verb; users
-//! of Docker type all three. So the words are rewritten first, by the table that argh itself keeps
-//! of every command, and unknown flags get a suggestion.
+//! argh does not support `--key=value`, combined short flags (`-abc`) or global flags after a
+//! subcommand, but Docker users type all three. The arguments are therefore rewritten first, using
+//! argh's own metadata for each command. Unknown flags get a suggestion.
 
 use super::globals::{OPTIONS, SWITCHES};
 use super::verbs::Jaco;
@@ -11,18 +11,19 @@ use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs};
 use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
 
-/// A command line that was understood.
+/// The result of parsing the command line.
 pub(super) enum Parsed {
     /// Run a verb.
     Run(Box<Globals>, Box<Jaco>),
-    /// Print this and be done: help or the version.
+    /// Print this text (help or version) and exit.
     Print(String),
 }
 
-/// Understands a command line.
+/// Parses the command line.
 ///
 /// # Errors
-/// With the format that was asked for before the fault.
+/// Returns the failure together with the output format selected so far, so that it can be reported
+/// in that format.
 pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
     let mut globals = Globals::from_environment().map_err(|fault| (fault, Format::Table))?;
     let words = rewrite(args, &mut globals).map_err(|fault| (fault, globals.output))?;
@@ -35,30 +36,31 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
         Ok(jaco) => Ok(Parsed::Run(Box::new(globals), Box::new(jaco))),
         Err(exit) if exit.status.is_ok() => Ok(Parsed::Print(with_globals(&exit.output))),
         Err(exit) => {
+            // argh spreads its message over several lines; join them into one.
             let words: Vec<&str> = exit.output.split_whitespace().collect();
             Err((Failure::usage(words.join(" ")), globals.output))
         }
     }
 }
 
-/// The words as argh takes them: verbs, their flags, then their arguments after `--`. Flags of
-/// every command go to `globals`.
+/// Reorders the arguments for argh: verbs, their flags, then `--` and the positional arguments.
+/// Global flags are removed and stored in `globals`.
 fn rewrite(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
     let info = Jaco::get_args_info();
     let (words, arguments) = (Vec::new(), Vec::new());
     Rewriter { globals, commands: vec![&info], words, arguments }.rewrite(args)
 }
 
-/// Help with the flags that argh does not know of.
+/// Appends the global flags, which argh does not know, to a help text.
 fn with_globals(help: &str) -> String {
     const GLOBALS: &str = "
-Flags of every command:
+Global flags:
   -o, --output      table, json or yaml (JACO_OUTPUT)
   --socket          path of the local API (JACO_SOCKET; default /var/run/jaco/jaco.sock)
   --color           auto, always or never (NO_COLOR)
-  --request-timeout limit of one call that is not a wait (default 15s)
+  --request-timeout timeout of one request, excluding waits (default 15s)
   -q, --quiet       only results and errors
-  -v, --verbose     more of everything
+  -v, --verbose     print more detail
   -y, --yes         answer yes to confirmations
   --version         print the version
 ";
@@ -67,11 +69,11 @@ Flags of every command:
 
 struct Rewriter<'a> {
     globals: &'a mut Globals,
-    /// The command reached so far, its parents before it.
+    /// The path of subcommands parsed so far, innermost last.
     commands: Vec<&'a CommandInfoWithArgs>,
     /// Verbs and their flags.
     words: Vec<String>,
-    /// Arguments of the last verb. They go last, after `--`, because argh takes `-` for a flag.
+    /// Positional arguments. They go after `--`, because argh would treat `-` as a flag.
     arguments: Vec<String>,
 }
 
@@ -98,12 +100,12 @@ impl<'a> Rewriter<'a> {
         Ok(self.words)
     }
 
-    /// The command that words belong to now.
+    /// Returns the innermost subcommand parsed so far.
     fn command(&self) -> Option<&'a CommandInfoWithArgs> {
         self.commands.last().copied()
     }
 
-    /// A word that is no flag: a verb, or an argument of one.
+    /// Handles a non-flag word: a subcommand or a positional argument.
     fn word(&mut self, word: &str) -> Result<(), Failure> {
         let Some(command) = self.command().filter(|command| !command.commands.is_empty()) else {
             self.arguments.push(word.to_owned());
@@ -112,13 +114,14 @@ impl<'a> Rewriter<'a> {
         match command.commands.iter().find(|sub| sub.name == word) {
             Some(sub) => self.commands.push(&sub.command),
             None if word == "help" => {}
+            // Some commands, such as `config`, take either a subcommand or a path.
             None if !command.positionals.is_empty() => {
                 self.arguments.push(word.to_owned());
                 return Ok(());
             }
             None => {
                 let names = command.commands.iter().map(|sub| sub.name);
-                let message = format!("there is no command \"{word}\"");
+                let message = format!("unknown command \"{word}\"");
                 return Err(suggest(message, word, names));
             }
         }
@@ -126,7 +129,7 @@ impl<'a> Rewriter<'a> {
         Ok(())
     }
 
-    /// `--name`, `--name value` or `--name=value`.
+    /// Handles `--name`, `--name value` and `--name=value`.
     fn long(&mut self, text: &str, args: &mut std::slice::Iter<'_, String>) -> Result<(), Failure> {
         let (name, given) = match text.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -143,7 +146,7 @@ impl<'a> Rewriter<'a> {
                 self.words.extend([flag, value]);
             }
             Some(false) => {
-                refuse_value(&flag, given)?;
+                reject_value(&flag, given)?;
                 self.words.push(flag);
             }
             None => self.global(&flag, given, args)?,
@@ -151,7 +154,7 @@ impl<'a> Rewriter<'a> {
         Ok(())
     }
 
-    /// `-a`, `-a value`, `-avalue` or `-abc`.
+    /// Handles `-a`, `-a value`, `-avalue` and `-abc`.
     fn short(
         &mut self,
         letters: &str,
@@ -180,13 +183,13 @@ impl<'a> Rewriter<'a> {
         Ok(())
     }
 
-    /// Whether the current command has such a flag, and whether it takes a value.
+    /// Returns true if the matching flag takes a value, or `None` if the command has no such flag.
     fn takes_value(&self, is: impl Fn(&FlagInfo<'_>) -> bool) -> Option<bool> {
         let flag = self.command()?.flags.iter().find(|flag| is(flag))?;
         Some(matches!(flag.kind, FlagInfoKind::Option { .. }))
     }
 
-    /// A switch of the whole program.
+    /// Sets a global switch. Returns false if `flag` is not one.
     fn global_switch(&mut self, flag: &str) -> bool {
         let found = SWITCHES.iter().find(|(long, short)| is_flag(flag, long, *short));
         if let Some((long, _)) = found {
@@ -195,7 +198,7 @@ impl<'a> Rewriter<'a> {
         found.is_some()
     }
 
-    /// A flag of the whole program; any other is unknown.
+    /// Sets a global flag, or fails with a suggestion if the flag is unknown.
     fn global(
         &mut self,
         flag: &str,
@@ -207,12 +210,12 @@ impl<'a> Rewriter<'a> {
             return self.globals.set(long, &value);
         }
         if self.global_switch(flag) {
-            return refuse_value(flag, given);
+            return reject_value(flag, given);
         }
         let own = self.command().into_iter().flat_map(|command| command.flags.iter());
         let own = own.filter(|known| !known.hidden).map(|known| known.long);
         let all = own.chain(OPTIONS.iter().chain(SWITCHES).map(|(long, _)| *long));
-        let message = format!("there is no flag {flag} here");
+        let message = format!("unknown flag {flag}");
         Err(suggest(message, flag, all))
     }
 }
@@ -221,7 +224,7 @@ fn is_flag(flag: &str, long: &str, short: Option<char>) -> bool {
     flag == long || short.is_some_and(|short| flag == format!("-{short}"))
 }
 
-/// The value after a flag: in the same word, or the next one.
+/// Returns a flag's inline value, or else consumes the next argument.
 fn value_of(
     flag: &str,
     given: Option<String>,
@@ -231,7 +234,7 @@ fn value_of(
     value.ok_or_else(|| usage(format!("{flag} needs a value"), flag).into())
 }
 
-fn refuse_value(flag: &str, given: Option<String>) -> Result<(), Failure> {
+fn reject_value(flag: &str, given: Option<String>) -> Result<(), Failure> {
     match given {
         Some(_) => Err(usage(format!("{flag} takes no value"), flag).into()),
         None => Ok(()),

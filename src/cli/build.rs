@@ -20,7 +20,7 @@ pub(crate) fn all(
     checked: &Checked,
 ) -> Result<Vec<String>, Failure> {
     let nodes =
-        client.look::<NodesView>(&Call::get("/v1/nodes")).into_iter().flat_map(|it| it.nodes);
+        client.call_once::<NodesView>(&Call::get("/v1/nodes")).into_iter().flat_map(|it| it.nodes);
     let platforms: BTreeSet<_> = nodes
         .filter(|it| !it.platform.arch.is_empty())
         .map(|it| format!("{}/{}", it.platform.os, it.platform.arch))

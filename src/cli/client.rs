@@ -1,4 +1,4 @@
-//! HTTP/1.1 over the daemon's unix socket.
+//! API client: HTTP/1.1 over the daemon's unix socket.
 
 use super::{Failure, Globals};
 use http_body_util::{BodyExt, Full};
@@ -18,15 +18,15 @@ use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-/// Calls one daemon. Retryable faults are retried for a while with the same idempotency key, so
-/// that nothing is done twice.
+/// A client for one daemon. Retryable errors are retried with the same idempotency key, so that no
+/// change is applied twice.
 pub(crate) struct Client {
     runtime: Runtime,
     socket: PathBuf,
     limit: Duration,
 }
 
-/// One call.
+/// An API request.
 pub(crate) struct Call {
     method: Method,
     path: String,
@@ -36,7 +36,6 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// A call that reads.
     pub(crate) fn get(path: impl Into<String>) -> Call {
         Call {
             method: Method::GET,
@@ -47,29 +46,28 @@ impl Call {
         }
     }
 
-    /// A call that changes something.
+    /// Builds a POST request with a JSON body.
     pub(crate) fn post<T: Serialize>(path: impl Into<String>, body: &T) -> Call {
         Call::post_bytes(path, serde_json::to_vec(body).unwrap_or_default())
     }
 
-    /// A call whose body is not JSON.
+    /// Builds a POST request with a raw body.
     pub(crate) fn post_bytes(path: impl Into<String>, body: Vec<u8>) -> Call {
         Call { method: Method::POST, body: Some(body), ..Call::get(path) }
     }
 
-    /// A call that removes something.
     pub(crate) fn delete(path: impl Into<String>) -> Call {
         Call { method: Method::DELETE, ..Call::get(path) }
     }
 
-    /// The same call with a query parameter.
+    /// Adds a query parameter.
     #[must_use]
     pub(crate) fn with(mut self, key: &'static str, value: impl ToString) -> Call {
         self.query.push((key, value.to_string()));
         self
     }
 
-    /// The same call with a query parameter if there is a value.
+    /// Adds a query parameter if `value` is set.
     #[must_use]
     pub(crate) fn with_some<T: ToString>(self, key: &'static str, value: Option<T>) -> Call {
         match value {
@@ -78,7 +76,8 @@ impl Call {
         }
     }
 
-    /// The same call for work that may move gigabytes: it is waited for while the daemon answers others.
+    /// Marks a request that may move gigabytes. It does not time out as long as the daemon responds
+    /// to other requests.
     #[must_use]
     pub(crate) fn slow(self) -> Call {
         Call { is_slow: true, ..self }
@@ -91,7 +90,7 @@ impl Call {
     }
 }
 
-/// A path segment or query value with everything but unreserved characters escaped (RFC 3986).
+/// Percent-encodes a path segment or query value (RFC 3986).
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -104,13 +103,12 @@ pub(crate) fn escape(text: &str) -> String {
     escaped
 }
 
-/// How long retryable faults are retried.
+/// Total time spent retrying retryable errors.
 const RETRY_FOR: Duration = Duration::from_secs(10);
-/// Pause between two tries.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
 impl Client {
-    /// A client that has not connected yet.
+    /// Creates a client. Each request opens its own connection.
     pub(crate) fn new(globals: &Globals) -> Result<Client, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::internal(error.to_string()))?;
@@ -123,63 +121,58 @@ impl Client {
         self.runtime.block_on(future)
     }
 
-    /// Waits between two looks at something.
+    /// Sleeps between two polls.
     pub(crate) fn pause(&self, wait: Duration) {
         self.block_on(async move { tokio::time::sleep(wait).await });
     }
 
-    /// As [`Client::call`], without another try: for callers that look again anyway.
-    pub(crate) fn look<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
+    /// Like [`Client::call`], but without retries, for callers that poll.
+    pub(crate) fn call_once<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
         self.block_on(async {
-            let answer = self.once(call, &"0".repeat(32)).await?;
-            let body = timeout(self.limit, answer.into_body().collect()).await;
-            let body = body.map_err(|_| self.silent())?;
-            let bytes = body.map_err(|error| self.broken(&error.to_string()))?.to_bytes();
-            serde_json::from_slice(&bytes).map_err(|error| {
-                Failure::internal(format!("the daemon's answer is not understood: {error}"))
-            })
+            let response = self.send_once(call, &"0".repeat(32)).await?;
+            decode(&self.read_body(response).await?)
         })
     }
 
-    /// One call and its whole answer.
+    /// Sends a request, with retries, and decodes the JSON response.
     pub(crate) fn call<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
         self.block_on(self.fetch(call))
     }
 
-    /// As [`Client::call`], for callers that wait in their own way.
+    /// The async version of [`Client::call`].
     pub(crate) async fn fetch<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
-        let bytes = self.whole(call).await?;
-        serde_json::from_slice(&bytes).map_err(|error| {
-            Failure::internal(format!("the daemon's answer is not understood: {error}"))
-        })
+        decode(&self.fetch_bytes(call).await?)
     }
 
-    /// The body of an answer as it is.
-    pub(crate) async fn whole(&self, call: &Call) -> Result<Bytes, Failure> {
-        let answer = self.with_retries(call).await?;
-        let body = timeout(self.limit, answer.into_body().collect()).await;
+    /// Returns the raw response body.
+    pub(crate) async fn fetch_bytes(&self, call: &Call) -> Result<Bytes, Failure> {
+        self.read_body(self.with_retries(call).await?).await
+    }
+
+    async fn read_body(&self, response: Response<Incoming>) -> Result<Bytes, Failure> {
+        let body = timeout(self.limit, response.into_body().collect()).await;
         match body {
             Ok(Ok(body)) => Ok(body.to_bytes()),
-            Ok(Err(error)) => Err(self.broken(&error.to_string())),
-            Err(_) => Err(self.silent()),
+            Ok(Err(error)) => Err(self.connection_lost(&error.to_string())),
+            Err(_) => Err(self.timed_out()),
         }
     }
 
-    /// An answer that goes on, line by line. A connection that breaks ends it with a fault.
+    /// Opens a stream of JSON lines. A broken connection ends the stream with an error.
     pub(crate) async fn lines(&self, call: &Call) -> Result<Lines, Failure> {
-        let answer = self.with_retries(call).await?;
-        Ok(Lines { body: answer.into_body(), buffer: Vec::new() })
+        let response = self.with_retries(call).await?;
+        Ok(Lines { body: response.into_body(), buffer: Vec::new() })
     }
 
-    /// Tries until the answer is no retryable fault, or time is up.
+    /// Sends a request until it succeeds, fails permanently, or `RETRY_FOR` has passed.
     async fn with_retries(&self, call: &Call) -> Result<Response<Incoming>, Failure> {
         let key = Seeds.id().map_err(|error| Failure::internal(error.to_string()))?;
         let key = format!("{key:032x}");
         let tries = RETRY_FOR.as_millis() / RETRY_EVERY.as_millis();
-        let mut last = self.once(call, &key).await;
+        let mut last = self.send_once(call, &key).await;
         for _ in 0..tries {
             let fault = last.as_ref().err().and_then(Failure::fault);
-            // A daemon that is not there is said at once: nobody waits for a typo in a path.
+            // An unreachable daemon is reported immediately: the socket path may be mistyped.
             let again = fault.is_some_and(|fault| {
                 fault.code.is_retryable()
                     && !matches!(fault.code, ErrorCode::Unreachable | ErrorCode::ImagePullFailed)
@@ -188,12 +181,12 @@ impl Client {
                 break;
             }
             tokio::time::sleep(RETRY_EVERY).await;
-            last = self.once(call, &key).await;
+            last = self.send_once(call, &key).await;
         }
         last
     }
 
-    async fn once(&self, call: &Call, key: &str) -> Result<Response<Incoming>, Failure> {
+    async fn send_once(&self, call: &Call, key: &str) -> Result<Response<Incoming>, Failure> {
         let mut sender = self.connect().await?;
         let body = Full::new(Bytes::from(call.body.clone().unwrap_or_default()));
         let request = Request::builder()
@@ -205,37 +198,45 @@ impl Client {
             .body(body)
             .map_err(|error| Failure::internal(error.to_string()))?;
         let mut sent = std::pin::pin!(sender.send_request(request));
-        let answer = loop {
+        let response = loop {
             match timeout(self.limit, &mut sent).await {
-                Ok(answer) => break answer.map_err(|error| self.broken(&error.to_string()))?,
-                Err(_) if call.is_slow => {
-                    _ = Box::pin(self.once(&Call::get("/v1/version"), key)).await?
+                Ok(response) => {
+                    break response.map_err(|error| self.connection_lost(&error.to_string()))?;
                 }
-                Err(_) => return Err(self.silent()),
+                Err(_) if call.is_slow => {
+                    // Keep waiting, provided that the daemon still responds to a cheap request.
+                    _ = Box::pin(self.send_once(&Call::get("/v1/version"), key)).await?
+                }
+                Err(_) => return Err(self.timed_out()),
             }
         };
-        if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(answer).await) }
+        if response.status().is_success() {
+            Ok(response)
+        } else {
+            Err(self.decode_error(response).await)
+        }
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
         let stream = UnixStream::connect(&self.socket).await.map_err(|e| self.unreachable(&e))?;
-        let (sender, connection) =
-            handshake(TokioIo::new(stream)).await.map_err(|e| self.broken(&e.to_string()))?;
+        let (sender, connection) = handshake(TokioIo::new(stream))
+            .await
+            .map_err(|e| self.connection_lost(&e.to_string()))?;
         tokio::spawn(async move {
-            // An error of the connection reaches the caller through its request or body.
+            // Connection errors reach the caller through its request or response body.
             let _ = connection.await;
         });
         Ok(sender)
     }
 
-    /// The fault in a refused answer.
-    async fn refusal(&self, answer: Response<Incoming>) -> Failure {
-        let status = answer.status();
-        let body = answer.into_body().collect().await;
+    /// Decodes the error in a non-2xx response.
+    async fn decode_error(&self, response: Response<Incoming>) -> Failure {
+        let status = response.status();
+        let body = response.into_body().collect().await;
         let bytes = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
         match serde_json::from_slice::<ErrorBody>(&bytes) {
             Ok(body) => body.into(),
-            Err(_) => Failure::internal(format!("the daemon answered {status} without a reason")),
+            Err(_) => Failure::internal(format!("the daemon returned {status} without details")),
         }
     }
 
@@ -247,20 +248,23 @@ impl Client {
                 .with("hint", "run as root, or join the group that owns the socket")
                 .into();
         }
-        Fault::new(ErrorCode::Unreachable, format!("no daemon answers on {socket}: {error}"))
-            .with("server", socket)
-            .with("hint", "start jacod, or name another socket with --socket")
-            .into()
+        Fault::new(
+            ErrorCode::Unreachable,
+            format!("cannot connect to the daemon at {socket}: {error}"),
+        )
+        .with("server", socket)
+        .with("hint", "start jacod, or select another socket with --socket")
+        .into()
     }
 
-    fn broken(&self, reason: &str) -> Failure {
-        let message = format!("the connection to the daemon broke: {reason}");
+    fn connection_lost(&self, reason: &str) -> Failure {
+        let message = format!("lost the connection to the daemon: {reason}");
         Fault::new(ErrorCode::Unreachable, message).with("server", self.socket.display()).into()
     }
 
-    fn silent(&self) -> Failure {
+    fn timed_out(&self) -> Failure {
         let limit = self.limit.as_millis();
-        let message = format!("the daemon did not answer within {limit} ms");
+        let message = format!("the daemon did not respond within {limit} ms");
         Fault::new(ErrorCode::Unreachable, message)
             .with("server", self.socket.display())
             .with("hint", "--request-timeout raises the limit")
@@ -268,14 +272,14 @@ impl Client {
     }
 }
 
-/// An answer that goes on.
+/// A streaming response of newline-delimited JSON.
 pub(crate) struct Lines {
     body: Incoming,
     buffer: Vec<u8>,
 }
 
 impl Lines {
-    /// The next value; `None` when the daemon ended the answer.
+    /// Returns the next value, or `None` at the end of the stream.
     pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Failure> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
@@ -294,7 +298,7 @@ impl Lines {
                     }
                 }
                 Some(Err(error)) => {
-                    let message = format!("the connection to the daemon broke: {error}");
+                    let message = format!("lost the connection to the daemon: {error}");
                     return Err(Fault::new(ErrorCode::Unreachable, message).into());
                 }
             }
@@ -302,13 +306,21 @@ impl Lines {
     }
 }
 
-/// A value, or the fault that ends the answer.
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body).map_err(|error| undecodable(&error))
+}
+
+fn undecodable(error: &serde_json::Error) -> Failure {
+    Failure::internal(format!("cannot decode the daemon's response: {error}"))
+}
+
+/// Parses one line, which holds either a value or the error that ends the stream.
 fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failure> {
     match serde_json::from_slice(line) {
         Ok(value) => Ok(value),
         Err(error) => Err(match serde_json::from_slice::<ErrorBody>(line) {
             Ok(body) => body.into(),
-            Err(_) => Failure::internal(format!("the daemon's answer is not understood: {error}")),
+            Err(_) => undecodable(&error),
         }),
     }
 }

@@ -1,4 +1,4 @@
-//! The failure of a revision with the last log lines of the instance that failed.
+//! Formats a failed revision, including the last log lines of the instance that failed.
 
 use crate::cli::client::{Call, Client};
 use jaco_model::view::LogLine;
@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const LOG_TAIL_LINES: u32 = 50;
-const LOG_TAIL_LIMIT: Duration = Duration::from_secs(3);
+const LOG_TAIL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Adds `log_tail` to the details of a failure, if the instance's node answers in time.
+/// Adds `log_tail` to the failure details if the instance's node responds in time.
 pub(crate) async fn add_log_tail(client: &Client, failure: &mut BTreeMap<String, String>) {
     let Some(instance) = failure.get("instance") else { return };
     let call = Call::get("/v1/logs").with("target", instance).with("tail", LOG_TAIL_LINES);
@@ -16,18 +16,19 @@ pub(crate) async fn add_log_tail(client: &Client, failure: &mut BTreeMap<String,
     let fetch = async {
         let mut lines = client.lines(&call).await.ok()?;
         while let Some(LogLine { line, .. }) = lines.next().await.ok()? {
+            // Container output must not send escape sequences to the user's terminal.
             tail.push(line.replace(char::is_control, " "));
         }
         Some(())
     };
-    // The failure is reported with or without them.
-    let _ = tokio::time::timeout(LOG_TAIL_LIMIT, fetch).await;
+    // The logs are optional, so errors and timeouts are ignored.
+    let _ = tokio::time::timeout(LOG_TAIL_TIMEOUT, fetch).await;
     if !tail.is_empty() {
         failure.insert("log_tail".to_owned(), tail.join("\n"));
     }
 }
 
-/// The failure as lines of text; empty without one.
+/// Formats the failure details. Returns an empty string if there is no failure.
 pub(crate) fn text(failure: &BTreeMap<String, String>) -> String {
     let parts = ["revision", "instance", "host", "code", "message"].map(|key| failure.get(key));
     let [Some(revision), Some(instance), Some(host), Some(code), Some(message)] = parts else {

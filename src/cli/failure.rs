@@ -1,4 +1,4 @@
-//! How a command fails: what is printed, and the exit code.
+//! Error output and exit codes of commands.
 
 use super::Format;
 use super::output;
@@ -6,36 +6,36 @@ use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use std::process::ExitCode;
 
-/// What every verb returns: the exit code of a command that did its work.
+/// The result of a verb; `Ok` holds the exit code.
 pub(crate) type Outcome = Result<u8, Failure>;
 
-/// Why a command did not do its work.
+/// The error type of all commands.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// A fault, ours or the server's.
+    /// An error from the CLI or the server that has not been printed yet.
     Fault(Box<ErrorBody>),
-    /// Everything was said already; only the exit code is left.
+    /// Exit with this code and print nothing more.
     Silent(u8),
 }
 
 impl Failure {
-    /// Wrong use of the command line.
+    /// Creates an error for invalid arguments.
     pub(crate) fn usage(message: impl Into<String>) -> Failure {
         Fault::new(ErrorCode::Usage, message).into()
     }
 
-    /// A fault of the command line's own making that fits no other code.
+    /// Creates a CLI error that fits no other code.
     pub(crate) fn internal(message: impl Into<String>) -> Failure {
         Fault::new(ErrorCode::Internal, message).into()
     }
 
-    /// Several faults of a manifest. The list is not empty.
+    /// Wraps the errors of a manifest. `faults` must not be empty.
     pub(crate) fn manifest(faults: Vec<Fault>) -> Failure {
         let Some(error) = faults.first().cloned() else { return Failure::Silent(1) };
         Failure::Fault(Box::new(ErrorBody { error, errors: faults }))
     }
 
-    /// The fault, unless everything was said already.
+    /// Returns the primary error, or `None` for a silent failure.
     pub(crate) fn fault(&self) -> Option<&Fault> {
         match self {
             Failure::Fault(body) => Some(&body.error),
@@ -43,7 +43,7 @@ impl Failure {
         }
     }
 
-    /// Prints the failure on standard error and gives the exit code.
+    /// Prints the failure to standard error and returns the exit code.
     pub(crate) fn report(self, format: Format) -> ExitCode {
         let body = match self {
             Failure::Silent(code) => return ExitCode::from(code),
@@ -54,7 +54,7 @@ impl Failure {
             Format::Yaml => output::yaml(&*body).trim_end().to_owned(),
             Format::Table => text(&body),
         };
-        output::complain(&text);
+        output::eprint_line(&text);
         ExitCode::from(body.error.code.exit_code())
     }
 }
@@ -71,7 +71,8 @@ impl From<ErrorBody> for Failure {
     }
 }
 
-/// `Error: <code>: <message>` and the details that the message does not contain already.
+/// Formats each error as `Error: <code>: <message>`, followed by the details that the message does
+/// not already contain.
 fn text(body: &ErrorBody) -> String {
     let faults =
         if body.errors.is_empty() { std::slice::from_ref(&body.error) } else { &body.errors };

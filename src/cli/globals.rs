@@ -1,4 +1,4 @@
-//! Flags that every command takes, wherever they stand.
+//! Global flags, which every command accepts in any position.
 
 use super::Failure;
 use jaco_manifest::parse_duration;
@@ -6,10 +6,10 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How results are printed.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable tables.
     #[default]
     Table,
     /// One document, two-space indent; one object per line when streaming.
@@ -18,20 +18,18 @@ pub(crate) enum Format {
     Yaml,
 }
 
-/// Values of the global flags, after the environment.
+/// Values of the global flags. Flags override environment variables.
 #[derive(Clone, Debug)]
 pub(crate) struct Globals {
-    /// The local API.
+    /// Path of the local API socket.
     pub(crate) socket: PathBuf,
-    /// How results are printed.
     pub(crate) output: Format,
-    /// Whether output is coloured; `None` asks the terminal.
+    /// `None` enables colour if standard output is a terminal.
     color: Option<bool>,
-    /// Only results and errors.
+    /// Print only results and errors.
     pub(crate) quiet: bool,
-    /// More of everything.
     pub(crate) verbose: bool,
-    /// Limit of one call that is not a wait or a stream.
+    /// Timeout of one request. It does not limit waits or streams.
     pub(crate) request_timeout: Duration,
     /// Answer yes to confirmations.
     pub(crate) yes: bool,
@@ -46,12 +44,12 @@ pub(crate) const SWITCHES: &[(&str, Option<char>)] =
     &[("--quiet", Some('q')), ("--verbose", Some('v')), ("--yes", Some('y'))];
 
 impl Globals {
-    /// The same with a longer limit for one call, if the user's is shorter.
-    pub(crate) fn patient(&self, limit: Duration) -> Globals {
+    /// Returns a copy whose request timeout is at least `limit`.
+    pub(crate) fn with_min_timeout(&self, limit: Duration) -> Globals {
         Globals { request_timeout: self.request_timeout.max(limit), ..self.clone() }
     }
 
-    /// The values of the environment and the defaults.
+    /// Reads the environment variables and falls back to the defaults.
     pub(super) fn from_environment() -> Result<Globals, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let socket = variable("JACO_SOCKET").unwrap_or_else(|| "/var/run/jaco/jaco.sock".into());
@@ -95,34 +93,36 @@ impl Globals {
         }
     }
 
-    /// The same flags for another daemon.
+    /// Returns a copy that uses another socket.
+    //~ with_socket
     pub(crate) fn at(&self, socket: PathBuf) -> Globals {
         Globals { socket, ..self.clone() }
     }
 
-    /// Columns of the terminal that standard output is; `None` when it is none.
+    /// Returns the terminal width, or `None` if standard output is not a terminal.
     pub(crate) fn width(&self) -> Option<usize> {
         let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
         Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
     }
 
-    /// Whether a watch may redraw the screen instead of adding to it.
+    /// Returns true if a watch may redraw the screen instead of appending to it.
     pub(crate) fn redraws(&self) -> bool {
-        let dumb = std::env::var("TERM").is_ok_and(|term| term == "dumb");
-        self.output == Format::Table && !dumb && std::io::stdout().is_terminal()
+        self.output == Format::Table && supports_ansi(&std::io::stdout())
     }
 
-    /// Whether output to standard output is coloured.
+    /// Returns true if standard output should be coloured.
     pub(crate) fn is_coloured(&self) -> bool {
-        let dumb = std::env::var("TERM").is_ok_and(|term| term == "dumb");
-        self.color.unwrap_or_else(|| std::io::stdout().is_terminal() && !dumb)
+        self.color.unwrap_or_else(|| supports_ansi(&std::io::stdout()))
     }
 
-    /// Whether progress may redraw lines on standard error.
+    /// Returns true if progress may redraw lines on standard error.
     pub(crate) fn is_live(&self) -> bool {
-        let dumb = std::env::var("TERM").is_ok_and(|term| term == "dumb");
-        self.output == Format::Table && !self.quiet && !dumb && std::io::stderr().is_terminal()
+        self.output == Format::Table && !self.quiet && supports_ansi(&std::io::stderr())
     }
+}
+
+fn supports_ansi(stream: &impl IsTerminal) -> bool {
+    stream.is_terminal() && !std::env::var("TERM").is_ok_and(|term| term == "dumb")
 }
 
 fn format(value: &str) -> Result<Format, Failure> {

@@ -1,8 +1,8 @@
-//! The files of a deployment as the client sees them: found, resolved, checked and made ready to
-//! send.
+//! Client-side manifest handling: finds, resolves and validates a deployment's files and prepares
+//! them for the API.
 
 use super::client::{Call, Client};
-use super::output::{complain, notice};
+use super::output::{eprint_line, notice};
 use super::{Failure, Globals};
 use jaco_manifest::node::Position;
 use jaco_manifest::{
@@ -17,40 +17,30 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// Flags that shape the input, the same for every verb that takes a PATH.
+/// Input flags shared by all verbs that take a PATH. Fields are named after their flags.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputFlags {
-    /// PATH.
     pub(crate) path: Option<String>,
-    /// `--compose`.
     pub(crate) compose: Vec<String>,
-    /// `--jaco`.
     pub(crate) jaco: Option<String>,
-    /// `--name`.
     pub(crate) name: Option<String>,
-    /// `--profile`.
     pub(crate) profile: Vec<String>,
-    /// `--env-file`.
     pub(crate) env_file: Vec<String>,
-    /// `--env`.
     pub(crate) env: Vec<String>,
-    /// `--strict`.
     pub(crate) strict: bool,
-    /// `--routes-from-labels`.
     pub(crate) routes_from_labels: bool,
 }
 
-/// A deployment that passed every check that needs no server.
+/// A deployment that was loaded and compiled on the client.
 pub(crate) struct Checked {
-    /// What was loaded.
     pub(crate) loaded: Loaded,
-    /// What it means.
+    /// The compiled spec with its errors and warnings.
     pub(crate) outcome: Outcome,
-    /// What to send.
+    /// The documents to send to the daemon.
     pub(crate) documents: DocumentsRequest,
 }
 
-/// The files of the operating system.
+/// Implements [`Files`] on the local file system. The path `-` is standard input.
 pub(crate) struct OsFiles;
 
 impl Files for OsFiles {
@@ -81,12 +71,12 @@ impl Files for OsFiles {
     }
 }
 
-/// Nothing is there, or something above it is not a directory.
+/// Returns true if the path does not exist or one of its parents is not a directory.
 fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Loads and checks; problems are returned, not printed.
+/// Loads and compiles the files. Problems are returned, not printed.
 pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
     let current_dir = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
     let options = LoadOptions {
@@ -117,7 +107,8 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
     Ok(Checked { loaded, outcome, documents })
 }
 
-/// The project's directory for the daemon, with the kinds of the relative `paths` and of the absolute ones.
+/// Describes the project directory to the daemon, including the kind of each relative path in
+/// `paths` and of each absolute bind source.
 fn project(
     loaded: &Loaded,
     outcome: &Outcome,
@@ -150,7 +141,7 @@ fn process_env() -> Variables {
 struct Contents {
     secrets: BTreeMap<String, SecretText>,
     configs: BTreeMap<String, String>,
-    /// The relative paths that the compiler asked about.
+    /// The relative paths that the compiler looked up.
     paths: RefCell<BTreeMap<String, PathKind>>,
 }
 
@@ -188,10 +179,11 @@ fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Con
 }
 
 fn read_content(loaded: &Loaded, source: &ObjectSource) -> Result<String, String> {
-    String::from_utf8(read_object(loaded, source)?).map_err(|_| "it is no text".to_owned())
+    String::from_utf8(read_object(loaded, source)?)
+        .map_err(|_| "the value is not valid UTF-8".to_owned())
 }
 
-/// The value of a secret or config, or the reason why it cannot be had.
+/// Reads the value of a secret or config. The error is a message for the user.
 pub(crate) fn read_object(loaded: &Loaded, source: &ObjectSource) -> Result<Vec<u8>, String> {
     let bytes = match source {
         ObjectSource::Content(text) => text.clone().into_bytes(),
@@ -245,7 +237,6 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
     outcome
 }
 
-/// What is at a path beside the compose file.
 fn path_kind(path: &Path) -> PathKind {
     match OsFiles.kind(path) {
         Ok(FileKind::File) => PathKind::File(std::fs::metadata(path).map_or(0, |meta| meta.len())),
@@ -258,9 +249,9 @@ fn path_kind(path: &Path) -> PathKind {
     }
 }
 
-/// Loads and checks for a verb that goes on to the server: prints notices and warnings, and
-/// refuses errors, warnings under `--strict`, and what this version does not run.
-pub(crate) fn accept(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
+/// Loads and compiles the files for a verb that sends them to the server. Prints notices and
+/// warnings. Fails on errors, on unsupported features, and with `--strict` on warnings.
+pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
     let checked = check(flags, &Rules::ask(globals));
     let mut checked = checked.map_err(|problems| Failure::manifest(problems.faults()))?;
     let problems = &mut checked.outcome.problems;
@@ -275,7 +266,7 @@ pub(crate) fn accept(globals: &Globals, flags: &InputFlags) -> Result<Checked, F
     for text in &checked.loaded.notices {
         notice(globals, &format!("notice: {text}"));
     }
-    tell_reach(globals, &checked.outcome);
+    print_access_notices(globals, &checked.outcome);
     warn(globals, &checked.outcome.problems);
     if !checked.loaded.name.explicit {
         notice(
@@ -286,8 +277,8 @@ pub(crate) fn accept(globals: &Globals, flags: &InputFlags) -> Result<Checked, F
     Ok(checked)
 }
 
-/// Names what a deployment reaches beyond its own containers and networks.
-fn tell_reach(globals: &Globals, outcome: &Outcome) {
+/// Prints notices about privileged services, writable file copies and shared networks.
+fn print_access_notices(globals: &Globals, outcome: &Outcome) {
     let privileged =
         outcome.privileged.iter().map(|(name, fields)| format!("{name}: {}", fields.join(", ")));
     let networks =
@@ -307,7 +298,7 @@ fn tell_reach(globals: &Globals, outcome: &Outcome) {
     }
 }
 
-/// The cluster's rules that a manifest is checked by.
+/// The cluster settings that a manifest is validated against.
 pub(crate) struct Rules {
     bind_paths: Vec<String>,
     requires_label: bool,
@@ -325,7 +316,8 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Those of the daemon; those of a new cluster while none answers.
+    /// Fetches the daemon's rules, or returns those of a new cluster if it is unavailable.
+    //~ fetch
     pub(crate) fn ask(globals: &Globals) -> Rules {
         match Client::new(globals)
             .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")))
@@ -341,31 +333,31 @@ impl Rules {
     }
 }
 
-/// Prints warnings in the form of errors.
+/// Prints the warnings unless `--quiet` is set.
 pub(crate) fn warn(globals: &Globals, problems: &Problems) {
     if globals.quiet {
         return;
     }
     for problem in &problems.warnings {
-        complain(&format!("warning: {}", problem.text(problems.file(problem.at.file))));
+        eprint_line(&format!("warning: {}", problem.text(problems.file(problem.at.file))));
     }
 }
 
-/// Prints those of the server's warnings that [`accept`] did not print: both compile the same
-/// documents, but only the server looks at images.
-pub(crate) fn warn_more(globals: &Globals, local: &Problems, warnings: &[Warning]) {
-    let told = |warning: &Warning| {
+/// Prints the server's warnings that [`load_valid`] has not already printed. Both sides compile the
+/// same documents, but only the server inspects images.
+pub(crate) fn warn_from_server(globals: &Globals, local: &Problems, warnings: &[Warning]) {
+    let is_printed = |warning: &Warning| {
         local.warnings.iter().any(|problem| {
             warning.detail("path").unwrap_or_default() == problem.path
                 && warning.message.ends_with(&problem.message)
         })
     };
-    for warning in warnings.iter().filter(|warning| !told(warning)) {
+    for warning in warnings.iter().filter(|warning| !is_printed(warning)) {
         notice(globals, &format!("warning: {}", warning.message));
     }
 }
 
-/// The flags that shape the input, as every verb spells them.
+/// Builds [`InputFlags`] from a verb's fields, because argh cannot share flags between verbs.
 macro_rules! input_flags {
     ($verb:expr) => {
         $crate::cli::manifest::InputFlags {

@@ -1,17 +1,18 @@
-//! The command line: one file per verb, speaking only the HTTP API.
+//! The `jaco` command line. Each verb has one file in `verbs` and uses only the HTTP API.
 
 mod args;
 mod build;
 mod client;
 mod docker;
+mod docker_credentials;
 mod failed_revision;
 mod failure;
 mod globals;
-mod logins;
 mod manifest;
 mod origin;
 mod output;
 mod progress;
+mod prompt;
 mod stream;
 mod time;
 mod upload;
@@ -19,11 +20,11 @@ mod verbs;
 
 pub(crate) use failure::{Failure, Outcome};
 pub(crate) use globals::{Format, Globals, OPTIONS, SWITCHES};
-pub(crate) use output::{complain, notice, print};
+pub(crate) use output::{eprint_line, notice, print};
 
 use std::process::ExitCode;
 
-/// Runs one command. `args` are without the program's name.
+/// Runs one command. `args` excludes the program name.
 pub(crate) fn main(args: &[String]) -> ExitCode {
     match run(args) {
         Ok(code) => ExitCode::from(code),

@@ -1,11 +1,12 @@
-//! The project that a deployment comes from, to notice two directories with one name.
+//! Identifies the project that a deployment is applied from, to detect two projects with the same
+//! directory name.
 
 use jaco_model::entity::Origin;
 use jaco_model::view::DeploymentView;
 use std::path::Path;
 use std::process::Command;
 
-/// The origin of the project in a directory.
+/// Returns the origin of the project in `directory`.
 pub(crate) fn of(directory: &Path) -> Origin {
     let user = std::env::var("USER").or_else(|_| std::env::var("LOGNAME"));
     let user = user.unwrap_or_else(|_| format!("uid {}", rustix::process::getuid().as_raw()));
@@ -17,8 +18,9 @@ pub(crate) fn of(directory: &Path) -> Origin {
     }
 }
 
-/// Returns whether a deployment was last applied from the same project. A pipeline checks one
-/// repository out into changing directories, and several into the same one.
+/// Returns true if the deployment was last applied from the same project. The repository takes
+/// precedence over the directory, because CI checks one repository out into varying directories,
+/// and several repositories into the same directory.
 pub(crate) fn is_same(origin: &Origin, current: &DeploymentView) -> bool {
     if origin.repository.is_empty() || current.origin_repository.is_empty() {
         return current.origin_directory.is_empty()
@@ -36,7 +38,7 @@ fn repository(directory: &Path) -> Option<String> {
     Some(format!("{}//{}", host_and_path(&url), git(&["rev-parse", "--show-prefix"])?))
 }
 
-/// A git URL without scheme, credentials and port, so that SSH and HTTPS give the same.
+/// Strips scheme, credentials and port from a git URL, so that SSH and HTTPS URLs compare equal.
 fn host_and_path(url: &str) -> String {
     let (rest, separator) = url.split_once("://").map_or((url, ':'), |(_, rest)| (rest, '/'));
     let rest = rest.rsplit('@').next().and_then(|it| it.split('?').next()).unwrap_or_default();

@@ -1,12 +1,11 @@
-//! Printing: tables, JSON and YAML on standard output, everything else on standard error.
+//! Output formatting. Tables, JSON and YAML go to standard output, the rest to standard error.
 
 use super::{Format, Globals};
 use jaco_manifest::node::{Entry, Node, Position, Value};
 use serde::Serialize;
 use std::io::Write;
 
-/// Prints on standard output. A reader that went away ends the program quietly, as for any
-/// filter.
+/// Prints to standard output. If the pipe is closed, the program exits quietly like a Unix filter.
 pub(crate) fn print(text: &str) {
     let mut out = std::io::stdout().lock();
     if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
@@ -15,19 +14,19 @@ pub(crate) fn print(text: &str) {
 }
 
 /// Prints one line on standard error.
-pub(crate) fn complain(line: &str) {
-    // Nothing is left to be done when even standard error is gone.
+pub(crate) fn eprint_line(line: &str) {
+    // A failure to write to standard error cannot be reported anywhere.
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Prints a line on standard error unless `-q` was given.
 pub(crate) fn notice(globals: &Globals, line: &str) {
     if !globals.quiet {
-        complain(line);
+        eprint_line(line);
     }
 }
 
-/// Prints a value in the wanted format; tables are made by `table`.
+/// Prints a value in the selected format. `table` renders the human-readable form.
 pub(crate) fn show<T: Serialize>(globals: &Globals, value: &T, table: impl FnOnce() -> String) {
     match globals.output {
         Format::Table => print(&table()),
@@ -45,12 +44,12 @@ pub(crate) fn show_item<T: Serialize>(globals: &Globals, value: &T, line: impl F
     }
 }
 
-/// One document with two-space indent.
+/// Formats a value as JSON with a two-space indent.
 pub(crate) fn json<T: Serialize>(value: &T) -> String {
     serde_json::to_string_pretty(value).unwrap_or_default()
 }
 
-/// The same data as YAML.
+/// Formats a value as YAML with the same structure as its JSON.
 pub(crate) fn yaml<T: Serialize>(value: &T) -> String {
     let value = serde_json::to_value(value).unwrap_or_default();
     match value {
@@ -60,7 +59,7 @@ pub(crate) fn yaml<T: Serialize>(value: &T) -> String {
     }
 }
 
-/// JSON data as a tree that the YAML emitter prints.
+/// Converts JSON to the tree type of the YAML emitter.
 fn node(value: serde_json::Value) -> Node {
     let at = Position::default();
     let plain = |text: String| Value::Scalar { text, plain: true };
@@ -85,28 +84,27 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// A table with its headings.
     pub(crate) fn new(headings: &[&str]) -> Table {
         Table { rows: vec![headings.iter().map(|text| (*text).to_owned()).collect()] }
     }
 
-    /// Adds a row of as many cells as there are headings.
+    /// Adds a row, which must have one cell per heading.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { one_line(&cell) };
         self.rows.push(cells.into_iter().map(dash).collect());
     }
 
-    /// The table as text; the last column is not padded.
+    /// Renders the table. The last column is not padded.
     pub(crate) fn text(&self) -> String {
         self.fit(None)
     }
 
-    /// The table as text, its lines cut to the width of a terminal.
+    /// Renders the table with each line truncated to `limit` columns.
     pub(crate) fn fit(&self, limit: Option<usize>) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or_default();
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| visible(cell)).max().unwrap_or_default()
+            cells.map(|cell| visible_width(cell)).max().unwrap_or_default()
         };
         let widths: Vec<usize> = (0..columns).map(width).collect();
         let mut text = String::new();
@@ -114,18 +112,18 @@ impl Table {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(&widths) {
                 line.push_str(cell);
-                line.push_str(&" ".repeat(width - visible(cell) + 2));
+                line.push_str(&" ".repeat(width - visible_width(cell) + 2));
             }
-            text.push_str(cut(line.trim_end(), limit));
+            text.push_str(truncate(line.trim_end(), limit));
             text.push('\n');
         }
         text
     }
 }
 
-/// The part of a line that fits. Colour codes take no room, and none is left open: only words of
-/// state are coloured, so a line that is cut inside one is kept whole up to its end.
-fn cut(line: &str, limit: Option<usize>) -> &str {
+/// Truncates a line to `limit` visible characters. A coloured word is never split, so that its
+/// reset sequence is not lost.
+fn truncate(line: &str, limit: Option<usize>) -> &str {
     let Some(limit) = limit else { return line };
     let (mut used, mut in_code, mut coloured) = (0, false, false);
     for (at, character) in line.char_indices() {
@@ -143,31 +141,31 @@ fn cut(line: &str, limit: Option<usize>) -> &str {
     line
 }
 
-/// A container id as it is shown: in full to scripts, as Docker shortens it on a terminal.
+/// Shortens an id to 12 characters on a terminal, as Docker does. Scripts get the full id.
 pub(crate) fn short_id(globals: &Globals, id: &str) -> String {
     let shown = if globals.width().is_some() { id.get(..12) } else { None };
     shown.unwrap_or(id).to_owned()
 }
 
-/// Characters of a cell on the screen: colour codes take no room.
-fn visible(cell: &str) -> usize {
+/// Counts the characters of a cell, excluding ANSI colour codes.
+fn visible_width(cell: &str) -> usize {
     let mut parts = cell.split('\u{1b}');
     let first = parts.next().map_or(0, |part| part.chars().count());
     let after = parts.map(|part| part.split_once('m').map_or(0, |(_, text)| text.chars().count()));
     first + after.sum::<usize>()
 }
 
-/// Line ends would break a table.
+/// Replaces line breaks, which would break the table layout, with spaces.
 fn one_line(cell: &str) -> String {
     cell.split(['\n', '\r']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-/// An enum value as tables print it: `rolled_back` is `ROLLED_BACK`.
+/// Formats an enum value for tables: `rolled_back` becomes `ROLLED_BACK`.
 pub(crate) fn upper(word: &str) -> String {
     word.to_uppercase()
 }
 
-/// A state in capitals, coloured by what it means.
+/// Formats a state in capitals: green if healthy, red if failed, otherwise yellow.
 pub(crate) fn state(globals: &Globals, word: &str) -> String {
     let text = upper(word);
     if !globals.is_coloured() {

@@ -1,8 +1,9 @@
-//! Following a change: one updating block on a terminal, one line per change elsewhere.
+//! Waits for a rollout and shows its progress: redrawn in place on a terminal, otherwise one line
+//! per change.
 
 use super::client::{Call, Client, escape};
 use super::failed_revision::add_log_tail;
-use super::output::{complain, upper};
+use super::output::{eprint_line, upper};
 use super::{Failure, Globals};
 use jaco_kit::Clock;
 use jaco_model::view::{Progress, ServiceProgress, WaitFor};
@@ -10,57 +11,61 @@ use jaco_model::{ErrorCode, Fault, Millis};
 use std::io::Write;
 use std::time::Duration;
 
-/// How a wait ended.
+/// The final result of a wait.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct WaitResult {
     /// The deployment's status.
     pub(crate) status: String,
     /// The revision whose content was restored.
     pub(crate) restored: Option<u64>,
-    /// How far each service is.
     pub(crate) services: Vec<ServiceProgress>,
-    /// Why the condition was not reached.
+    /// Set if the condition was not reached.
     pub(crate) error: Option<Fault>,
 }
 
-impl Ended {
-    /// The exit code: 0 when the condition was reached.
+impl WaitResult {
+    /// Returns the exit code, which is 0 if the condition was reached.
     pub(crate) fn code(&self) -> u8 {
         self.error.as_ref().map_or(0, |fault| fault.code.exit_code())
     }
 }
 
-/// The time that a daemon gets to come back, and the pause between attempts.
+/// Time allowed for a restarting daemon to come back.
 const RECONNECT_FOR: Duration = Duration::from_secs(60);
 const RECONNECT_EVERY: Duration = Duration::from_millis(250);
 
-/// What to wait for.
+/// The target, condition and timeout of a wait.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
-    /// The deployment.
+pub(crate) struct WaitSpec {
     pub(crate) deployment: String,
-    /// Only this service.
+    /// Restricts the wait to one service.
     pub(crate) service: Option<String>,
-    /// The revision whose change is followed.
+    /// The revision whose rollout is followed.
     pub(crate) revision: Option<u64>,
-    /// The condition.
     pub(crate) goal: WaitFor,
-    /// Longest wait; zero is none.
+    /// Timeout; 0 waits forever.
     pub(crate) limit: Millis,
 }
 
-/// Waits and shows progress. Ctrl-C leaves the work running.
+impl WaitSpec {
+    /// Waits for `goal` on a whole deployment, regardless of its revision.
+    pub(crate) fn new(deployment: &str, goal: WaitFor, limit: Millis) -> WaitSpec {
+        WaitSpec { deployment: deployment.to_owned(), service: None, revision: None, goal, limit }
+    }
+}
+
+/// Waits and shows progress. Ctrl-C ends the wait, but not the rollout.
 pub(crate) fn follow(
     globals: &Globals,
     client: &Client,
-    wanted: &Wanted,
-) -> Result<Ended, Failure> {
+    wanted: &WaitSpec,
+) -> Result<WaitResult, Failure> {
     client.block_on(async {
         tokio::select! {
             ended = read_across_restarts(globals, client, wanted) => ended,
             _ = tokio::signal::ctrl_c() => {
-                complain(&format!(
-                    "The work goes on; follow it with: jaco wait {}", wanted.deployment
+                eprint_line(&format!(
+                    "The operation continues; follow it with: jaco wait {}", wanted.deployment
                 ));
                 Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
             }
@@ -68,12 +73,12 @@ pub(crate) fn follow(
     })
 }
 
-/// Connects again when the daemon goes away in the middle: the rollout goes on without it.
+/// Reads the progress stream and reconnects if the daemon restarts, since the rollout continues.
 async fn read_across_restarts(
     globals: &Globals,
     client: &Client,
-    wanted: &Wanted,
-) -> Result<Ended, Failure> {
+    wanted: &WaitSpec,
+) -> Result<WaitResult, Failure> {
     let (clock, mut display) = (Clock::new(), Display::new(globals));
     let mut rest = wanted.clone();
     let mut lost_at = None;
@@ -85,10 +90,11 @@ async fn read_across_restarts(
             ended => return ended,
         };
         let now = clock.mono();
-        if std::mem::take(&mut display.has_heard) {
+        if std::mem::take(&mut display.has_received) {
             lost_at = Some(now);
         }
         let is_late = wanted.limit.0 > 0 && now.0 >= wanted.limit.0;
+        // `lost_at` is `None` if the daemon never responded, which is reported immediately.
         if is_late || lost_at.is_none_or(|at| now.since(at) > RECONNECT_FOR) {
             return Err(failure);
         }
@@ -97,7 +103,11 @@ async fn read_across_restarts(
     }
 }
 
-async fn read(display: &mut Display, client: &Client, wanted: &Wanted) -> Result<Ended, Failure> {
+async fn read(
+    display: &mut Display,
+    client: &Client,
+    wanted: &WaitSpec,
+) -> Result<WaitResult, Failure> {
     let goal = serde_json::to_value(wanted.goal).unwrap_or_default();
     let call = Call::get(format!("/v1/deployments/{}/wait", escape(&wanted.deployment)))
         .with("for", goal.as_str().unwrap_or("active"))
@@ -109,41 +119,41 @@ async fn read(display: &mut Display, client: &Client, wanted: &Wanted) -> Result
         let Some(progress) = lines.next::<Progress>().await? else {
             return Err(Fault::new(
                 ErrorCode::Unreachable,
-                "the daemon ended the wait without an answer",
+                "the daemon ended the wait without a result",
             )
             .into());
         };
-        display.has_heard = true;
+        display.has_received = true;
         match progress {
             Progress::Step { services, .. } => display.show(&services),
             Progress::Reached { status, services, .. } => {
                 display.show(&services);
-                return Ok(Ended { status, restored: None, services, error: None });
+                return Ok(WaitResult { status, restored: None, services, error: None });
             }
             Progress::Ended {
                 mut error, status, restored_revision: restored, services, ..
             } => {
                 display.show(&services);
                 add_log_tail(client, &mut error.details).await;
-                return Ok(Ended { status, restored, services, error: Some(error) });
+                return Ok(WaitResult { status, restored, services, error: Some(error) });
             }
         }
     }
 }
 
-/// What was shown last.
+/// Renders progress and remembers the last lines, so that only changes are printed.
 struct Display {
     live: bool,
     quiet: bool,
     lines: Vec<String>,
-    /// The present connection has brought a line.
-    has_heard: bool,
+    /// The current connection has delivered at least one line.
+    has_received: bool,
 }
 
 impl Display {
     fn new(globals: &Globals) -> Display {
         let quiet = globals.quiet || globals.output != super::Format::Table;
-        Display { live: globals.is_live(), quiet, lines: Vec::new(), has_heard: false }
+        Display { live: globals.is_live(), quiet, lines: Vec::new(), has_received: false }
     }
 
     fn show(&mut self, services: &[ServiceProgress]) {
@@ -158,19 +168,22 @@ impl Display {
                 n => format!("\u{1b}[{n}A"),
             };
             let text: String = lines.iter().map(|line| format!("\u{1b}[2K{line}\n")).collect();
-            // A terminal that went away is no reason to end the wait.
+            // Keep waiting even if the terminal was closed.
             let _ = out.write_all(format!("{up}{text}").as_bytes());
         } else {
-            lines.iter().filter(|line| !self.lines.contains(line)).for_each(|line| complain(line));
+            lines
+                .iter()
+                .filter(|line| !self.lines.contains(line))
+                .for_each(|line| eprint_line(line));
         }
         self.lines = lines;
     }
 }
 
-/// `web 2/3 running, 1 pulling node-1`.
+/// Formats one service, such as `web 2/3 running, 1 pulling node-1`.
 fn line(service: &ServiceProgress) -> String {
     let ServiceProgress { name, wanted, running, failed, doing } = service;
-    // Replicas of the old kind still serve while they wait for their turn.
+    // Old replicas keep serving until they are replaced, so "running" would be misleading.
     let replaced = doing.iter().any(|what| what.ends_with("to be replaced"));
     let verb = if replaced { "updated" } else { "running" };
     let mut text = format!("  {name} {running}/{wanted} {verb}");
@@ -183,8 +196,8 @@ fn line(service: &ServiceProgress) -> String {
     text
 }
 
-/// Reads `--timeout`; `0` is no limit.
-pub(crate) fn limit(text: &str) -> Result<Millis, Failure> {
+/// Parses `--timeout`; `0` disables the timeout.
+pub(crate) fn parse_timeout(text: &str) -> Result<Millis, Failure> {
     if text == "0" {
         return Ok(Millis(0));
     }

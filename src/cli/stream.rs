@@ -1,12 +1,12 @@
-//! Answers that go on until the server ends them or the user does.
+//! Consumes streaming responses until the server ends them or the user presses Ctrl-C.
 
 use super::client::{Call, Client};
 use super::{Failure, Outcome};
 use jaco_model::ErrorCode;
 use serde::de::DeserializeOwned;
 
-/// Gives every item of an answer to `take`. Ctrl-C ends it with its own exit code.
-pub(crate) fn each<T: DeserializeOwned>(
+/// Calls `take` for every item of the stream. Ctrl-C yields the exit code of `canceled`.
+pub(crate) fn for_each_item<T: DeserializeOwned>(
     client: &Client,
     call: &Call,
     mut take: impl FnMut(T),

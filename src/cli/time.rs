@@ -1,4 +1,4 @@
-//! Moments on the command line: RFC 3339 and "this long ago" in, "for how long" out.
+//! Parses time arguments (RFC 3339 or relative) and formats durations.
 
 use super::Failure;
 use jaco_kit::Clock;
@@ -10,14 +10,18 @@ const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-/// Now, in milliseconds since the Unix epoch.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub(crate) fn now() -> u64 {
     Clock::new().wall().0
 }
 
-/// Reads the value of `--since` or `--until`: a duration before `now`, or an RFC 3339 moment.
-/// Gives milliseconds since the Unix epoch.
-pub(crate) fn moment(flag: &str, text: Option<&str>, now: u64) -> Result<Option<u64>, Failure> {
+/// Parses a flag such as `--since`: a duration before `now`, or an RFC 3339 timestamp. Returns
+/// milliseconds since the Unix epoch.
+pub(crate) fn parse_time_flag(
+    flag: &str,
+    text: Option<&str>,
+    now: u64,
+) -> Result<Option<u64>, Failure> {
     let Some(text) = text else { return Ok(None) };
     let ago = parse_duration(text).map(|ago| now.saturating_sub(ago.0));
     ago.or_else(|| parse(text)).map(Some).ok_or_else(|| {
@@ -28,21 +32,21 @@ pub(crate) fn moment(flag: &str, text: Option<&str>, now: u64) -> Result<Option<
     })
 }
 
-/// For how long something has lasted, in its largest unit: `12s`, `5m`, `3h`, `2d`.
-pub(crate) fn lasted(since: &str, now: u64) -> String {
-    parse(since).map(|since| length(now.saturating_sub(since))).unwrap_or_default()
+/// Formats the time elapsed since a timestamp in its largest unit: `12s`, `5m`, `3h`, `2d`.
+pub(crate) fn format_elapsed(since: &str, now: u64) -> String {
+    parse(since).map(|since| format_duration(now.saturating_sub(since))).unwrap_or_default()
 }
 
-/// How far a moment is from `now`: `in 9d`, `5m ago`.
-pub(crate) fn distance(at: &str, now: u64) -> String {
+/// Formats a timestamp relative to `now`: `in 9d`, `5m ago`.
+pub(crate) fn format_relative(at: &str, now: u64) -> String {
     match parse(at) {
-        Some(at) if at > now => format!("in {}", length(at - now)),
-        Some(at) => format!("{} ago", length(now - at)),
+        Some(at) if at > now => format!("in {}", format_duration(at - now)),
+        Some(at) => format!("{} ago", format_duration(now - at)),
         None => String::new(),
     }
 }
 
-fn length(ms: u64) -> String {
+fn format_duration(ms: u64) -> String {
     match ms {
         ms if ms < MINUTE => format!("{}s", ms / SECOND),
         ms if ms < HOUR => format!("{}m", ms / MINUTE),
@@ -51,9 +55,9 @@ fn length(ms: u64) -> String {
     }
 }
 
-/// An RFC 3339 moment in milliseconds since the Unix epoch.
+/// Parses an RFC 3339 timestamp into milliseconds since the Unix epoch.
 fn parse(text: &str) -> Option<u64> {
-    WallMs::parse_rfc3339(text).map(|moment| moment.0)
+    WallMs::parse_rfc3339(text).map(|time| time.0)
 }
 
 #[cfg(test)]
@@ -62,18 +66,18 @@ mod tests {
 
     #[test]
     fn a_duration_counts_back_from_now() {
-        assert_eq!(moment("--since", Some("5m"), 1_000_000).unwrap(), Some(700_000));
-        assert_eq!(moment("--since", None, 1_000_000).unwrap(), None);
-        assert!(moment("--since", Some("yesterday"), 0).is_err());
+        assert_eq!(parse_time_flag("--since", Some("5m"), 1_000_000).unwrap(), Some(700_000));
+        assert_eq!(parse_time_flag("--since", None, 1_000_000).unwrap(), None);
+        assert!(parse_time_flag("--since", Some("yesterday"), 0).is_err());
     }
 
     #[test]
-    fn how_long_is_said_in_the_largest_unit() {
+    fn durations_use_the_largest_unit() {
         let since = "1970-01-01T00:00:00Z";
         for (now, text) in [(0, "0s"), (59_999, "59s"), (3_600_000, "1h"), (200_000_000, "2d")] {
-            assert_eq!(lasted(since, now), text);
+            assert_eq!(format_elapsed(since, now), text);
         }
-        assert_eq!(distance("1970-01-01T01:00:00Z", 0), "in 1h");
-        assert_eq!(distance(since, 120_000), "2m ago");
+        assert_eq!(format_relative("1970-01-01T01:00:00Z", 0), "in 1h");
+        assert_eq!(format_relative(since, 120_000), "2m ago");
     }
 }

@@ -3,7 +3,7 @@
 use super::client::{Call, Client};
 use super::docker::Docker;
 use super::manifest::{Checked, read_object};
-use super::{Failure, logins};
+use super::{Failure, docker_credentials};
 use jaco_content::Excludes;
 use jaco_manifest::node::Node;
 use jaco_manifest::{Loaded, Problem, Reason, UploadSource};
@@ -12,7 +12,7 @@ use jaco_model::view::{ContentRequest, ContentView, DocumentsRequest, VolumeChoi
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Uploads one content.
+/// Uploads `bytes` in chunks and returns the id of the assembled content.
 pub(crate) fn content(client: &Client, bytes: impl Read) -> Result<ContentId, Failure> {
     let mut chunks = Vec::new();
     for chunk in jaco_content::chunks(bytes) {
@@ -24,7 +24,8 @@ pub(crate) fn content(client: &Client, bytes: impl Read) -> Result<ContentId, Fa
         .id)
 }
 
-/// Uploads all that a deployment mounts, and returns the documents with the caller's side of them.
+/// Uploads everything that a deployment mounts. Returns the documents, completed with the content
+/// ids and the user's local images and registry credentials.
 pub(crate) fn project(
     client: &Client,
     checked: &Checked,
@@ -36,7 +37,7 @@ pub(crate) fn project(
     let services = checked.outcome.spec.iter().flat_map(|spec| spec.services.values());
     let images = services.map(|it| it.container.image.as_str()).collect();
     project.images = Docker { client, host: None }.images(&images);
-    project.logins = logins::find(client, &images);
+    project.logins = docker_credentials::find(client, &images);
     for (name, upload) in &checked.outcome.uploads {
         let bytes = match &upload.source {
             UploadSource::Object(source) => read_object(&checked.loaded, source),
@@ -62,21 +63,25 @@ pub(crate) fn project(
     if faults.is_empty() { Ok(documents) } else { Err(Failure::manifest(faults)) }
 }
 
+/// Archives a project path, honouring the `exclude` patterns.
 fn pack(loaded: &Loaded, path: &str) -> io::Result<Vec<u8>> {
     let sources = [loaded.overlay.as_ref(), loaded.compose.get("x-jaco")];
     let written = sources.into_iter().find_map(|it| it?.get("exclude"));
+    // `exclude` is either a list or a single pattern.
     let patterns =
         written.into_iter().flat_map(|it| it.items().iter().chain([it])).filter_map(Node::text);
     jaco_content::pack(&loaded.compose_dir, Path::new(path), &Excludes::new(patterns)?)
 }
 
-/// Reads `--adopt-volumes`, `--new-volumes` and `--rebind`.
+/// Parses the mutually exclusive `--adopt-volumes`, `--new-volumes` and `--rebind`.
 pub(crate) fn volume_choice(flags: [bool; 3]) -> Result<Option<VolumeChoice>, Failure> {
     let choices = [VolumeChoice::Adopt, VolumeChoice::New, VolumeChoice::Rebind];
     let mut given =
         choices.into_iter().zip(flags).filter_map(|(choice, is_set)| is_set.then_some(choice));
     match (given.next(), given.next()) {
         (choice, None) => Ok(choice),
-        _ => Err(Failure::usage("--adopt-volumes, --new-volumes and --rebind exclude each other")),
+        _ => Err(Failure::usage(
+            "--adopt-volumes, --new-volumes and --rebind are mutually exclusive",
+        )),
     }
 }

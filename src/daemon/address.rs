@@ -1,46 +1,47 @@
-//! The addresses this node listens on and tells others.
+//! Selects the addresses that this node listens on and advertises.
 //!
-//! An unspecified host in the configuration means one private address of this machine: a port that
-//! speaks for the cluster is never opened to the Internet by default.
+//! An unspecified host (0.0.0.0) in the configuration selects one private address of this machine,
+//! so that cluster ports are never exposed to the Internet by default.
 
-use crate::daemon::identity::{ADDRESS, node_dir, write_whole};
+use crate::daemon::node_files::{ADDRESS, node_dir, write_atomic};
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
-/// Where this node is, for itself and for others.
+/// The listen and advertised addresses of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Addresses {
-    /// The API port to listen on.
+    /// Listen address of the join API.
     pub(crate) api: SocketAddr,
-    /// The peer port to listen on.
+    /// Listen address of the peer transport.
     pub(crate) peer: SocketAddr,
-    /// Host and port of the API as others reach it.
+    /// Advertised `host:port` of the join API.
     pub(crate) public_api: String,
-    /// Host and port of the peer port as others reach it.
+    /// Advertised `host:port` of the peer transport.
     pub(crate) public_peer: String,
 }
 
 impl Addresses {
-    /// Whether this host still has what it listens on.
-    pub(crate) fn are_here(&self) -> bool {
+    /// Returns true if both listen addresses are still assigned to this host.
+    pub(crate) fn are_assigned(&self) -> bool {
         let here: Vec<IpAddr> = interfaces().into_iter().map(|(_, ip)| ip).collect();
         [self.api, self.peer].iter().all(|at| here.contains(&at.ip()))
     }
 
-    /// Finds the endpoints of the tunnel and the host's addresses that `public_peer` does not spell
-    /// out. `endpoint` is the key `wireguard.endpoint`. Blocks, and fails if a name does not resolve.
+    /// Returns the WireGuard endpoints and host addresses that `public_peer` does not state
+    /// literally. `endpoint` is the value of `wireguard.endpoint`. Blocks, and fails if a name does
+    /// not resolve.
     pub(crate) fn locate(
         &self,
         endpoint: &str,
         port: u16,
     ) -> io::Result<(Vec<SocketAddr>, Vec<Ipv4Addr>)> {
-        let told = self.public_peer.parse::<SocketAddr>().ok().map(|at| at.ip());
+        let advertised_ip = self.public_peer.parse::<SocketAddr>().ok().map(|at| at.ip());
         let mut others: BTreeSet<_> = external(&interfaces()).map(|(_, ip)| ip).collect();
         let mut endpoints = if endpoint.is_empty() { Vec::new() } else { look_up(endpoint)? };
-        if told.is_none() {
+        if advertised_ip.is_none() {
             // Many hosts resolve their own name to loopback, so the listening address comes last.
             for at in look_up(&self.public_peer)?.into_iter().chain([self.peer]) {
                 endpoints.push(SocketAddr::new(at.ip(), port));
@@ -50,45 +51,48 @@ impl Addresses {
             }
         }
         endpoints.dedup();
-        Ok((endpoints, others.into_iter().filter(|ip| told != Some((*ip).into())).collect()))
+        Ok((
+            endpoints,
+            others.into_iter().filter(|ip| advertised_ip != Some((*ip).into())).collect(),
+        ))
     }
 }
 
-/// Resolves host and port, in an order that does not depend on the name server's.
+/// Resolves `host:port`, dropping loopback. The result is sorted, so that DNS round-robin does not
+/// change it.
 fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     let found: BTreeSet<_> = name.to_socket_addrs()?.collect();
     Ok(found.into_iter().filter(|at| !at.ip().is_loopback()).collect())
 }
 
-/// The addresses cannot be used.
+/// An error selecting the listen addresses.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// Nothing but public addresses, and none was chosen.
+    /// The host has only public addresses, and none is configured.
     #[error(
         "this host has no private address; set listen_addr and cluster_addr (and advertise_addr, \
          if others reach it by another one)"
     )]
     NoPrivate,
     /// A name does not resolve.
-    #[error("{key}: {value} is no address of this host")]
+    #[error("{key}: {value} is not an address of this host")]
     Unknown {
         /// The configuration key.
         key: &'static str,
-        /// Its value.
         value: String,
     },
 }
 
-/// Resolves the keys `listen_addr`, `cluster_addr` and `advertise_addr`. An unspecified host is the
-/// preferred address while the machine has it.
+/// Resolves `listen_addr`, `cluster_addr` and `advertise_addr`. An unspecified host becomes
+/// `preferred`, as long as the machine has that address.
 pub(crate) fn resolve(
     listen: &str,
     cluster: &str,
     advertise: &str,
     preferred: Option<IpAddr>,
 ) -> Result<Addresses, Error> {
-    let api = bound("listen_addr", listen, preferred)?;
-    let peer = bound("cluster_addr", cluster, preferred)?;
+    let api = listen_address("listen_addr", listen, preferred)?;
+    let peer = listen_address("cluster_addr", cluster, preferred)?;
     let public = |at: SocketAddr| match advertise {
         "" => at.to_string(),
         host if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{}", at.port()),
@@ -97,26 +101,31 @@ pub(crate) fn resolve(
     Ok(Addresses { api, peer, public_api: public(api), public_peer: public(peer) })
 }
 
-/// The address that this node became a member with.
+/// Reads the stored address with which this node became a member.
 pub(crate) fn preferred(data_dir: &Path) -> Option<IpAddr> {
     std::fs::read_to_string(node_dir(data_dir).join(ADDRESS)).ok()?.parse().ok()
 }
 
 /// Stores the preferred address.
-pub(crate) fn prefer(data_dir: &Path, ip: IpAddr) {
-    if let Err(error) = write_whole(&node_dir(data_dir).join(ADDRESS), ip.to_string().as_bytes()) {
-        tracing::warn!(%error, "cannot keep the address of this node");
+pub(crate) fn store_preferred(data_dir: &Path, ip: IpAddr) {
+    if let Err(error) = write_atomic(&node_dir(data_dir).join(ADDRESS), ip.to_string().as_bytes()) {
+        tracing::warn!(%error, "cannot store the address of this node");
     }
 }
 
-/// The source address of the route to a peer. Blocks to resolve a name, and sends the peer nothing.
-pub(crate) fn towards(peer: &str) -> Option<IpAddr> {
+/// Returns the source address of the route to `peer`. May block on name resolution.
+pub(crate) fn source_ip_for(peer: &str) -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    // Connecting a UDP socket selects a route without sending a packet.
     socket.connect(peer).ok()?;
     Some(socket.local_addr().ok()?.ip())
 }
 
-fn bound(key: &'static str, value: &str, preferred: Option<IpAddr>) -> Result<SocketAddr, Error> {
+fn listen_address(
+    key: &'static str,
+    value: &str,
+    preferred: Option<IpAddr>,
+) -> Result<SocketAddr, Error> {
     let unknown = || Error::Unknown { key, value: value.to_owned() };
     let found = value.to_socket_addrs().ok().and_then(|mut found| found.next());
     let at = found.ok_or_else(unknown)?;
@@ -140,18 +149,18 @@ fn interfaces() -> Vec<(String, IpAddr)> {
         .collect()
 }
 
-/// Bridges and links that container engines and this daemon make, by the start of their name.
+/// Name prefixes of host-internal interfaces, such as those of container engines and JACO.
 const INTERNAL: [&str; 7] = ["lo", "docker", "br-", "veth", "virbr", "jaco", "wg-jaco"];
 
-/// The best private address: the preferred one, else RFC 1918 before overlay networks before
-/// link-local, then by the name of the interface.
+/// Picks a private address: `preferred`, else RFC 1918 before RFC 6598 before link-local. Ties are
+/// broken by interface name.
 fn choose(interfaces: &[(String, IpAddr)], preferred: Option<IpAddr>) -> Option<Ipv4Addr> {
     let ranked = external(interfaces)
         .filter_map(|(name, ip)| Some((preferred != Some(ip.into()), rank(ip)?, name, ip)));
     ranked.min().map(|(.., ip)| ip)
 }
 
-/// The IPv4 addresses of interfaces that lead to other machines.
+/// Returns the IPv4 addresses of all interfaces that are not host-internal.
 fn external(interfaces: &[(String, IpAddr)]) -> impl Iterator<Item = (&String, Ipv4Addr)> {
     interfaces.iter().filter_map(|(name, ip)| match ip {
         IpAddr::V4(ip) if !INTERNAL.iter().any(|prefix| name.starts_with(prefix)) => {
@@ -161,8 +170,8 @@ fn external(interfaces: &[(String, IpAddr)]) -> impl Iterator<Item = (&String, I
     })
 }
 
-/// `None` for public addresses. 100.64.0.0/10 is the shared space of RFC 6598, which overlay
-/// networks use.
+/// Ranks an address, lowest first, or returns `None` if it is public. 100.64.0.0/10 is the shared
+/// address space of RFC 6598, which VPNs such as Tailscale use.
 fn rank(ip: Ipv4Addr) -> Option<u8> {
     let [a, b, ..] = ip.octets();
     if ip.is_private() {
@@ -197,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_is_used() {
+    fn configured_addresses_are_used() {
         let found = resolve("127.0.0.1:7000", "127.0.0.1:7001", "node.example.com", None).unwrap();
         assert_eq!(found.peer.to_string(), "127.0.0.1:7001");
         assert_eq!(found.public_peer, "node.example.com:7001");
@@ -215,7 +224,7 @@ mod tests {
         for (preferred, chosen) in [(second, second), (public, first), (gone, first)] {
             assert_eq!(choose(&all, Some(preferred)).map(IpAddr::V4), Some(chosen));
         }
-        assert_eq!(towards("127.0.0.1:7000"), Some(Ipv4Addr::LOCALHOST.into()));
+        assert_eq!(source_ip_for("127.0.0.1:7000"), Some(Ipv4Addr::LOCALHOST.into()));
     }
 
     #[test]

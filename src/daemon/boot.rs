@@ -1,17 +1,18 @@
-//! From a data directory to a running member: the only place where everything is put together.
+//! Starts a member from its data directory. Storage, cores and drivers are assembled here.
 
 use crate::daemon::address::{self, Addresses};
-use crate::daemon::cluster::PeerRecord;
 use crate::daemon::config::Config;
+use crate::daemon::host_lock::HostLocked;
 use crate::daemon::hub::{
-    Boards, Hub, Links, LivenessDriver, Parts, RaftDriver, RuntimeDriver, SchedulerDriver,
+    Hub, HubParts, LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDriver, ShellAddresses,
+    StatusChannels,
 };
-use crate::daemon::identity::RosterFile;
-use crate::daemon::network::{self, Network, PeerRequest, Surroundings};
-use crate::daemon::overlay::Site;
-use crate::daemon::passed::Passed;
+use crate::daemon::membership::PeerRecord;
+use crate::daemon::network_setup::NetworkSetup;
+use crate::daemon::node_files::PeersFile;
+use crate::daemon::peer_server::{self, PeerRequest, PeerServer, PeerServerDeps};
 use crate::daemon::persist::{Deliver as DeliverRaft, Disk};
-use crate::daemon::sole::Taken;
+use crate::daemon::socket_activation::InheritedSockets;
 use actix::Actor;
 use ipnet::Ipv4Net;
 use jaco_api::Membership;
@@ -36,116 +37,114 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// A member could not be started.
+/// An error starting a member.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The durable state cannot be used.
     #[error("cannot use the data directory")]
     Store(#[from] jaco_raft::Error),
-    /// The raft core refuses what the store holds.
+    /// The raft core rejected the stored data.
     #[error("cannot start raft")]
     Raft(#[from] jaco_raft_core::Error),
-    /// The snapshot does not hold a state.
+    /// The snapshot cannot be decoded.
     #[error("cannot read the state")]
     State(#[from] jaco_wiring::Error),
-    /// Certificates cannot be made or read.
+    /// Certificates cannot be created or read.
     #[error("cannot use this node's certificate")]
     Identity(#[from] jaco_peers::Error),
-    /// The node's ports cannot be opened.
     #[error("cannot open this node's ports")]
-    Network(#[from] network::Error),
-    /// The cluster's addresses are somebody else's.
+    PeerServer(#[from] peer_server::Error),
+    /// The address pool overlaps a network of this host.
     #[error("the address pool {pool} overlaps {other}")]
-    Pool {
-        /// Which pool.
-        pool: Ipv4Net,
-        /// What else uses its addresses on this host.
-        other: InUse,
-    },
-    /// Another member has this host.
-    #[error("cannot run here")]
-    Taken(#[from] Taken),
-    /// The operating system refuses a thread or randomness.
-    #[error("the operating system refuses a resource")]
+    Pool { pool: Ipv4Net, other: InUse },
+    /// Another member runs on this host.
+    #[error("cannot lock this host")]
+    HostLocked(#[from] HostLocked),
+    /// An OS call failed, such as spawning a thread or reading random bytes.
+    #[error("a system call failed")]
     System(#[from] io::Error),
 }
 
-/// The mailbox of a shell that may not exist yet, for threads that outlive shells.
+/// A replaceable shell address, for threads that start before a shell or outlive it.
 pub(crate) type Mailbox<I> = Arc<Mutex<Option<actix::Recipient<Deliver<I>>>>>;
 
-/// Puts an input into a mailbox from any thread; waits when it is full.
+/// Sends an input to a shell from any thread. Blocks while the mailbox is full, and drops the input
+/// if there is no shell.
 pub(crate) fn post<I: Send + 'static>(mailbox: &Mailbox<I>, input: I) {
     let address = mailbox.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let Some(address) = address else { return };
     let mut message = Deliver(input);
-    // A mailbox of thousands is full only while its thread is stuck; waiting is all one can do.
+    // The mailbox holds thousands of inputs, so it fills only while the main thread is stalled.
     while let Err(actix::dev::SendError::Full(back)) = address.try_send(message) {
         message = back;
         std::thread::park_timeout(Duration::from_millis(1));
     }
 }
 
-/// As [`post`], but drops what finds the mailbox full.
-pub(crate) fn offer<I: Send + 'static>(mailbox: &Mailbox<I>, input: I) {
+/// Like [`post`], but drops the input if the mailbox is full.
+pub(crate) fn try_post<I: Send + 'static>(mailbox: &Mailbox<I>, input: I) {
     let address = mailbox.lock().unwrap_or_else(PoisonError::into_inner).clone();
     if address.is_some_and(|address| address.try_send(Deliver(input)).is_err()) {
         tracing::debug!("a full mailbox dropped an input");
     }
 }
 
-/// Names the shell behind a mailbox.
-pub(crate) fn fill<I: Send + 'static>(mailbox: &Mailbox<I>, address: actix::Recipient<Deliver<I>>) {
+/// Points a mailbox at a shell.
+pub(crate) fn set_mailbox<I: Send + 'static>(
+    mailbox: &Mailbox<I>,
+    address: actix::Recipient<Deliver<I>>,
+) {
     *mailbox.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
 }
 
-/// Opens the data directory, made if it is missing; `None` when no cluster was begun there.
+/// Opens the data directory, creating it if needed. Returns `None` if it holds no cluster.
 pub(crate) fn open(config: &Config) -> Result<Option<(Store, Loaded)>, Error> {
     std::fs::DirBuilder::new().recursive(true).mode(0o711).create(&config.data_dir)?;
     Ok(Store::open(Arc::new(HostDisk), &config.data_dir)?)
 }
 
-/// What a member is started with besides its data directory.
-pub(crate) struct Frame<'a> {
+/// Configuration and shared handles for starting a member.
+pub(crate) struct StartOptions<'a> {
     pub(crate) config: &'a Config,
     pub(crate) supervisor: &'a Supervisor,
-    pub(crate) boards: &'a Boards,
+    pub(crate) channels: &'a StatusChannels,
     pub(crate) engine: &'a Arc<OnceLock<DriverHandle>>,
     pub(crate) content: &'a super::content::Content,
-    /// The inbox for peers' requests.
+    /// The main thread's queue of peer requests.
     pub(crate) requests: &'a mpsc::Sender<PeerRequest>,
-    /// Whether it opens ports at all.
-    pub(crate) listens: bool,
+    /// False for `jaco up`, which opens no cluster ports.
+    pub(crate) opens_ports: bool,
 }
 
 /// A running member.
-pub(crate) struct Running {
+pub(crate) struct RunningMember {
     pub(crate) hub: Hub,
-    /// `None` while it has no certificate, or no address to listen on.
-    pub(crate) network: Option<Network>,
-    /// What opening ports later needs.
-    pub(crate) around: Surroundings,
+    /// `None` while the node has no certificate or no address to listen on.
+    pub(crate) peer_server: Option<PeerServer>,
+    /// Kept so that the ports can be opened later.
+    pub(crate) deps: PeerServerDeps,
     pub(crate) marker: Marker,
 }
 
-impl Running {
-    /// Opens the ports of a member that has a certificate.
+impl RunningMember {
+    /// Opens the peer port and the join API. Does nothing if the node has no certificate.
     pub(crate) fn open_ports(
         &mut self,
         config: &Config,
         addresses: &Addresses,
     ) -> Result<(), Error> {
         let Some(files) = NodeFiles::read(&config.data_dir)? else { return Ok(()) };
-        let known = RosterFile::of(&config.data_dir).read();
-        let network = Network::start(addresses, &self.marker, &files, &known, &self.around)?;
-        self.hub.introduce(addresses, known);
-        self.hub.connect(network.peers.clone());
-        self.hub.seek();
-        self.network = Some(network);
+        let known = PeersFile::of(&config.data_dir).read();
+        let peer_server = PeerServer::start(addresses, &self.marker, &files, &known, &self.deps)?;
+        self.hub.init_discovery(addresses, known);
+        self.hub.connect(peer_server.peers.clone());
+        self.hub.find_members();
+        self.peer_server = Some(peer_server);
         Ok(())
     }
 }
 
-/// Where this node listens; `None` when it does not, for a reason that is logged.
+/// Resolves the listen addresses. Logs the error and returns `None` if that fails.
 pub(crate) fn addresses(config: &Config) -> Option<Addresses> {
     let preferred = address::preferred(&config.data_dir);
     let found = address::resolve(
@@ -157,28 +156,27 @@ pub(crate) fn addresses(config: &Config) -> Option<Addresses> {
     match found {
         Ok(addresses) => Some(addresses),
         Err(error) => {
-            tracing::warn!(%error, "no ports for other members");
+            tracing::warn!(%error, "cluster ports are not opened");
             None
         }
     }
 }
 
-/// Starts the member that a data directory holds.
+/// Starts a member from its opened store.
 pub(crate) fn start(
-    frame: &Frame<'_>,
+    options: &StartOptions<'_>,
     (store, loaded): (Store, Loaded),
-    passed: Passed,
-) -> Result<Running, Error> {
-    let Frame { config, supervisor, boards, engine: engine_slot, requests, content, listens } =
-        frame;
+    inherited: InheritedSockets,
+) -> Result<RunningMember, Error> {
+    let StartOptions { config, supervisor, channels, opens_ports, .. } = options;
     let raft_mailbox: Mailbox<jaco_raft_core::Input> = Mailbox::default();
     let runtime_mailbox: Mailbox<jaco_runtime_core::Input> = Mailbox::default();
-    let addresses = if *listens { addresses(config) } else { None };
+    let addresses = if *opens_ports { addresses(config) } else { None };
 
     let node = NodeId::new(loaded.marker.node_id.clone());
     let cluster = ClusterId::new(crate::daemon::init::uuid_text(loaded.marker.cluster_id));
     let start = Start {
-        state: first_state(&loaded)?,
+        state: initial_state(&loaded)?,
         members: loaded.durable.snapshot.members.clone(),
         last_index: loaded.durable.last_command_index(),
         is_only_voter: loaded.durable.is_only_voter(loaded.marker.raft_id),
@@ -191,38 +189,32 @@ pub(crate) fn start(
     raft_config.tick = Duration::from_millis(config.raft_tick);
     let raft = RaftCore::new(raft_config, loaded.durable)?;
 
-    let deliver_raft: DeliverRaft = {
-        let mailbox = raft_mailbox.clone();
-        Arc::new(move |input| post(&mailbox, input))
-    };
-    let deliver = deliver_raft.clone();
-    let persister = Persister::spawn(store, move |input| deliver(input))?;
-    let disk = Disk::new(persister, deliver_raft)?;
-    let engine = start_engine(frame, &cluster, runtime_mailbox.clone());
+    let disk = start_disk(store, raft_mailbox.clone())?;
+    let engine = start_engine(options, &cluster, runtime_mailbox.clone());
 
-    boards.membership.send_replace(Membership::CatchingUp);
-    let hub = Hub::new(Parts {
+    channels.membership.send_replace(Membership::CatchingUp);
+    let hub = Hub::new(HubParts {
         me: node.clone(),
         member: Member::new(supervisor.clock().now(), me, start),
         disk,
         engine,
         watchdog: watchdog(config),
         witness: config.witness.clone(),
-        boards: (*boards).clone(),
+        channels: (*channels).clone(),
         clock: supervisor.clock(),
-        roster_file: listens.then(|| RosterFile::of(&config.data_dir)),
+        peers_file: opens_ports.then(|| PeersFile::of(&config.data_dir)),
     });
-    let around = Surroundings {
+    let deps = PeerServerDeps {
         raft: raft_mailbox.clone(),
-        requests: (*requests).clone(),
-        engine: (*engine_slot).clone(),
-        content: (*content).clone(),
+        requests: options.requests.clone(),
+        engine: options.engine.clone(),
+        content: options.content.clone(),
     };
-    let mut running = Running { hub: hub.clone(), network: None, around, marker };
+    let mut running = RunningMember { hub: hub.clone(), peer_server: None, deps, marker };
     if let Some(addresses) = &addresses {
         running.open_ports(config, addresses)?;
         if address::preferred(&config.data_dir).is_none() {
-            address::prefer(&config.data_dir, addresses.peer.ip());
+            address::store_preferred(&config.data_dir, addresses.peer.ip());
         }
     }
 
@@ -236,31 +228,41 @@ pub(crate) fn start(
         actix::spawn(hub.clone().watch_addresses(addresses, endpoint, config.wg_port));
     }
     start_liveness(&hub, supervisor, node.clone(), Seeds.seed()?);
-    let site = Site { config, supervisor, hub: &hub, node, cluster, listens: *listens };
-    site.start(passed)?;
+    let setup =
+        NetworkSetup { config, supervisor, hub: &hub, node, cluster, opens_ports: *opens_ports };
+    setup.start(inherited)?;
+    // Raft starts last, so that the other shells exist when it applies the first entries.
     start_raft(&hub, supervisor, raft, &raft_mailbox);
-    hub.show_state();
+    hub.publish_state();
     Ok(running)
 }
 
+/// Starts the log writer and the snapshot encoder, which both report to the raft shell.
+fn start_disk(store: Store, mailbox: Mailbox<jaco_raft_core::Input>) -> Result<Disk, Error> {
+    let deliver_raft: DeliverRaft = Arc::new(move |input| post(&mailbox, input));
+    let deliver = deliver_raft.clone();
+    let persister = Persister::spawn(store, move |input| deliver(input))?;
+    Ok(Disk::new(persister, deliver_raft)?)
+}
+
 fn start_engine(
-    frame: &Frame<'_>,
+    options: &StartOptions<'_>,
     cluster: &ClusterId,
     mailbox: Mailbox<jaco_runtime_core::Input>,
 ) -> DriverHandle {
     let config = EngineConfig {
-        docker_host: frame.config.docker_host.clone(),
-        files: frame.config.data_dir.join("files"),
-        content: Some(Arc::new(frame.content.clone())),
-        images: Some(frame.content.images.clone()),
+        docker_host: options.config.docker_host.clone(),
+        files: options.config.data_dir.join("files"),
+        content: Some(Arc::new(options.content.clone())),
+        images: Some(options.content.images.clone()),
     };
     let engine = Driver::spawn(config, cluster, move |input| post(&mailbox, input));
-    // Set once: a daemon becomes a member once in its life.
-    let _ = frame.engine.set(engine.clone());
+    // A process becomes a member at most once, so the cell is still empty.
+    let _ = options.engine.set(engine.clone());
     engine
 }
 
-/// The lease watchdog, started again if it died together with the last daemon.
+/// Returns the lease watchdog, restarting it if it died with the previous daemon.
 fn watchdog(config: &Config) -> Watchdog {
     let watchdog = Watchdog::new(config.run_dir(), &config.docker_host);
     if let Err(error) = watchdog.resume() {
@@ -269,21 +271,21 @@ fn watchdog(config: &Config) -> Watchdog {
     watchdog
 }
 
-/// The state to begin with; that of nobody for a newcomer.
-pub(super) fn first_state(loaded: &Loaded) -> Result<State, Error> {
+/// Decodes the state in the snapshot. A node that has just joined starts with an empty state.
+pub(super) fn initial_state(loaded: &Loaded) -> Result<State, Error> {
     match loaded.durable.snapshot.at.index {
         0 => Ok(State::default()),
         index => Ok(decode_state(index, &loaded.snapshot)?),
     }
 }
 
-/// Where this node's peers were when it last knew.
+/// Returns the members in the peers file, except `me`.
 pub(crate) fn known_peers(config: &Config, me: &str) -> Vec<PeerRecord> {
-    let known = RosterFile::of(&config.data_dir).read();
+    let known = PeersFile::of(&config.data_dir).read();
     known.into_iter().filter(|peer| peer.node.as_str() != me).collect()
 }
 
-/// Exit code of a daemon whose durable state is in doubt (`EX_IOERR`).
+/// Exit code after a storage failure (`EX_IOERR`).
 const EXIT_STORAGE: u8 = 74;
 
 fn start_raft(
@@ -294,19 +296,19 @@ fn start_raft(
 ) {
     supervisor.supervise("raft", Critical::Exit(EXIT_STORAGE));
     let address = Shell::new("raft", core, RaftDriver(hub.clone()), supervisor).start();
-    fill(mailbox, address.clone().recipient());
-    hub.link(|links| links.raft = Some(address.recipient()));
+    set_mailbox(mailbox, address.clone().recipient());
+    hub.link(|shells| shells.raft = Some(address.recipient()));
 }
 
-/// Starts a shell and keeps it: when it ends a new one is built and shown where things stand. At
-/// the start `start` shows all of them once. What such a core remembers it sees again, in the
-/// state, the engine, the kernel or the answers of others.
-pub(crate) fn keep<C, P>(
+/// Starts a supervised shell. If it stops, a new one is built and sent the current state; the first
+/// one gets the state from [`start`]. The core must be able to rebuild its memory from the state,
+/// the engine, the kernel or its peers.
+pub(crate) fn start_supervised<C, P>(
     hub: &Hub,
     supervisor: &Supervisor,
     name: &'static str,
     make: impl Fn() -> (C, P) + 'static,
-    link: impl Fn(&mut Links, actix::Recipient<Deliver<C::Input>>) + 'static,
+    link: impl Fn(&mut ShellAddresses, actix::Recipient<Deliver<C::Input>>) + 'static,
 ) where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
@@ -317,19 +319,19 @@ pub(crate) fn keep<C, P>(
         move || {
             let (core, driver) = make();
             let address = Shell::new(name, core, driver, &supervisor).start().recipient();
-            hub.link(|links| link(links, address));
+            hub.link(|shells| link(shells, address));
         }
     };
     factory();
     let hub = hub.clone();
     let rebuild = Critical::Rebuild(Box::new(move || {
         factory();
-        hub.show_state();
+        hub.publish_state();
     }));
     supervisor.supervise(name, rebuild);
 }
 
-/// The scheduler's settings.
+/// Extracts the scheduler's settings.
 pub(crate) fn scheduling(config: &Config) -> jaco_scheduler::Settings {
     jaco_scheduler::Settings {
         raises_level: config.auto_feature_level,
@@ -342,7 +344,7 @@ fn start_scheduler(hub: &Hub, supervisor: &Supervisor, seed: u64, config: &Confi
     let driver = hub.clone();
     hub.set_scheduling(scheduling(config));
     let make = move || (Scheduler::new(driver.scheduling(), seed), SchedulerDriver(driver.clone()));
-    keep(hub, supervisor, "scheduler", make, |links, at| links.scheduler = Some(at));
+    start_supervised(hub, supervisor, "scheduler", make, |shells, at| shells.scheduler = Some(at));
 }
 
 fn start_liveness(hub: &Hub, supervisor: &Supervisor, node: NodeId, seed: u64) {
@@ -351,7 +353,7 @@ fn start_liveness(hub: &Hub, supervisor: &Supervisor, node: NodeId, seed: u64) {
         let settings = jaco_liveness_core::Settings::default();
         (LivenessCore::new(node.clone(), settings, seed), LivenessDriver(driver.clone()))
     };
-    keep(hub, supervisor, "liveness", make, |links, at| links.liveness = Some(at));
+    start_supervised(hub, supervisor, "liveness", make, |shells, at| shells.liveness = Some(at));
 }
 
 fn start_runtime(
@@ -366,15 +368,15 @@ fn start_runtime(
         let settings = Settings { needs_isolation: true, has_dns: true, ..Settings::default() };
         (RuntimeCore::new(host.clone(), settings, seed), RuntimeDriver(driver.clone()))
     };
-    keep(hub, supervisor, "runtime", make, move |links, at| {
-        fill(&mailbox, at.clone());
-        links.runtime = Some(at);
+    start_supervised(hub, supervisor, "runtime", make, move |shells, at| {
+        set_mailbox(&mailbox, at.clone());
+        shells.runtime = Some(at);
     });
 }
 
-/// What this node knows about itself without asking anybody.
+/// Builds the runtime's description of this node from the configuration.
 fn host(config: &Config, node: NodeId, cluster: ClusterId, addresses: Option<&Addresses>) -> Host {
-    // Whole thousandths of a core; the range was checked with the configuration.
+    // The cast cannot overflow, because the range was validated with the configuration.
     let cpu_milli = (config.reserved.cpus * 1_000.0).round() as u64;
     Host {
         node,
@@ -391,7 +393,7 @@ fn host(config: &Config, node: NodeId, cluster: ClusterId, addresses: Option<&Ad
     }
 }
 
-/// The configured amount, or the larger of 256 MiB and 5 % of the host's memory.
+/// Returns the configured amount, or for 0 the larger of 256 MiB and 5 % of the host's memory.
 fn reserved_memory(configured: u64) -> u64 {
     if configured > 0 {
         return configured;

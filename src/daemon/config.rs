@@ -1,16 +1,16 @@
-//! The daemon's configuration: defaults, then the file, then the environment.
+//! The daemon's configuration. In rising precedence: defaults, jacod.yaml, environment variables
+//! and cluster-wide settings.
 //!
-//! The schema is closed and every fault has a position: the file is read with the same parser as
-//! manifests, checked key by key against the table in `keys`, and only then merged by figment
-//! into [`Config`].
+//! Unknown keys are errors, and every error has a position: the file is read with the manifest
+//! parser, checked against the table in `keys`, and only then merged into [`Config`] by figment.
 
-mod check;
+mod cluster_settings;
+mod dns_providers;
 mod keys;
-mod providers;
-mod shared;
+mod parse;
 mod sources;
 
-pub(crate) use shared::{Settings, SettingsFile, check_setting, load, view};
+pub(crate) use cluster_settings::{Settings, SettingsFile, check_setting, load, view};
 pub(crate) use sources::{Effective, Loaded};
 
 use ipnet::Ipv4Net;
@@ -20,108 +20,98 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// What this version of the daemon uses. Keys of the table that are not here are checked, and
-/// said to have no effect yet when somebody sets them.
+/// The effective configuration. Reserved keys have no field here: they are validated, and setting
+/// them causes a warning.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Config {
-    /// Durable state.
+    /// Directory of the durable state.
     pub(crate) data_dir: PathBuf,
-    /// This node's name; empty takes the host's.
+    /// This node's name; empty means the hostname.
     pub(crate) node_name: String,
-    /// The local API.
+    /// Path of the local API socket.
     pub(crate) unix_socket: PathBuf,
-    /// Group that may use the socket; empty leaves it to the user who runs the daemon.
+    /// Group that may use the socket; if empty, the socket keeps the daemon's own group.
     pub(crate) socket_group: String,
-    /// The API port.
+    /// Listen address of the join API.
     pub(crate) listen_addr: String,
-    /// The peer port.
+    /// Listen address of the peer transport.
     pub(crate) cluster_addr: String,
-    /// Host that others reach this node by; empty takes that of the two keys before.
+    /// Host advertised to peers; if empty, the listen addresses are advertised.
     pub(crate) advertise_addr: String,
-    /// Docker Engine.
+    /// `unix://` URL of the engine.
     pub(crate) docker_host: String,
-    /// Labels under those set by operators.
+    /// Base labels, which `jaco node label` overrides.
     pub(crate) node_labels: BTreeMap<String, String>,
     /// Levels by subsystem; `default` for the rest.
     pub(crate) log_level: BTreeMap<String, String>,
     /// `auto`, `journald`, `json` or `text`.
     pub(crate) log_format: String,
-    /// Kept back from placement.
     pub(crate) reserved: Reserved,
-    /// Checks at admission.
     pub(crate) admission: Admission,
-    /// Revisions kept per deployment; seeds the cluster's setting.
+    /// Revisions retained per deployment; the initial value for a new cluster.
     pub(crate) history_limit: u32,
-    /// All addresses of containers and of the mesh; seeds the cluster's setting.
+    /// Address pool for containers and the mesh; used at `cluster init`.
     pub(crate) ipam_pool: Ipv4Net,
-    /// Whether that was said, and not taken by default.
+    /// True if `ipam_pool` was set explicitly.
     #[serde(skip)]
     pub(crate) has_ipam_pool: bool,
-    /// Prefix of the block of a network on a node; seeds the cluster's setting.
+    /// Prefix length of a network's block on one node; used at `cluster init`.
     pub(crate) block_prefix: u8,
-    /// UDP port of the tunnel between nodes.
+    /// UDP port of the mesh.
     pub(crate) wg_port: u16,
-    /// The tunnel.
     pub(crate) wireguard: WireGuard,
-    /// Name servers of containers.
     pub(crate) dns: Dns,
-    /// The front door.
     pub(crate) ingress: Ingress,
-    /// What is counted.
     pub(crate) metrics: Metrics,
-    /// Directory of the certificate authority; empty for that of Let's Encrypt.
+    /// ACME directory URL; empty means Let's Encrypt.
     pub(crate) acme_ca: String,
-    /// Root certificates of a private authority; empty for those of the host.
+    /// Root certificates of a private ACME CA; empty means the system roots.
     pub(crate) acme_ca_root: PathBuf,
-    /// Providers of DNS-01 by name; what is secret is in files.
+    /// DNS-01 providers by name. Their credentials are in separate files.
     pub(crate) acme_dns: BTreeMap<String, DnsProvider>,
-    /// Binds accounts to a customer of the authority.
-    pub(crate) acme_eab: AccountKey,
-    /// Whom the authority writes to where a deployment names nobody.
+    pub(crate) acme_eab: AccountBinding,
+    /// ACME contact for deployments that do not set one.
     pub(crate) acme_email: String,
-    /// Whether certificates are ordered.
     pub(crate) acme_enabled: bool,
-    /// Whether orders go without a rehearsal.
+    /// Skips the trial order against the staging CA.
     pub(crate) acme_skip_staging: bool,
-    /// What containers may reach of the host.
-    pub(crate) isolation: IsolationKeys,
+    pub(crate) isolation: Isolation,
     /// Length of one raft tick in milliseconds.
     pub(crate) raft_tick: u64,
-    /// Whether the feature level rises by itself.
+    /// Raises the feature level automatically after an upgrade.
     pub(crate) auto_feature_level: bool,
-    /// How long a node may be down before its replicas start elsewhere, in milliseconds.
+    /// Milliseconds that a node may be down before its replicas are rescheduled.
     pub(crate) reschedule_grace: u64,
     /// `auto` or `off`.
     pub(crate) rebalance: String,
-    /// As written; see [`Config::sample_interval_ms`].
+    /// The raw value; use [`Config::sample_interval_ms`].
     pub(crate) node_status_interval: u64,
-    /// Hosts and ports that give a cluster of two its second opinion; empty takes the gateway.
+    /// `host:port` of the tie-breakers for a two-node cluster; empty means the default gateway.
     pub(crate) witness: Vec<String>,
 }
 
 impl Config {
-    /// The directory of the socket, for files that do not outlive a reboot.
+    /// Returns the socket's directory, which also holds files that must not survive a reboot.
     pub(crate) fn run_dir(&self) -> &std::path::Path {
         self.unix_socket.parent().unwrap_or(&self.data_dir)
     }
 
-    /// The time between two load samples. Less than 5 s is raised, not refused: the first release
-    /// started with such a file.
+    /// Returns the interval between load samples. Values below 5 s are raised instead of rejected,
+    /// because the first release accepted them.
     pub(crate) fn sample_interval_ms(&self) -> u64 {
         if self.node_status_interval == 0 { 30_000 } else { self.node_status_interval.max(5_000) }
     }
 }
 
-/// What an authority gave its customer (RFC 8555 §7.3.4). Both are empty, or none is.
+/// ACME external account binding (RFC 8555 §7.3.4). Either both fields are set or neither.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct AccountKey {
-    /// Id of the key.
+pub(crate) struct AccountBinding {
     pub(crate) key_id: String,
     /// A file with the key, base64url.
     pub(crate) hmac_key_file: PathBuf,
 }
 
-/// Kept back from placement.
+/// Resources reserved for the host and excluded from placement.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Reserved {
     /// Cores.
@@ -130,75 +120,72 @@ pub(crate) struct Reserved {
     pub(crate) memory: u64,
 }
 
-/// The tunnel between nodes.
+/// Mesh settings.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct WireGuard {
-    /// Host and port at which others reach the tunnel; empty for this node's address.
+    /// `host:port` at which peers reach WireGuard; empty means this node's address.
     pub(crate) endpoint: String,
     /// `auto`, `kernel` or `userspace`.
     pub(crate) mode: String,
-    /// Largest packet in bytes; 0 follows the path.
+    /// MTU in bytes; 0 enables path MTU discovery.
     pub(crate) mtu: u16,
 }
 
-/// Name servers of containers.
+/// DNS settings for containers.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Dns {
-    /// Upstreams as `address[:port]`; none takes those of the host.
+    /// Upstream resolvers as `address[:port]`; empty means those of the host.
     pub(crate) forwarders: Vec<String>,
 }
 
-/// The front door.
+/// Ingress settings.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Ingress {
-    /// Whether this node serves HTTP and HTTPS; published ports are served anyway.
+    /// Enables HTTP and HTTPS on this node. Published ports are served regardless.
     pub(crate) enabled: bool,
-    /// Where HTTP is served.
     pub(crate) http_addr: Vec<SocketAddr>,
-    /// Where HTTPS is served.
     pub(crate) https_addr: Vec<SocketAddr>,
-    /// Networks whose forwarding headers are believed.
+    /// Networks whose forwarding headers are trusted.
     pub(crate) trusted_proxies: Vec<String>,
-    /// Networks that must say by a PROXY header who asks.
+    /// Networks whose connections must start with a PROXY protocol header.
     pub(crate) proxy_protocol: Vec<String>,
     /// `off`, `errors` or `all`.
     pub(crate) access_log: String,
-    /// A file for it; empty for the daemon's log.
+    /// If empty, the access log goes to the daemon's log.
     pub(crate) access_log_file: PathBuf,
-    /// Connections at a time; 0 follows the limit of open files.
+    /// Concurrent connections per node; 0 derives the limit from `RLIMIT_NOFILE`.
     pub(crate) max_connections: usize,
-    /// The same of one client; 0 is a quarter of the node's.
+    /// Concurrent connections per client; 0 means a quarter of the node's limit.
     pub(crate) connections_per_client: usize,
-    /// Milliseconds in which a request's header must come.
+    /// Timeout for reading a request header, in milliseconds.
     pub(crate) header_timeout: u64,
-    /// Milliseconds that a client's connection is kept without a request.
+    /// Timeout of idle downstream connections, in milliseconds.
     pub(crate) idle_timeout: u64,
-    /// Milliseconds that running requests and connections have when the daemon ends.
+    /// Grace period for open requests and connections at shutdown, in milliseconds.
     pub(crate) stop_timeout: u64,
 }
 
-/// What is counted.
+/// Prometheus metrics settings.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Metrics {
-    /// Whether it is shown.
     pub(crate) enabled: bool,
-    /// A plain listener for scrapers; empty for none.
+    /// Address of a plain HTTP listener for scrapers; empty disables it.
     pub(crate) listen: String,
 }
 
-/// What containers may reach of the host.
+/// Limits on access from containers to the host.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct IsolationKeys {
-    /// Ports of the host's own services.
+pub(crate) struct Isolation {
+    /// Host ports that containers may reach.
     pub(crate) host_ports: Vec<u16>,
-    /// Whether 169.254.169.254 is closed.
+    /// Blocks the cloud metadata address, 169.254.169.254.
     pub(crate) block_metadata: bool,
 }
 
-/// Checks at admission.
+/// Admission policy for deployments.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Admission {
-    /// Host directories that a service may bind without the privileged gate.
+    /// Host directories that an unprivileged service may bind.
     pub(crate) bind_paths: Vec<String>,
 
     /// A privileged service needs the label `jaco.io/allow-privileged`.

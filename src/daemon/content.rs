@@ -1,9 +1,9 @@
-//! The content store within the daemon: its way to the other members, and the engine driver's way to it.
+//! Connects the content store and the image store to the cluster and to the engine driver.
 
-use crate::daemon::backend::{Request, ask};
-use crate::daemon::cluster::system_envelope;
+use crate::daemon::api_backend::{Request, send_request};
 use crate::daemon::config::Config;
-use crate::daemon::hub::Boards;
+use crate::daemon::hub::StatusChannels;
+use crate::daemon::membership::system_envelope;
 use futures_util::future::BoxFuture;
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
@@ -18,47 +18,49 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// This node's content store, and the images that travel through it.
+/// This node's content store and the image store built on it.
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
     pub(crate) store: Arc<Store>,
     pub(crate) images: Arc<Images>,
 }
 
-/// Makes both and starts the store's upkeep.
+/// Creates both stores and spawns the content store's maintenance task.
 pub(crate) fn start(
     config: &Config,
-    boards: &Boards,
+    channels: &StatusChannels,
     requests: &mpsc::Sender<Request>,
     engine: Arc<OnceLock<DriverHandle>>,
 ) -> Content {
-    let members = |method| Members { method, boards: boards.clone(), requests: requests.clone() };
-    let store = Arc::new(Store::new(members(Method::Content), &config.data_dir, config.run_dir()));
-    let tended = store.clone();
-    actix::spawn(async move { tended.run().await });
-    Content { images: Arc::new(Images::new(members(Method::Images), store.clone(), engine)), store }
+    let handle =
+        |method| ClusterHandle { method, channels: channels.clone(), requests: requests.clone() };
+    let store = Arc::new(Store::new(handle(Method::Content), &config.data_dir, config.run_dir()));
+    let background = store.clone();
+    actix::spawn(async move { background.run().await });
+    Content { images: Arc::new(Images::new(handle(Method::Images), store.clone(), engine)), store }
 }
 
-struct Members {
+/// Gives a store access to the state, to proposals and to one RPC method.
+struct ClusterHandle {
     method: Method,
-    boards: Boards,
+    channels: StatusChannels,
     requests: mpsc::Sender<Request>,
 }
 
-impl Cluster for Members {
+impl Cluster for ClusterHandle {
     fn me(&self) -> Option<NodeId> {
-        self.boards.me()
+        self.channels.me()
     }
 
     fn states(&self) -> watch::Receiver<Arc<State>> {
-        self.boards.state.subscribe()
+        self.channels.state.subscribe()
     }
 
     fn propose(&self, command: Command) -> BoxFuture<'static, Result<(), Fault>> {
         let requests = self.requests.clone();
         Box::pin(async move {
             let envelope = Box::new(system_envelope(command)?);
-            ask(&requests, |answer| Request::Propose(envelope, answer)).await.map(drop)
+            send_request(&requests, |reply_tx| Request::Propose(envelope, reply_tx)).await.map(drop)
         })
     }
 
@@ -68,7 +70,7 @@ impl Cluster for Members {
         request: Vec<u8>,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Vec<u8>, Fault>> {
-        Box::pin(self.boards.call(node, self.method, request, limit))
+        Box::pin(self.channels.call(node, self.method, request, limit))
     }
 }
 

@@ -1,30 +1,32 @@
-//! The daemon's main thread: the shells, one wiring table, and the drivers behind them.
+//! The hub, which routes messages between shells and drivers on the daemon's main thread.
 //!
-//! Effects of the cores go through `jaco_wiring::Member`, which says what becomes of them; this
-//! file only moves messages and calls drivers. Other threads (the API, the log writer) talk to it
-//! through channels and mailboxes.
+//! `jaco_wiring` turns each effect of a core into steps; the hub only delivers messages and calls
+//! drivers. Other threads, such as the API and the log writer, reach it through channels and
+//! mailboxes.
 
-mod across;
-mod boards;
-mod broken;
 mod clocks;
-mod dismissed;
 mod drivers;
-mod host;
-mod look;
-mod measure;
-mod overlay;
-mod seek;
+mod fatal_error;
+mod find_members;
+mod host_checks;
+mod load_sampling;
+mod network_drivers;
+mod peer_calls;
+mod removal_check;
+mod status_channels;
+mod why_facts;
 
-pub(crate) use across::ForwardReply;
-pub(crate) use boards::Boards;
 use drivers::publish;
 pub(crate) use drivers::{LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDriver};
-use overlay::Overlay;
-pub(crate) use overlay::{AcmeShell, DnsDriver, FirewallDriver, IngressDriver, NetmeshDriver};
-use seek::{Hearsay, Whereabouts};
+use find_members::{AdvertisedAddresses, ReportedMembers};
+use network_drivers::NetworkDrivers;
+pub(crate) use network_drivers::{
+    AcmeShellDriver, DnsDriver, FirewallDriver, IngressDriver, NetmeshDriver,
+};
+pub(crate) use peer_calls::ForwardReply;
+pub(crate) use status_channels::StatusChannels;
 
-use crate::daemon::identity::RosterFile;
+use crate::daemon::node_files::PeersFile;
 use crate::daemon::persist::Disk;
 use crate::daemon::sys::KernelClock;
 use actix::Recipient;
@@ -44,33 +46,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Where a command stands in the log (0 when nothing was written), and its answer.
-pub(crate) type Written = (u64, Result<Reply, Fault>);
+/// A command's log index (0 if nothing was written) and its result.
+pub(crate) type CommandResult = (u64, Result<Reply, Fault>);
 
-/// Addresses of the shells; set again when one is rebuilt.
+/// Addresses of the shells, updated when a shell is rebuilt.
 #[derive(Default)]
-pub(crate) struct Links {
-    /// The raft shell.
+pub(crate) struct ShellAddresses {
     pub(crate) raft: Option<Recipient<Deliver<jaco_raft_core::Input>>>,
-    /// The scheduler's shell.
     pub(crate) scheduler: Option<Recipient<Deliver<jaco_scheduler::Input>>>,
-    /// The runtime's shell.
     pub(crate) runtime: Option<Recipient<Deliver<jaco_runtime_core::Input>>>,
-    /// The liveness shell.
     pub(crate) liveness: Option<Recipient<Deliver<jaco_liveness_core::Input>>>,
-    /// The mesh's shell.
     pub(crate) netmesh: Option<Recipient<Deliver<jaco_netmesh_core::Input>>>,
-    /// The packet filter's shell.
     pub(crate) firewall: Option<Recipient<Deliver<jaco_firewall_core::Input>>>,
-    /// The names' shell.
     pub(crate) dns: Option<Recipient<Deliver<jaco_dns_core::Input>>>,
-    /// The front door's shell.
     pub(crate) ingress: Option<Recipient<Deliver<jaco_ingress_core::Input>>>,
-    /// The shell of certificates.
     pub(crate) acme: Option<Recipient<Deliver<jaco_ingress_core::acme::Input>>>,
 }
 
-/// Shared by the performers of all shells; lives on the main thread.
+/// A handle shared by the drivers of all shells. It is confined to the main thread.
 #[derive(Clone)]
 pub(crate) struct Hub {
     inner: Rc<RefCell<Inner>>,
@@ -79,64 +72,62 @@ pub(crate) struct Hub {
 struct Inner {
     me: NodeId,
     member: Member,
-    links: Links,
+    shells: ShellAddresses,
     disk: Disk,
     engine: DriverHandle,
     watchdog: Watchdog,
     witness: Vec<String>,
-    overlay: Overlay,
+    drivers: NetworkDrivers,
     scheduling: jaco_scheduler::Settings,
-    boards: Boards,
-    waiting: BTreeMap<Ticket, oneshot::Sender<Written>>,
-    reading: BTreeMap<Ticket, oneshot::Sender<Result<u64, Fault>>>,
+    channels: StatusChannels,
+    pending_commands: BTreeMap<Ticket, oneshot::Sender<CommandResult>>,
+    pending_reads: BTreeMap<Ticket, oneshot::Sender<Result<u64, Fault>>>,
     last_ticket: u64,
     peers: Option<Peers>,
-    /// The members as last shown, for a transport that is opened later.
+    /// The members according to the local log, kept because the transport may open later.
     roster: Vec<Peer>,
-    /// Where the members are kept for a start without a usable log.
-    roster_file: Option<RosterFile>,
-    /// The members as a file or others know them, while that is newer than the own log.
-    hearsay: Hearsay,
-    whereabouts: Whereabouts,
-    /// Where members are by their names.
-    lookups: seek::Lookups,
-    /// Whether others are being asked who the members are.
-    is_seeking: bool,
-    /// Snapshots of a leader on their way to the disk, by index.
+    /// Persists the members for a start without a usable log.
+    peers_file: Option<PeersFile>,
+    /// Members from the peers file or from a peer, used while the local log is behind.
+    reported: ReportedMembers,
+    advertised: AdvertisedAddresses,
+    /// Peer addresses resolved from hostnames.
+    lookups: find_members::Lookups,
+    /// True while the member discovery task runs.
+    is_discovering: bool,
+    /// Snapshots from the leader that are being installed, by index.
     installing: Vec<(u64, oneshot::Sender<bool>)>,
-    /// What this node last said of others.
-    word: Word,
-    /// The member's timer.
+    /// The last heartbeat sent, which is reused in replies to probes.
+    last_heartbeat: Word,
+    /// The deadline that the timer is armed for.
     timer: Option<Mono>,
     clock: Clock,
     kernel_clock: KernelClock,
-    /// Who leads, as far as this member knows.
+    /// The current leader, if known.
     leader: Option<NodeId>,
-    /// Whether a state was shown since the start.
-    is_shown: bool,
-    /// Why the member must stop, once it must.
+    /// True once a state has been published.
+    is_published: bool,
+    /// An error that must stop the raft shell.
     fatal: Option<jaco_wiring::Error>,
-    /// It stopped because the disk refused a write; what it shows is as right as before.
-    is_unwritten: bool,
+    /// Raft stopped because a disk write failed. The published state is still valid.
+    has_write_failed: bool,
 }
 
 impl Inner {
-    /// Says who leads, but not before there is a state to go with it.
+    /// Publishes the membership and leader, but only after the first state has been published.
     fn publish_membership(&self) {
-        if self.is_shown {
+        if self.is_published {
             let (node, leader) = (self.me.clone(), self.leader.clone());
-            self.boards.membership.send_replace(Membership::Member { node, leader });
+            self.channels.membership.send_replace(Membership::Member { node, leader });
         }
     }
-}
 
-impl Inner {
     fn ticket(&mut self) -> Ticket {
         self.last_ticket += 1;
         Ticket(self.last_ticket)
     }
 
-    /// What needs no other member.
+    /// Performs local I/O steps.
     fn io(&mut self, io: Io) {
         match io {
             Io::Persist(batch) => self.disk.persist(batch),
@@ -148,32 +139,32 @@ impl Inner {
             Io::Firewall(effect) => self.firewall(effect),
             Io::Dns(effect) => self.dns(effect),
             Io::Ingress(effect) => self.ingress(effect),
-            Io::Acme { op, at, call } => self.ask_authority(op, at, call),
+            Io::Acme { op, at, call } => self.call_acme(op, at, call),
             Io::Answer { ticket, index, answer } => {
-                if let Some(waiting) = self.waiting.remove(&ticket) {
-                    // A caller that went away does not want the answer any more.
-                    let _ = waiting.send((index, answer));
+                if let Some(reply_tx) = self.pending_commands.remove(&ticket) {
+                    // The caller may have disconnected.
+                    let _ = reply_tx.send((index, answer));
                 }
             }
             Io::AnswerRead { ticket, result } => {
-                if let Some(reading) = self.reading.remove(&ticket) {
-                    let _ = reading.send(result);
+                if let Some(reply_tx) = self.pending_reads.remove(&ticket) {
+                    let _ = reply_tx.send(result);
                 }
             }
             Io::Publish { state, events } => {
-                publish(&self.boards, state, &events, self.leader.as_ref() == Some(&self.me));
-                self.is_shown = true;
+                publish(&self.channels, state, &events, self.leader.as_ref() == Some(&self.me));
+                self.is_published = true;
                 self.publish_membership();
-                self.forget_hearsay();
+                self.drop_stale_report();
             }
             Io::PublishLeader(leader) => {
                 self.leader = leader;
                 self.publish_membership();
             }
             Io::PublishSuspects(suspects) => {
-                self.boards.suspects.send_replace(suspects);
+                self.channels.suspects.send_replace(suspects);
             }
-            Io::Peers(roster) => self.show_roster(roster),
+            Io::Peers(roster) => self.update_roster(roster),
             Io::Send(messages) => match &self.peers {
                 Some(peers) => peers.send(messages),
                 None => tracing::debug!(count = messages.len(), "no peers to send to"),
@@ -186,7 +177,7 @@ impl Inner {
                 }
             }
             Io::Fatal(error) => self.fail(error),
-            // Taken before: they need the other members.
+            // Handled by `Hub::io`, because they spawn tasks that call other hosts.
             Io::Forward { .. }
             | Io::AskRead { .. }
             | Io::Probe { .. }
@@ -196,6 +187,7 @@ impl Inner {
     }
 
     fn set_kill_list(&self, list: BTreeMap<String, Mono>) {
+        // The watchdog is another process, so convert the deadlines to time since boot.
         let start = Clock::since_boot().saturating_sub(self.clock.mono().0);
         let list = list.into_iter().map(|(container, at)| (container, start + at.0)).collect();
         if let Err(error) = self.watchdog.set(&list) {
@@ -203,22 +195,22 @@ impl Inner {
         }
     }
 
-    fn show_roster(&mut self, roster: Vec<Peer>) {
+    fn update_roster(&mut self, roster: Vec<Peer>) {
         if roster == self.roster {
             return;
         }
-        // While the log is still read, the file may know more than it.
+        // During log replay the file may be newer than the roster, so do not overwrite it.
         let is_current = roster.iter().all(|peer| peer.is_current);
-        if let Some(file) = self.roster_file.as_ref().filter(|_| is_current) {
+        if let Some(file) = self.peers_file.as_ref().filter(|_| is_current) {
             file.write(&roster);
         }
         self.roster = roster;
-        self.show_transport();
+        self.update_transport();
     }
 }
 
-/// What a hub is made of.
-pub(crate) struct Parts {
+/// The arguments of [`Hub::new`].
+pub(crate) struct HubParts {
     /// This node.
     pub(crate) me: NodeId,
     /// The state machine.
@@ -231,96 +223,94 @@ pub(crate) struct Parts {
     pub(crate) watchdog: Watchdog,
     /// The configured witnesses of a cluster of two.
     pub(crate) witness: Vec<String>,
-    /// What others watch.
-    pub(crate) boards: Boards,
-    /// The one clock.
+    pub(crate) channels: StatusChannels,
     pub(crate) clock: Clock,
-    /// Where the members are kept.
-    pub(crate) roster_file: Option<RosterFile>,
+    /// `None` if the node opens no cluster ports.
+    pub(crate) peers_file: Option<PeersFile>,
 }
 
 impl Hub {
-    /// A hub whose shells are not linked yet.
-    pub(crate) fn new(parts: Parts) -> Hub {
-        let Parts { me, member, disk, engine, watchdog, witness, boards, clock, roster_file } =
+    /// Creates a hub without shells; add them with [`Hub::link`].
+    pub(crate) fn new(parts: HubParts) -> Hub {
+        let HubParts { me, member, disk, engine, watchdog, witness, channels, clock, peers_file } =
             parts;
         let inner = Inner {
             me,
             member,
-            links: Links::default(),
+            shells: ShellAddresses::default(),
             disk,
             engine,
             watchdog,
             witness,
-            overlay: Overlay::default(),
+            drivers: NetworkDrivers::default(),
             scheduling: jaco_scheduler::Settings::default(),
-            boards,
-            waiting: BTreeMap::new(),
-            reading: BTreeMap::new(),
+            channels,
+            pending_commands: BTreeMap::new(),
+            pending_reads: BTreeMap::new(),
             last_ticket: 0,
             peers: None,
             roster: Vec::new(),
-            roster_file,
-            hearsay: Hearsay::default(),
-            whereabouts: Whereabouts::default(),
-            lookups: seek::Lookups::default(),
-            is_seeking: false,
+            peers_file,
+            reported: ReportedMembers::default(),
+            advertised: AdvertisedAddresses::default(),
+            lookups: find_members::Lookups::default(),
+            is_discovering: false,
             installing: Vec::new(),
-            word: Word::default(),
+            last_heartbeat: Word::default(),
             timer: None,
             clock,
             kernel_clock: KernelClock::new(),
             leader: None,
-            is_shown: false,
+            is_published: false,
             fatal: None,
-            is_unwritten: false,
+            has_write_failed: false,
         };
         Hub { inner: Rc::new(RefCell::new(inner)) }
     }
 
     /// Sets addresses of shells.
-    pub(crate) fn link(&self, set: impl FnOnce(&mut Links)) {
-        set(&mut self.inner.borrow_mut().links);
+    pub(crate) fn link(&self, set: impl FnOnce(&mut ShellAddresses)) {
+        set(&mut self.inner.borrow_mut().shells);
     }
 
-    /// A command of the API.
-    pub(crate) fn submit(&self, envelope: &Envelope, answer: oneshot::Sender<Written>) {
+    /// Submits a local command and sends its result to `reply_tx`.
+    pub(crate) fn submit(&self, envelope: &Envelope, reply_tx: oneshot::Sender<CommandResult>) {
         if let Some(fault) = self.refusal() {
-            let _ = answer.send((0, Err(fault)));
+            let _ = reply_tx.send((0, Err(fault)));
             return;
         }
         let now = self.now();
         let steps = {
             let mut inner = self.inner.borrow_mut();
             let ticket = inner.ticket();
-            inner.waiting.insert(ticket, answer);
+            inner.pending_commands.insert(ticket, reply_tx);
             inner.member.submit(now, ticket, envelope)
         };
         self.run(steps);
     }
 
-    /// As [`Hub::submit`], for tasks of this thread.
+    /// The async form of [`Hub::submit`], for tasks on the main thread.
     pub(crate) async fn propose(&self, envelope: &Envelope) -> Result<Reply, Fault> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.submit(envelope, sender);
-        match answer.await {
+        match receiver.await {
             Ok((_, result)) => result,
-            Err(_) => Err(crate::daemon::backend::stopping()),
+            Err(_) => Err(crate::daemon::api_backend::stopping()),
         }
     }
 
-    /// A read that must see everything acknowledged before it; `forwarded` by another member that
-    /// takes this one for the leader.
-    pub(crate) fn read(&self, forwarded: bool, answer: oneshot::Sender<Result<u64, Fault>>) {
+    /// Starts a consistent read, which sees all writes acknowledged before it. With `forwarded`,
+    /// the caller expects this node to be the leader.
+    pub(crate) fn read(&self, forwarded: bool, reply_tx: oneshot::Sender<Result<u64, Fault>>) {
         if let Some(fault) = self.refusal() {
-            let _ = answer.send(Err(fault));
+            let _ = reply_tx.send(Err(fault));
             return;
         }
         let now = self.now();
         let steps = {
             let mut inner = self.inner.borrow_mut();
             let ticket = inner.ticket();
-            inner.reading.insert(ticket, answer);
+            inner.pending_reads.insert(ticket, reply_tx);
             match forwarded {
                 true => inner.member.read_forwarded(ticket),
                 false => inner.member.read(now, ticket),
@@ -329,79 +319,77 @@ impl Hub {
         self.run(steps);
     }
 
-    /// Opens the way to the other members.
+    /// Attaches the peer transport.
     pub(crate) fn connect(&self, peers: Peers) {
         let mut inner = self.inner.borrow_mut();
-        inner.boards.peers.send_replace(Some(peers.clone()));
+        inner.channels.peers.send_replace(Some(peers.clone()));
         inner.peers = Some(peers);
-        inner.show_transport();
+        inner.update_transport();
     }
 
-    /// The replicated state as of now.
+    /// Returns a snapshot of the replicated state.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::new(self.inner.borrow().member.state().clone())
     }
 
-    /// The scheduler's settings.
     pub(crate) fn scheduling(&self) -> jaco_scheduler::Settings {
         self.inner.borrow().scheduling
     }
 
-    /// Has the scheduler, and those that take its place, go by these settings.
+    /// Updates the settings of the running scheduler and of any rebuilt one.
     pub(crate) fn set_scheduling(&self, settings: jaco_scheduler::Settings) {
         let mut inner = self.inner.borrow_mut();
         inner.scheduling = settings;
-        push_to(inner.links.scheduler.as_ref(), jaco_scheduler::Input::Settings(settings));
+        push_to(inner.shells.scheduler.as_ref(), jaco_scheduler::Input::Settings(settings));
     }
 
-    /// Whether this member leads.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         let inner = self.inner.borrow();
         inner.leader.as_ref() == Some(&inner.me)
     }
 
-    /// The leader, when it is another member.
-    pub(crate) fn leader_elsewhere(&self) -> Option<NodeId> {
+    /// Returns the leader if it is another node.
+    pub(crate) fn remote_leader(&self) -> Option<NodeId> {
         let inner = self.inner.borrow();
         inner.leader.clone().filter(|leader| *leader != inner.me)
     }
 
-    /// Why a command cannot be written now.
-    pub(crate) fn leaderless(&self) -> Fault {
+    /// Returns the retryable error for a command that found no leader.
+    pub(crate) fn no_leader_error(&self) -> Fault {
         Fault::new(ErrorCode::NoLeader, "an election is under way").with("retry_after", 1)
     }
 
-    /// Hands leadership over if this member has it; before a planned stop.
-    pub(crate) fn hand_over(&self) {
+    /// Transfers leadership, if this node has it, before a planned stop.
+    pub(crate) fn transfer_leadership(&self) {
         let inner = self.inner.borrow();
-        push_to(inner.links.raft.as_ref(), jaco_raft_core::Input::TransferLeadership);
+        push_to(inner.shells.raft.as_ref(), jaco_raft_core::Input::TransferLeadership);
     }
 
-    /// Tells the other members of a planned stop: of the daemon alone, or of the whole host.
+    /// Announces a planned stop of the daemon, or of the whole host, to the peers.
     pub(crate) fn announce_stop(&self, host_stops: bool) {
         use jaco_liveness_core::Input::{Leaving, Pausing};
         push_to(
-            self.inner.borrow().links.liveness.as_ref(),
+            self.inner.borrow().shells.liveness.as_ref(),
             if host_stops { Leaving } else { Pausing },
         );
     }
 
-    /// Lets the runtime see that nothing is wanted here any more.
-    pub(crate) fn clear_out(&self) {
+    /// Sends the runtime a state without instances, so that it removes all containers.
+    pub(crate) fn stop_all_instances(&self) {
         let inner = self.inner.borrow();
         let state = inner.member.state().without_instances();
         let input = jaco_runtime_core::Input::StateChanged(Arc::new(state));
-        push_to(inner.links.runtime.as_ref(), input);
+        push_to(inner.shells.runtime.as_ref(), input);
     }
 
-    /// Shows the current state to everyone, among them a shell that was just built; nothing while
-    /// the log is still being read.
-    pub(crate) fn show_state(&self) {
+    /// Sends the current state to all shells and watchers, for example after a shell was rebuilt.
+    /// Does nothing during log replay.
+    pub(crate) fn publish_state(&self) {
         let steps = self.inner.borrow_mut().member.show();
         self.run(steps);
     }
 
-    /// Takes the steps in order. A delivery only fills a mailbox, so this never recurses.
+    /// Executes the steps in order. A delivery only fills a mailbox, so this never recurses.
     fn run(&self, steps: Vec<Step>) {
         let mut steps = VecDeque::from(steps);
         while let Some(step) = steps.pop_front() {
@@ -416,28 +404,29 @@ impl Hub {
     fn deliver(&self, delivery: Delivery) {
         let inner = self.inner.borrow();
         match delivery {
-            Delivery::Raft(input) => push_to(inner.links.raft.as_ref(), input),
-            Delivery::Scheduler(input) => push_to(inner.links.scheduler.as_ref(), input),
-            Delivery::Runtime(input) => push_to(inner.links.runtime.as_ref(), input),
-            Delivery::Liveness(input) => push_to(inner.links.liveness.as_ref(), input),
-            Delivery::Netmesh(input) => push_to(inner.links.netmesh.as_ref(), input),
-            Delivery::Firewall(input) => push_to(inner.links.firewall.as_ref(), input),
-            Delivery::Dns(input) => push_to(inner.links.dns.as_ref(), input),
-            Delivery::Ingress(input) => push_to(inner.links.ingress.as_ref(), input),
-            Delivery::Acme(input) => push_to(inner.links.acme.as_ref(), input),
+            Delivery::Raft(input) => push_to(inner.shells.raft.as_ref(), input),
+            Delivery::Scheduler(input) => push_to(inner.shells.scheduler.as_ref(), input),
+            Delivery::Runtime(input) => push_to(inner.shells.runtime.as_ref(), input),
+            Delivery::Liveness(input) => push_to(inner.shells.liveness.as_ref(), input),
+            Delivery::Netmesh(input) => push_to(inner.shells.netmesh.as_ref(), input),
+            Delivery::Firewall(input) => push_to(inner.shells.firewall.as_ref(), input),
+            Delivery::Dns(input) => push_to(inner.shells.dns.as_ref(), input),
+            Delivery::Ingress(input) => push_to(inner.shells.ingress.as_ref(), input),
+            Delivery::Acme(input) => push_to(inner.shells.acme.as_ref(), input),
         }
     }
 
     fn io(&self, io: Io) {
         match io {
             Io::Forward { op, to, data } => self.forward(op, to, data),
-            Io::AskRead { op, to } => self.ask_read(op, to),
+            Io::AskRead { op, to } => self.request_read_index(op, to),
             Io::Probe { op, to, word } => self.probe(op, to, word),
             Io::ProbeWitness => self.probe_witness(),
-            Io::TellRemoved(node) => self.tell_removed(node),
+            Io::TellRemoved(node) => self.notify_removed(node),
             Io::PublishLeader(None) => {
                 self.inner.borrow_mut().io(Io::PublishLeader(None));
-                self.seek();
+                // The new leader may be a node that this one does not know yet.
+                self.find_members();
             }
             other => self.inner.borrow_mut().io(other),
         }
@@ -447,12 +436,12 @@ impl Hub {
 fn push_to<I: Send + 'static>(link: Option<&Recipient<Deliver<I>>>, input: I) {
     match link {
         Some(link) => push(link, input),
-        // Not the input itself: it may hold secrets.
+        // The input is not logged, because it may hold secrets.
         None => tracing::debug!("input for a shell that is being rebuilt"),
     }
 }
 
-/// Puts an input into a mailbox; when that is full it waits its turn instead of being lost.
+/// Sends an input to a shell. If the mailbox is full, a task delivers the input later.
 pub(crate) fn push<I: Send + 'static>(link: &Recipient<Deliver<I>>, input: I) {
     match link.try_send(Deliver(input)) {
         Ok(()) => {}
@@ -470,8 +459,7 @@ pub(crate) fn push<I: Send + 'static>(link: &Recipient<Deliver<I>>, input: I) {
     }
 }
 
-/// The answer to a command that could not even be handed to the main thread.
+/// Returns the error for a request that found the main thread's queue full.
 pub(crate) fn overloaded() -> Fault {
-    Fault::new(ErrorCode::TooManyRequests, "too many changes wait to be written")
-        .with("retry_after", 1)
+    Fault::new(ErrorCode::TooManyRequests, "too many changes are queued").with("retry_after", 1)
 }

@@ -1,9 +1,10 @@
-//! `cluster init`: ids, the first command, and the first durable batch that holds its outcome.
+//! `cluster init`: generates ids and the cluster CA, picks the address pool and writes the first
+//! snapshot.
 
 use crate::daemon::boot::Error;
-use crate::daemon::cluster::CERTIFICATE_TTL;
 use crate::daemon::config::Config;
 use crate::daemon::logging;
+use crate::daemon::membership::CERTIFICATE_TTL;
 use ipnet::Ipv4Net;
 use jaco_kit::{Clock, Seeds};
 use jaco_model::command::{Command, Envelope, InitCluster};
@@ -20,30 +21,30 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-/// A cluster that was just begun.
-pub(crate) struct Begun {
+/// A newly initialised cluster.
+pub(crate) struct NewCluster {
     /// The opened store.
     pub(crate) store: (Store, Loaded),
-    /// What the user is told.
+    /// The API response.
     pub(crate) view: InitView,
 }
 
-/// The first position of every log: the state after `InitCluster`, with one voter. It is the
-/// first durable batch, so that a crash leaves either no cluster or a complete one.
+/// The position of the first snapshot, which holds the state after `InitCluster` with one voter. It
+/// is written as one batch, so that a crash leaves either no cluster or a complete one.
 const FIRST: Position = Position { index: 1, term: 1 };
 
-/// Makes the files of a new one-member cluster. A crash leaves either nothing or all of them.
+/// Creates the files of a new single-member cluster atomically.
 ///
-/// `alone` leaves out the authority by which others could join.
-pub(crate) fn begin(
+/// With `standalone`, no cluster CA is created, so no other node can join.
+pub(crate) fn create_cluster(
     config: &Config,
     clock: &Clock,
     name: Option<String>,
-    alone: bool,
-) -> Result<Begun, Error> {
+    standalone: bool,
+) -> Result<NewCluster, Error> {
     let cluster = uuid_v4()?;
     let node_id = NodeId::new(format!("{:032x}", Seeds.id()?));
-    // Zero is no raft id.
+    // raft-rs reserves id 0 as invalid.
     let raft_id = Seeds.seed()?.max(1);
     let now = WallMs(clock.wall().0);
     let marker = Marker {
@@ -59,7 +60,7 @@ pub(crate) fn begin(
     let cluster_id = ClusterId::new(uuid_text(cluster));
     let name = name.unwrap_or_else(|| hostname.to_string());
     let hash_key: [u8; 32] = Seeds.bytes()?;
-    let own = if alone { None } else { Some(own_identity(&cluster_id, &node_id, now)?) };
+    let own = if standalone { None } else { Some(create_identity(&cluster_id, &node_id, now)?) };
     let serials = own.iter().map(|own| own.serial.clone()).collect();
     let command = Command::InitCluster(Box::new(InitCluster {
         cluster_id: cluster_id.clone(),
@@ -70,7 +71,7 @@ pub(crate) fn begin(
         trust: own.as_ref().map(|own| own.trust.clone()),
         node: Node {
             voter: true,
-            facts: facts(config, alone),
+            facts: facts(config, standalone),
             joined_at: now,
             serials,
             ..Node::new(node_id, hostname.clone(), raft_id)
@@ -83,8 +84,8 @@ pub(crate) fn begin(
         os_user: None,
         command,
     };
-    let file = first(&marker, &envelope)?;
-    // Before the marker: a member without its key could not speak to anybody.
+    let file = first_snapshot(&marker, &envelope)?;
+    // Write the key before the marker, because a member without its key cannot reach any peer.
     if let Some(own) = own {
         own.files.write(&config.data_dir)?;
     }
@@ -92,20 +93,21 @@ pub(crate) fn begin(
     let cluster_id = cluster_id.to_string();
     let node = hostname.to_string();
     let view = InitView { cluster_id, name, node, pool: Some(pool), pool_reason };
-    Ok(Begun { store, view })
+    Ok(NewCluster { store, view })
 }
 
-/// The configured pool. The usual one, which nobody chose, gives way to what the host uses already;
-/// then also why.
+/// Picks the address pool. If the default overlaps a network of this host, returns another pool and
+/// the reason. An explicitly configured pool is never replaced.
 fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
     let mut in_use = match jaco_netmesh::in_use() {
         Ok(in_use) => in_use,
         Err(error) => {
             let error = logging::chain(&error);
-            tracing::warn!(error, "cannot tell which addresses this host uses");
+            tracing::warn!(error, "cannot list the addresses of this host");
             return Ok((config.ipam_pool, None));
         }
     };
+    // Networks behind the default route show up only as the remote ends of open connections.
     for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
         let table = std::fs::read_to_string(table).unwrap_or_default();
         in_use.extend(jaco_netmesh_core::connected_peers(&table, &in_use));
@@ -130,9 +132,10 @@ fn choose_pool(
     Ok((best, (best != pool).then(|| format!("this host has {other}"))))
 }
 
-/// What is known without an engine: a node that joins soon must find this one.
-fn facts(config: &Config, alone: bool) -> NodeFacts {
-    let addresses = if alone { None } else { crate::daemon::boot::addresses(config) };
+/// Returns the facts available without the engine, so that a node that joins immediately can reach
+/// this one.
+fn facts(config: &Config, standalone: bool) -> NodeFacts {
+    let addresses = if standalone { None } else { crate::daemon::boot::addresses(config) };
     let (address, api_address) =
         addresses.map(|at| (at.public_peer, at.public_api)).unwrap_or_default();
     NodeFacts {
@@ -143,36 +146,36 @@ fn facts(config: &Config, alone: bool) -> NodeFacts {
     }
 }
 
-/// A new authority, and the first member's certificate by it.
-struct OwnIdentity {
+/// A new cluster CA and the first member's certificate.
+struct FirstIdentity {
     trust: Trust,
     serial: String,
     files: NodeFiles,
 }
 
-fn own_identity(
+fn create_identity(
     cluster: &ClusterId,
     node: &NodeId,
     now: WallMs,
-) -> Result<OwnIdentity, jaco_peers::Error> {
-    let authority = Authority::create(cluster, now)?;
+) -> Result<FirstIdentity, jaco_peers::Error> {
+    let cluster_ca = Authority::create(cluster, now)?;
     let key = NodeKey::create()?;
-    let signed = authority.sign_node(&key.csr_der, cluster, node, now, CERTIFICATE_TTL)?;
+    let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, now, CERTIFICATE_TTL)?;
     let files = NodeFiles {
-        roots: authority.cert_pem.clone(),
+        roots: cluster_ca.cert_pem.clone(),
         certificate: signed.cert_pem,
         key: key.key_pem,
     };
-    let trust = Trust { certificate: authority.cert_pem, key: authority.key_pem };
-    Ok(OwnIdentity { trust, serial: signed.serial, files })
+    let trust = Trust { certificate: cluster_ca.cert_pem, key: cluster_ca.key_pem };
+    Ok(FirstIdentity { trust, serial: signed.serial, files })
 }
 
-/// The snapshot at the first position.
-fn first(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Error> {
+/// Builds the snapshot at [`FIRST`].
+fn first_snapshot(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Error> {
     let members = Members { voters: vec![marker.raft_id], learners: Vec::new() };
     let mut state = State::default();
     jaco_state::apply(&mut state, FIRST.index, init).result.map_err(io::Error::other)?;
-    // A new cluster has no older members.
+    // A new cluster has no members on older versions, so it starts at the newest feature level.
     let raise = Envelope {
         request_id: RequestId(init.request_id.0.wrapping_add(1)),
         command: Command::RaiseFeatureLevel { level: level::NEWEST },
@@ -184,7 +187,7 @@ fn first(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Error> {
     Ok(SnapshotFile { meta: SnapshotMeta { at: FIRST, members }, data: Arc::new(data) })
 }
 
-/// The configured name, else the host's up to the first dot, in lower case.
+/// Returns the configured name, or the lower-case hostname up to the first dot.
 pub(crate) fn node_name(config: &Config) -> NodeName {
     if !config.node_name.is_empty() {
         return NodeName::new(config.node_name.clone());
@@ -194,7 +197,7 @@ pub(crate) fn node_name(config: &Config) -> NodeName {
     NodeName::new(host.split('.').next().unwrap_or("localhost"))
 }
 
-/// Random bytes with the version and variant of RFC 9562.
+/// Generates a version 4 UUID (RFC 9562).
 fn uuid_v4() -> io::Result<[u8; 16]> {
     let mut bytes: [u8; 16] = Seeds.bytes()?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
@@ -202,7 +205,7 @@ fn uuid_v4() -> io::Result<[u8; 16]> {
     Ok(bytes)
 }
 
-/// The five groups of a UUID.
+/// Formats a UUID in its hyphenated form.
 pub(crate) fn uuid_text(bytes: [u8; 16]) -> String {
     let mut text = String::with_capacity(36);
     for (index, byte) in bytes.iter().enumerate() {
@@ -219,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pool_that_nobody_chose_gives_way() {
+    fn only_the_default_pool_is_replaced_on_overlap() {
         let pool: Ipv4Net = "10.80.0.0/12".parse().unwrap();
         let net = "10.81.0.0/16".parse().unwrap();
         let in_use = BTreeSet::from([InUse { net, interface: "tun0".to_owned() }]);

@@ -1,7 +1,7 @@
-//! The volumes and paths that a host has, for an apply that looks for existing data.
+//! Checks which volumes and paths exist on a node, so that an apply can find existing data.
 
-use crate::daemon::cluster::internal;
-use crate::daemon::hub::Boards;
+use crate::daemon::hub::StatusChannels;
+use crate::daemon::membership::internal;
 use jaco_api::{BoxFuture, Inventory, InventoryRequest};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime::Engine;
@@ -9,11 +9,11 @@ use jaco_runtime::engine_away;
 use jaco_wire::peer::Method;
 use std::time::Duration;
 
-/// The longest wait for one host. A dead network file system never answers.
-const LIMIT: Duration = Duration::from_secs(3);
+/// Timeout per host and per path, because a dead network file system blocks forever.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Looks on this host.
-pub(crate) async fn here(
+/// Takes the inventory of this host.
+pub(crate) async fn local(
     engine: Option<Engine>,
     request: InventoryRequest,
 ) -> Result<Inventory, Fault> {
@@ -26,30 +26,30 @@ pub(crate) async fn here(
         found.volumes.extend(in_use.map(|in_use| (name, in_use)));
     }
     for path in request.paths {
-        if let Ok(Ok(exists)) = tokio::time::timeout(LIMIT, tokio::fs::try_exists(&path)).await {
+        if let Ok(Ok(exists)) = tokio::time::timeout(TIMEOUT, tokio::fs::try_exists(&path)).await {
             found.paths.insert(path, exists);
         }
     }
     Ok(found)
 }
 
-/// Asks another member.
-pub(crate) fn there(
-    boards: &Boards,
+/// Requests the inventory of a peer.
+pub(crate) fn remote(
+    channels: &StatusChannels,
     node: &NodeId,
     request: &InventoryRequest,
 ) -> BoxFuture<Result<Inventory, Fault>> {
-    let answer = boards.call(
+    let response = channels.call(
         node,
         Method::Inventory,
         serde_json::to_vec(request).unwrap_or_default(),
-        LIMIT,
+        TIMEOUT,
     );
-    Box::pin(async { serde_json::from_slice(&answer.await?).map_err(internal) })
+    Box::pin(async { serde_json::from_slice(&response.await?).map_err(internal) })
 }
 
-/// Answers another member.
+/// Handles a peer's inventory request.
 pub(crate) async fn serve(engine: Option<Engine>, request: &[u8]) -> Result<Vec<u8>, Fault> {
-    let found = here(engine, serde_json::from_slice(request).map_err(internal)?).await?;
+    let found = local(engine, serde_json::from_slice(request).map_err(internal)?).await?;
     serde_json::to_vec(&found).map_err(internal)
 }

@@ -1,16 +1,16 @@
-//! How this node becomes a member of a cluster that exists, or one again.
+//! The joining node's side of `node join` and `node rejoin`. The cluster's side is in `membership`.
 
 mod key;
 
 use crate::daemon::address::{self, Addresses};
-use crate::daemon::cluster::{
-    AdmitReply, AdmitRequest, CALL_LIMIT, LEVELS_BEFORE, RejoinReply, RejoinRequest, internal,
-};
 use crate::daemon::config::Config;
-use crate::daemon::identity::RosterFile;
 use crate::daemon::init::node_name;
-use crate::daemon::network::{Deaf, decode_fault, known_peer};
-use crate::daemon::{alone, boot};
+use crate::daemon::membership::{
+    AdmitReply, AdmitRequest, LEVEL_OFFSET, RPC_TIMEOUT, RejoinReply, RejoinRequest, internal,
+};
+use crate::daemon::node_files::PeersFile;
+use crate::daemon::peer_server::{NoopHandler, decode_fault, known_peer};
+use crate::daemon::{boot, single_node_recovery};
 use jaco_kit::Clock;
 use jaco_model::view::{ErrorBody, JoinRequest, JoinView};
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, level};
@@ -22,39 +22,42 @@ use jaco_wire::peer::Method;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A member whose files are complete.
+/// The result of a join: a member whose files are complete.
 pub(crate) struct Joined {
     /// The opened store.
     pub(crate) store: (Store, Loaded),
-    /// What the user is told.
+    /// The API response.
     pub(crate) view: JoinView,
 }
 
-/// How long a cluster may be without a leader while a node joins.
+/// Retries while the cluster has no leader.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
-/// Answers that may be lost; each takes the patience of a call.
+/// Retries after a lost response. They are few, because each may take a full timeout.
 const LOST_TRIES: u32 = 2;
 
-/// Joins: verifies the peer by the digest in the token, and only then shows the secret.
+/// Joins a cluster. The secret is sent only after the peer was verified against the CA digest in
+/// the token.
 pub(crate) async fn join(
     config: &Config,
     clock: &Clock,
     request: JoinRequest,
 ) -> Result<Joined, Fault> {
+    // A pasted token may contain line breaks.
     let token: String = request.token.split_whitespace().collect();
     let token: JoinToken = token.parse().map_err(|error: pki::BadToken| {
         Fault::new(ErrorCode::TokenInvalid, error.to_string())
             .with("kind", "join")
             .with("reason", "malformed")
     })?;
-    let key = key::keep(&config.data_dir, &token)?;
+    let key = key::load_or_create(&config.data_dir, &token)?;
     let peer = request.peer.clone();
-    if let Ok(Some(ip)) = tokio::task::spawn_blocking(move || address::towards(&peer)).await {
-        address::prefer(&config.data_dir, ip);
+    // On a multi-homed host, listen on the address that routes to the cluster.
+    if let Ok(Some(ip)) = tokio::task::spawn_blocking(move || address::source_ip_for(&peer)).await {
+        address::store_preferred(&config.data_dir, ip);
     }
     let addresses = own_addresses(config)?;
-    let wish = AdmitRequest {
+    let admission = AdmitRequest {
         secret: token.secret_text(),
         csr: pki::hex(&key.csr_der),
         name: node_name(config).to_string(),
@@ -62,32 +65,35 @@ pub(crate) async fn join(
         api_address: addresses.public_api,
         version: crate::version::VERSION.to_owned(),
         now_ms: clock.wall().0,
-        level: level::NEWEST + LEVELS_BEFORE,
+        level: level::NEWEST + LEVEL_OFFSET,
     };
-    let reply = ask(&request.peer, &token, &wish).await?;
+    let reply = request_admission(&request.peer, &token, &admission).await?;
     let files = NodeFiles { roots: reply.ca, certificate: reply.certificate, key: key.key_pem };
     let digest = pki::spki_digest(&files.roots).map_err(internal)?;
     if digest != token.digest {
-        let message = "the cluster sent another root than the one in the token";
+        let message = "the cluster sent a CA certificate that does not match the token";
         return Err(Fault::new(ErrorCode::CaDigestMismatch, message));
     }
     let marker = Marker {
-        cluster_id: uuid_bytes(&reply.cluster_id).ok_or_else(|| garbled("cluster_id"))?,
+        cluster_id: uuid_bytes(&reply.cluster_id).ok_or_else(|| invalid_reply("cluster_id"))?,
         epoch: reply.epoch,
         node_id: reply.node.to_string(),
         raft_id: reply.raft_id,
         created_at_ms: clock.wall().0,
     };
-    // The marker comes last: before it this node may simply join again.
+    // The marker is written last. Until then, a crash allows the join to be repeated.
     files.write(&config.data_dir).map_err(internal)?;
-    RosterFile::of(&config.data_dir).write_records(&reply.peers);
+    PeersFile::of(&config.data_dir).write_records(&reply.peers);
     let store =
         Store::bootstrap_empty(Arc::new(HostDisk), &config.data_dir, &marker).map_err(|error| {
             Fault::new(ErrorCode::StorageFailed, crate::daemon::logging::chain(&error))
         })?;
-    key::drop_kept(&config.data_dir);
-    let view =
-        JoinView { host: wish.name.clone(), hostname: wish.name, cluster_id: reply.cluster_id };
+    key::remove(&config.data_dir);
+    let view = JoinView {
+        host: admission.name.clone(),
+        hostname: admission.name,
+        cluster_id: reply.cluster_id,
+    };
     Ok(Joined { store, view })
 }
 
@@ -100,22 +106,26 @@ fn own_addresses(config: &Config) -> Result<Addresses, Fault> {
     })
 }
 
-fn garbled(field: &str) -> Fault {
-    Fault::new(ErrorCode::Internal, format!("the cluster's answer has a bad {field}"))
+fn invalid_reply(field: &str) -> Fault {
+    Fault::new(ErrorCode::Internal, format!("the cluster's response has an invalid {field}"))
 }
 
-/// Asks a member until the cluster has a leader. An answer that was lost is asked for again.
-async fn ask(peer: &str, token: &JoinToken, wish: &AdmitRequest) -> Result<AdmitReply, Fault> {
-    let body = serde_json::to_vec(wish).map_err(internal)?;
+/// Sends the join request, retrying while there is no leader or after a lost response.
+async fn request_admission(
+    peer: &str,
+    token: &JoinToken,
+    admission: &AdmitRequest,
+) -> Result<AdmitReply, Fault> {
+    let body = serde_json::to_vec(admission).map_err(internal)?;
     let (mut tries, mut lost) = (0, 0);
     loop {
-        let answer = join_call(peer, token, "/v1/cluster/admit", body.clone()).await;
-        let is_lost = matches!(answer, Err(JoinError::Timeout { .. } | JoinError::Answer { .. }));
-        let fault = match answer.map_err(|error| refused(peer, &error)) {
+        let response = join_call(peer, token, "/v1/cluster/admit", body.clone()).await;
+        let is_lost = matches!(response, Err(JoinError::Timeout { .. } | JoinError::Answer { .. }));
+        let fault = match response.map_err(|error| join_fault(peer, &error)) {
             Ok((200, bytes)) => return serde_json::from_slice(&bytes).map_err(internal),
             Ok((status, bytes)) => match serde_json::from_slice::<ErrorBody>(&bytes) {
                 Ok(body) => body.error,
-                Err(_) => Fault::new(ErrorCode::Internal, format!("{peer} answered {status}")),
+                Err(_) => Fault::new(ErrorCode::Internal, format!("{peer} returned {status}")),
             },
             Err(fault) => fault,
         };
@@ -129,12 +139,12 @@ async fn ask(peer: &str, token: &JoinToken, wish: &AdmitRequest) -> Result<Admit
     }
 }
 
-fn refused(peer: &str, error: &JoinError) -> Fault {
+fn join_fault(peer: &str, error: &JoinError) -> Fault {
     let text = crate::daemon::logging::chain(error);
     match error {
         JoinError::CaDigestMismatch(found) => {
             let message = format!(
-                "{peer} is not of the cluster that issued the token; nothing secret was sent"
+                "{peer} is not in the cluster that issued the token; nothing secret was sent"
             );
             Fault::new(ErrorCode::CaDigestMismatch, message)
                 .with("expected", &found.expected)
@@ -142,15 +152,12 @@ fn refused(peer: &str, error: &JoinError) -> Fault {
         }
         _ => Fault::new(ErrorCode::Unreachable, format!("cannot join through {peer}: {text}"))
             .with("server", peer)
-            .with(
-                "hint",
-                "the same command may be given again: for 15 minutes the token stays good",
-            ),
+            .with("hint", "run the same command again: the token stays valid for 15 minutes"),
     }
 }
 
-/// Joins again under the identity that this node has, with an empty log and a new raft id. One
-/// without others goes on from its newest snapshot.
+/// Rejoins with the existing identity, an empty log and a new raft id. A node without peers
+/// recovers from its newest snapshot instead.
 pub(crate) async fn rejoin(config: &Config, clock: &Clock) -> Result<Joined, Fault> {
     let failed = |what: &str| {
         Fault::new(ErrorCode::StorageFailed, what.to_owned())
@@ -158,18 +165,18 @@ pub(crate) async fn rejoin(config: &Config, clock: &Clock) -> Result<Joined, Fau
     };
     let marker = Marker::load(&HostDisk, &config.data_dir)
         .map_err(|error| failed(&crate::daemon::logging::chain(&error)))?
-        .ok_or_else(|| failed("this node does not know any more who it is"))?;
-    if alone::is_alone(config) {
+        .ok_or_else(|| failed("this node's identity file is missing"))?;
+    if single_node_recovery::is_single_node(config) {
         let store = Store::revive(Arc::new(HostDisk), &config.data_dir)
             .map_err(|error| failed(&crate::daemon::logging::chain(&error)))?;
         return Ok(Joined { store, view: view(config, &marker) });
     }
     let files = NodeFiles::read(&config.data_dir)
         .map_err(internal)?
-        .ok_or_else(|| failed("this node's certificate is gone"))?;
+        .ok_or_else(|| failed("this node's certificate is missing"))?;
     let known = boot::known_peers(config, &marker.node_id);
     if known.is_empty() {
-        return Err(failed("this node does not know its peers any more"));
+        return Err(failed("this node's list of peers is missing"));
     }
     let addresses = own_addresses(config)?;
     let identity = files.identity().map_err(internal)?;
@@ -182,24 +189,25 @@ pub(crate) async fn rejoin(config: &Config, clock: &Clock) -> Result<Joined, Fau
         limits: Limits::default(),
     };
     let roster = known.iter().map(known_peer);
-    let peers =
-        Peers::start(transport, identity, roster.collect(), Arc::new(Deaf)).map_err(internal)?;
+    let peers = Peers::start(transport, identity, roster.collect(), Arc::new(NoopHandler))
+        .map_err(internal)?;
     let nodes: Vec<NodeId> = known.iter().map(|peer| peer.node.clone()).collect();
-    let answer = ask_again(&peers, &nodes, marker.raft_id).await;
+    let response = request_rejoin(&peers, &nodes, marker.raft_id).await;
+    // Release the peer port before the member starts its own transport.
     let _ = tokio::task::spawn_blocking(move || peers.shutdown()).await;
-    let reply = answer?;
+    let reply = response?;
     let next = Marker {
         raft_id: reply.raft_id,
         epoch: reply.epoch,
         created_at_ms: clock.wall().0,
         ..marker
     };
-    let roster = RosterFile::of(&config.data_dir);
+    let roster = PeersFile::of(&config.data_dir);
     roster.write_records(&reply.peers);
     let store = Store::replace(Arc::new(HostDisk), &config.data_dir, &next).map_err(|error| {
         Fault::new(ErrorCode::StorageFailed, crate::daemon::logging::chain(&error))
     })?;
-    // Only now is the state that was wrong out of the way.
+    // Lift the fence only after the bad state has been replaced.
     roster.lift_fence().map_err(internal)?;
     Ok(Joined { store, view: view(config, &next) })
 }
@@ -210,17 +218,17 @@ fn view(config: &Config, marker: &Marker) -> JoinView {
     JoinView { host: host.clone(), hostname: host, cluster_id }
 }
 
-/// Asks every known member in turn until the leader is among them.
-async fn ask_again(
+/// Sends the rejoin request to each known member in turn until it reaches the leader.
+async fn request_rejoin(
     peers: &Peers,
     nodes: &[NodeId],
     old_raft_id: u64,
 ) -> Result<RejoinReply, Fault> {
     let body = serde_json::to_vec(&RejoinRequest { old_raft_id }).map_err(internal)?;
-    let mut last = Fault::new(ErrorCode::NoLeader, "no member answers");
+    let mut last = Fault::new(ErrorCode::NoLeader, "no member responds");
     for _ in 0..TRIES {
         for node in nodes {
-            match peers.call(node, Method::Rejoin, body.clone(), CALL_LIMIT).await {
+            match peers.call(node, Method::Rejoin, body.clone(), RPC_TIMEOUT).await {
                 Ok(bytes) => return serde_json::from_slice(&bytes).map_err(internal),
                 Err(CallError::Refused(text)) => {
                     last = decode_fault(&text);
@@ -229,7 +237,7 @@ async fn ask_again(
                     }
                 }
                 Err(error) => {
-                    let message = format!("no member answers: {error}");
+                    let message = format!("no member responds: {error}");
                     last = Fault::new(ErrorCode::Unreachable, message);
                 }
             }
@@ -239,7 +247,7 @@ async fn ask_again(
     Err(last)
 }
 
-/// The 16 bytes of a UUID.
+/// Parses a hyphenated UUID.
 fn uuid_bytes(text: &str) -> Option<[u8; 16]> {
     let digits: String = text.chars().filter(|c| *c != '-').collect();
     let is_plain = digits.len() == 32 && digits.bytes().all(|b| b.is_ascii_hexdigit());

@@ -1,4 +1,4 @@
-//! Logs: text, JSON lines, or journald; levels by subsystem.
+//! The daemon's own log: text, JSON lines or journald, with levels by subsystem.
 
 mod journald;
 
@@ -19,7 +19,7 @@ type Handle = reload::Handle<Targets, Registry>;
 
 static LEVELS: OnceLock<Handle> = OnceLock::new();
 
-/// Starts logging; a second call in one process changes nothing but the levels.
+/// Initialises logging. Further calls in the same process only update the levels.
 pub(crate) fn start(config: &Config) {
     let (filter, handle) = reload::Layer::new(targets(config));
     let sink: Box<dyn Layer<_> + Send + Sync> = match format(config) {
@@ -31,22 +31,21 @@ pub(crate) fn start(config: &Config) {
         }
     };
     if tracing_subscriber::registry().with(filter).with(sink).try_init().is_ok() {
-        // The first start wins, and only it can get here.
+        // Only the first call gets here, so the cell is empty.
         let _ = LEVELS.set(handle);
     } else {
         set_levels(config);
     }
 }
 
-/// Takes the levels of a configuration that was read again.
+/// Applies the log levels of a reloaded configuration.
 pub(crate) fn set_levels(config: &Config) {
     if let Some(handle) = LEVELS.get() {
-        // It fails only when the subscriber is gone, and then nobody reads logs.
+        // This fails only if the subscriber has been dropped.
         let _ = handle.reload(targets(config));
     }
 }
 
-/// Where logs go.
 enum Format {
     Journald(Journald),
     Json,
@@ -65,8 +64,8 @@ fn format(config: &Config) -> Format {
     }
 }
 
-/// What this program's own lines are filed under: its crates, and words that stand for subsystems.
-const OURS: [&str; 11] = [
+/// JACO's own tracing targets: crate names and subsystem names.
+const OWN_TARGETS: [&str; 11] = [
     "jaco",
     "jaco_raft",
     "jaco_raft_core",
@@ -80,8 +79,8 @@ const OURS: [&str; 11] = [
     "ingress",
 ];
 
-/// Levels by subsystem: `raft`, `scheduler`, `runtime`, `api`, `audit`, `access`; `default` for the
-/// rest.
+/// Builds the filter from `log_level`. Its keys are subsystems such as `raft`, `scheduler`,
+/// `runtime`, `api`, `audit` and `access`, and `default` for the rest.
 fn targets(config: &Config) -> Targets {
     let level = |word: &str| match word {
         "debug" => LevelFilter::from_level(Level::DEBUG),
@@ -90,9 +89,9 @@ fn targets(config: &Config) -> Targets {
         _ => LevelFilter::from_level(Level::INFO),
     };
     let default = config.log_level.get("default").map_or("info", String::as_str);
-    // Libraries speak only when they are in trouble; their chatter is nobody's business here.
+    // Dependencies log only warnings and errors.
     let mut targets = Targets::new().with_default(level("warn"));
-    for ours in OURS {
+    for ours in OWN_TARGETS {
         targets = targets.with_target(ours, level(default));
     }
     for (subsystem, word) in config.log_level.iter().filter(|(name, _)| *name != "default") {
@@ -102,26 +101,26 @@ fn targets(config: &Config) -> Targets {
     targets
 }
 
-/// A panic is a bug: say what happened before it. Release builds then abort.
+/// Prints the flight recorder's last steps on a panic. Release builds then abort.
 pub(crate) fn hook_panics(recorder: Recorder) {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         before(panic);
-        crate::cli::complain(&format!("Last steps before the panic:\n{}", recorder.tail()));
+        crate::cli::eprint_line(&format!("Last steps before the panic:\n{}", recorder.tail()));
     }));
 }
 
-/// Logs why the daemon could not start, and says it on standard error for the one who started it.
+/// Logs a startup error, and also prints it if standard error is a terminal.
 pub(crate) fn report(error: &dyn Error) {
     let text = chain(error);
     tracing::error!(error = text, "daemon could not start");
     if !std::io::stderr().is_terminal() {
         return;
     }
-    crate::cli::complain(&format!("Error: {text}"));
+    crate::cli::eprint_line(&format!("Error: {text}"));
 }
 
-/// An error with its causes in one line.
+/// Formats an error and its causes on one line.
 pub(crate) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -139,7 +138,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn lines_of_requests_are_not_taken_for_chatter() {
+    fn own_targets_log_at_info_and_dependencies_do_not() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let config = load(Some(file.path()), &BTreeMap::new()).unwrap().config;
         let targets = targets(&config);

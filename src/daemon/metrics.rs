@@ -1,11 +1,12 @@
-//! `GET /metrics`: what this node counts, as text for Prometheus (its exposition format 0.0.4).
+//! `GET /metrics`: this node's metrics in the Prometheus text format 0.0.4.
 //!
-//! Labels are of declared objects alone: what clients make up shares one.
+//! To bound cardinality, label values come only from declared objects. All values that clients
+//! control share one label.
 
 mod page;
 mod renewals;
 
-use crate::daemon::hub::Boards;
+use crate::daemon::hub::StatusChannels;
 use jaco_ingress::{Durations, PortCounts, Reading};
 use jaco_ingress_core::ListenKey;
 use jaco_state::{State, Wildcards, acme_domains};
@@ -13,61 +14,61 @@ use page::Page;
 pub(crate) use renewals::Renewals;
 use std::collections::BTreeMap;
 
-/// The domain that requests without a route have.
-const STRANGERS: &str = "other";
+/// The `domain` label of requests that match no route.
+const UNROUTED_DOMAIN: &str = "other";
 
-/// Everything that is counted here.
-pub(crate) fn text(boards: &Boards) -> String {
+/// Renders all metrics.
+pub(crate) fn text(channels: &StatusChannels) -> String {
     let mut page = Page::default();
     page.family("jaco_build_info", "gauge", "Version of the daemon.");
     page.sample("", &[("version", crate::version::VERSION)], 1);
-    let meters = boards.meters.borrow().clone();
-    if let Some((door, ports)) = meters {
-        let reading = door.map(|door| door.read()).unwrap_or_default();
-        requests(&mut page, &reading);
-        durations(&mut page, &reading);
-        door_itself(&mut page, &reading);
+    let meters = channels.meters.borrow().clone();
+    if let Some((proxy, ports)) = meters {
+        let stats = proxy.map(|proxy| proxy.read()).unwrap_or_default();
+        requests(&mut page, &stats);
+        durations(&mut page, &stats);
+        ingress_counters(&mut page, &stats);
         let ports = ports.map(|ports| ports.read()).unwrap_or_default();
-        l4(&mut page, &ports, &boards.state.borrow());
+        l4(&mut page, &ports, &channels.state.borrow());
     }
-    certificates(&mut page, &boards.state.borrow());
+    certificates(&mut page, &channels.state.borrow());
     let name = "jaco_cert_renewals_total";
-    page.family(name, "counter", "Orders of certificates that ended while this node led.");
-    for (result, count) in boards.renewals.borrow().results() {
+    page.family(name, "counter", "ACME orders finished while this node was the leader.");
+    for (result, count) in channels.renewals.borrow().results() {
         page.sample("", &[("result", result)], count);
     }
     page.text()
 }
 
-fn requests(page: &mut Page, reading: &Reading) {
+fn requests(page: &mut Page, stats: &Reading) {
     let mut sums: BTreeMap<(&str, &str, &str, &str), u64> = BTreeMap::new();
-    let strangers = reading.strangers.answers.iter().map(|answer| (STRANGERS, "", answer));
-    let routes = reading.routes.iter().flat_map(|route| {
+    let unrouted = stats.strangers.answers.iter().map(|entry| (UNROUTED_DOMAIN, "", entry));
+    let routes = stats.routes.iter().flat_map(|route| {
         let answers = route.requests.answers.iter();
-        answers.map(|answer| (route.domain.as_str(), route.service.as_str(), answer))
+        answers.map(|entry| (route.domain.as_str(), route.service.as_str(), entry))
     });
-    for (domain, service, (method, code, count)) in routes.chain(strangers) {
+    for (domain, service, (method, code, count)) in routes.chain(unrouted) {
         *sums.entry((domain, service, code, method)).or_default() += count;
     }
-    page.family("jaco_ingress_requests_total", "counter", "Requests that are over.");
+    page.family("jaco_ingress_requests_total", "counter", "Completed requests.");
     for ((domain, service, code, method), count) in sums {
         let labels = [("domain", domain), ("service", service), ("code", code), ("method", method)];
         page.sample("", &labels, count);
     }
 }
 
-fn durations(page: &mut Page, reading: &Reading) {
+fn durations(page: &mut Page, stats: &Reading) {
     let mut took: BTreeMap<&str, [Durations; 2]> = BTreeMap::new();
-    let strangers = std::iter::once(("", &reading.strangers));
-    let routes = reading.routes.iter().map(|route| (route.service.as_str(), &route.requests));
-    for (service, requests) in routes.chain(strangers) {
+    let unrouted = std::iter::once(("", &stats.strangers));
+    let routes = stats.routes.iter().map(|route| (route.service.as_str(), &route.requests));
+    for (service, requests) in routes.chain(unrouted) {
         let [whole, upstream] = took.entry(service).or_default();
         whole.add(&requests.took);
         upstream.add(&requests.upstream);
     }
     let families = [
-        ("jaco_ingress_duration_seconds", "From a request's header to its answer's end."),
-        ("jaco_ingress_upstream_duration_seconds", "Until a replica began its answer."),
+        ("jaco_ingress_duration_seconds", "Time from request header to end of response."),
+        ("jaco_ingress_upstream_duration_seconds", "Time until the upstream responded."),
     ];
     for (at, (name, help)) in families.into_iter().enumerate() {
         page.family(name, "histogram", help);
@@ -77,19 +78,19 @@ fn durations(page: &mut Page, reading: &Reading) {
     }
 }
 
-fn door_itself(page: &mut Page, reading: &Reading) {
-    let counts = &reading.counts;
+fn ingress_counters(page: &mut Page, stats: &Reading) {
+    let counts = &stats.counts;
     let single = [
         ("jaco_ingress_connections_total", "counter", "Connections.", counts.connections),
-        ("jaco_ingress_active_connections", "gauge", "Connections that are open.", counts.open),
-        ("jaco_ingress_active_requests", "gauge", "Requests under way.", counts.active),
-        ("jaco_ingress_retries_total", "counter", "Tries after the first.", counts.retries),
-        ("jaco_ingress_config_swaps_total", "counter", "Tables put in use.", counts.swaps),
+        ("jaco_ingress_active_connections", "gauge", "Open connections.", counts.open),
+        ("jaco_ingress_active_requests", "gauge", "Requests in flight.", counts.active),
+        ("jaco_ingress_retries_total", "counter", "Upstream retries.", counts.retries),
+        ("jaco_ingress_config_swaps_total", "counter", "Routing table swaps.", counts.swaps),
         (
             "jaco_ingress_unlogged_total",
             "counter",
             "Requests that the access log left out.",
-            reading.unlogged,
+            stats.unlogged,
         ),
         (
             "jaco_ingress_handshakes_failed_total",
@@ -102,18 +103,18 @@ fn door_itself(page: &mut Page, reading: &Reading) {
         page.family(name, kind, help);
         page.sample("", &[], value);
     }
-    page.family("jaco_ingress_rejected_total", "counter", "Requests and connections refused here.");
+    page.family("jaco_ingress_rejected_total", "counter", "Rejected requests and connections.");
     let own = [
         ("crowded", counts.crowded),
         ("flood", counts.floods),
         ("no_proxy_header", counts.unproxied),
     ];
-    let all = reading.rejected.iter().map(|(reason, count)| (*reason, *count)).chain(own);
+    let all = stats.rejected.iter().map(|(reason, count)| (*reason, *count)).chain(own);
     for (reason, count) in all.filter(|(_, count)| *count > 0) {
         page.sample("", &[("reason", reason)], count);
     }
-    page.family("jaco_ingress_upstreams", "gauge", "Replicas that may take requests, or may not.");
-    for (service, (eligible, wanted)) in &reading.upstreams {
+    page.family("jaco_ingress_upstreams", "gauge", "Replicas by eligibility for requests.");
+    for (service, (eligible, wanted)) in &stats.upstreams {
         page.sample("", &[("service", service), ("eligible", "true")], *eligible);
         let rest = wanted.saturating_sub(*eligible);
         page.sample("", &[("service", service), ("eligible", "false")], rest);
@@ -130,9 +131,11 @@ fn l4(page: &mut Page, ports: &BTreeMap<ListenKey, PortCounts>, state: &State) {
     type Read = fn(&PortCounts) -> u64;
     let families: [(&str, &str, &str, Read); 4] = [
         ("jaco_l4_connections_total", "counter", "Connections and sessions.", |c| c.connections),
-        ("jaco_l4_active", "gauge", "Connections and sessions under way.", |c| c.active),
-        ("jaco_l4_no_upstream_total", "counter", "Without a replica.", |c| c.no_upstream),
-        ("jaco_l4_refused_total", "counter", "Beyond a limit.", |c| c.refused),
+        ("jaco_l4_active", "gauge", "Open connections and sessions.", |c| c.active),
+        ("jaco_l4_no_upstream_total", "counter", "Connections without an upstream.", |c| {
+            c.no_upstream
+        }),
+        ("jaco_l4_refused_total", "counter", "Connections over a limit.", |c| c.refused),
     ];
     for (name, kind, help, read) in families {
         page.family(name, kind, help);
@@ -152,7 +155,7 @@ fn l4(page: &mut Page, ports: &BTreeMap<ListenKey, PortCounts>, state: &State) {
     }
 }
 
-/// Which service has which published port.
+/// Maps each published port to its `deployment/service`.
 fn owners(state: &State) -> BTreeMap<u16, String> {
     let services = jaco_state::routed_specs(state)
         .flat_map(|spec| spec.services.values().map(move |service| (spec, service)));
@@ -165,17 +168,17 @@ fn owners(state: &State) -> BTreeMap<u16, String> {
 
 fn certificates(page: &mut Page, state: &State) {
     let name = "jaco_cert_expiry_timestamp_seconds";
-    page.family(name, "gauge", "When a certificate that JACO got ends.");
+    page.family(name, "gauge", "Expiry time of an ACME certificate.");
     let (wildcards, wanted) = (Wildcards::of(state), acme_domains(state));
     for certificate in state.certificates.values() {
         if let Some(issued) =
             certificate.issued.as_ref().filter(|_| certificate.unused_since.is_none())
         {
             let domain = certificate.domain.as_str();
-            // One that a wildcard's is served instead of is not renewed.
+            // A certificate superseded by a wildcard is not renewed; report the wildcard's expiry.
             let wildcard = wanted
                 .get(domain)
-                .and_then(|wish| wildcards.serving(state, domain, &wish.owner)?.validity);
+                .and_then(|request| wildcards.serving(state, domain, &request.owner)?.validity);
             let end = wildcard.map_or(issued.not_after, |(_, end)| end);
             page.sample("", &[("domain", domain)], end.0 / 1_000);
         }
@@ -199,14 +202,14 @@ mod tests {
             service: "shop/web".to_owned(),
             requests: counts(answers),
         };
-        let reading = Reading {
+        let stats = Reading {
             routes: vec![route(&[("GET", "200", 2)]), route(&[("GET", "200", 3)])],
             strangers: counts(&[("GET", "404", 7)]),
             ..Reading::default()
         };
         let mut page = Page::default();
-        requests(&mut page, &reading);
-        let wanted = "# HELP jaco_ingress_requests_total Requests that are over.
+        requests(&mut page, &stats);
+        let wanted = "# HELP jaco_ingress_requests_total Completed requests.
 # TYPE jaco_ingress_requests_total counter
 jaco_ingress_requests_total{domain=\"other\",service=\"\",code=\"404\",method=\"GET\"} 7
 jaco_ingress_requests_total{domain=\"shop.test\",service=\"shop/web\",code=\"200\",method=\"GET\"} 5
@@ -215,12 +218,12 @@ jaco_ingress_requests_total{domain=\"shop.test\",service=\"shop/web\",code=\"200
     }
 
     #[test]
-    fn a_replica_that_may_take_nothing_is_counted_apart() {
+    fn ineligible_replicas_are_counted_separately() {
         let upstreams = BTreeMap::from([("shop/web".to_owned(), (1, 3))]);
         let rejected = BTreeMap::from([("rate_limited", 4)]);
-        let reading = Reading { upstreams, rejected, ..Reading::default() };
+        let stats = Reading { upstreams, rejected, ..Reading::default() };
         let mut page = Page::default();
-        door_itself(&mut page, &reading);
+        ingress_counters(&mut page, &stats);
         let text = page.text();
         for line in [
             "jaco_ingress_upstreams{service=\"shop/web\",eligible=\"true\"} 1",

@@ -1,60 +1,63 @@
 //! The daemon: configuration, the supervisor tree, the API, signals.
 
 mod address;
-mod alone;
-mod backend;
+mod address_change;
+mod api_backend;
+mod api_socket;
 mod boot;
-mod calls;
-mod cluster;
 pub(crate) mod config;
+mod container_logs;
 mod content;
+mod host_lock;
 mod hub;
-mod identity;
 mod init;
 mod inventory;
 mod join;
 mod logging;
-mod logs;
+mod membership;
 mod metrics;
-mod moved;
-mod network;
-mod notify;
-mod overlay;
-mod passed;
+mod network_setup;
+mod node_cert_renewal;
+mod node_files;
+mod peer_requests;
+mod peer_server;
 mod persist;
 #[cfg(test)]
 mod releases;
-mod renew;
+mod sd_notify;
 mod serve;
-mod socket;
-mod sole;
+mod single_node_recovery;
+mod socket_activation;
 mod sys;
 mod why;
 mod witness;
 
-pub(crate) use identity::knows_others;
 pub(crate) use init::{node_name, uuid_text};
 pub(crate) use logging::start as log;
+pub(crate) use node_files::has_peers;
 pub(crate) use serve::{Options, run};
 
+use crate::cli::eprint_line;
 use config::Loaded;
 use jaco_runtime::Watchdog;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Exit code for a configuration that does not hold (`EX_CONFIG`).
+/// Exit code for an invalid configuration (`EX_CONFIG`).
 const EXIT_CONFIG: u8 = 78;
 
-/// `jacod [--config PATH]`.
+/// The entry point of `jacod [--config PATH]`.
 pub(crate) fn main(args: &[String]) -> ExitCode {
     match args {
         [flag] if flag == "--version" => {
-            say(crate::version::VERSION);
+            print_line(crate::version::VERSION);
             ExitCode::SUCCESS
         }
         [flag] if flag == "--help" || flag == "-h" => {
-            say("Usage: jacod [--config PATH]\n\nThe daemon of JACO. Its command line is jaco.");
+            print_line(
+                "Usage: jacod [--config PATH]\n\nThe daemon of JACO. Its command line is jaco.",
+            );
             ExitCode::SUCCESS
         }
         [] => ExitCode::from(start(None)),
@@ -62,12 +65,12 @@ pub(crate) fn main(args: &[String]) -> ExitCode {
         [word] if word.starts_with("--config=") => {
             ExitCode::from(start(word.split_once('=').map(|(_, path)| Path::new(path))))
         }
-        // Started by the daemon itself, to outlive it.
+        // The daemon starts these helper processes itself, so that they survive its restarts.
         [word, rest @ ..] if word == "mesh-helper" => {
             match jaco_netmesh::helper::run(rest.iter().map(Into::into)) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
-                    complain(&format!("Error: {}", logging::chain(&error)));
+                    eprint_line(&format!("Error: {}", logging::chain(&error)));
                     ExitCode::FAILURE
                 }
             }
@@ -77,18 +80,18 @@ pub(crate) fn main(args: &[String]) -> ExitCode {
             ExitCode::SUCCESS
         }
         _ => {
-            complain("Usage: jacod [--config PATH]");
+            eprint_line("Usage: jacod [--config PATH]");
             ExitCode::from(2)
         }
     }
 }
 
-/// Reads the configuration and runs until told to stop; gives the exit code.
+/// Loads the configuration, runs the daemon and returns the exit code.
 pub(crate) fn start(file: Option<&Path>) -> u8 {
     let Loaded { config, warnings, .. } = match config::load(file, &variables()) {
         Ok(loaded) => loaded,
         Err(faults) => {
-            faults.iter().for_each(|fault| complain(&format!("Error: {fault}")));
+            faults.iter().for_each(|fault| eprint_line(&format!("Error: {fault}")));
             return EXIT_CONFIG;
         }
     };
@@ -96,20 +99,16 @@ pub(crate) fn start(file: Option<&Path>) -> u8 {
     for warning in warnings {
         tracing::warn!(warning, "configuration");
     }
-    run(config, Options::alone(file.map(Path::to_owned)))
+    run(config, Options::own_process(file.map(Path::to_owned)))
 }
 
-/// The daemon's environment; names and values that are not UTF-8 are none of ours.
+/// Returns the environment variables, skipping those that are not UTF-8.
 pub(crate) fn variables() -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
         .collect()
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     crate::cli::print(&format!("{line}\n"));
-}
-
-fn complain(line: &str) {
-    crate::cli::complain(line);
 }

@@ -1,4 +1,4 @@
-//! The disk as the hub sees it: one thread for fsync, one for encoding snapshots.
+//! Raft's background disk I/O: one thread writes and syncs the log, another encodes snapshots.
 
 use jaco_raft::Persister;
 use jaco_raft_core::{Batch, Input, Members, Position};
@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-/// Gives inputs back to the raft shell, from any thread.
+/// Delivers an input to the raft shell from any thread.
 pub(crate) type Deliver = Arc<dyn Fn(Input) + Send + Sync>;
 
-/// The threads behind the raft shell.
+/// Handles of the log writer and the snapshot encoder.
 pub(crate) struct Disk {
     persister: Persister,
     encoder: Sender<(Position, Members, Arc<State>)>,
 }
 
 impl Disk {
-    /// Starts the encoder beside a running log writer.
+    /// Spawns the encoder thread.
     pub(crate) fn new(persister: Persister, deliver: Deliver) -> io::Result<Disk> {
         let (encoder, jobs) = channel::<(Position, Members, Arc<State>)>();
         thread::Builder::new().name("raft-snapshot".into()).spawn(move || {

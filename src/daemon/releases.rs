@@ -1,11 +1,11 @@
-//! The data directories of the first release, opened as a start of this daemon opens them.
+//! Compatibility tests that open data directories written by the first release.
 //!
-//! `tests/releases/a6b64f8` holds what three members of one cluster stored. The hashes here are
-//! those that the release itself makes of it, so they never change. Values that these logs do not
-//! have are in `actors/state/testdata/level-1.golden`.
+//! `tests/releases/a6b64f8` holds the data of a three-member cluster. The expected hashes were
+//! computed by that release and must never change. Values that do not occur in these logs are
+//! covered by `actors/state/testdata/level-1.golden`.
 
-use super::boot::first_state;
-use super::identity::RosterFile;
+use super::boot::initial_state;
+use super::node_files::PeersFile;
 use jaco_kit_core::{Core, Now};
 use jaco_model::NodeId;
 use jaco_peers::NodeFiles;
@@ -19,10 +19,10 @@ use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// Of the state after the last entry.
+/// Hash of the state after the last entry.
 const STATE_HASH: &str = "e2b73eeeb4289e499904033bab8ab91b7e785b5ec8288e0a578cea76e72b00ed";
 
-/// Of the services' containers, by revision.
+/// Container spec hashes by revision and service.
 const SPEC_HASHES: &str = "\
 hello r1 store 5b484b8b19d2ae986aa05d9597d81bc40fd9ed557e82f5deceb5e670f1e7eb7d
 hello r1 web b1fe12c5b6bd6653aad6b447c7a3c6680ee95dfd416f51ccc8cd5421ba090734
@@ -39,7 +39,7 @@ site r1 each b00cbb3947e3b879dec8dd76a68690eabffe78587922ea35c28be05ed95b06df
 site r1 web 1fa395feb188dcbbe1efa1a4a86797bbc50e685f50794e69ed03e966d0a593fd
 ";
 
-/// A copy of each data directory: opening one writes to it.
+/// Copies the data directories, because opening one modifies it.
 fn data_directories() -> [TempDir; 3] {
     [1, 2, 3].map(|number| {
         let home = tempfile::tempdir().unwrap();
@@ -61,11 +61,11 @@ fn open(home: &TempDir) -> Loaded {
     loaded
 }
 
-/// The state that a member has once it has applied its whole log.
+/// Applies the whole log and returns the resulting state.
 fn replay(loaded: Loaded) -> State {
-    let state = first_state(&loaded).unwrap();
+    let state = initial_state(&loaded).unwrap();
     let Loaded { marker, mut durable, .. } = loaded;
-    // All three have the last entry, so it counts, though none had heard that yet.
+    // All three members have the last entry, so it is committed, although none recorded that.
     durable.hard_state.commit = durable.last_index();
     let me = Me { node: NodeId::new(marker.node_id), raft_id: marker.raft_id };
     let start = Start {
@@ -125,13 +125,13 @@ fn every_member_knows_itself_and_the_others() {
         let marker = open(&home).marker;
         let identity = NodeFiles::read(home.path()).unwrap().unwrap().identity().unwrap();
         assert_eq!(identity.id().node_id.as_str(), marker.node_id);
-        let roster = RosterFile::of(home.path()).read();
+        let roster = PeersFile::of(home.path()).read();
         assert_eq!(roster.len(), 3);
         assert!(roster.iter().any(|peer| peer.raft_id == marker.raft_id));
     }
 }
 
-/// Members of the release read what this version writes while one of them is in the cluster.
+/// In a mixed cluster, members on the first release must be able to read all new data.
 #[test]
 fn entries_and_snapshots_are_written_as_they_were() {
     for home in data_directories() {
@@ -143,7 +143,7 @@ fn entries_and_snapshots_are_written_as_they_were() {
                 assert_eq!(String::from_utf8_lossy(&again), String::from_utf8_lossy(&entry.data));
             }
         }
-        let (state, meta) = (first_state(&loaded).unwrap(), &loaded.durable.snapshot);
+        let (state, meta) = (initial_state(&loaded).unwrap(), &loaded.durable.snapshot);
         let again = encode_state(&state, meta.at, &meta.members).unwrap();
         let (again, stored) =
             (decode_snapshot(&again).unwrap(), decode_snapshot(&loaded.snapshot).unwrap());

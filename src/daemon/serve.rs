@@ -1,25 +1,27 @@
-//! The daemon's life: start, serve, stop.
+//! The daemon's lifecycle: startup, the main loop, signals and configuration reloads.
 
+mod recovery;
 mod requests;
-mod stop;
+mod shutdown;
 
-use requests::EXIT_AGAIN;
+use recovery::is_corrupt;
+use requests::EXIT_RESTART;
 
-use crate::daemon::backend::{DaemonBackend, REQUESTS_MAX, Request};
-use crate::daemon::boot::{self, Frame, Running};
+use crate::daemon::address_change::{self, AddressWatcher};
+use crate::daemon::api_backend::{DaemonBackend, REQUESTS_MAX, Request};
+use crate::daemon::boot::{self, RunningMember, StartOptions};
 use crate::daemon::config::{self, Config, SettingsFile};
-use crate::daemon::hub::{Boards, Hub};
-use crate::daemon::identity::{Fence, RosterFile};
-use crate::daemon::moved::{self, Moved};
-use crate::daemon::network::{PEER_REQUESTS_MAX, PeerRequest};
-use crate::daemon::passed::Passed;
-use crate::daemon::renew::{self, Renewal};
-use crate::daemon::sole::Claim;
-use crate::daemon::{alone, cluster, init, logging, notify, socket};
+use crate::daemon::host_lock::HostLock;
+use crate::daemon::hub::{Hub, StatusChannels};
+use crate::daemon::node_cert_renewal::{self, Renewal};
+use crate::daemon::node_files::PeersFile;
+use crate::daemon::peer_server::{PEER_REQUESTS_MAX, PeerRequest};
+use crate::daemon::socket_activation::InheritedSockets;
+use crate::daemon::{api_socket, init, logging, membership, sd_notify};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use jaco_kit::{Clock, Supervisor};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::NodeId;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_runtime::DriverHandle;
 use std::error::Error;
@@ -32,33 +34,33 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// What differs between a daemon under systemd and one inside `jaco up`.
+/// Options that differ between a standalone daemon and the one embedded in `jaco up`.
 pub(crate) struct Options {
     /// The configuration file, read again on SIGHUP.
     pub(crate) file: Option<PathBuf>,
-    /// Make a cluster of this name when there is none yet.
+    /// Initialise a cluster with this name if there is none.
     pub(crate) init: Option<String>,
-    /// Told once the API answers.
+    /// Notified once the API is up.
     pub(crate) ready: Option<std::sync::mpsc::Sender<()>>,
-    /// Ends the daemon.
+    /// Stops the daemon when signalled or dropped.
     pub(crate) stop: Option<oneshot::Receiver<()>>,
-    /// Whether SIGTERM and SIGINT end the daemon; not when it shares a process.
+    /// Handle SIGTERM, SIGINT and SIGHUP. False if the daemon shares its process.
     pub(crate) signals: bool,
-    /// Whether it opens ports for other members and for nodes that join.
-    pub(crate) listens: bool,
+    /// Open the peer port and the join API.
+    pub(crate) opens_ports: bool,
 }
 
 impl Options {
-    /// A daemon that has its process to itself.
-    pub(crate) fn alone(file: Option<PathBuf>) -> Options {
-        Options { file, init: None, ready: None, stop: None, signals: true, listens: true }
+    /// Returns the options of a daemon that runs in its own process.
+    pub(crate) fn own_process(file: Option<PathBuf>) -> Options {
+        Options { file, init: None, ready: None, stop: None, signals: true, opens_ports: true }
     }
 }
 
 /// Exit code of a daemon that could not start (`EX_SOFTWARE`).
 const EXIT_START: u8 = 70;
 
-/// Runs a daemon until a signal, a broken disk or `stop` ends it; gives the exit code.
+/// Runs a daemon until a signal, a fatal error or `stop` ends it. Returns the exit code.
 pub(crate) fn run(config: Config, options: Options) -> u8 {
     let clock = Clock::new();
     let system = actix::System::new();
@@ -81,21 +83,20 @@ struct Daemon {
     config: Config,
     options: Options,
     supervisor: Supervisor,
-    boards: Boards,
+    channels: StatusChannels,
     engine: Arc<OnceLock<DriverHandle>>,
     content: super::content::Content,
-    /// Where the API's threads and tasks of this one send what they want.
+    /// The queue of requests from the API threads and from local tasks.
     requests: mpsc::Sender<Request>,
-    /// Where peers' requests go.
     peer_requests: mpsc::Sender<PeerRequest>,
-    member: Option<Running>,
-    /// The cluster's settings that are in force.
+    member: Option<RunningMember>,
+    /// The cluster settings that were last applied.
     settings: config::Settings,
-    /// This host, once there is a member.
-    claim: Option<Claim>,
-    /// Sockets from before, until they are in use.
-    passed: Passed,
-    /// A join or rejoin is under way.
+    /// Held once a member has started.
+    host_lock: Option<HostLock>,
+    /// Inherited sockets that are not in use yet.
+    inherited: InheritedSockets,
+    /// A join or rejoin is in progress.
     is_joining: bool,
     renewal: Option<JoinHandle<()>>,
 }
@@ -108,14 +109,14 @@ async fn serve(
     let mut signals = Signals::new()?;
     let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
     let (peer_requests, peer_inbox) = mpsc::channel(PEER_REQUESTS_MAX);
-    let boards = Boards::default();
+    let channels = StatusChannels::default();
     let engine = Arc::new(OnceLock::new());
-    let content = super::content::start(&config, &boards, &requests, engine.clone());
+    let content = super::content::start(&config, &channels, &requests, engine.clone());
     let stop = options.stop.take();
     let ready = options.ready.take();
     let backend = DaemonBackend::new(
         requests.clone(),
-        boards.clone(),
+        channels.clone(),
         engine.clone(),
         content.clone(),
         supervisor.clock(),
@@ -127,57 +128,58 @@ async fn serve(
         config,
         options,
         supervisor: supervisor.clone(),
-        boards,
+        channels,
         engine,
         content,
         requests,
         peer_requests,
         member: None,
-        claim: None,
+        host_lock: None,
         settings,
-        passed: Passed::default(),
+        inherited: InheritedSockets::default(),
         is_joining: false,
         renewal: None,
     };
     if daemon.options.signals {
-        daemon.passed = Passed::take();
+        daemon.inherited = InheritedSockets::take();
     }
-    let api = daemon.passed.api.take();
+    let api = daemon.inherited.api.take();
     daemon.boot()?;
+    // Without a member there is no ingress to accept on the inherited sockets.
     if daemon.member.is_none() {
-        daemon.passed.keep_doors(|_| false);
+        daemon.inherited.retain_ingress(|_| false);
     }
-    let listener = socket::listen(&daemon.config, api)?;
+    let listener = api_socket::listen(&daemon.config, api)?;
     let backend = Arc::new(backend);
     let server = jaco_api::serve(backend.clone(), listener)?;
     let handle = server.handle();
     actix::spawn(server);
-    let scraped = for_scrapers(&daemon.config, backend)?;
-    notify::ready();
+    let metrics_server = start_metrics_server(&daemon.config, backend)?;
+    sd_notify::ready();
     tracing::info!(socket = %daemon.config.unix_socket.display(), "daemon is ready");
     if let Some(ready) = ready {
-        // Whoever waited may have gone.
+        // The receiver may have timed out.
         let _ = ready.send(());
     }
-    let watchdog = actix::spawn(notify::watchdog());
-    let code = daemon.work(inbox, peer_inbox, &mut signals, stop).await;
-    notify::stopping();
-    tokio::join!(daemon.hand_over(code), daemon.close_doors(code));
+    let watchdog = actix::spawn(sd_notify::watchdog());
+    let code = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
+    sd_notify::stopping();
+    tokio::join!(daemon.hand_over(code), daemon.drain_ingress(code));
     supervisor.shutting_down();
     watchdog.abort();
     handle.stop(true).await;
-    if let Some(scraped) = scraped {
-        scraped.stop(false).await;
+    if let Some(metrics_server) = metrics_server {
+        metrics_server.stop(false).await;
     }
-    if let Some(network) = daemon.member.take().and_then(|member| member.network) {
-        network.stop().await;
+    if let Some(peer_server) = daemon.member.take().and_then(|member| member.peer_server) {
+        peer_server.stop().await;
     }
     tracing::info!("daemon has stopped");
     Ok(code)
 }
 
-/// The listener for scrapers, if there is to be one.
-fn for_scrapers(
+/// Starts the metrics listener if one is configured.
+fn start_metrics_server(
     config: &Config,
     backend: Arc<DaemonBackend>,
 ) -> Result<Option<ServerHandle>, Box<dyn Error>> {
@@ -193,33 +195,34 @@ fn for_scrapers(
 }
 
 impl Daemon {
-    /// Starts the member that the data directory holds, or begins one if asked to.
+    /// Starts the member in the data directory, or initialises a cluster if the options request it.
     fn boot(&mut self) -> Result<(), boot::Error> {
-        if let Some(fence) = RosterFile::of(&self.config.data_dir).fenced() {
-            self.stay_out(fence);
+        if let Some(fence) = PeersFile::of(&self.config.data_dir).fenced() {
+            self.report_fenced(fence);
             return Ok(());
         }
         let opened = match boot::open(&self.config) {
             Ok(opened) => opened,
             Err(error) => {
-                if let Some(fault) = self.way_out(&error) {
+                if let Some(fault) = self.recovery_advice(&error) {
+                    // Keep the API up, so that the user sees the advice and can rejoin.
                     tracing::error!(%fault, "this node's log cannot be used");
-                    self.boards.membership.send_replace(Membership::Failed(fault));
+                    self.channels.membership.send_replace(Membership::Failed(fault));
                     return Ok(());
                 }
-                if matches!(&error, boot::Error::Store(error) if is_broken(error)) {
+                if matches!(&error, boot::Error::Store(error) if is_corrupt(error)) {
                     let advice = "restore it from a copy, or move it away and begin again";
                     tracing::error!(advice, "the data directory cannot be used");
                 }
                 return Err(error);
             }
         };
-        let alone = !self.options.listens;
+        let standalone = !self.options.opens_ports;
         let store = match (opened, &self.options.init) {
             (Some(store), _) => store,
             (None, Some(name)) => {
                 let clock = self.supervisor.clock();
-                init::begin(&self.config, &clock, Some(name.clone()), alone)?.store
+                init::create_cluster(&self.config, &clock, Some(name.clone()), standalone)?.store
             }
             (None, None) => {
                 tracing::info!("this node is not in a cluster yet; run `jaco cluster init`");
@@ -229,133 +232,73 @@ impl Daemon {
         self.start(store)
     }
 
-    /// Serves no state, since that on the disk is wrong. An older copy is nobody's mistake to look
-    /// into, so such a node joins again by itself.
-    fn stay_out(&self, fence: Fence) {
-        let (code, index, message, hint) = match fence {
-            Fence::Diverged(index) => (
-                ErrorCode::StateDivergence,
-                index,
-                "most members have another state than this node",
-                "jaco node rejoin",
-            ),
-            Fence::OldCopy(index) => (
-                ErrorCode::StorageFailed,
-                index,
-                "this node's log is an older copy without what it had acknowledged",
-                "wait: the node joins again by itself",
-            ),
-        };
-        tracing::error!(index, reason = message, "this node is fenced");
-        let fault = Fault::new(code, format!("{message} at index {index}"))
-            .with("host", init::node_name(&self.config))
-            .with("index", index)
-            .with("hint", hint);
-        self.boards.membership.send_replace(Membership::Failed(fault));
-        if code == ErrorCode::StorageFailed {
-            actix::spawn(requests::rejoin_until_done(self.requests.clone()));
-        }
-    }
-
-    /// The advice about data that this daemon cannot start from, if users can do something
-    /// about it: others have the same, or a snapshot has most of it, or a newer version reads it.
-    fn way_out(&self, error: &boot::Error) -> Option<Fault> {
-        let boot::Error::Store(error) = error else { return None };
-        let text = logging::chain(error);
-        let host = init::node_name(&self.config);
-        if let jaco_raft::Error::NeedsNewer { found, .. } = error {
-            let fault = Fault::new(ErrorCode::VersionSkew, text)
-                .with("host", host)
-                .with("have", crate::version::VERSION)
-                .with("need", format!("a version that reads format {found}"))
-                .with("hint", "install the newer version again; nothing was changed");
-            return Some(fault);
-        }
-        if !is_broken(error) {
-            return None;
-        }
-        let fault = |text| {
-            let fault = Fault::new(ErrorCode::StorageFailed, text).with("host", host);
-            fault.with("hint", "jaco node rejoin")
-        };
-        if boot::known_peers(&self.config, "").len() > 1 {
-            return Some(fault(text));
-        }
-        // `jaco up` ends with the first fault, so nobody could ask it to rejoin.
-        let is_lone = self.options.listens && alone::is_alone(&self.config);
-        let at = alone::newest_snapshot(&self.config).filter(|_| is_lone)?;
-        let message = format!(
-            "{text}; `jaco node rejoin` goes on from the state of {at}: what was changed after it is \
-             lost, and containers that came later are removed"
-        );
-        Some(fault(message).with("snapshot_at", at))
-    }
-
-    /// Runs the member whose store is open.
+    /// Takes the host lock and starts the member.
     fn start(&mut self, store: (jaco_raft::Store, jaco_raft::Loaded)) -> Result<(), boot::Error> {
-        if self.claim.is_none() {
-            self.claim = Some(Claim::take()?);
+        if self.host_lock.is_none() {
+            self.host_lock = Some(HostLock::acquire()?);
         }
-        let frame = Frame {
+        let options = StartOptions {
             config: &self.config,
             supervisor: &self.supervisor,
-            boards: &self.boards,
+            channels: &self.channels,
             engine: &self.engine,
             content: &self.content,
             requests: &self.peer_requests,
-            listens: self.options.listens,
+            opens_ports: self.options.opens_ports,
         };
-        let running = boot::start(&frame, store, std::mem::take(&mut self.passed))?;
+        let running = boot::start(&options, store, std::mem::take(&mut self.inherited))?;
         self.member = Some(running);
         self.watch_certificate();
-        if self.options.listens {
-            self.adopt_trust();
+        if self.options.opens_ports {
+            self.ensure_cluster_ca();
         }
         Ok(())
     }
 
-    /// Renews the certificate of a member that has one.
+    /// Starts or restarts the certificate renewal task if the peer server runs.
     fn watch_certificate(&mut self) {
         let Some(member) = &self.member else { return };
-        let Some(network) = &member.network else { return };
+        let Some(peer_server) = &member.peer_server else { return };
         let renewal = Renewal {
             hub: member.hub.clone(),
-            membership: self.boards.membership.subscribe(),
+            membership: self.channels.membership.subscribe(),
             node: NodeId::new(member.marker.node_id.clone()),
-            identity: network.identity.clone(),
+            identity: peer_server.identity.clone(),
             data_dir: self.config.data_dir.clone(),
-            spread: member.marker.raft_id % 101,
+            jitter: member.marker.raft_id % 101,
         };
-        if let Some(old) = self.renewal.replace(actix::spawn(renew::watch(renewal))) {
+        if let Some(old) = self.renewal.replace(actix::spawn(node_cert_renewal::watch(renewal))) {
             old.abort();
         }
     }
 
-    /// A cluster that was begun before nodes could join gets its authority once somebody leads it.
-    fn adopt_trust(&self) {
-        let Some(member) = self.member.as_ref().filter(|member| member.network.is_none()) else {
+    /// Creates the cluster CA for a single-node cluster that was initialised without one, as soon
+    /// as this node is the leader.
+    fn ensure_cluster_ca(&self) {
+        let Some(member) = self.member.as_ref().filter(|member| member.peer_server.is_none())
+        else {
             return;
         };
         let (hub, requests) = (member.hub.clone(), self.requests.clone());
         let node = NodeId::new(member.marker.node_id.clone());
-        let mut membership = self.boards.membership.subscribe();
+        let mut membership = self.channels.membership.subscribe();
         actix::spawn(async move {
-            let leads = |seen: &Membership| matches!(seen, Membership::Member { node, leader } if leader.as_ref() == Some(node));
-            if membership.wait_for(leads).await.is_err() || hub.state().nodes.len() != 1 {
+            let is_leader = |it: &Membership| matches!(it, Membership::Member { node, leader } if leader.as_ref() == Some(node));
+            if membership.wait_for(is_leader).await.is_err() || hub.state().nodes.len() != 1 {
                 return;
             }
-            match cluster::establish_trust(&hub, &node).await {
-                // The daemon that ends does not need its ports any more.
+            match membership::create_cluster_ca(&hub, &node).await {
+                // Sending fails only if the daemon is stopping.
                 Ok(files) => drop(requests.send(Request::OpenPorts(files)).await),
-                Err(fault) => tracing::warn!(%fault, "no certificates for this cluster"),
+                Err(fault) => tracing::warn!(%fault, "cannot create the cluster CA"),
             }
         });
     }
 
-    /// Serves requests of the API's threads until something ends the daemon. A full disk ends it
-    /// only when there is room again: until then containers, names, routes and ports go on from the
-    /// last state.
-    async fn work(
+    /// The main loop; returns the exit code. After a write fails on a full disk, the daemon exits
+    /// only once there is space again. Until then containers, DNS and ingress run on the last
+    /// state.
+    async fn run_main_loop(
         &mut self,
         mut inbox: mpsc::Receiver<Request>,
         mut peer_inbox: mpsc::Receiver<PeerRequest>,
@@ -370,11 +313,11 @@ impl Daemon {
             }
         };
         tokio::pin!(stopped);
-        let mut broken: Pin<Box<dyn Future<Output = u8>>> = Box::pin(self.supervisor.ended());
-        let mut removed = self.boards.removed.subscribe();
-        let listens = self.options.signals;
-        let mut moved = Moved::default();
-        let mut look = tokio::time::interval(moved::LOOK_EVERY);
+        let mut fatal: Pin<Box<dyn Future<Output = u8>>> = Box::pin(self.supervisor.ended());
+        let mut removed = self.channels.removed.subscribe();
+        let handles_signals = self.options.signals;
+        let mut moved = AddressWatcher::default();
+        let mut checks = tokio::time::interval(address_change::CHECK_INTERVAL);
         loop {
             tokio::select! {
                 Some(request) = inbox.recv() => self.request(request),
@@ -385,40 +328,40 @@ impl Daemon {
                 }
                 Ok(_) = removed.wait_for(|removed| *removed) => {
                     self.leave().await;
-                    return EXIT_AGAIN;
+                    return EXIT_RESTART;
                 }
-                _ = look.tick() => {
+                _ = checks.tick() => {
                     self.follow_settings();
                     if let Some(address) = self.has_moved(&mut moved) {
-                        tracing::warn!(address, "this host has another address: the daemon ends to start again");
-                        return EXIT_AGAIN;
+                        tracing::warn!(address, "the host's address changed; exiting to restart");
+                        return EXIT_RESTART;
                     }
                 }
-                code = &mut broken => {
+                code = &mut fatal => {
                     let dir = self.config.data_dir.clone();
                     let hub = self.member.as_ref().map(|member| &member.hub);
-                    if !hub.is_some_and(Hub::is_unwritten) || !is_full(&dir) {
+                    if !hub.is_some_and(Hub::has_write_failed) || !is_full(&dir) {
                         return code;
                     }
-                    tracing::error!("the disk is full: nothing is written until there is room");
-                    broken = Box::pin(async move {
+                    tracing::error!("the disk is full: nothing is written until space is free");
+                    fatal = Box::pin(async move {
                         while is_full(&dir) {
-                            tokio::time::sleep(LOOK_FOR_ROOM).await;
+                            tokio::time::sleep(DISK_CHECK_INTERVAL).await;
                         }
                         code
                     });
                 }
                 () = &mut stopped => return 0,
-                _ = signals.terminate.recv(), if listens => return 0,
-                _ = signals.interrupt.recv(), if listens => return 0,
-                _ = signals.hangup.recv(), if listens => self.reload(),
+                _ = signals.terminate.recv(), if handles_signals => return 0,
+                _ = signals.interrupt.recv(), if handles_signals => return 0,
+                _ = signals.hangup.recv(), if handles_signals => self.reload(),
             }
         }
     }
 
-    /// Takes over what the cluster decided meanwhile, as far as that needs no new start.
+    /// Caches changed cluster settings and applies those that need no restart.
     fn follow_settings(&mut self) {
-        let is_member = matches!(*self.boards.membership.borrow(), Membership::Member { .. });
+        let is_member = matches!(*self.channels.membership.borrow(), Membership::Member { .. });
         let Some(member) = self.member.as_ref().filter(|_| is_member) else { return };
         let Some(cluster) = member.hub.state().cluster.clone() else { return };
         if cluster.settings == self.settings {
@@ -432,26 +375,29 @@ impl Daemon {
                 tracing::info!(settings = ?self.settings, "settings of the cluster changed");
             }
             Err(faults) => {
-                tracing::error!(?faults, "settings of the cluster wait for a configuration")
+                tracing::error!(?faults, "cannot apply cluster settings: invalid configuration")
             }
         }
     }
 
-    /// The new address of a member whose host has another one than it listens on.
-    fn has_moved(&self, moved: &mut Moved) -> Option<String> {
+    /// Returns the host's new address if it has lost the one that the member listens on.
+    fn has_moved(&self, moved: &mut AddressWatcher) -> Option<String> {
         let options = &self.options;
-        let member = self.member.as_ref().filter(|_| options.listens && options.signals)?;
-        moved.look(&self.config, member.network.as_ref().map(|network| &network.addresses))
+        let member = self.member.as_ref().filter(|_| options.opens_ports && options.signals)?;
+        moved.check(
+            &self.config,
+            member.peer_server.as_ref().map(|peer_server| &peer_server.addresses),
+        )
     }
 
-    /// Reads the configuration again. What needs a restart is said; a fault changes nothing.
+    /// Reloads the log levels; other keys need a restart. An invalid file changes nothing.
     fn reload(&mut self) {
-        notify::reloading();
+        sd_notify::reloading();
         match config::load(self.options.file.as_deref(), &super::variables()) {
             Ok(loaded) => {
                 logging::set_levels(&loaded.config);
                 self.config.log_level = loaded.config.log_level;
-                tracing::info!("log levels were read again; other keys need a restart");
+                tracing::info!("log levels were reloaded; other keys need a restart");
             }
             Err(faults) => {
                 for fault in faults {
@@ -459,25 +405,17 @@ impl Daemon {
                 }
             }
         }
-        notify::ready();
+        sd_notify::ready();
     }
 }
 
-/// The pause between looks at a full disk.
-const LOOK_FOR_ROOM: Duration = Duration::from_secs(5);
+/// Interval between checks of a full disk.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Says that there is no room where the log is.
 fn is_full(data_dir: &Path) -> bool {
     HostDisk.space(data_dir).is_ok_and(Space::is_full)
 }
 
-/// Whether what is on the disk does not fit together.
-fn is_broken(error: &jaco_raft::Error) -> bool {
-    use jaco_raft::Error;
-    matches!(error, Error::StorageCorrupt { .. } | Error::StorageIncomplete { .. })
-}
-
-/// The signals a daemon listens to.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,20 +1,19 @@
-//! The unsafe calls of the daemon: taking over file descriptors by their numbers, and asking the
-//! kernel about its clock.
+//! The daemon's unsafe code: adopting inherited file descriptors, and `adjtimex`.
 
 use std::os::fd::{FromRawFd, OwnedFd};
 
 /// The first descriptor that systemd passes (`SD_LISTEN_FDS_START`).
 const FIRST: i32 = 3;
 
-/// Takes over so many passed descriptors, in order; `None` for one that is not open. Programs that
-/// this process starts do not get them. Call once.
+/// Adopts `count` inherited descriptors in order and sets close-on-exec. A descriptor that is not
+/// open yields `None`. Must be called at most once.
 #[expect(unsafe_code, reason = "descriptors come by number; see the module doc")]
 pub(crate) fn listen_fds(count: usize) -> Vec<Option<OwnedFd>> {
     let numbers = (FIRST..).take(count);
     let take = |number| {
         // SAFETY: `fcntl` changes a flag of the descriptor and nothing else.
-        let passed = unsafe { rustix::fd::BorrowedFd::borrow_raw(number) };
-        rustix::io::fcntl_setfd(passed, rustix::io::FdFlags::CLOEXEC).ok()?;
+        let inherited = unsafe { rustix::fd::BorrowedFd::borrow_raw(number) };
+        rustix::io::fcntl_setfd(inherited, rustix::io::FdFlags::CLOEXEC).ok()?;
         // SAFETY: systemd passes the descriptors to this process alone (LISTEN_PID was compared),
         // and this function is called once, so nothing else owns them.
         Some(unsafe { OwnedFd::from_raw_fd(number) })
@@ -22,37 +21,37 @@ pub(crate) fn listen_fds(count: usize) -> Vec<Option<OwnedFd>> {
     numbers.map(take).collect()
 }
 
-/// Set by a unit whose filter of system calls allows `adjtimex`. Under a filter that does not, the
-/// call would end the daemon.
-const MAY_ASK: &str = "ADJTIMEX";
+/// A variable set by units whose seccomp filter allows `adjtimex`. Under any other filter, the call
+/// could kill the daemon.
+const ADJTIMEX_ALLOWED: &str = "ADJTIMEX";
 
-/// The largest possible error of a clock that is synchronised, in microseconds. It grows to this when
-/// nothing synchronises the clock for some hours, and is this once somebody has set it.
+/// The kernel's cap on `maxerror`, in microseconds. It is reached after some hours without
+/// synchronisation, or immediately when the clock is set.
 const ERROR_MAX: i64 = 16_000_000;
 
-/// The kernel's knowledge of this host's wall clock.
+/// Queries the kernel for the synchronisation status of the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KernelClock {
-    may_ask: bool,
+    may_query: bool,
 }
 
 impl KernelClock {
-    /// Finds out whether the kernel may be asked.
+    /// Detects whether `adjtimex` is safe to call.
     pub(crate) fn new() -> KernelClock {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let filter = status.lines().find_map(|line| line.strip_prefix("Seccomp:"));
         let is_free = filter.is_some_and(|filter| filter.trim() == "0");
-        KernelClock { may_ask: is_free || std::env::var_os(MAY_ASK).is_some() }
+        KernelClock { may_query: is_free || std::env::var_os(ADJTIMEX_ALLOWED).is_some() }
     }
 
-    /// Says that something keeps the clock right, such as NTP. Judged by the largest possible error, as
-    /// systemd does: some programs leave `STA_UNSYNC` set.
+    /// Returns true if the clock is synchronised, for example by NTP. Like systemd, this checks
+    /// `maxerror`, because some time daemons leave `STA_UNSYNC` set.
     #[expect(unsafe_code, reason = "no crate here has a safe call; see the module doc")]
     pub(crate) fn is_synchronised(self) -> bool {
-        if !self.may_ask {
+        if !self.may_query {
             return false;
         }
-        // SAFETY: the structure holds integers alone, for which zero is a value.
+        // SAFETY: `timex` holds only integers, for which zero is valid.
         let mut clock: nix::libc::timex = unsafe { std::mem::zeroed() };
         // SAFETY: without `modes` the call changes nothing and fills the structure.
         let state = unsafe { nix::libc::adjtimex(&raw mut clock) };

@@ -1,6 +1,6 @@
-//! What the nodes concerned see, for `jaco why`: this one, and others by calls.
+//! Gathers the inputs of `jaco why`: facts from this node and its peers, and DNS lookups.
 
-use crate::daemon::network::decode_fault;
+use crate::daemon::peer_server::decode_fault;
 use jaco_api::BoxFuture;
 use jaco_ingress::acme::Resolvers;
 use jaco_model::{Fault, NodeId};
@@ -10,54 +10,54 @@ use jaco_wire::peer::Method;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long a node may take. One that takes longer is a link of the chain, not an error.
-const LIMIT: Duration = Duration::from_secs(4);
+/// Timeout per node. A timeout appears as a step of the explanation, not as an error.
+const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A node, and what it saw or why it did not say.
-type Seen = (NodeId, Result<Facts, String>);
+/// A node's facts, or the reason why they are missing.
+type NodeReport = (NodeId, Result<Facts, String>);
 
-/// What this node sees.
-pub(crate) fn here(node: NodeId, own: BoxFuture<Result<Facts, Fault>>) -> BoxFuture<Seen> {
+/// Awaits this node's facts.
+pub(crate) fn local(node: NodeId, own: BoxFuture<Result<Facts, Fault>>) -> BoxFuture<NodeReport> {
     Box::pin(async move {
-        let seen = match tokio::time::timeout(LIMIT, own).await {
-            Ok(seen) => seen.map_err(|fault| fault.message),
-            Err(_) => Err("it did not look in time".to_owned()),
+        let facts = match tokio::time::timeout(TIMEOUT, own).await {
+            Ok(facts) => facts.map_err(|fault| fault.message),
+            Err(_) => Err("the request timed out".to_owned()),
         };
-        (node, seen)
+        (node, facts)
     })
 }
 
-/// What another node sees.
-pub(crate) fn there(node: NodeId, peers: Option<&Peers>, look: &Look) -> BoxFuture<Seen> {
+/// Requests a peer's facts.
+pub(crate) fn remote(node: NodeId, peers: Option<&Peers>, look: &Look) -> BoxFuture<NodeReport> {
     let payload = serde_json::to_vec(look).unwrap_or_default();
-    let asked = peers.map(|peers| peers.call(&node, Method::Look, payload, LIMIT));
+    let response = peers.map(|peers| peers.call(&node, Method::Look, payload, TIMEOUT));
     Box::pin(async move {
-        let Some(asked) = asked else {
-            return (node, Err("there is no network".to_owned()));
+        let Some(response) = response else {
+            return (node, Err("the peer transport is not running".to_owned()));
         };
-        let seen = match asked.await {
+        let facts = match response.await {
             Ok(bytes) => serde_json::from_slice(&bytes)
-                .map_err(|error| format!("its answer is not understood: {error}")),
+                .map_err(|error| format!("cannot decode its response: {error}")),
             Err(CallError::Refused(text)) => Err(decode_fault(&text).message),
             Err(error) => Err(error.to_string()),
         };
-        (node, seen)
+        (node, facts)
     })
 }
 
-/// Addresses of a host, by those that orders of certificates ask, else as this host knows it; nothing
-/// for a wildcard, which is no name.
+/// Resolves a hostname with the ACME resolvers, falling back to the system resolver. Returns `None`
+/// for wildcards.
 pub(crate) async fn resolve(resolvers: &Resolvers, host: Option<&str>) -> Option<Resolved> {
     let host = host.filter(|host| !host.starts_with('*'))?;
-    let asked = match tokio::time::timeout(LIMIT, resolvers.resolve(host)).await {
+    let response = match tokio::time::timeout(TIMEOUT, resolvers.resolve(host)).await {
         Ok(found) => found.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", LIMIT.as_secs())),
+        Err(_) => Err(format!("no answer within {} s", TIMEOUT.as_secs())),
     };
-    if asked.as_ref().is_ok_and(|found| !found.is_empty()) {
-        return Some(asked);
+    if response.as_ref().is_ok_and(|found| !found.is_empty()) {
+        return Some(response);
     }
-    // Names for tests stand in /etc/hosts alone.
-    let own = tokio::time::timeout(LIMIT, tokio::net::lookup_host((host, 0))).await;
+    // Test domains may exist only in /etc/hosts.
+    let own = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await;
     let own: BTreeSet<_> = own.into_iter().flatten().flatten().map(|found| found.ip()).collect();
-    Some(if own.is_empty() { asked } else { Ok(own) })
+    Some(if own.is_empty() { response } else { Ok(own) })
 }

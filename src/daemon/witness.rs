@@ -1,5 +1,5 @@
-//! Probes the witness of a cluster of two: the configured addresses by TCP, else the default
-//! gateway by ping.
+//! Probes the witness (tie-breaker) of a two-node cluster: the configured addresses by TCP, or else
+//! the default gateway by ping.
 
 use futures_util::future::select_ok;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
@@ -13,20 +13,20 @@ const TIMEOUT: Duration = Duration::from_millis(900);
 /// An ICMP echo request (RFC 792): type, code, checksum, identifier and sequence number.
 const ECHO_REQUEST: [u8; 8] = [8, 0, 0xf7, 0xfd, 0, 1, 0, 1];
 
-/// Returns whether any witness answers in time.
+/// Returns true if any witness responds in time.
 pub(crate) async fn probe(addresses: &[String]) -> bool {
-    let answer = async {
+    let response = async {
         if addresses.is_empty() {
             return ping_gateway().await;
         }
         select_ok(addresses.iter().map(|address| Box::pin(connect(address)))).await.map(drop)
     };
-    matches!(tokio::time::timeout(TIMEOUT, answer).await, Ok(Ok(())))
+    matches!(tokio::time::timeout(TIMEOUT, response).await, Ok(Ok(())))
 }
 
 async fn connect(address: &str) -> io::Result<()> {
     match TcpStream::connect(address).await {
-        // A refusal has crossed the network too.
+        // A refused connection also proves that the network works.
         Err(error) if error.kind() != io::ErrorKind::ConnectionRefused => Err(error),
         _ => Ok(()),
     }
@@ -37,6 +37,7 @@ async fn ping_gateway() -> io::Result<()> {
     let gateway = default_gateway(&routes).ok_or(io::ErrorKind::NetworkUnreachable)?;
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let raw = socket_with(AddressFamily::INET, SocketType::RAW, flags, Some(ipproto::ICMP))?;
+    // `UdpSocket` serves only as an async wrapper around the raw socket.
     let socket = UdpSocket::from_std(raw.into())?;
     socket.connect((gateway, 0)).await?;
     socket.send(&ECHO_REQUEST).await?;
@@ -44,7 +45,8 @@ async fn ping_gateway() -> io::Result<()> {
     socket.recv(&mut [0; 64]).await.map(drop)
 }
 
-/// The gateway of the first default route in `/proc/net/route`, which has the lowest metric.
+/// Returns the gateway of the first default route in `/proc/net/route`, which has the lowest
+/// metric.
 fn default_gateway(routes: &str) -> Option<Ipv4Addr> {
     routes.lines().find_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();

@@ -1,18 +1,18 @@
-//! Takes the containers and networks of a cluster off this host, and its volumes if they shall go.
+//! Purges a cluster's containers, networks and optionally volumes from this host.
 
 use super::Purge;
 use crate::daemon::uuid_text;
 use jaco_runtime::Engine;
 use std::path::Path;
 
-/// Removes what the cluster of this data directory has in Docker; gives what could not be removed.
-pub(super) fn take_down(data_dir: &Path, purge: &Purge) -> Vec<String> {
+/// Removes the cluster's Docker objects. Returns a warning for each that remains.
+pub(super) fn purge(data_dir: &Path, options: &Purge) -> Vec<String> {
     let Some(cluster) = cluster_of(data_dir) else { return Vec::new() };
-    match clear(&purge.docker_host, &cluster, purge.volumes) {
+    match clear(&options.docker_host, &cluster, options.volumes) {
         Ok(left) => left,
         Err(why) => {
             let label = format!("label=jaco.cluster_id={cluster}");
-            vec![format!("what has the {label} stays in Docker: {why}")]
+            vec![format!("cannot remove the Docker objects with {label}: {why}")]
         }
     }
 }
@@ -27,7 +27,7 @@ fn clear(docker_host: &str, cluster: &str, volumes: bool) -> Result<Vec<String>,
     })
 }
 
-/// The cluster that this host is in, or was in last, as the labels in Docker write it.
+/// Returns the id of this host's current or last cluster, formatted as in Docker labels.
 fn cluster_of(data_dir: &Path) -> Option<String> {
     let markers = ["node/id", "node/left"].map(|name| data_dir.join(name));
     let text = markers.iter().find_map(|path| std::fs::read(path).ok())?;

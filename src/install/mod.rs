@@ -1,38 +1,34 @@
-//! Putting the binary, its units and its configuration on a host, and taking them away again.
+//! Installs and removes the binary, the systemd units and the configuration.
 //!
-//! Everything that is written comes out of the binary itself, so that it works offline and twice
-//! in a row. What belongs to the operating system (users, services) is asked of its own tools.
+//! All files are embedded in the binary, so installation works offline. It is idempotent. Users and
+//! services are managed through the system's own tools.
 
-mod checks;
 mod containers;
-mod host;
+mod files;
 mod network;
-mod place;
+mod preflight;
 mod remove;
+mod user_and_service;
 
-pub(crate) use host::{enable, require_root};
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};
+pub(crate) use user_and_service::{enable, find_id, require_root};
 
-use place::{Action, Owner, Placed, Placer};
+use files::{Action, FileInstaller, InstalledPath, Owner};
 use serde::Serialize;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The files that are written, as they are in the repository.
+/// The files embedded from `dist/`.
 mod dist {
-    /// The daemon's unit.
     pub(super) const SERVICE: &str = include_str!("../../dist/systemd/jaco.service");
-    /// The unit of its socket.
     pub(super) const SOCKET: &str = include_str!("../../dist/systemd/jaco.socket");
-    /// User and group.
     pub(super) const SYSUSERS: &str = include_str!("../../dist/sysusers.d/jaco.conf");
-    /// The default configuration.
     pub(super) const CONFIG: &str = include_str!("../../dist/jacod.yaml");
 }
 
-/// The directory that the units name.
+/// The default directory of the binary, as written in the units.
 pub(crate) const PREFIX: &str = "/usr/local/bin";
 
 /// A link to the binary for hosts whose sudo does not search its directory.
@@ -41,69 +37,62 @@ const SUDO_LINK: &str = "/usr/bin/jaco";
 /// The data directory that the unit gives the daemon.
 const STATE_DIR: &str = "/var/lib/jaco";
 
-/// Where things go.
+/// The destination of an installation.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
-    /// `/`, or the directory of a packager.
+    /// `/`, or a staging directory for packaging.
     pub(crate) root: PathBuf,
     /// Directory of the binary, below the root.
     pub(crate) prefix: PathBuf,
-    /// Whether units are written and services started.
+    /// Write systemd units and manage the service.
     pub(crate) systemd: bool,
 }
 
 impl Target {
-    /// Whether this is the running system, whose users and services are changed too.
+    /// Returns true for the running system, where users and services are changed too.
     pub(crate) fn is_live(&self) -> bool {
         self.root == Path::new("/")
     }
 
-    /// A path of the target.
+    /// Resolves an absolute path below the root.
     pub(crate) fn at(&self, path: impl AsRef<Path>) -> PathBuf {
         let path = path.as_ref();
         self.root.join(path.strip_prefix("/").unwrap_or(path))
     }
 }
 
-/// What was done.
+/// The result of an installation.
 #[derive(Debug, Default, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(crate) struct Installed {
-    /// Files and links, in the order of work.
-    pub(crate) installed: Vec<Placed>,
-    /// Whether the service runs now.
+    /// Files and links, in the order in which they were installed.
+    pub(crate) installed: Vec<InstalledPath>,
+    /// True if the service was started.
     pub(crate) started: bool,
-    /// What the user should know.
     pub(crate) warnings: Vec<String>,
 }
 
-/// It could not be done.
+/// An error during installation or removal.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// Only root may.
     #[error("only root may change the system")]
     NotRoot,
-    /// A check failed.
+    /// A preflight check failed.
     #[error("this host cannot run JACO: {0}")]
-    Unfit(String),
-    /// The operating system refuses.
+    UnsupportedHost(String),
+    /// A file operation failed.
     #[error("{path}: {source}")]
-    File {
-        /// The path.
-        path: String,
-        /// Why.
-        source: io::Error,
-    },
+    File { path: String, source: io::Error },
     /// A tool of the operating system failed.
     #[error("{command}: {reason}")]
     Tool {
         /// The command line.
         command: String,
-        /// What it said.
+        /// The tool's error output or exit status.
         reason: String,
     },
-    /// The daemon would not start on what the node has stored.
-    #[error("this version cannot go on from what this node has stored: {0}; nothing was changed")]
+    /// The existing data needs a newer version.
+    #[error("this version cannot read this node's data: {0}; nothing was changed")]
     Data(String),
     /// The node is in a cluster.
     #[error("this node is in a cluster; its state is in {0}")]
@@ -116,12 +105,12 @@ impl Error {
     }
 }
 
-/// Installs, updates or repairs. `binary` is the file that is copied; `step` is told what is done
-/// before it is done.
+/// Installs, updates or repairs JACO by copying `binary`. `step` is called with a description
+/// before each step.
 ///
 /// # Errors
-/// When the host is not fit, the caller is not root, or a step fails. What was done before stays;
-/// running it again goes on from there.
+/// Fails if the host is unsuitable, the caller is not root, or a step fails. Completed steps are
+/// not undone, and running it again resumes the installation.
 pub(crate) fn install(
     target: &Target,
     binary: &Path,
@@ -129,46 +118,46 @@ pub(crate) fn install(
     step: &mut dyn FnMut(&str),
 ) -> Result<Installed, Error> {
     let mut done = Installed::default();
-    checks::data(&target.at(STATE_DIR))?;
+    preflight::data(&target.at(STATE_DIR))?;
     if target.is_live() {
         require_root()?;
         step("Checking the host");
-        done.warnings.extend(checks::run(target)?);
-        step("Making user and group jaco");
-        done.warnings.extend(host::make_user(dist::SYSUSERS)?);
+        done.warnings.extend(preflight::run(target)?);
+        step("Creating user and group jaco");
+        done.warnings.extend(user_and_service::create_user(dist::SYSUSERS)?);
     }
-    let mut placer = Placer::new(target);
+    let mut installer = FileInstaller::new(target);
     step("Copying the binary");
     let prefix = target.at(&target.prefix);
-    placer.copy(binary, &prefix.join("jaco"))?;
-    placer.link("jaco", &prefix.join("jacod"))?;
-    if checks::is_hidden_from_sudo(target) && !target.at(SUDO_LINK).is_file() {
-        placer.link(&target.prefix.join("jaco").to_string_lossy(), &target.at(SUDO_LINK))?;
+    installer.copy(binary, &prefix.join("jaco"))?;
+    installer.link("jaco", &prefix.join("jacod"))?;
+    if preflight::is_hidden_from_sudo(target) && !target.at(SUDO_LINK).is_file() {
+        installer.link(&target.prefix.join("jaco").to_string_lossy(), &target.at(SUDO_LINK))?;
     }
     step("Writing the configuration");
-    placer.keep("/etc/jaco/jacod.yaml", dist::CONFIG, 0o640, Owner::RootJaco)?;
+    installer.write_default("/etc/jaco/jacod.yaml", dist::CONFIG, 0o640, Owner::RootJaco)?;
     if target.is_live() {
-        host::make_state_dir(Path::new(STATE_DIR))?;
+        user_and_service::create_state_dir(Path::new(STATE_DIR))?;
     }
     if target.systemd {
         step("Writing the units");
-        placer.write("/etc/systemd/system/jaco.service", &service(target), 0o644)?;
-        placer.write("/etc/systemd/system/jaco.socket", dist::SOCKET, 0o644)?;
+        installer.write("/etc/systemd/system/jaco.service", &service(target), 0o644)?;
+        installer.write("/etc/systemd/system/jaco.socket", dist::SOCKET, 0o644)?;
     }
-    done.installed = placer.done();
+    done.installed = installer.done();
     if target.systemd && target.is_live() {
-        host::systemctl(&["daemon-reload"])?;
+        user_and_service::systemctl(&["daemon-reload"])?;
         if start {
             step("Starting the service");
             let changed = done.installed.iter().any(|placed| placed.action != Action::Kept);
-            host::start(changed)?;
+            user_and_service::start(changed)?;
             done.started = true;
         }
     }
     Ok(done)
 }
 
-/// The daemon's unit for a prefix of the user's choice.
+/// Returns the service unit with the target's prefix substituted.
 fn service(target: &Target) -> String {
     dist::SERVICE.replace(PREFIX, &target.prefix.display().to_string())
 }

@@ -1,20 +1,21 @@
-//! Takes the containers' network off a host whose containers are gone.
+//! Purges the mesh and the firewall from a host whose containers have been removed.
 
 use jaco_model::name::MESH_INTERFACE;
 use jaco_netmesh::{Config, Driver, HelperCommand};
 use std::path::Path;
 
-/// Ends the mesh and removes the packet filter; gives what could not be removed.
-pub(super) fn take_down(data_dir: &Path) -> Vec<String> {
+/// Removes the mesh and the firewall. Returns a warning for each part that remains.
+pub(super) fn purge(data_dir: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
+    // Without a WireGuard key, the mesh has never been started.
     if data_dir.join("keys/wg.key").try_exists().unwrap_or(true)
         && let Err(why) = remove_mesh(data_dir)
     {
-        warnings.push(format!("the interface {MESH_INTERFACE} stays: {why}"));
+        warnings.push(format!("cannot remove the interface {MESH_INTERFACE}: {why}"));
     }
     jaco_firewall::remove_exemptions();
     if let Err(error) = jaco_firewall::remove_table() {
-        warnings.push(format!("the table \"inet jaco\" of nftables stays: {error}"));
+        warnings.push(format!("cannot remove the nftables table \"inet jaco\": {error}"));
     }
     warnings
 }

@@ -1,48 +1,47 @@
-//! Taking JACO off a host again.
+//! Uninstalls JACO from a host.
 //!
-//! The program goes last, and of the data the configuration, which says where the rest is: whoever
-//! is interrupted runs the same command again.
+//! The binary is removed last, and the configuration after the data that it points to, so that an
+//! interrupted run can be repeated.
 
-use super::place::remove as remove_file;
-use super::{Error, SUDO_LINK, Target, containers, host, network};
+use super::files::remove as remove_file;
+use super::{Error, SUDO_LINK, Target, containers, network, user_and_service};
 use serde::Serialize;
 use std::fs;
 use std::io;
 use std::path::Path;
 
-/// What was taken away.
+/// The result of an uninstallation.
 #[derive(Debug, Default, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(crate) struct Removed {
-    /// Always true; there is no half of it.
+    /// Always true; a partial removal is an error.
     pub(crate) uninstalled: bool,
-    /// Paths, in the order of work.
+    /// Paths in the order in which they were removed.
     pub(crate) removed: Vec<String>,
-    /// Whether configuration, data and user went too.
+    /// True if configuration, data and user were removed too.
     pub(crate) purged: bool,
-    /// What the user should know.
     pub(crate) warnings: Vec<String>,
 }
 
-/// How this host is purged. Other hosts are not touched.
+/// Options for purging this host. Other hosts are not affected.
 #[derive(Debug)]
 pub(crate) struct Purge {
     /// The engine, `unix:///path`.
     pub(crate) docker_host: String,
-    /// Whether the cluster's volumes on this host go as well, with their data.
+    /// Also delete the cluster's volumes on this host, with their data.
     pub(crate) volumes: bool,
 }
 
-/// Whether a cluster's state is in a data directory.
+/// Returns true if the data directory belongs to a member, or cannot be read.
 pub(crate) fn is_member(data_dir: &Path) -> bool {
     data_dir.join("node/id").try_exists().unwrap_or(true)
 }
 
-/// Stops the service and removes what `install` wrote; with `purge` also what the cluster runs on
-/// this host, the configuration, the data directory and the user.
+/// Stops the service and removes the installed files. With `purge`, also removes the cluster's
+/// containers and networks on this host, the configuration, the data directory and the user.
 ///
 /// # Errors
-/// When the caller is not root or a step fails; running it again goes on from there.
+/// Fails if the caller is not root or a step fails. Running it again resumes the removal.
 pub(crate) fn remove(
     target: &Target,
     data_dir: &Path,
@@ -53,10 +52,10 @@ pub(crate) fn remove(
     let units = ["/etc/systemd/system/jaco.service", "/etc/systemd/system/jaco.socket"];
     let has_units = units.iter().any(|unit| target.at(unit).try_exists().unwrap_or(false));
     if target.is_live() {
-        host::require_root()?;
+        user_and_service::require_root()?;
         if target.systemd && has_units {
             step("Stopping the service");
-            host::systemctl(&["disable", "--now", "jaco.service", "jaco.socket"])?;
+            user_and_service::systemctl(&["disable", "--now", "jaco.service", "jaco.socket"])?;
         }
     }
     if let Some(purge) = purge {
@@ -75,7 +74,7 @@ pub(crate) fn remove(
         }
     }
     if target.is_live() && target.systemd && has_units {
-        host::systemctl(&["daemon-reload"])?;
+        user_and_service::systemctl(&["daemon-reload"])?;
     }
     Ok(done)
 }
@@ -88,10 +87,10 @@ fn remove_data(
     step: &mut dyn FnMut(&str),
 ) -> Result<(), Error> {
     if target.is_live() {
-        step("Removing what the cluster has in Docker on this host");
-        done.warnings.extend(containers::take_down(data_dir, purge));
-        step("Removing the mesh and the packet filter");
-        done.warnings.extend(network::take_down(data_dir));
+        step("Removing the cluster's Docker objects from this host");
+        done.warnings.extend(containers::purge(data_dir, purge));
+        step("Removing the mesh and the firewall");
+        done.warnings.extend(network::purge(data_dir));
     }
     step("Removing configuration and data");
     for dir in [data_dir, Path::new("/run/jaco"), Path::new("/etc/jaco")] {
@@ -101,7 +100,7 @@ fn remove_data(
     }
     if target.is_live() {
         step("Removing user and group jaco");
-        host::remove_user()?;
+        user_and_service::remove_user()?;
     }
     Ok(())
 }

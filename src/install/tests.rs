@@ -1,4 +1,4 @@
-//! An installation below a packager's directory: which files, twice, and edited ones.
+//! Tests of installation, repair and removal in a staging directory.
 
 use super::*;
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ fn target(root: &Path) -> Target {
     Target { root: root.to_owned(), prefix: PathBuf::from(PREFIX), systemd: true }
 }
 
-/// Installs a binary of a few bytes and gives what became of each path.
+/// Installs `binary` and returns the action for each path.
 fn run(target: &Target, binary: &Path) -> BTreeMap<String, Action> {
     let done = install(target, binary, true, &mut |_| {}).unwrap();
     assert!(!done.started, "a packager's root starts nothing");
     done.installed.into_iter().map(|placed| (placed.path, placed.action)).collect()
 }
 
-/// Files and links below a directory with their modes; links without.
+/// Lists the files below `root` with their modes. Symlinks have mode 0.
 fn files(root: &Path) -> BTreeMap<String, u32> {
     let mut found = BTreeMap::new();
     let mut dirs = vec![root.to_owned()];
@@ -69,10 +69,10 @@ fn a_version_that_cannot_read_the_data_is_not_installed() {
     fs::create_dir_all(data.join("raft")).unwrap();
     fs::create_dir(data.join("node")).unwrap();
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
-    let refused = install(&target(&root), &binary, true, &mut |_| {}).unwrap_err();
-    assert!(matches!(&refused, Error::Data(why) if why.contains("format 9")), "{refused}");
+    let error = install(&target(&root), &binary, true, &mut |_| {}).unwrap_err();
+    assert!(matches!(&error, Error::Data(why) if why.contains("format 9")), "{error}");
     assert_eq!(files(&root).into_keys().collect::<Vec<_>>(), ["/var/lib/jaco/node/id"]);
-    // A damaged one is the daemon's matter: a newer version may be the cure.
+    // Corrupt data must not block the installation, because a newer version may repair it.
     fs::write(data.join("node/id"), "damaged").unwrap();
     assert!(install(&target(&root), &binary, true, &mut |_| {}).is_ok());
 }

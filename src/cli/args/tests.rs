@@ -1,4 +1,4 @@
-//! What users type, and what argh is given.
+//! Tests of argument normalisation and help output.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-/// What argh is given for a command line, or the failure as one line.
+/// Returns the arguments passed to argh, or the error as one line.
 fn rewritten(line: &str) -> String {
     let mut globals = Globals::plain();
     match rewrite(&words(line), &mut globals) {
@@ -46,7 +46,7 @@ fn words_are_rewritten_for_argh() {
 }
 
 #[test]
-fn global_flags_stand_anywhere() {
+fn global_flags_are_accepted_in_any_position() {
     for line in [
         "-o json -qy --socket /s status shop",
         "status -ojson shop --quiet --socket=/s --yes",
@@ -61,23 +61,23 @@ fn global_flags_stand_anywhere() {
 }
 
 #[test]
-fn mistakes_are_said_with_the_closest_known_name() {
-    for (typed, said) in [
-        ("stauts", "there is no command \"stauts\" (status?)"),
-        ("get volums", "there is no command \"volums\" (volumes?)"),
-        ("logs shop --flow", "there is no flag --flow here (--follow?)"),
-        ("status --ouput json", "there is no flag --ouput here (--output?)"),
+fn errors_suggest_the_closest_known_name() {
+    for (typed, message) in [
+        ("stauts", "unknown command \"stauts\" (status?)"),
+        ("get volums", "unknown command \"volums\" (volumes?)"),
+        ("logs shop --flow", "unknown flag --flow (--follow?)"),
+        ("status --ouput json", "unknown flag --ouput (--output?)"),
         ("logs shop --tail", "--tail needs a value"),
         ("logs shop --follow=yes", "--follow takes no value"),
         ("status -o xml", "--output: xml is not table, json or yaml"),
         ("status --request-timeout soon", "--request-timeout: soon is not a duration such as 15s"),
     ] {
-        assert_eq!(rewritten(typed), said, "{typed}");
+        assert_eq!(rewritten(typed), message, "{typed}");
     }
 }
 
 #[test]
-fn a_fault_after_the_format_is_told_in_that_format() {
+fn an_error_after_the_output_flag_uses_that_format() {
     let Err((failure, format)) = parse(&words("-o json logs")) else {
         panic!("logs needs a target")
     };
@@ -86,7 +86,7 @@ fn a_fault_after_the_format_is_told_in_that_format() {
     assert!(failure.fault().unwrap().message.contains("TARGET"), "{failure:?}");
 }
 
-/// Every command, as the words that reach it.
+/// Collects the full path of every subcommand.
 fn commands(info: &CommandInfoWithArgs, path: &str, found: &mut Vec<String>) {
     found.push(path.to_owned());
     for sub in &info.commands {
@@ -110,7 +110,7 @@ fn every_command_prints_its_help() {
 }
 
 #[test]
-fn versions_and_bare_calls_print_and_end() {
+fn version_and_no_arguments_print_and_exit() {
     let Ok(Parsed::Print(text)) = parse(&words("--version")) else { panic!("a version") };
     assert_eq!(text, format!("{}\n", crate::version::VERSION));
     let Ok(Parsed::Print(text)) = parse(&[]) else { panic!("help") };

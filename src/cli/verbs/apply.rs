@@ -1,10 +1,11 @@
-//! `jaco apply`: send the files, follow the change.
+//! `jaco apply`: sends a deployment's files and follows the rollout.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::docker::{Docker, missing_image};
-use crate::cli::manifest::{Checked, InputFlags, accept, input_flags, warn_more};
-use crate::cli::output::{complain, json, notice, print, yaml};
-use crate::cli::progress::{Wanted, follow, limit};
+use crate::cli::manifest::{Checked, input_flags, load_valid, warn_from_server};
+use crate::cli::output::{eprint_line, json, notice, print, yaml};
+use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Format, Globals, Outcome, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::entity::Origin;
@@ -12,9 +13,8 @@ use jaco_model::view::{
     AppliedView, ApplyRequest, DeploymentView, ResolveImage, RollbackView, RouteRow, WaitFor,
 };
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::io::{BufRead, IsTerminal};
 
-/// make the cluster run what the files say
+/// create or update a deployment from its files
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "apply")]
 pub(crate) struct Apply {
@@ -39,37 +39,37 @@ pub(crate) struct Apply {
     /// variable for interpolation: KEY=VALUE, or KEY from the environment
     #[argh(option)]
     pub(crate) env: Vec<String>,
-    /// warnings are errors
+    /// treat warnings as errors
     #[argh(switch)]
     pub(crate) strict: bool,
-    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    /// derive routes from labels for Traefik, Caddy or nginx-proxy
     #[argh(switch)]
     routes_from_labels: bool,
     /// show what would happen, change nothing
     #[argh(switch)]
     dry_run: bool,
-    /// return once the change is written
+    /// return once the change is committed, without waiting
     #[argh(switch, short = 'd')]
     pub(crate) detach: bool,
-    /// longest wait; 0 is none (default: 10m)
+    /// time to wait; 0 waits forever (default: 10m)
     #[argh(option, default = "String::from(\"10m\")")]
     pub(crate) timeout: String,
-    /// refuse unless this is the current revision
+    /// fail unless this is the current revision
     #[argh(option)]
     expect_revision: Option<u64>,
-    /// when image tags are looked up: always, changed or never (default: always)
+    /// resolve image tags to digests: always, changed or never (default: always)
     #[argh(option, default = "String::from(\"always\")")]
     resolve_image: String,
-    /// pause instead of rolling back when the change fails
+    /// pause instead of rolling back if the rollout fails
     #[argh(switch)]
     no_rollback: bool,
     /// build the images of services with `build` first
     #[argh(switch)]
     build: bool,
-    /// take over the volumes that docker compose left
+    /// reuse the volumes that docker compose created
     #[argh(switch)]
     adopt_volumes: bool,
-    /// leave the volumes of docker compose alone
+    /// create new volumes instead of reusing those of docker compose
     #[argh(switch)]
     new_volumes: bool,
     /// mount the writable directories of this checkout; their data is not moved
@@ -77,22 +77,21 @@ pub(crate) struct Apply {
     rebind: bool,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, verb.rebind])?;
     if verb.dry_run {
         return super::plan::preview(globals, &input_flags!(verb), &verb.resolve_image, volumes);
     }
     let flags = input_flags!(verb);
-    let limit = limit(&verb.timeout)?;
-    let checked = accept(globals, &flags)?;
+    let limit = parse_timeout(&verb.timeout)?;
+    let checked = load_valid(globals, &flags)?;
     let client = Client::new(globals)?;
     let origin = origin::of(&checked.loaded.compose_dir);
     confirm(globals, &client, &checked, &origin)?;
     confirm_routes(globals, &client, &checked)?;
     let built = if verb.build { build::all(globals, &client, &checked)? } else { Vec::new() };
     let mut documents = upload::project(&client, &checked, volumes)?;
-    // A build that came whole from the cache may have kept its old date, and is wanted all the same.
+    // A fully cached build may keep its old tag time, but its image must still be used.
     let images = documents.project.iter_mut().flat_map(|it| &mut it.images);
     images.filter(|(name, _)| built.contains(name)).for_each(|(_, image)| image.tagged_at = None);
     let request = ApplyRequest {
@@ -106,8 +105,8 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
 }
 
-/// Sends the request, and each image that the daemon lacks, and prints the daemon's warnings. Returns
-/// the answer with a line that sums it up.
+/// Sends the request, uploading each image that the daemon lacks, and prints the daemon's warnings.
+/// Returns the response and a summary line.
 pub(crate) fn send(
     globals: &Globals,
     client: &Client,
@@ -123,6 +122,7 @@ pub(crate) fn send(
         else {
             return Err(failure);
         };
+        // Each image is uploaded at most once, which bounds the loop.
         let Some(image) =
             project.images.get(name).filter(|it| !project.content.contains_key(&it.id))
         else {
@@ -131,7 +131,7 @@ pub(crate) fn send(
         notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
         project.content.insert(image.id.clone(), Docker { client, host: None }.upload(&image.id)?);
     };
-    warn_more(globals, &checked.outcome.problems, &applied.warnings);
+    warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
     let headline = match applied.changed {
         true => format!("Applied revision: {}", applied.revision),
         false => "No changes".to_owned(),
@@ -139,7 +139,8 @@ pub(crate) fn send(
     Ok((applied, headline))
 }
 
-/// Asks for each new route from labels that the old proxy may have guarded in its own configuration.
+/// Asks for confirmation of each new route derived from labels, because the previous proxy may have
+/// protected it in its own configuration.
 pub(crate) fn confirm_routes(
     globals: &Globals,
     client: &Client,
@@ -150,27 +151,27 @@ pub(crate) fn confirm_routes(
         return Ok(());
     }
     // Without a cluster every route is new.
-    let mut served: Vec<RouteRow> = client.look(&Call::get("/v1/routes")).unwrap_or_default();
+    let mut served: Vec<RouteRow> = client.call_once(&Call::get("/v1/routes")).unwrap_or_default();
     served.retain(|route| route.port.is_some());
     for (domain, path) in unconfirmed {
         if served.iter().any(|route| route.domain == *domain && route.path == *path) {
             continue;
         }
         let risk = format!(
-            "{domain}{path} becomes public without any password or address list of the old proxy's \
-             own configuration"
+            "{domain}{path} becomes public without any password or IP allowlist from the old \
+             proxy's own configuration"
         );
         if !has_terminal() {
             return Err(Failure::usage(format!("{risk}; check that, then pass --yes")));
         }
-        if !yes(&format!("{risk}. Go on?")) {
+        if !ask_yes_no(&format!("{risk}. Continue?")) {
             return Err(Failure::Silent(1));
         }
     }
     Ok(())
 }
 
-/// Reads `--resolve-image`.
+/// Parses `--resolve-image`.
 pub(crate) fn resolve_image(text: &str) -> Result<ResolveImage, Failure> {
     match text {
         "always" => Ok(ResolveImage::Always),
@@ -182,7 +183,7 @@ pub(crate) fn resolve_image(text: &str) -> Result<ResolveImage, Failure> {
     }
 }
 
-/// Says what was written, and follows the change unless the user detached.
+/// Prints the result of an apply and follows the rollout, unless `limit` is `None` (`--detach`).
 pub(crate) fn finish(
     globals: &Globals,
     client: &Client,
@@ -195,7 +196,7 @@ pub(crate) fn finish(
     }
     let mut code = 0;
     if let Some(limit) = limit {
-        let wanted = Wanted {
+        let wanted = WaitSpec {
             deployment: applied.deployment.clone(),
             service: None,
             revision: Some(applied.revision),
@@ -215,7 +216,8 @@ pub(crate) fn finish(
             if globals.output == Format::Table {
                 return Err(error.into());
             }
-            complain(&serde_json::json!({ "error": error }).to_string());
+            // With JSON or YAML, the result document is still printed to standard output.
+            eprint_line(&serde_json::json!({ "error": error }).to_string());
             let restored = ended.restored.filter(|_| error.code == ErrorCode::RolledBack);
             applied.rollback =
                 restored.map(|restored_revision| RollbackView { restored_revision, reason: error });
@@ -230,7 +232,8 @@ pub(crate) fn finish(
     if code == 0 { Ok(0) } else { Err(Failure::Silent(code)) }
 }
 
-/// Asks before a name taken from a directory replaces a deployment of another project.
+/// Asks for confirmation if a name derived from the directory would replace another project's
+/// deployment.
 fn confirm(
     globals: &Globals,
     client: &Client,
@@ -257,43 +260,9 @@ fn confirm(
             .with("hint", "--name gives this project another name; --yes replaces the other one")
             .into());
     }
-    if yes(&format!("Deployment {fact}. Replace it?")) { Ok(()) } else { Err(Failure::Silent(1)) }
-}
-
-/// Asks before `command` removes something for good.
-pub(crate) fn confirm_removal(
-    globals: &Globals,
-    command: &str,
-    thing: &str,
-) -> Result<(), Failure> {
-    if globals.yes {
-        Ok(())
-    } else if !has_terminal() {
-        Err(Failure::usage(format!("{command} needs --yes without a terminal")))
-    } else if yes(&format!("Remove {thing}?")) {
+    if ask_yes_no(&format!("Deployment {fact}. Replace it?")) {
         Ok(())
     } else {
-        complain("Nothing was removed.");
         Err(Failure::Silent(1))
-    }
-}
-
-fn has_terminal() -> bool {
-    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
-}
-
-/// Asks a question on the terminal.
-pub(crate) fn yes(question: &str) -> bool {
-    complain(&format!("{question} [y/N]"));
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes")
-}
-
-/// The flags of `apply` for `up`, which applies as well.
-impl Apply {
-    /// An apply of a path with all defaults.
-    pub(crate) fn of(path: Option<String>) -> InputFlags {
-        InputFlags { path, ..InputFlags::default() }
     }
 }

@@ -1,9 +1,9 @@
-//! `jaco audit`: who changed what.
+//! `jaco audit`: lists and follows audit events.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{Table, print, show, show_item};
-use crate::cli::stream::each;
-use crate::cli::time::{moment, now};
+use crate::cli::stream::for_each_item;
+use crate::cli::time::{now, parse_time_flag};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::entity::AuditEvent;
@@ -12,29 +12,28 @@ use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// show who changed what, oldest first
+/// show the audit log, oldest event first
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "audit")]
 pub(crate) struct Audit {
-    /// only events since then: a duration such as 1h, or RFC 3339
+    /// only events since this time: a duration such as 1h, or RFC 3339
     #[argh(option)]
     since: Option<String>,
-    /// only events before then: a duration such as 1h, or RFC 3339
+    /// only events before this time: a duration such as 1h, or RFC 3339
     #[argh(option)]
     until: Option<String>,
     /// only these types, separated by commas
     #[argh(option, long = "type")]
     kinds: Option<String>,
-    /// only of this identity
+    /// only events caused by this identity
     #[argh(option)]
     identity: Option<String>,
-    /// go on with new events
+    /// keep streaming new events
     #[argh(switch, short = 'f')]
     follow: bool,
 }
 
-/// Every type of event, those of later versions too: a filter for one of them finds nothing, and
-/// a misspelt one is refused.
+/// All event types that `--type` accepts, including reserved ones that match nothing.
 const TYPES: [&str; 63] = [
     "apply",
     "auth_denied",
@@ -101,7 +100,7 @@ const TYPES: [&str; 63] = [
     "upgrade_succeeded",
 ];
 
-/// An event as it is printed.
+/// The printed form of an audit event.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(super) struct Row {
@@ -125,13 +124,12 @@ impl From<AuditEvent> for Row {
     }
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
     check_types(verb.kinds.as_deref().unwrap_or_default())?;
     let now = now();
     let call = Call::get("/v1/audit")
-        .with_some("since", moment("--since", verb.since.as_deref(), now)?)
-        .with_some("until", moment("--until", verb.until.as_deref(), now)?)
+        .with_some("since", parse_time_flag("--since", verb.since.as_deref(), now)?)
+        .with_some("until", parse_time_flag("--until", verb.until.as_deref(), now)?)
         .with_some("type", verb.kinds)
         .with_some("identity", verb.identity);
     let client = Client::new(globals)?;
@@ -139,7 +137,7 @@ pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
         if globals.output == Format::Table {
             print(&line("TYPE", "TS", "IDENTITY", "PAYLOAD"));
         }
-        return each(&client, &call.with("follow", true), |event: AuditEvent| {
+        return for_each_item(&client, &call.with("follow", true), |event: AuditEvent| {
             let row = Row::from(event);
             show_item(globals, &row, || line(&row.kind, &row.ts, &row.identity, &payload(&row)));
         });
@@ -158,13 +156,13 @@ fn text(globals: &Globals, rows: &[Row]) -> String {
     table.fit(globals.width())
 }
 
-/// `key=value …`, sorted.
+/// Formats the payload as `key=value` pairs, sorted by key.
 fn payload(row: &Row) -> String {
     let pairs = row.payload.iter().map(|(key, value)| format!("{key}={value}"));
     pairs.collect::<Vec<_>>().join(" ")
 }
 
-/// A line of a table whose rows are not known beforehand.
+/// Formats a row with fixed column widths, because a stream's rows are not known in advance.
 fn line(kind: &str, ts: &str, identity: &str, payload: &str) -> String {
     let line = format!("{kind:<20}  {ts:<20}  {identity:<10}  {payload}");
     format!("{}\n", line.trim_end())
@@ -173,7 +171,7 @@ fn line(kind: &str, ts: &str, identity: &str, payload: &str) -> String {
 fn check_types(list: &str) -> Result<(), Failure> {
     let unknown = list.split(',').find(|kind| !kind.is_empty() && !TYPES.contains(kind));
     let Some(kind) = unknown else { return Ok(()) };
-    let message = format!("--type: there is no type of event named \"{kind}\"");
+    let message = format!("--type: unknown event type \"{kind}\"");
     let fault = Fault::new(ErrorCode::Usage, message).with("flag", "--type");
     Err(match closest(kind, TYPES) {
         Some(near) => fault.with("suggestion", near).into(),

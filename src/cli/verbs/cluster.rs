@@ -1,4 +1,4 @@
-//! `jaco cluster`: begin a cluster, and how it is.
+//! `jaco cluster`: initialisation, status and feature level.
 
 mod settings;
 
@@ -9,7 +9,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView, RaisedView};
 use settings::{Get, Set};
 
-/// begin a cluster, and see how it is
+/// create, inspect and configure the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "cluster")]
 pub(crate) struct Cluster {
@@ -27,7 +27,7 @@ enum Verb {
     Feature(Feature),
 }
 
-/// decide what members of a newer version may use
+/// manage the feature level after an upgrade
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "feature")]
 struct Feature {
@@ -41,7 +41,7 @@ enum FeatureVerb {
     Raise(Raise),
 }
 
-/// use what all members know now; none of them can go back to an older version afterwards
+/// enable the features that all nodes support; nodes cannot be downgraded afterwards
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "raise")]
 struct Raise {}
@@ -50,7 +50,7 @@ struct Raise {}
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "init")]
 struct Init {
-    /// what people call the cluster (default: this node's name)
+    /// name of the cluster (default: this node's name)
     #[argh(option)]
     name: Option<String>,
     /// do not enable the service at boot
@@ -58,15 +58,14 @@ struct Init {
     no_systemd_enable: bool,
 }
 
-/// show the leader, the log and the members
+/// show the leader, the raft index and the nodes
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "status")]
 struct Status {}
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Cluster) -> Outcome {
     match verb.verb {
-        Verb::Init(init) => begin(globals, init),
+        Verb::Init(init) => initialize(globals, init),
         Verb::Status(Status {}) => status(globals),
         Verb::Get(get) => settings::get(globals, get),
         Verb::Set(set) => settings::set(globals, set),
@@ -74,7 +73,7 @@ pub(crate) fn run(globals: &Globals, verb: Cluster) -> Outcome {
     }
 }
 
-fn begin(globals: &Globals, init: Init) -> Outcome {
+fn initialize(globals: &Globals, init: Init) -> Outcome {
     let client = Client::new(globals)?;
     let request = InitRequest { name: init.name };
     let view: InitView = client.call(&Call::post("/v1/cluster/init", &request))?;
@@ -97,7 +96,7 @@ fn status(globals: &Globals) -> Outcome {
     let view: ClusterView = client.call(&Call::get("/v1/cluster"))?;
     if !view.initialized && globals.output == crate::cli::Format::Table {
         print(
-            "Status:    uninitialized\nBegin a cluster here with: jaco cluster init\n\
+            "Status:    uninitialized\nStart a cluster here with: jaco cluster init\n\
              Or join one with:          jaco node join --peer HOST:7000\n",
         );
         return Ok(0);
@@ -113,21 +112,21 @@ fn raise(globals: &Globals) -> Outcome {
     Ok(0)
 }
 
-/// How far an upgrade is; nothing when the cluster uses all that the daemon knows.
+/// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.
 fn upgrade(view: &ClusterView) -> Option<String> {
     let features = view.features.as_ref().filter(|features| features.level < features.newest)?;
-    let way_back = match (&features.rises_at, features.waits_for.as_slice()) {
+    let downgrade = match (&features.rises_at, features.waits_for.as_slice()) {
         (Some(at), _) => format!("members can go back to the older version until {at}"),
         (None, []) => "members can go back until jaco cluster feature raise".to_owned(),
         (None, old) => format!("older version on {}", old.join(", ")),
     };
-    Some(format!("Upgrade:    {way_back}\n"))
+    Some(format!("Upgrade:    {downgrade}\n"))
 }
 
 fn text(view: &ClusterView) -> String {
     let pool = match (&view.pool, view.block_prefix) {
         (Some(pool), Some(prefix)) => {
-            let given = view.pool_use.map(|percent| format!(", {percent} % given out"));
+            let given = view.pool_use.map(|percent| format!(", {percent} % allocated"));
             format!("Addresses:  {pool} in blocks of /{prefix}{}\n", given.unwrap_or_default())
         }
         _ => String::new(),
@@ -145,16 +144,17 @@ fn text(view: &ClusterView) -> String {
         text.push_str(&format!("- {}\n", line(node)));
     }
     let voters: Vec<_> = view.nodes.iter().filter(|node| node.suffrage == "voter").collect();
+    // A two-node cluster has a single voter, so it cannot survive the loss of that node.
     if let ([voter], 2) = (&voters[..], view.nodes.len()) {
         text.push_str(&format!(
-            "Nothing is rescheduled if {} is lost: that takes a third node.\n",
+            "Nothing is rescheduled if {} is lost: failover needs a third node.\n",
             voter.host
         ));
     }
     text
 }
 
-/// `node-1 @ 10.0.0.5:7001 [READY, VOTER]`.
+/// Formats a node, such as `node-1 @ 10.0.0.5:7001 [READY, VOTER]`.
 fn line(node: &NodeView) -> String {
     let address = match node.address.is_empty() {
         true => String::new(),

@@ -1,8 +1,7 @@
-//! `jaco completion`: scripts that ask this program what may come next.
+//! `jaco completion`: shell completion for bash, zsh and fish.
 //!
-//! The scripts know nothing of commands and flags: on each Tab they call `jaco completion next`
-//! with the words so far. So they can never offer what the command line does not take, and an
-//! update of the program needs no new script.
+//! The scripts contain no commands or flags. On each Tab they call `jaco completion next` with the
+//! words typed so far, so they always match the installed binary.
 
 use super::Jaco;
 use crate::cli::client::{Call, Client};
@@ -20,7 +19,7 @@ pub(crate) struct Completion {
     /// bash, zsh or fish
     #[argh(positional, arg_name = "SHELL")]
     shell: String,
-    /// the words typed so far; only the scripts give them
+    /// the words typed so far; passed by the scripts
     #[argh(positional, arg_name = "WORDS", hidden_help)]
     words: Vec<String>,
 }
@@ -56,7 +55,6 @@ end
 complete -c jaco -a '(__jaco_next)'
 "#;
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Completion) -> Outcome {
     match verb.shell.as_str() {
         "bash" => print(BASH),
@@ -72,7 +70,7 @@ pub(crate) fn run(globals: &Globals, verb: &Completion) -> Outcome {
     Ok(0)
 }
 
-/// What may stand for the last of `words`, by what stands before it. Nothing means a file.
+/// Returns the candidates for the last of `words`. With none, the shell completes file names.
 fn next(
     info: &CommandInfoWithArgs,
     words: &[String],
@@ -94,6 +92,7 @@ fn next(
         }
     }
     let mut found = BTreeSet::new();
+    // The last word is the value of a flag.
     if skip {
         return found;
     }
@@ -119,7 +118,7 @@ fn next(
     found
 }
 
-/// Whether the word after a flag is its value.
+/// Returns true if the flag `word` consumes the next argument.
 fn takes_value(command: &CommandInfoWithArgs, word: &str) -> bool {
     if word.contains('=') {
         return false;
@@ -133,17 +132,17 @@ fn takes_value(command: &CommandInfoWithArgs, word: &str) -> bool {
     own.map_or(of_all, |flag| matches!(flag.kind, FlagInfoKind::Option { .. }))
 }
 
-/// Longest wait for the names; a prompt that hangs is worse than one without names.
+/// Timeout for fetching names. It is short because it blocks the user's prompt.
 const LIMIT: Duration = Duration::from_millis(300);
 
-/// Deployments, and unless only they are wanted their services and replicas; nothing when the
-/// daemon does not answer in time.
+/// Fetches the names of deployments and optionally of their services and replicas. Returns an empty
+/// set if the daemon does not respond in time.
 fn names(globals: &Globals, deployments_only: bool) -> BTreeSet<String> {
     let Ok(client) = Client::new(globals) else { return BTreeSet::new() };
     let call = Call::get("/v1/status");
-    let answer = client
+    let response = client
         .block_on(async { tokio::time::timeout(LIMIT, client.fetch::<StatusView>(&call)).await });
-    let Ok(Ok(view)) = answer else { return BTreeSet::new() };
+    let Ok(Ok(view)) = response else { return BTreeSet::new() };
     let mut names: BTreeSet<String> =
         view.deployments.into_iter().map(|deployment| deployment.name).collect();
     if !deployments_only {

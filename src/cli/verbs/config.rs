@@ -1,6 +1,6 @@
-//! `jaco config`: the resolved files, or with a verb the configs of the cluster.
+//! `jaco config`: prints the resolved files or, with a subcommand, manages the cluster's configs.
 
-use super::object::{Cat, Create, Inspect, Ls, Objects, Rm, Rotate};
+use super::secrets_configs::{Cat, Create, Inspect, Ls, Objects, Rm, Rotate};
 use crate::cli::manifest::{Checked, Rules, check, input_flags, warn};
 use crate::cli::output::{json, notice, print, show};
 use crate::cli::{Failure, Format, Globals, Outcome};
@@ -32,10 +32,10 @@ pub(crate) struct Config {
     /// variable for interpolation: KEY=VALUE, or KEY from the environment
     #[argh(option)]
     env: Vec<String>,
-    /// warnings are errors
+    /// treat warnings as errors
     #[argh(switch)]
     strict: bool,
-    /// make routes from labels for Traefik, Caddy and nginx-proxy
+    /// derive routes from labels for Traefik, Caddy and nginx-proxy
     #[argh(switch)]
     routes_from_labels: bool,
     /// print only the names of the services
@@ -62,7 +62,6 @@ enum Verb {
     Rm(Rm),
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Config) -> Outcome {
     let configs = Objects::new(globals, ObjectKind::Config)?;
     match &verb.verb {

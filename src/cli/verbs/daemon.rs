@@ -1,4 +1,4 @@
-//! `jaco daemon`: what `jacod` does.
+//! `jaco daemon`: runs the daemon, like `jacod`.
 
 use crate::cli::{Failure, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -13,7 +13,6 @@ pub(crate) struct Daemon {
     config: Option<PathBuf>,
 }
 
-/// Runs the verb.
 pub(crate) fn run(verb: &Daemon) -> Outcome {
     match crate::daemon::start(verb.config.as_deref()) {
         0 => Ok(0),

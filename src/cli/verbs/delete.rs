@@ -1,58 +1,50 @@
-//! `jaco delete`: remove deployments.
+//! `jaco delete`: removes deployments.
 
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::output::{complain, show};
-use crate::cli::progress::{Wanted, follow, limit};
-use crate::cli::verbs::apply::yes;
+use crate::cli::output::{eprint_line, show};
+use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{DeletedView, WaitFor};
-use std::io::IsTerminal;
 
-/// remove deployments; their volumes stay unless --volumes is given
+/// remove deployments; their volumes are kept unless --volumes is given
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "delete")]
 pub(crate) struct Delete {
-    /// deployments
+    /// deployments to remove
     #[argh(positional, arg_name = "DEPLOYMENT")]
     deployments: Vec<String>,
     /// remove their volumes and data as well
     #[argh(switch)]
     volumes: bool,
-    /// return once the change is written
+    /// return once the change is committed, without waiting
     #[argh(switch, short = 'd')]
     detach: bool,
-    /// longest wait; 0 is none (default: 5m)
+    /// time to wait; 0 waits forever (default: 5m)
     #[argh(option, default = "String::from(\"5m\")")]
     timeout: String,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Delete) -> Outcome {
     if verb.deployments.is_empty() {
         return Err(Failure::usage("delete needs at least one deployment"));
     }
-    let limit = limit(&verb.timeout)?;
+    let limit = parse_timeout(&verb.timeout)?;
     confirm(globals, verb)?;
     let client = Client::new(globals)?;
     for name in &verb.deployments {
         let call = Call::delete(format!("/v1/deployments/{}", escape(name)));
-        let mut answer: DeletedView = client.call(&call.with("volumes", verb.volumes))?;
+        let mut response: DeletedView = client.call(&call.with("volumes", verb.volumes))?;
         if !verb.detach {
-            let wanted = Wanted {
-                deployment: name.clone(),
-                service: None,
-                revision: None,
-                goal: WaitFor::Deleted,
-                limit,
-            };
+            let wanted = WaitSpec::new(name, WaitFor::Deleted, limit);
             if let Some(error) = follow(globals, &client, &wanted)?.error {
                 return Err(error.into());
             }
         }
-        answer.deleted = !verb.detach;
+        response.deleted = !verb.detach;
         let done = if verb.detach { "Deleting" } else { "Deleted" };
-        show(globals, &answer, || format!("{done} deployment: {name}\n"));
+        show(globals, &response, || format!("{done} deployment: {name}\n"));
     }
     Ok(0)
 }
@@ -62,17 +54,17 @@ fn confirm(globals: &Globals, verb: &Delete) -> Result<(), Failure> {
         return Ok(());
     }
     let names = verb.deployments.join(", ");
-    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
-        // Losing data needs a word from somebody; the rest proceeds without a terminal.
+    if !has_terminal() {
+        // Without a terminal, only deleting data requires explicit consent.
         return match verb.volumes {
             true => Err(Failure::usage("delete --volumes needs --yes without a terminal")),
             false => Ok(()),
         };
     }
     let what = if verb.volumes { " and the data in its volumes" } else { "" };
-    if yes(&format!("Delete {names}{what}?")) {
+    if ask_yes_no(&format!("Delete {names}{what}?")) {
         return Ok(());
     }
-    complain("Nothing was deleted.");
+    eprint_line("Nothing was deleted.");
     Err(Failure::Silent(1))
 }

@@ -1,15 +1,15 @@
-//! `jaco diff`: files against what runs, or two revisions.
+//! `jaco diff`: compares local files with the current revision, or two revisions.
 
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::manifest::{InputFlags, accept};
+use crate::cli::manifest::{InputFlags, load_valid};
 use crate::cli::output::show;
-use crate::cli::verbs::plan::SAID_NO;
+use crate::cli::verbs::plan::EXIT_CHECK_FAILED;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{DeploymentView, DiffFile, DiffView};
 use similar::TextDiff;
 
-/// compare the files with what runs, or two revisions
+/// compare the files with the current revision, or two revisions
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "diff")]
 pub(crate) struct Diff {
@@ -34,10 +34,10 @@ pub(crate) struct Diff {
     /// variable for interpolation: KEY=VALUE, or KEY from the environment
     #[argh(option)]
     env: Vec<String>,
-    /// warnings are errors
+    /// treat warnings as errors
     #[argh(switch)]
     strict: bool,
-    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    /// derive routes from labels for Traefik, Caddy or nginx-proxy
     #[argh(switch)]
     routes_from_labels: bool,
     /// show values that look secret
@@ -56,12 +56,12 @@ struct Side {
     jaco: String,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Diff) -> Outcome {
     let client = Client::new(globals)?;
     let (from, to) = match verb.what.as_slice() {
         [left, right] => {
             let left = revision(&client, left, verb.reveal)?;
+            // A bare number on the right is a revision of the same deployment.
             let same = right.parse::<u64>().map(|number| format!("{}@{number}", left.deployment));
             (left, revision(&client, same.as_deref().unwrap_or(right), verb.reveal)?)
         }
@@ -77,10 +77,10 @@ pub(crate) fn run(globals: &Globals, verb: Diff) -> Outcome {
     };
     let view = compare(&from, &to);
     show(globals, &view, || view.files.iter().map(|file| file.diff.as_str()).collect());
-    if view.differs && verb.exit_code { Err(Failure::Silent(SAID_NO)) } else { Ok(0) }
+    if view.differs && verb.exit_code { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(0) }
 }
 
-/// A stored revision: `<deployment>@<revision>`, or the current one of `<deployment>`.
+/// Fetches `<deployment>@<revision>`, or the current revision of `<deployment>`.
 fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> {
     let (deployment, number) = match text.split_once('@') {
         Some((deployment, number)) => {
@@ -103,7 +103,7 @@ fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> 
     })
 }
 
-/// The current revision and the files.
+/// Returns the current revision and the local files. A missing deployment counts as empty.
 fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side), Failure> {
     let flags = InputFlags {
         path: verb.what.first().cloned(),
@@ -116,7 +116,7 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
         strict: verb.strict,
         routes_from_labels: verb.routes_from_labels,
     };
-    let mut checked = accept(globals, &flags)?;
+    let mut checked = load_valid(globals, &flags)?;
     let name = checked.documents.name.clone();
     let from = match revision(client, &name, verb.reveal) {
         Ok(side) => side,
@@ -128,6 +128,7 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
         },
         Err(failure) => return Err(failure),
     };
+    // The server masks its side, so unmasked local secrets would show up as differences.
     if !verb.reveal {
         jaco_manifest::mask(&mut checked.loaded.compose);
     }

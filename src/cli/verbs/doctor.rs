@@ -1,4 +1,4 @@
-//! `jaco doctor`: what this host has and lacks, and what the configuration means.
+//! `jaco doctor`: checks the daemon, the cluster, this host and the configuration.
 
 mod firewall;
 mod host;
@@ -24,6 +24,7 @@ pub(crate) struct Doctor {
     path: Option<String>,
 }
 
+/// JSON output of `doctor`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 #[cfg_attr(test, serde(bound(deserialize = "'de: 'static")))]
@@ -32,7 +33,7 @@ pub(super) struct Report {
     checks: Vec<Check>,
 }
 
-/// JSON of `doctor --config`.
+/// JSON output of `doctor --config`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 #[cfg_attr(test, serde(bound(deserialize = "'de: 'static")))]
@@ -41,14 +42,14 @@ pub(super) struct Settings {
     settings: Vec<Effective>,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 struct Check {
     id: &'static str,
-    /// Hostname; empty for what concerns this host or all.
+    /// Hostname; empty for checks of this host or of the whole cluster.
     host: String,
-    /// The same under its older name.
+    /// Older name of `host`, kept for compatibility.
     node: String,
     result: &'static str,
     message: String,
@@ -70,12 +71,12 @@ impl Check {
         Check { result: "fail", hint: Some(hint.to_owned()), ..Check::ok(id, message) }
     }
 
+    //~ for_node
     fn of(self, node: &NodeView) -> Check {
         Check { host: node.hostname.clone(), node: node.hostname.clone(), ..self }
     }
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     if verb.config {
         return configuration(globals, verb.path.as_deref());
@@ -90,8 +91,8 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     if report.ok { Ok(0) } else { Err(Failure::Silent(1)) }
 }
 
-/// Warns if this host's firewall closes ports of JACO.
-pub(super) fn warn_of_firewall(globals: &Globals) {
+/// Warns if this host's firewall blocks ports that JACO needs.
+pub(super) fn warn_about_firewall(globals: &Globals) {
     let loaded = config::load(None, &crate::daemon::variables()).ok();
     if let Some(check) = loaded.and_then(|loaded| firewall::check(&loaded.config)) {
         let hint = check.hint.unwrap_or_default();
@@ -113,11 +114,11 @@ fn table(report: &Report) -> String {
     table.text()
 }
 
-/// The daemon, its cluster and its engine, as the daemon says.
+/// Checks the daemon, its cluster and the engines through the API.
 fn daemon(globals: &Globals) -> Vec<Check> {
-    let answer = Client::new(globals)
+    let response = Client::new(globals)
         .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")));
-    let view = match answer {
+    let view = match response {
         Ok(view) => view,
         Err(failure) => {
             let words = failure.fault().map(|fault| fault.message.clone()).unwrap_or_default();
@@ -125,7 +126,7 @@ fn daemon(globals: &Globals) -> Vec<Check> {
         }
     };
     let socket = globals.socket.display();
-    let mut checks = vec![Check::ok("daemon", format!("answers on {socket}"))];
+    let mut checks = vec![Check::ok("daemon", format!("listening on {socket}"))];
     checks.extend(version(globals));
     if !view.initialized {
         checks.push(Check::warn("cluster", "not in a cluster", "jaco cluster init"));
@@ -143,13 +144,13 @@ fn daemon(globals: &Globals) -> Vec<Check> {
     checks
 }
 
-/// From how much of the pool on its end is announced, in percent.
+/// Pool usage, in percent, at which the check warns.
 const POOL_NEARLY_FULL: u64 = 80;
 
-/// How much of the pool is left.
+/// Checks the usage of the address pool.
 fn addresses(view: &ClusterView) -> Option<Check> {
     let (pool, used) = (view.pool.as_ref()?, view.pool_use?);
-    let message = format!("{used} % of {pool} is given out");
+    let message = format!("{used} % of {pool} is allocated");
     Some(match used < POOL_NEARLY_FULL {
         true => Check::ok("addresses", message),
         false => {
@@ -160,22 +161,22 @@ fn addresses(view: &ClusterView) -> Option<Check> {
     })
 }
 
-/// Certificates of the front door.
+/// Checks the ingress certificates.
 fn certificates(globals: &Globals) -> Vec<Check> {
-    let answer = Client::new(globals)
+    let response = Client::new(globals)
         .and_then(|client| client.call::<Vec<CertificateView>>(&Call::get("/v1/certificates")));
-    let rows = answer.unwrap_or_default();
+    let rows = response.unwrap_or_default();
     if rows.is_empty() {
         return Vec::new();
     }
     let bad: Vec<Check> = rows.iter().filter_map(certificate).collect();
     match bad.is_empty() {
-        true => vec![Check::ok("certificates", format!("{} without a fault", rows.len()))],
+        true => vec![Check::ok("certificates", format!("{} without errors", rows.len()))],
         false => bad,
     }
 }
 
-/// What is wrong with one.
+/// Returns a warning or failure if the certificate needs attention.
 fn certificate(row: &CertificateView) -> Option<Check> {
     let hint = format!("jaco why cert {}", row.domain);
     let message = match (&row.alarm, &row.last_error) {
@@ -190,7 +191,7 @@ fn certificate(row: &CertificateView) -> Option<Check> {
     })
 }
 
-/// Whether the daemon runs the version of this binary: after an update it may not yet.
+/// Checks that the daemon has this binary's version. After an update it needs a restart.
 fn version(globals: &Globals) -> Option<Check> {
     let client = Client::new(globals).ok()?;
     let server: VersionView = client.call(&Call::get("/v1/version")).ok()?;
@@ -199,26 +200,26 @@ fn version(globals: &Globals) -> Option<Check> {
         true => Check::ok("version", theirs),
         false => Check::warn(
             "version",
-            format!("the daemon is {theirs}, this command line {ours}"),
+            format!("the daemon is {theirs}, but this client is {ours}"),
             "systemctl restart jaco",
         ),
     })
 }
 
-/// Whether somebody else has an address of a node's front door.
+/// Warns if another process uses an ingress port of the node.
 fn ports(node: &NodeView) -> Option<Check> {
     let is_taken = node.conditions.iter().any(|word| word == PORT_IN_USE);
     let check = is_taken.then(|| {
-        let message = "something else has a port of the front door";
-        Check::warn("ports", message, "`jaco why node` of it names the port; `ss -ltnp` who")
+        let message = "an ingress port is in use by another process";
+        Check::warn("ports", message, "`jaco why node HOST` shows the port, `ss -ltnp` the process")
     })?;
     Some(check.of(node))
 }
 
-/// The condition that is none of the engine's.
+/// The node condition that `ports` reports; `engine` reports all others.
 const PORT_IN_USE: &str = "port_in_use";
 
-/// Docker Engine of one node.
+/// Checks the engine and the conditions of one node.
 fn engine(node: &NodeView) -> Check {
     let conditions = node.conditions.iter().filter(|word| *word != PORT_IN_USE);
     let conditions: Vec<&str> = conditions.map(String::as_str).collect();
@@ -236,16 +237,16 @@ fn engine(node: &NodeView) -> Check {
 
 fn remedy(condition: &str) -> &'static str {
     match condition {
-        "disk_pressure" => "free space on Docker's disk; `docker system df` shows what takes it",
+        "disk_pressure" => "free space on Docker's disk; `docker system df` shows the usage",
         "witness_missing" => "set `witness: [HOST:PORT]` in jacod.yaml to a third machine",
-        "iptables_failed" => "run `jaco install` there again; the daemon's log has the refusal",
-        "dns_port_in_use" => "bind the host's name server to single addresses; `ss -lunp` names it",
+        "iptables_failed" => "run `jaco install` there again; the daemon's log has the error",
+        "dns_port_in_use" => "bind the host's name server to specific addresses; see `ss -lunp`",
         "pool_conflict" => "remove the route or address that the daemon's log names",
         _ => "see the daemon's log",
     }
 }
 
-/// `doctor --config`: every value and where it comes from.
+/// `doctor --config`: prints every value with its origin.
 fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
     let loaded = match config::load(path.map(Path::new), &crate::daemon::variables()) {
         Ok(loaded) => loaded,
@@ -276,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_taken_port_is_no_fault_of_the_engine() {
+    fn a_port_in_use_is_not_an_engine_problem() {
         let node = NodeView {
             hostname: "n1".to_owned(),
             engine_version: "28.5.1".to_owned(),

@@ -1,4 +1,4 @@
-//! `jaco get`: what is stored, thing by thing.
+//! `jaco get`: lists and shows stored resources.
 
 mod cert;
 mod deployment;
@@ -43,10 +43,10 @@ struct Deployments {}
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "replicas")]
 struct Replicas {
-    /// only of this deployment
+    /// only replicas of this deployment
     #[argh(option)]
     deployment: Option<String>,
-    /// only of this service
+    /// only replicas of this service
     #[argh(option)]
     service: Option<String>,
     /// only on this node
@@ -55,7 +55,7 @@ struct Replicas {
     /// only in this state
     #[argh(option)]
     state: Option<String>,
-    /// stopped ones as well
+    /// include stopped replicas
     #[argh(switch)]
     all: bool,
 }
@@ -70,7 +70,6 @@ struct Volumes {}
 #[argh(subcommand, name = "networks")]
 struct Networks {}
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Get) -> Outcome {
     let client = Client::new(globals)?;
     match verb.kind {
@@ -81,9 +80,9 @@ pub(crate) fn run(globals: &Globals, verb: Get) -> Outcome {
         Kind::Volumes(Volumes {}) => volumes(globals, &client),
         Kind::Networks(Networks {}) => networks(globals, &client),
         Kind::Routes(verb) => route::list(globals, &client, verb),
-        Kind::Route(verb) => route::one(globals, &client, &verb),
+        Kind::Route(verb) => route::show_one(globals, &client, &verb),
         Kind::Certs(cert::Certs {}) => cert::list(globals, &client),
-        Kind::Cert(verb) => cert::one(globals, &client, &verb),
+        Kind::Cert(verb) => cert::show_one(globals, &client, &verb),
     }
 }
 
@@ -155,7 +154,7 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
 fn networks(globals: &Globals, client: &Client) -> Outcome {
     let rows: Vec<NetworkView> = client.call(&Call::get("/v1/networks"))?;
     show(globals, &rows, || {
-        // Docker chooses the subnets of a single node; the column waits for those that JACO does.
+        // SUBNET is a placeholder: this command does not fill it in.
         let mut table = Table::new(&["NETWORK", "DEPLOYMENT", "NODE", "SUBNET", "USED"]);
         for row in &rows {
             table.row([
@@ -171,8 +170,8 @@ fn networks(globals: &Globals, client: &Client) -> Outcome {
     Ok(0)
 }
 
-/// A block of keys and values, the values in one column; empty ones are a dash.
-fn block(pairs: &[(&str, String)]) -> String {
+/// Formats aligned `key: value` lines. Empty values are shown as a dash.
+fn key_values(pairs: &[(&str, String)]) -> String {
     let width = pairs.iter().map(|(key, _)| key.len()).max().unwrap_or_default() + 1;
     let lines = pairs.iter().map(|(key, value)| {
         let value = if value.is_empty() { "-" } else { value };

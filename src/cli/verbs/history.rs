@@ -1,4 +1,4 @@
-//! `jaco history`: the kept revisions of a deployment.
+//! `jaco history`: lists the retained revisions of a deployment.
 
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show, state};
@@ -6,7 +6,7 @@ use crate::cli::{Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::RevisionView;
 
-/// list the kept revisions of a deployment, newest first
+/// list the retained revisions of a deployment, newest first
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "history")]
 pub(crate) struct History {
@@ -15,7 +15,6 @@ pub(crate) struct History {
     deployment: String,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
     let client = Client::new(globals)?;
     let call = Call::get(format!("/v1/deployments/{}/history", escape(&verb.deployment)));

@@ -1,9 +1,9 @@
-//! `jaco image`: images that reach the nodes without a registry.
+//! `jaco image`: manages images that are distributed to the nodes without a registry.
 
-use super::apply::confirm_removal;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::docker::{Docker, missing_image};
 use crate::cli::output::{Table, notice, short_id, show};
+use crate::cli::prompt::confirm_removal;
 use crate::cli::{Failure, Globals, Outcome, time, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ImageView, PruneRequest, PrunedView, PushRequest};
@@ -12,7 +12,7 @@ use std::io::{self, IsTerminal};
 
 const PATH: &str = "/v1/images";
 
-/// manage the images that the cluster stores itself
+/// manage the images stored in the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "image")]
 pub(crate) struct Image {
@@ -30,14 +30,14 @@ enum Verb {
     Prune(Prune),
 }
 
-/// store images of your Docker in the cluster
+/// copy images from your local Docker to the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "push")]
 struct Push {
-    /// their names, as in `docker image ls`
+    /// image names, as in `docker image ls`
     #[argh(positional, arg_name = "IMAGE")]
     images: Vec<String>,
-    /// the engine that has them, such as ssh://builder
+    /// the engine to read them from, such as ssh://builder
     #[argh(option)]
     docker_host: Option<String>,
 }
@@ -56,31 +56,30 @@ struct Load {
 #[argh(subcommand, name = "ls")]
 struct Ls {}
 
-/// remove a name, and its image unless a kept revision runs it
+/// remove a tag, and its image unless a retained revision uses it
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rm")]
 struct Rm {
-    /// the name
+    /// image name
     #[argh(positional, arg_name = "IMAGE")]
     image: String,
 }
 
-/// remove the stored images that no kept revision runs
+/// remove stored images that no retained revision uses
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "prune")]
 struct Prune {
-    /// also pushed and loaded images that still have a name
+    /// also remove pushed and loaded images that are still tagged
     #[argh(switch)]
     all_unused: bool,
-    /// only those stored longer ago than this, such as 72h
+    /// only images stored longer ago than this, such as 72h
     #[argh(option)]
     older_than: Option<String>,
-    /// list them and remove nothing
+    /// list the images without removing them
     #[argh(switch)]
     dry_run: bool,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Image) -> Outcome {
     let client = Client::new(globals)?;
     match &verb.verb {
@@ -88,14 +87,14 @@ pub(crate) fn run(globals: &Globals, verb: &Image) -> Outcome {
         Verb::Load(Load { input }) => list(globals, &load(&client, input)?),
         Verb::Ls(Ls {}) => list(globals, &client.call::<Vec<_>>(&Call::get(PATH).slow())?),
         Verb::Rm(Rm { image }) => {
-            let gone: PrunedView =
+            let removed: PrunedView =
                 client.call(&Call::delete(format!("{PATH}/{}", escape(image))).slow())?;
-            let rest = if gone.removed.is_empty() {
-                "; the image stays for a revision or another name"
+            let rest = if removed.removed.is_empty() {
+                "; the image is kept for a revision or another tag"
             } else {
                 ""
             };
-            show(globals, &gone, || format!("Removed {image}{rest}\n"));
+            show(globals, &removed, || format!("Removed {image}{rest}\n"));
         }
         Verb::Prune(verb) => prune(globals, &client, verb)?,
     }
@@ -112,8 +111,9 @@ fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView
         notice(globals, &format!("Pushing {reference}"));
         let upload = || store(client, &PushRequest::Archive(docker.upload(reference)?));
         rows.extend(match own.get(reference).map(|it| it.id.clone()) {
-            // Docker says what is wrong with the engine or the name.
+            // Let `docker save` report the problem with the engine or the name.
             None if docker.host.is_some() => upload(),
+            // Upload only if the node's own engine does not have the image.
             id => match store(
                 client,
                 &PushRequest::Engine { reference: reference.clone(), id: id.clone() },
@@ -133,9 +133,9 @@ fn load(client: &Client, input: &str) -> Result<Vec<ImageView>, Failure> {
         }
         "-" => upload::content(client, io::stdin()),
         path => {
-            let unread =
+            let read_error =
                 |error| Fault::new(ErrorCode::ValidationFailed, format!("{path}: {error}"));
-            upload::content(client, std::fs::File::open(path).map_err(unread)?)
+            upload::content(client, std::fs::File::open(path).map_err(read_error)?)
         }
     };
     store(client, &PushRequest::Archive(archive?))
@@ -146,16 +146,20 @@ fn store(client: &Client, request: &PushRequest) -> Result<Vec<ImageView>, Failu
 }
 
 fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure> {
-    let before = time::moment("--older-than", verb.older_than.as_deref(), time::now())?;
+    let before = time::parse_time_flag("--older-than", verb.older_than.as_deref(), time::now())?;
     if !verb.dry_run {
-        confirm_removal(globals, "image prune", "the stored images that no kept revision runs")?;
+        confirm_removal(
+            globals,
+            "image prune",
+            "the stored images that no retained revision uses",
+        )?;
     }
     let request = PruneRequest { all_unused: verb.all_unused, before, dry_run: verb.dry_run };
-    let gone: PrunedView = client.call(&Call::post(format!("{PATH}/prune"), &request).slow())?;
+    let removed: PrunedView = client.call(&Call::post(format!("{PATH}/prune"), &request).slow())?;
     let action = if verb.dry_run { "Would remove" } else { "Removed" };
-    let lines = gone.removed.iter().map(|digest| format!("{action} {digest}\n"));
-    show(globals, &gone, || {
-        lines.chain([format!("Total: {}\n", megabytes(gone.freed_bytes))]).collect()
+    let lines = removed.removed.iter().map(|digest| format!("{action} {digest}\n"));
+    show(globals, &removed, || {
+        lines.chain([format!("Total: {}\n", megabytes(removed.freed_bytes))]).collect()
     });
     Ok(())
 }

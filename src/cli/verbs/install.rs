@@ -1,16 +1,16 @@
-//! `jaco install` and `jaco uninstall`: this binary on this host.
+//! `jaco install` and `jaco uninstall`: flags, confirmation and output. The changes to the host are
+//! made by `crate::install`.
 
-mod departure;
-mod leave;
+mod leave_cluster;
+mod purge_plan;
 
-use crate::cli::output::{complain, notice, show};
-use crate::cli::verbs::apply::yes;
+use crate::cli::output::{eprint_line, notice, show};
+use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Globals, Outcome};
 use crate::daemon::config;
 use crate::install::{self, Error, Purge, Target};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::{ErrorCode, Fault};
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 /// install, update or repair JACO on this host, and start the daemon
@@ -23,36 +23,36 @@ pub(crate) struct Install {
     /// do not start the service
     #[argh(switch)]
     no_start: bool,
-    /// write no units and use no systemctl
+    /// do not write systemd units or run systemctl
     #[argh(switch)]
     no_systemd: bool,
-    /// write below this directory and touch neither users nor services, for packages
+    /// install below this directory without changing users or services, for packaging
     #[argh(option, default = "PathBuf::from(\"/\")")]
     root: PathBuf,
 }
 
-/// take JACO off this host; containers keep running unless --purge is given
+/// remove JACO from this host; containers keep running unless --purge is given
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "uninstall")]
 pub(crate) struct Uninstall {
     /// directory of the binary (default: /usr/local/bin)
     #[argh(option, default = "PathBuf::from(install::PREFIX)")]
     prefix: PathBuf,
-    /// also take this host out of its cluster, and delete what JACO has on it: containers, networks,
-    /// configuration, data and user
+    /// also leave the cluster and delete JACO's containers, networks, configuration, data and user
+    /// on this host
     #[argh(switch)]
     purge: bool,
     /// with --purge, delete the deployments' volumes on this host as well
     #[argh(switch)]
     volumes: bool,
-    /// even though this node is the last member of its cluster, cannot leave it, or alone has data
-    /// that is in use
+    /// proceed even if this node is the last member, cannot leave its cluster, or has the only copy
+    /// of data that is in use
     #[argh(switch)]
     force: bool,
-    /// use no systemctl
+    /// do not run systemctl
     #[argh(switch)]
     no_systemd: bool,
-    /// remove below this directory and touch neither users nor services, for packages
+    /// remove below this directory without changing users or services, for packaging
     #[argh(option, default = "PathBuf::from(\"/\")")]
     root: PathBuf,
 }
@@ -71,9 +71,9 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
     show(globals, &done, || {
         let lines = done.installed.iter();
         let mut text: String =
-            lines.map(|placed| format!("{} {}\n", placed.action.word(), placed.path)).collect();
+            lines.map(|placed| format!("{} {}\n", placed.action.as_str(), placed.path)).collect();
         if done.started {
-            text.push_str("Started jaco.service. Begin a cluster with: jaco cluster init\n");
+            text.push_str("Started jaco.service. Create a cluster with: jaco cluster init\n");
         }
         text
     });
@@ -83,7 +83,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
 /// Runs `jaco uninstall`.
 pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     if verb.volumes && !verb.purge {
-        return Err(Failure::usage("--volumes goes with --purge"));
+        return Err(Failure::usage("--volumes requires --purge"));
     }
     let target = target(&verb.root, &verb.prefix, !verb.no_systemd)?;
     let file = target.at("/etc/jaco/jacod.yaml");
@@ -93,11 +93,12 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     let data_dir = &config.data_dir;
     let mut warnings = Vec::new();
     if verb.purge && target.is_live() {
+        // Check this first, so that the node does not leave its cluster only to fail afterwards.
         install::require_root().map_err(failure)?;
-        let departure = departure::plan(globals, &config)?;
-        departure.check(verb.force, target.systemd)?;
-        let is_agreed = confirm(globals, &departure.consequences(verb.volumes), data_dir)?;
-        let left = departure.carry_out(globals, verb, data_dir, is_agreed)?;
+        let purge_plan = purge_plan::plan(globals, &config)?;
+        purge_plan.check(verb.force, target.systemd)?;
+        let is_confirmed = confirm(globals, &purge_plan.consequences(verb.volumes), data_dir)?;
+        let left = purge_plan.execute(globals, verb, data_dir, is_confirmed)?;
         warnings.extend(left);
     } else {
         if install::is_member(&target.at(data_dir)) && !verb.force {
@@ -122,7 +123,7 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     Ok(0)
 }
 
-/// Absolute paths, so that what is printed and written means the same from everywhere.
+/// Builds the target with absolute paths, which do not depend on the working directory.
 fn target(root: &Path, prefix: &Path, systemd: bool) -> Result<Target, Failure> {
     if !prefix.is_absolute() {
         return Err(Failure::usage("--prefix: expected an absolute path"));
@@ -132,27 +133,28 @@ fn target(root: &Path, prefix: &Path, systemd: bool) -> Result<Target, Failure> 
     Ok(Target { root, prefix: prefix.to_owned(), systemd })
 }
 
-/// Says what will be lost and asks for it. `true` when somebody agreed, `false` when `--yes` did.
+/// Prints the losses and asks for confirmation. Returns true if the user confirmed interactively,
+/// and false if `--yes` skipped the prompt.
 fn confirm(globals: &Globals, losses: &[String], data_dir: &Path) -> Result<bool, Failure> {
     if globals.yes {
         losses.iter().for_each(|line| notice(globals, line));
         return Ok(false);
     }
-    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+    if !has_terminal() {
         return Err(Failure::usage("uninstall --purge needs --yes without a terminal"));
     }
-    losses.iter().for_each(|line| complain(line));
+    losses.iter().for_each(|line| eprint_line(line));
     let dir = data_dir.display();
-    if yes(&format!(
+    if ask_yes_no(&format!(
         "Delete JACO's containers, networks and configuration, {dir} and user jaco on this host?"
     )) {
         return Ok(true);
     }
-    complain("Nothing was removed.");
+    eprint_line("Nothing was removed.");
     Err(Failure::Silent(1))
 }
 
-/// The failure of a step in the words of the command line.
+/// Converts an installation error, adding an error code and a hint.
 fn failure(error: Error) -> Failure {
     let message = error.to_string();
     let fault = match error {
@@ -162,13 +164,13 @@ fn failure(error: Error) -> Failure {
         Error::File { path, source } if source.kind() == std::io::ErrorKind::PermissionDenied => {
             Fault::new(ErrorCode::PermissionDenied, message).with("path", path)
         }
-        Error::Unfit(_) => Fault::new(ErrorCode::Unsupported, message),
+        Error::UnsupportedHost(_) => Fault::new(ErrorCode::Unsupported, message),
         Error::Data(_) => Fault::new(ErrorCode::VersionSkew, message)
             .with("have", crate::version::VERSION)
             .with("hint", "install the version that runs here, or a newer one"),
         Error::Member(_) => Fault::new(ErrorCode::InUse, message).with("kind", "node").with(
             "hint",
-            "--force removes the program alone; --purge takes this host out of its cluster first",
+            "--force removes only the program; --purge takes this host out of its cluster first",
         ),
         Error::File { .. } | Error::Tool { .. } => Fault::new(ErrorCode::Internal, message),
     };

@@ -1,4 +1,4 @@
-//! Lists of what users rely on: commands, exit codes and JSON; see `tests/interface`.
+//! Compatibility tests of commands, exit codes and JSON against the lists in `tests/interface`.
 
 mod fill;
 
@@ -76,7 +76,7 @@ fn list_command(path: &str, info: &CommandInfoWithArgs, lines: &mut BTreeSet<Str
     }
 }
 
-/// `10m by default` of a description that ends in `(default: 10m)`.
+/// Turns a description that ends in `(default: 10m)` into `10m by default`.
 fn default(description: &str) -> Option<String> {
     let (_, rest) = description.split_once("(default: ")?;
     Some(format!("{} by default", rest.split(')').next()?))
@@ -89,7 +89,7 @@ fn error_and_exit_codes_stay() {
         format!("{code}: exit code {}, HTTP status {}{again}", code.exit_code(), code.http_status())
     });
     let checks = ["--exit-code", "--fail-if-downtime"];
-    let checks = checks.map(|flag| format!("{flag}: exit code {}", plan::SAID_NO));
+    let checks = checks.map(|flag| format!("{flag}: exit code {}", plan::EXIT_CHECK_FAILED));
     check("errors.txt", codes.chain(checks).collect());
 }
 
@@ -113,7 +113,7 @@ fn list_commands(list: &mut List) {
     list.read("delete", Fill::make::<DeletedView>);
     list.read("scale", Fill::make::<ScaledView>);
     list.read("restart", Fill::make::<RestartedView>);
-    list.printed("wait", Fill::make::<wait::Waited>);
+    list.printed("wait", Fill::make::<wait::WaitReport>);
     list.read("status", Fill::make::<StatusView>);
     list.read("why", Fill::make::<WhyView>);
     list.read("ps", Fill::make::<Vec<ReplicaRow>>);
@@ -182,7 +182,7 @@ fn list_resources_and_hosts(list: &mut List) {
     list.read("version", Fill::make::<VersionView>);
 }
 
-/// Bodies of calls, and answers that no command prints as they are.
+/// Lists request bodies, and responses that no command prints unchanged.
 fn list_calls(list: &mut List) {
     list.read("POST /v1/images/prune body", Fill::make::<PruneRequest>);
     list.read("POST /v1/registries body", Fill::make::<Login>);
@@ -214,19 +214,19 @@ fn list_calls(list: &mut List) {
     });
 }
 
-/// Lines of JSON documents.
+/// Collects one line per field of each JSON document.
 #[derive(Default)]
 struct List {
     lines: BTreeSet<String>,
 }
 
 impl List {
-    /// A document that the command line or a daemon reads: `required` are fields that must be there.
+    /// Adds a document that is also deserialised. Fields that must be present are `required`.
     fn read<T: Serialize + DeserializeOwned>(&mut self, owner: &str, make: impl Fn(Fill) -> T) {
         self.add(owner, make, |document| serde_json::from_value::<T>(document).is_ok());
     }
 
-    /// A document that is only printed.
+    /// Adds a document that is only printed.
     fn printed<T: Serialize>(&mut self, owner: &str, make: impl Fn(Fill) -> T) {
         self.add(owner, make, |_| true);
     }
@@ -262,7 +262,7 @@ impl List {
     }
 }
 
-/// All fields of a document with their types: `services[].name`, text.
+/// Maps the path of each field to its type, such as `services[].name` to `text`.
 fn fields(document: &Value) -> BTreeMap<String, String> {
     fn collect(value: &Value, path: &str, found: &mut BTreeMap<String, String>) {
         match value {

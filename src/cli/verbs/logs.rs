@@ -1,29 +1,29 @@
-//! `jaco logs`: what replicas print.
+//! `jaco logs`: prints the container logs of replicas.
 
 use crate::cli::client::{Call, Client};
-use crate::cli::output::{complain, show_item};
-use crate::cli::stream::each;
-use crate::cli::time::{moment, now};
+use crate::cli::output::{eprint_line, show_item};
+use crate::cli::stream::for_each_item;
+use crate::cli::time::{now, parse_time_flag};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ErrorBody, LogLine};
 use regex_lite::Regex;
 use serde::Deserialize;
 
-/// show what replicas print
+/// show the logs of replicas
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "logs")]
 pub(crate) struct Logs {
     /// a deployment, deployment/service or replica
     #[argh(positional, arg_name = "TARGET")]
     target: String,
-    /// go on with new lines; new replicas join by themselves
+    /// keep streaming new lines, including those of new replicas
     #[argh(switch, short = 'f')]
     follow: bool,
-    /// only lines since then: a duration such as 5m, or RFC 3339
+    /// only lines since this time: a duration such as 5m, or RFC 3339
     #[argh(option)]
     since: Option<String>,
-    /// only lines before then: a duration such as 5m, or RFC 3339
+    /// only lines before this time: a duration such as 5m, or RFC 3339
     #[argh(option)]
     until: Option<String>,
     /// last lines of each replica: a number or all (default: all)
@@ -32,18 +32,18 @@ pub(crate) struct Logs {
     /// only lines that match this regular expression
     #[argh(option)]
     grep: Option<String>,
-    /// the time of each line
+    /// show the timestamp of each line
     #[argh(switch, short = 't')]
     timestamps: bool,
-    /// the container that ended last instead of the current one
+    /// read the previous container instead of the current one
     #[argh(switch, short = 'p')]
     previous: bool,
-    /// lines without the name of the replica and its host
+    /// omit the replica and host before each line
     #[argh(switch)]
     no_prefix: bool,
 }
 
-/// One object of the answer. A replica that cannot be read does not end the others.
+/// An item of the log stream. An error for one replica does not end the stream.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 enum Item {
@@ -51,24 +51,23 @@ enum Item {
     Failed(ErrorBody),
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Logs) -> Outcome {
     let grep = verb.grep.as_deref().map(Regex::new).transpose();
     let grep = grep.map_err(|error| Failure::usage(format!("--grep: {error}")))?;
     if verb.follow && verb.previous {
-        return Err(Failure::usage("--previous reads an ended container; it cannot follow it"));
+        return Err(Failure::usage("--previous cannot be combined with --follow"));
     }
     let call = call(&verb, now())?;
     let client = Client::new(globals)?;
     let mut failed = false;
-    each(&client, &call, |item| match item {
+    for_each_item(&client, &call, |item| match item {
         Item::Log(line) if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
             show_item(globals, &line, || text(&verb, &line));
         }
         Item::Log(_) => {}
         Item::Failed(body) => {
             failed = true;
-            complain(&format!("Error: {}", body.error));
+            eprint_line(&format!("Error: {}", body.error));
         }
     })?;
     if failed { Err(Failure::Silent(1)) } else { Ok(0) }
@@ -85,12 +84,12 @@ fn call(verb: &Logs, now: u64) -> Result<Call, Failure> {
         .with("target", &verb.target)
         .with("follow", verb.follow)
         .with("previous", verb.previous)
-        .with_some("since", moment("--since", verb.since.as_deref(), now)?)
-        .with_some("until", moment("--until", verb.until.as_deref(), now)?)
+        .with_some("since", parse_time_flag("--since", verb.since.as_deref(), now)?)
+        .with_some("until", parse_time_flag("--until", verb.until.as_deref(), now)?)
         .with_some("tail", tail))
 }
 
-/// `[<replica>@<host>] <text>`
+/// Formats a line as `[<replica>@<host>] <text>`.
 fn text(verb: &Logs, line: &LogLine) -> String {
     let prefix = match verb.no_prefix {
         true => String::new(),
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_among_lines_is_told_apart() {
+    fn an_error_in_the_stream_is_recognised() {
         let fault = r#"{"error":{"code":"docker_error","message":"x"}}"#;
         assert!(matches!(serde_json::from_str(fault).unwrap(), Item::Failed(_)));
     }

@@ -1,4 +1,4 @@
-//! Every verb, and which file runs it.
+//! The list of subcommands (verbs) and their dispatch.
 
 mod apply;
 mod audit;
@@ -18,7 +18,6 @@ mod interface;
 mod logs;
 mod network;
 mod node;
-mod object;
 mod plan;
 mod ps;
 mod registry;
@@ -26,6 +25,7 @@ mod restart;
 mod rollback;
 mod scale;
 mod secret;
+mod secrets_configs;
 mod status;
 mod up;
 mod validate;
@@ -45,7 +45,6 @@ pub(super) struct Jaco {
     verb: Verb,
 }
 
-/// All verbs.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand)]
 enum Verb {
@@ -82,7 +81,7 @@ enum Verb {
     Version(version::Version),
 }
 
-/// Runs one verb.
+/// Dispatches to the selected verb.
 pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
     match jaco.verb {
         Verb::Apply(verb) => apply::run(globals, verb),

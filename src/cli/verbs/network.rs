@@ -1,9 +1,9 @@
 //! `jaco network`: the networks of the cluster, which deployments join with `external: true`.
 
-use super::apply::confirm_removal;
-use super::object::labels;
+use super::secrets_configs::labels;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show};
+use crate::cli::prompt::confirm_removal;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::entity::ClusterNetwork;
@@ -11,7 +11,7 @@ use jaco_model::view::{ClusterNetworkView, RemovedView};
 
 const PATH: &str = "/v1/cluster/networks";
 
-/// manage the networks that several deployments join
+/// manage networks shared between deployments
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "network")]
 pub(crate) struct Network {
@@ -27,14 +27,14 @@ enum Verb {
     Rm(Rm),
 }
 
-/// create a network; without options, its first use does that too
+/// create a network; one without options is also created on first use
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "create")]
 struct Create {
     /// name in compose files
     #[argh(positional, arg_name = "NAME")]
     name: String,
-    /// no traffic leaves it
+    /// block traffic that leaves the network
     #[argh(switch)]
     internal: bool,
     /// a label, as KEY=VALUE; repeatable
@@ -51,20 +51,19 @@ struct Ls {}
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rm")]
 struct Rm {
-    /// its name
+    /// network name
     #[argh(positional, arg_name = "NAME")]
     name: String,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
     let client = Client::new(globals)?;
     match &verb.verb {
         Verb::Create(Create { name, internal, label }) => {
             let network =
                 ClusterNetwork { name: name.clone(), internal: *internal, labels: labels(label) };
-            let made: ClusterNetworkView = client.call(&Call::post(PATH, &network))?;
-            show(globals, &made, || format!("Created network {name}\n"));
+            let created: ClusterNetworkView = client.call(&Call::post(PATH, &network))?;
+            show(globals, &created, || format!("Created network {name}\n"));
         }
         Verb::Ls(Ls {}) => {
             let rows: Vec<ClusterNetworkView> = client.call(&Call::get(PATH))?;
@@ -76,9 +75,9 @@ pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
         }
         Verb::Rm(Rm { name }) => {
             confirm_removal(globals, "network rm", &format!("network {name}"))?;
-            let gone: RemovedView =
+            let removed: RemovedView =
                 client.call(&Call::delete(format!("{PATH}/{}", escape(name))))?;
-            show(globals, &gone, || format!("Removed network {name}\n"));
+            show(globals, &removed, || format!("Removed network {name}\n"));
         }
     }
     Ok(0)

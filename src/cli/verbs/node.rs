@@ -1,9 +1,9 @@
-//! `jaco node`: the members.
+//! `jaco node`: dispatches the node subcommands.
 
 mod join;
 mod list;
+mod maintenance;
 mod remove;
-mod upkeep;
 
 #[cfg(test)]
 pub(super) use join::Joined;
@@ -11,7 +11,7 @@ pub(super) use join::Joined;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 
-/// look after the members, let nodes join and leave
+/// add, remove, inspect and maintain nodes
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "node")]
 pub(crate) struct Node {
@@ -22,37 +22,36 @@ pub(crate) struct Node {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand)]
 enum Verb {
-    Cordon(upkeep::Cordon),
-    Drain(upkeep::Drain),
-    Inspect(upkeep::Inspect),
+    Cordon(maintenance::Cordon),
+    Drain(maintenance::Drain),
+    Inspect(maintenance::Inspect),
     IssueJoinToken(join::IssueJoinToken),
     Join(join::Join),
-    Label(upkeep::Label),
+    Label(maintenance::Label),
     List(List),
     Ls(Ls),
     Rejoin(join::Rejoin),
     Remove(remove::Remove),
-    Uncordon(upkeep::Uncordon),
+    Uncordon(maintenance::Uncordon),
 }
 
-/// list the members
+/// list the nodes
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 struct List {}
 
-/// the same as list
+/// alias of list
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "ls")]
 struct Ls {}
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Node) -> Outcome {
     match verb.verb {
-        Verb::Cordon(verb) => upkeep::cordon(globals, &verb),
-        Verb::Drain(verb) => upkeep::drain(globals, &verb),
-        Verb::Inspect(verb) => upkeep::inspect(globals, &verb),
-        Verb::Label(verb) => upkeep::label(globals, &verb),
-        Verb::Uncordon(verb) => upkeep::uncordon(globals, &verb),
+        Verb::Cordon(verb) => maintenance::cordon(globals, &verb),
+        Verb::Drain(verb) => maintenance::drain(globals, &verb),
+        Verb::Inspect(verb) => maintenance::inspect(globals, &verb),
+        Verb::Label(verb) => maintenance::label(globals, &verb),
+        Verb::Uncordon(verb) => maintenance::uncordon(globals, &verb),
         Verb::IssueJoinToken(verb) => join::issue(globals, &verb),
         Verb::Join(verb) => join::join(globals, verb),
         Verb::List(List {}) | Verb::Ls(Ls {}) => list::list(globals),

@@ -1,7 +1,7 @@
-//! `jaco plan`: what an apply would do.
+//! `jaco plan`: previews an apply.
 
 use crate::cli::client::{Call, Client};
-use crate::cli::manifest::{InputFlags, accept, input_flags, warn_more};
+use crate::cli::manifest::{InputFlags, input_flags, load_valid, warn_from_server};
 use crate::cli::output::show;
 use crate::cli::upload;
 use crate::cli::verbs::apply::resolve_image;
@@ -35,13 +35,13 @@ pub(crate) struct Plan {
     /// variable for interpolation: KEY=VALUE, or KEY from the environment
     #[argh(option)]
     env: Vec<String>,
-    /// warnings are errors
+    /// treat warnings as errors
     #[argh(switch)]
     strict: bool,
-    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    /// derive routes from labels for Traefik, Caddy or nginx-proxy
     #[argh(switch)]
     routes_from_labels: bool,
-    /// when image tags are looked up: always, changed or never (default: always)
+    /// resolve image tags to digests: always, changed or never (default: always)
     #[argh(option, default = "String::from(\"always\")")]
     resolve_image: String,
     /// plan as if this node were gone; repeatable
@@ -50,7 +50,7 @@ pub(crate) struct Plan {
     /// exit 5 when something would change
     #[argh(switch)]
     exit_code: bool,
-    /// exit 5 when a service would be down for a while, or nobody knows
+    /// exit 5 when downtime is expected or cannot be estimated
     #[argh(switch)]
     fail_if_downtime: bool,
     /// plan as `apply --adopt-volumes` would act
@@ -61,40 +61,45 @@ pub(crate) struct Plan {
     new_volumes: bool,
 }
 
-/// Exit code of a check that said no.
-pub(super) const SAID_NO: u8 = 5;
+/// Exit code when the condition of `--exit-code` or `--fail-if-downtime` is met.
+pub(super) const EXIT_CHECK_FAILED: u8 = 5;
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, false])?;
-    let plan = ask(globals, &input_flags!(verb), &verb.resolve_image, volumes, verb.without_node)?;
+    let plan = request_plan(
+        globals,
+        &input_flags!(verb),
+        &verb.resolve_image,
+        volumes,
+        verb.without_node,
+    )?;
     show(globals, &plan, || text(&plan));
     let changes = plan.changes.iter().any(|change| change.action != "keep");
     let downtime = plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0);
-    let said_no = (verb.exit_code && changes) || (verb.fail_if_downtime && downtime);
-    if said_no { Err(Failure::Silent(SAID_NO)) } else { Ok(0) }
+    let check_failed = (verb.exit_code && changes) || (verb.fail_if_downtime && downtime);
+    if check_failed { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(0) }
 }
 
-/// `apply --dry-run`.
+/// Runs `apply --dry-run`.
 pub(crate) fn preview(
     globals: &Globals,
     flags: &InputFlags,
     resolve: &str,
     volumes: Option<VolumeChoice>,
 ) -> Outcome {
-    let plan = ask(globals, flags, resolve, volumes, Vec::new())?;
+    let plan = request_plan(globals, flags, resolve, volumes, Vec::new())?;
     show(globals, &plan, || text(&plan));
     Ok(0)
 }
 
-fn ask(
+fn request_plan(
     globals: &Globals,
     flags: &InputFlags,
     resolve: &str,
     volumes: Option<VolumeChoice>,
     without_nodes: Vec<String>,
 ) -> Result<PlanView, Failure> {
-    let checked = accept(globals, flags)?;
+    let checked = load_valid(globals, flags)?;
     let client = Client::new(globals)?;
     let request = PlanRequest {
         documents: upload::project(&client, &checked, volumes)?,
@@ -102,11 +107,11 @@ fn ask(
         resolve_image: resolve_image(resolve)?,
     };
     let plan: PlanView = client.call(&Call::post("/v1/plan", &request))?;
-    warn_more(globals, &checked.outcome.problems, &plan.warnings);
+    warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
     Ok(plan)
 }
 
-/// One line per replica, then what is left without a place, and the sum.
+/// Formats one line per replica, then the replicas that cannot be placed, then a summary.
 fn text(plan: &PlanView) -> String {
     let count = |action: &str| plan.changes.iter().filter(|c| c.action == action).count();
     let moving = plan.changes.iter().any(|change| change.action != "keep");
@@ -126,7 +131,7 @@ fn text(plan: &PlanView) -> String {
         text.push_str(&format!("+ volume {volume}\n"));
     }
     for replica in &plan.unplaced {
-        text.push_str(&format!("! {} finds no node\n", replica.replica));
+        text.push_str(&format!("! {} cannot be placed\n", replica.replica));
         for (node, reason) in &replica.nodes {
             text.push_str(&format!("    {node}: {reason}\n"));
         }

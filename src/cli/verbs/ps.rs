@@ -1,8 +1,8 @@
-//! `jaco ps`: replicas in one table.
+//! `jaco ps`: lists replicas in one table.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{Table, show, state};
-use crate::cli::time::{lasted, now};
+use crate::cli::time::{format_elapsed, now};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::ReplicaRow;
@@ -17,12 +17,11 @@ pub(crate) struct Ps {
     /// only on this node
     #[argh(option)]
     node: Option<String>,
-    /// stopped replicas as well
+    /// include stopped replicas
     #[argh(switch)]
     all: bool,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Ps) -> Outcome {
     let client = Client::new(globals)?;
     let call = Call::get("/v1/replicas")
@@ -52,11 +51,11 @@ fn text(globals: &Globals, rows: &[ReplicaRow], now: u64) -> String {
     table.fit(globals.width())
 }
 
-/// For how long the container has run; empty when it does not.
+/// Formats the container's uptime, or an empty string if it is not running.
 fn up(row: &ReplicaRow, now: u64) -> String {
     let runs =
         matches!(row.state.as_str(), "starting" | "running" | "degraded" | "updating" | "draining");
-    row.started_at.as_deref().filter(|_| runs).map(|at| lasted(at, now)).unwrap_or_default()
+    row.started_at.as_deref().filter(|_| runs).map(|at| format_elapsed(at, now)).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! `jaco registry`: the cluster's credentials for private registries.
 
-use super::object::prompt;
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{Table, show};
+use crate::cli::prompt::read_hidden;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::entity::CredentialKey;
@@ -36,13 +36,13 @@ struct Login {
     /// a host or a namespace on it, such as docker.io or ghcr.io/team
     #[argh(positional, arg_name = "REGISTRY")]
     registry: String,
-    /// the user
+    /// user name
     #[argh(option, short = 'u')]
     username: String,
-    /// read the password from standard input instead of asking
+    /// read the password from standard input instead of prompting
     #[argh(switch)]
     password_stdin: bool,
-    /// store it without trying it
+    /// store the credential without verifying it
     #[argh(switch)]
     no_verify: bool,
 }
@@ -54,7 +54,7 @@ struct Logout {
     /// as in `jaco registry ls`
     #[argh(positional, arg_name = "REGISTRY")]
     registry: String,
-    /// the one that an apply left with this deployment
+    /// remove the credential that an apply stored for this deployment
     #[argh(option)]
     deployment: Option<String>,
 }
@@ -64,27 +64,26 @@ struct Logout {
 #[argh(subcommand, name = "ls")]
 struct Ls {}
 
-/// the same as ls
+/// alias of ls
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 struct List {}
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
     let client = Client::new(globals)?;
     match verb.verb {
         Verb::Login(Login { registry, username, password_stdin, no_verify }) => {
             let login = view::Login { registry, username, secret: password(password_stdin)? };
-            let made: CredentialView =
+            let created: CredentialView =
                 client.call(&Call::post(PATH, &login).with("no_verify", no_verify).slow())?;
-            show(globals, &made, || {
-                format!("Stored credential for {} (user {})\n", made.registry, made.username)
+            show(globals, &created, || {
+                format!("Stored credential for {} (user {})\n", created.registry, created.username)
             });
         }
         Verb::Logout(Logout { registry, deployment }) => {
             let key = CredentialKey { registry, deployment: deployment.as_deref().map(Into::into) };
-            let gone: RemovedView = client.call(&Call::post(format!("{PATH}/logout"), &key))?;
-            show(globals, &gone, || format!("Removed credential for {}\n", gone.name));
+            let removed: RemovedView = client.call(&Call::post(format!("{PATH}/logout"), &key))?;
+            show(globals, &removed, || format!("Removed credential for {}\n", removed.name));
         }
         Verb::Ls(Ls {}) | Verb::List(List {}) => {
             let rows: Vec<CredentialView> = client.call(&Call::get(PATH))?;
@@ -106,7 +105,7 @@ pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
 fn password(from_stdin: bool) -> Result<SecretText, Failure> {
     let text = match from_stdin {
         true => io::read_to_string(io::stdin()),
-        false if io::stdin().is_terminal() => prompt("Password:"),
+        false if io::stdin().is_terminal() => read_hidden("Password:"),
         false => {
             return Err(Failure::usage("registry login needs --password-stdin without a terminal"));
         }

@@ -1,37 +1,36 @@
-//! `jaco rollback`: an earlier revision as a new one.
+//! `jaco rollback`: applies an earlier revision as a new one.
 
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::show;
-use crate::cli::progress::limit;
+use crate::cli::progress::parse_timeout;
 use crate::cli::verbs::apply::finish;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{AppliedView, RevisionView, RollbackRequest};
 
-/// bring the previous or a named revision back, as a new one
+/// restore the previous or a given revision as a new revision
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rollback")]
 pub(crate) struct Rollback {
     /// deployment
     #[argh(positional, arg_name = "DEPLOYMENT")]
     deployment: String,
-    /// revision to bring back (default: the one before)
+    /// revision to restore (default: the one before)
     #[argh(option)]
     to: Option<u64>,
-    /// only say which revision would come back
+    /// only print which revision would be restored
     #[argh(switch)]
     dry_run: bool,
-    /// return once the change is written
+    /// return once the change is committed, without waiting
     #[argh(switch, short = 'd')]
     detach: bool,
-    /// longest wait; 0 is none (default: 10m)
+    /// time to wait; 0 waits forever (default: 10m)
     #[argh(option, default = "String::from(\"10m\")")]
     timeout: String,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
-    let limit = limit(&verb.timeout)?;
+    let limit = parse_timeout(&verb.timeout)?;
     let client = Client::new(globals)?;
     if verb.dry_run {
         return preview(globals, &client, verb);
@@ -45,12 +44,13 @@ pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
 }
 
-/// Which revision would come back, with the same checks as the server's.
+/// Prints the revision that would be restored, using the same checks as the server.
 fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
     let call = Call::get(format!("/v1/deployments/{}/history", escape(&verb.deployment)));
     let revisions: Vec<RevisionView> = client.call(&call)?;
     let wanted = match verb.to {
         Some(number) => revisions.iter().find(|revision| revision.revision == number),
+        // The history is sorted newest first.
         None => revisions.get(1),
     };
     let Some(wanted) = wanted else {

@@ -1,31 +1,30 @@
-//! `jaco scale`: numbers of replicas over those of the files.
+//! `jaco scale`: overrides the replica counts from the files.
 
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::show;
-use crate::cli::progress::{Wanted, follow, limit};
+use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ScaleRequest, ScaledView, WaitFor};
 use std::collections::BTreeMap;
 
-/// set numbers of replicas; kept until the files' own number changes
+/// set replica counts; they apply until the count in the files changes
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "scale")]
 pub(crate) struct Scale {
-    /// deployment/service=replicas; several at once
+    /// one or more of deployment/service=replicas
     #[argh(positional, arg_name = "TARGET=N")]
     targets: Vec<String>,
-    /// return once the change is written
+    /// return once the change is committed, without waiting
     #[argh(switch, short = 'd')]
     detach: bool,
-    /// longest wait; 0 is none (default: 10m)
+    /// time to wait; 0 waits forever (default: 10m)
     #[argh(option, default = "String::from(\"10m\")")]
     timeout: String,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
-    let limit = limit(&verb.timeout)?;
+    let limit = parse_timeout(&verb.timeout)?;
     let mut wanted: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
     for target in &verb.targets {
         let (deployment, service, replicas) = read(target)?;
@@ -43,8 +42,7 @@ pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
         });
         let lines: String = lines.collect();
         if !verb.detach {
-            let wanted =
-                Wanted { deployment, service: None, revision: None, goal: WaitFor::Active, limit };
+            let wanted = WaitSpec::new(&deployment, WaitFor::Active, limit);
             let ended = follow(globals, &client, &wanted)?;
             if let Some(error) = ended.error {
                 return Err(error.into());
@@ -55,7 +53,7 @@ pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
     Ok(0)
 }
 
-/// Reads `<deployment>/<service>=<replicas>`.
+/// Parses `<deployment>/<service>=<replicas>`.
 fn read(target: &str) -> Result<(String, String, u32), Failure> {
     let parts = target.split_once('=').and_then(|(names, number)| {
         let (deployment, service) = names.split_once('/')?;

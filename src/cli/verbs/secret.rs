@@ -1,6 +1,6 @@
-//! `jaco secret`: values that services mount and no command shows.
+//! `jaco secret`: manages secrets. Unlike configs, their values cannot be printed.
 
-use super::object::{Create, Inspect, Ls, Objects, Rm, Rotate};
+use super::secrets_configs::{Create, Inspect, Ls, Objects, Rm, Rotate};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::spec::ObjectKind;
@@ -23,7 +23,6 @@ enum Verb {
     Rm(Rm),
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Secret) -> Outcome {
     let secrets = Objects::new(globals, ObjectKind::Secret)?;
     match &verb.verb {

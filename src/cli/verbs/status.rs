@@ -1,14 +1,14 @@
-//! `jaco status`: deployments, replicas, routes and certificates as they are.
+//! `jaco status`: the current state of deployments, replicas, routes and certificates.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{Table, notice, print, short_id, show, state, yaml};
-use crate::cli::stream::each;
+use crate::cli::stream::for_each_item;
 use crate::cli::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{CertificateView, DeploymentRow, ReplicaRow, StatusView};
 use std::collections::BTreeMap;
 
-/// show deployments, replicas, routes and certificates as they are
+/// show the status of deployments, replicas, routes and certificates
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "status")]
 pub(crate) struct Status {
@@ -18,22 +18,21 @@ pub(crate) struct Status {
     /// show every change until Ctrl-C
     #[argh(switch, short = 'w')]
     watch: bool,
-    /// stopped replicas as well
+    /// include stopped replicas
     #[argh(switch)]
     all: bool,
-    /// ask the leader first, so that nothing acknowledged before is missing
+    /// check with the leader, so that all acknowledged changes are included
     #[argh(switch)]
     consistent: bool,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Status) -> Outcome {
     let client = Client::new(globals)?;
     let call = Call::get("/v1/status").with_some("target", verb.target).with("all", verb.all);
     let call = call.with("consistent", verb.consistent);
     if !verb.watch {
         let mut view: StatusView = client.call(&call)?;
-        // An overview of many deployments waits for no other node.
+        // Fetching logs may wait for other nodes, so it is skipped for several deployments.
         if let [only] = view.deployments.as_mut_slice() {
             client.block_on(failed_revision::add_log_tail(&client, &mut only.failure));
         }
@@ -44,19 +43,19 @@ pub(crate) fn run(globals: &Globals, verb: Status) -> Outcome {
         return Ok(0);
     }
     let mut first = true;
-    each(&client, &call.with("watch", true), |view: StatusView| {
+    for_each_item(&client, &call.with("watch", true), |view: StatusView| {
         snapshot(globals, &view, first);
         first = false;
     })
 }
 
-/// One snapshot of a watch.
+/// Prints one update of `--watch`.
 fn snapshot(globals: &Globals, view: &StatusView, first: bool) {
     match globals.output {
         Format::Json => show(globals, view, String::new),
         Format::Yaml => print(&format!("---\n{}", yaml(view))),
         Format::Table if globals.redraws() => {
-            // From the top left, each line cleared to its end, then what is left of the last one.
+            // Overwrite from the top left and erase the leftovers, which avoids flicker.
             let clear = if first { "\u{1b}[2J" } else { "" };
             let lines = text(globals, view).replace('\n', "\u{1b}[K\n");
             print(&format!("{clear}\u{1b}[H{lines}\u{1b}[J"));
@@ -68,7 +67,7 @@ fn snapshot(globals: &Globals, view: &StatusView, first: bool) {
     }
 }
 
-/// The tables, each under its name.
+/// Renders each table under its title.
 fn text(globals: &Globals, view: &StatusView) -> String {
     let width = globals.width();
     let mut deployments =
@@ -127,7 +126,7 @@ fn certs(globals: &Globals, rows: &[CertificateView]) -> Table {
     table
 }
 
-/// Why there is no newer certificate and when that may change, or whose certificate serves.
+/// Formats the REASON column: the covering wildcard, the last error and the next attempt.
 fn certificate_reason(row: &CertificateView) -> String {
     let wildcard = row.served_by.as_ref().map(|wildcard| format!("served by {wildcard}"));
     let next = row.next_attempt_at.as_ref().map(|at| format!("; next attempt at {at}"));
@@ -135,7 +134,7 @@ fn certificate_reason(row: &CertificateView) -> String {
     [wildcard, error].into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-/// What certificates need somebody for.
+/// Returns a warning for each certificate that needs attention.
 pub(super) fn alarms(certs: &[CertificateView]) -> impl Iterator<Item = String> {
     certs.iter().filter_map(|row| {
         let alarm = row.alarm.as_ref()?;
@@ -159,7 +158,7 @@ fn deployment(globals: &Globals, row: &DeploymentRow) -> [String; 6] {
     ]
 }
 
-/// The reason first and by itself, then the other details by name.
+/// Formats the bare reason first, then the other details as `key=value`.
 fn details(details: &BTreeMap<String, String>) -> String {
     let reason = details.get("reason").cloned();
     let others = details.iter().filter(|(key, _)| *key != "reason");
@@ -178,7 +177,7 @@ fn replica(globals: &Globals, row: &ReplicaRow) -> [String; 6] {
     ]
 }
 
-/// `<code>`, `<code> (exit N)` or `<code>: <message>`.
+/// Formats `<code>`, `<code> (exit N)` or `<code>: <message>`.
 pub(super) fn reason(
     code: Option<&str>,
     message: Option<&str>,
@@ -232,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_stand_under_their_names() {
+    fn tables_have_titles() {
         assert_eq!(
             text(&Globals::plain(), &view()),
             "\

@@ -1,12 +1,12 @@
-//! `jaco up`: an apply and the logs in the foreground, with a daemon of its own if the host has none.
+//! `jaco up`: applies a project and follows its logs in the foreground. It embeds a daemon if this
+//! host is not a cluster member.
 
 mod embedded;
 
-use super::apply::Apply;
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::manifest::{Checked, accept};
+use crate::cli::manifest::{Checked, InputFlags, load_valid};
 use crate::cli::output::{notice, print};
-use crate::cli::progress::{Wanted, follow, limit};
+use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Failure, Globals, Outcome};
 use crate::cli::{build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -25,10 +25,10 @@ pub(crate) struct Up {
     /// directory, compose file or jaco.yaml (default: .)
     #[argh(positional, arg_name = "PATH")]
     path: Option<String>,
-    /// leave the containers running at the end
+    /// leave the containers running on exit
     #[argh(switch)]
     keep: bool,
-    /// where the state is kept (default: below $XDG_STATE_HOME/jaco/up)
+    /// state directory (default: below $XDG_STATE_HOME/jaco/up)
     #[argh(option)]
     data_dir: Option<PathBuf>,
     /// start from empty state
@@ -37,20 +37,20 @@ pub(crate) struct Up {
     /// build the images of services with `build` first
     #[argh(switch)]
     build: bool,
-    /// take over the volumes that docker compose left
+    /// reuse the volumes that docker compose created
     #[argh(switch)]
     adopt_volumes: bool,
-    /// leave the volumes of docker compose alone
+    /// create new volumes instead of reusing those of docker compose
     #[argh(switch)]
     new_volumes: bool,
 }
 
-/// Longest time for the removal of the containers at the end.
-const STOP_LIMIT: Millis = Millis::secs(300);
+/// Maximum wait for the removal of the containers on exit.
+const STOP_TIMEOUT: Millis = Millis::secs(300);
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
-    let checked = accept(globals, &Apply::of(verb.path.clone()))?;
+    let checked =
+        load_valid(globals, &InputFlags { path: verb.path.clone(), ..InputFlags::default() })?;
     let client = Client::new(globals)?;
     super::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(&verb, &checked.loaded.compose_dir)?;
@@ -59,59 +59,60 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
     }
     let session = Session { verb, dir, checked };
     if has_member(&client)? {
-        return session.in_cluster(globals, &client);
+        return session.run_in_cluster(globals, &client);
     }
-    session.alone(globals)
+    session.run_embedded(globals)
 }
 
-/// Returns whether a cluster member runs on this host: a second one would fight with it over the
-/// packet filter.
+/// Returns true if a cluster member runs on this host. A second member would overwrite its firewall
+/// rules.
 fn has_member(client: &Client) -> Result<bool, Failure> {
-    match client.look::<ClusterView>(&Call::get("/v1/cluster")) {
+    match client.call_once::<ClusterView>(&Call::get("/v1/cluster")) {
         Ok(cluster) => Ok(cluster.initialized),
         Err(Failure::Fault(body)) if body.error.code == ErrorCode::Unreachable => Ok(false),
         Err(failure) => Err(failure),
     }
 }
 
-/// A project, from its first container to its last.
+/// One run of `jaco up`, from the apply to the cleanup.
 struct Session {
     verb: Up,
-    /// The directory of its state.
+    /// The state directory.
     dir: PathBuf,
     checked: Checked,
 }
 
 impl Session {
-    /// Runs it with a daemon of its own.
-    fn alone(&self, globals: &Globals) -> Outcome {
+    /// Runs the project on an embedded daemon.
+    fn run_embedded(&self, globals: &Globals) -> Outcome {
         if self.verb.fresh {
-            empty(&self.dir)?;
+            clear_state(&self.dir)?;
         }
         let config = embedded::config(&self.dir)?;
         let socket = config.unix_socket.clone();
         let daemon = Embedded::start(config)?;
         notice(globals, &format!("Socket: {} (jaco --socket {0} …)", socket.display()));
-        notice(globals, "One node: no mesh; the packet filter keeps networks apart.");
+        notice(globals, "One node: no mesh; the firewall isolates the networks.");
         let globals = globals.at(socket);
         let client = Client::new(&globals)?;
         let run = || {
             wait_for_engine(&client)?;
             let applied = self.apply(&globals, &client)?;
-            self.attend(&globals, &client, applied.revision)
+            self.follow_until_interrupt(&globals, &client, applied.revision)
         };
         let outcome = run();
+        // Clean up after a failure too, and before the daemon stops.
         let removed = self.end(&globals, &client);
         daemon.stop();
         removed.and(outcome)
     }
 
-    /// Runs it in the cluster that this host belongs to.
-    fn in_cluster(&self, globals: &Globals, client: &Client) -> Outcome {
+    /// Runs the project in the cluster that this host belongs to.
+    fn run_in_cluster(&self, globals: &Globals, client: &Client) -> Outcome {
         let name = &self.checked.documents.name;
-        let kept = Kept::of(&self.dir);
-        if let Some(applied_at) = latest(client, name)? {
-            if !kept.is(&applied_at) {
+        let ownership = OwnershipFile::of(&self.dir);
+        if let Some(applied_at) = last_applied_at(client, name)? {
+            if !ownership.is(&applied_at) {
                 let message = format!("{name} runs in this host's cluster already");
                 return Err(Fault::new(ErrorCode::AlreadyExists, message)
                     .with("deployment", name)
@@ -122,13 +123,16 @@ impl Session {
                 remove(globals, client, name)?;
             }
         }
-        notice(globals, &format!("Runs in this host's cluster, by {}", globals.socket.display()));
+        notice(
+            globals,
+            &format!("Runs in this host's cluster, through {}", globals.socket.display()),
+        );
         let run = || {
             let applied = self.apply(globals, client)?;
-            if let Some(applied_at) = latest(client, name)? {
-                kept.write(&applied_at)?;
+            if let Some(applied_at) = last_applied_at(client, name)? {
+                ownership.write(&applied_at)?;
             }
-            self.attend(globals, client, applied.revision)
+            self.follow_until_interrupt(globals, client, applied.revision)
         };
         let outcome = run();
         self.end(globals, client).and(outcome)
@@ -148,17 +152,18 @@ impl Session {
         Ok(applied)
     }
 
-    /// Follows the change, then the logs until Ctrl-C.
-    fn attend(&self, globals: &Globals, client: &Client, revision: u64) -> Outcome {
+    /// Follows the rollout, then the logs until Ctrl-C.
+    fn follow_until_interrupt(&self, globals: &Globals, client: &Client, revision: u64) -> Outcome {
         let name = &self.checked.documents.name;
-        let wanted = Wanted {
+        let wanted = WaitSpec {
             deployment: name.to_owned(),
             service: None,
             revision: Some(revision),
             goal: WaitFor::Active,
-            limit: limit("10m")?,
+            limit: parse_timeout("10m")?,
         };
         let ended = match follow(globals, client, &wanted) {
+            // Ctrl-C during the rollout is a normal exit.
             Err(Failure::Silent(_)) => return Ok(0),
             other => other?,
         };
@@ -174,6 +179,7 @@ impl Session {
         })
     }
 
+    //~ clean_up
     fn end(&self, globals: &Globals, client: &Client) -> Result<(), Failure> {
         if self.verb.keep {
             return Ok(());
@@ -182,11 +188,11 @@ impl Session {
     }
 }
 
-/// The time of a deployment's last apply; `None` when there is none of that name.
-fn latest(client: &Client, name: &str) -> Result<Option<String>, Failure> {
+/// Returns the time of a deployment's last apply, or `None` if it does not exist.
+fn last_applied_at(client: &Client, name: &str) -> Result<Option<String>, Failure> {
     let call = Call::get(format!("/v1/deployments/{}/history", escape(name)));
     match client.call::<Vec<RevisionView>>(&call) {
-        Ok(revisions) => Ok(revisions.into_iter().next().map(|latest| latest.applied_at)),
+        Ok(revisions) => Ok(revisions.into_iter().next().map(|newest| newest.applied_at)),
         Err(failure) => match failure.fault().map(|fault| fault.code) {
             Some(ErrorCode::DeploymentNotFound) => Ok(None),
             _ => Err(failure),
@@ -194,13 +200,13 @@ fn latest(client: &Client, name: &str) -> Result<Option<String>, Failure> {
     }
 }
 
-/// The note of which deployment in the cluster is this project's: one that it left there, by
-/// `--keep` or because it was killed, may be taken over and removed.
-struct Kept(PathBuf);
+/// A file with the time of this project's last apply. It identifies a deployment that an earlier
+/// `jaco up` left behind (`--keep`, or killed), which may be taken over and removed.
+struct OwnershipFile(PathBuf);
 
-impl Kept {
-    fn of(dir: &Path) -> Kept {
-        Kept(dir.join("applied_at"))
+impl OwnershipFile {
+    fn of(dir: &Path) -> OwnershipFile {
+        OwnershipFile(dir.join("applied_at"))
     }
 
     fn is(&self, applied_at: &str) -> bool {
@@ -224,7 +230,7 @@ async fn follow_logs(client: &Client, name: &str) -> Outcome {
     Ok(0)
 }
 
-/// The embedded daemon answers before its engine does.
+/// Waits up to 10 s for the node to be ready. The API is up before the engine is connected.
 fn wait_for_engine(client: &Client) -> Result<(), Failure> {
     let ready = |view: &serde_json::Value| {
         let mut nodes = view["nodes"].as_array().into_iter().flatten();
@@ -243,7 +249,7 @@ fn wait_for_engine(client: &Client) -> Result<(), Failure> {
         .into())
 }
 
-/// Stops and removes the containers; volumes and state stay. A second Ctrl-C ends it at once.
+/// Stops and removes the containers, keeping volumes and state. A second Ctrl-C ends the wait.
 fn remove(globals: &Globals, client: &Client, name: &str) -> Result<(), Failure> {
     notice(globals, "Stopping and removing the containers…");
     let call = Call::delete(format!("/v1/deployments/{}", escape(name)));
@@ -255,37 +261,31 @@ fn remove(globals: &Globals, client: &Client, name: &str) -> Result<(), Failure>
         }
         Err(failure) => return Err(failure),
     }
-    let wanted = Wanted {
-        deployment: name.to_owned(),
-        service: None,
-        revision: None,
-        goal: WaitFor::Deleted,
-        limit: STOP_LIMIT,
-    };
+    let wanted = WaitSpec::new(name, WaitFor::Deleted, STOP_TIMEOUT);
     let ended = follow(globals, client, &wanted)?;
     ended.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// `$XDG_STATE_HOME/jaco/up/<directory>`: one state per project directory.
+/// Returns the project's state directory, by default `$XDG_STATE_HOME/jaco/up/<directory>`.
 fn state_dir(verb: &Up, project: &Path) -> Result<PathBuf, Failure> {
     if let Some(dir) = &verb.data_dir {
         return std::path::absolute(dir).map_err(|error| Failure::usage(error.to_string()));
     }
     let home = || std::env::var("HOME").map(|home| format!("{home}/.local/state"));
     let base = std::env::var("XDG_STATE_HOME").or_else(|_| home()).map_err(|_| {
-        Failure::usage("neither XDG_STATE_HOME nor HOME is set; name a place with --data-dir")
+        Failure::usage("neither XDG_STATE_HOME nor HOME is set; set a directory with --data-dir")
     })?;
     let name = project.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = jaco_model::name::normalise_deployment_name(&name.unwrap_or_default());
-    // Two projects may have directories of one name; the digest keeps them apart.
+    // The digest of the full path distinguishes projects with the same directory name.
     let digest = Sha256::digest(project.as_os_str().as_encoded_bytes());
     let digest: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     let name = name.map_or_else(|| digest.clone(), |name| format!("{name}-{digest}"));
     Ok(PathBuf::from(base).join("jaco/up").join(name))
 }
 
-/// Forgets everything that an earlier `jaco up` knew; its volumes stay in Docker.
-fn empty(dir: &Path) -> Result<(), Failure> {
+/// Deletes the state of an earlier `jaco up`. Its volumes remain in Docker.
+fn clear_state(dir: &Path) -> Result<(), Failure> {
     match std::fs::remove_dir_all(dir) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,14 +1,15 @@
-//! `jaco validate`: check the files without a server.
+//! `jaco validate`: checks the files; no daemon is required.
 
 use crate::cli::manifest::{InputFlags, Rules, check, input_flags};
-use crate::cli::output::{Table, complain, notice, print, show};
+use crate::cli::output::{Table, eprint_line, notice, print, show};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_manifest::{Field, Problem, Problems};
 use jaco_model::Fault;
 use serde::Serialize;
 
-/// check the files, by the cluster's rules if a daemon answers; -v lists what becomes of every field
+/// check the files, against the cluster's rules if a daemon runs; -v shows how each field is
+/// treated
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "validate")]
 pub(crate) struct Validate {
@@ -33,15 +34,15 @@ pub(crate) struct Validate {
     /// variable for interpolation: KEY=VALUE, or KEY from the environment
     #[argh(option)]
     env: Vec<String>,
-    /// warnings are errors
+    /// treat warnings as errors
     #[argh(switch)]
     strict: bool,
-    /// make routes from labels for Traefik, Caddy or nginx-proxy
+    /// derive routes from labels for Traefik, Caddy or nginx-proxy
     #[argh(switch)]
     routes_from_labels: bool,
 }
 
-/// The verb's JSON.
+/// JSON output of `validate`.
 #[derive(Debug, Default, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(super) struct Report {
@@ -52,7 +53,7 @@ pub(super) struct Report {
     not_in_this_version: Vec<Fault>,
 }
 
-/// What becomes of one field.
+/// The treatment of one manifest field.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 struct FieldRow {
@@ -63,12 +64,11 @@ struct FieldRow {
     line: u32,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
     let flags = input_flags!(verb);
     let report = report(globals, &flags);
     if globals.output == Format::Table {
-        tell(globals, &report);
+        print_report(globals, &report);
     } else {
         show(globals, &report, String::new);
     }
@@ -96,10 +96,10 @@ fn report(globals: &Globals, flags: &InputFlags) -> Report {
     }
     let valid = problems.errors.is_empty();
     if valid && globals.output == Format::Table && !globals.quiet {
-        // An overlay is a file of its own; a compose file from standard input is called `-`.
+        // A compose file from standard input is listed as `-`.
         let files = checked.loaded.compose_files.iter().chain(&checked.loaded.overlay_file);
         for file in files {
-            print(&format!("{}: ok\n", shown(&file.display().to_string())));
+            print(&format!("{}: ok\n", relative_path(&file.display().to_string())));
         }
     }
     let rows = checked.outcome.fields.iter().map(|field| row(problems, field));
@@ -112,8 +112,8 @@ fn report(globals: &Globals, flags: &InputFlags) -> Report {
     }
 }
 
-/// A path below the working directory without it.
-fn shown(path: &str) -> String {
+/// Makes a path relative to the working directory if it lies below it.
+fn relative_path(path: &str) -> String {
     let here = std::env::current_dir().map(|dir| format!("{}/", dir.display()));
     let here = here.unwrap_or_default();
     path.strip_prefix(&here).unwrap_or(path).to_owned()
@@ -133,17 +133,17 @@ fn row(problems: &Problems, field: &Field) -> FieldRow {
     }
 }
 
-/// The report for people: faults and warnings in one form, and with `-v` all fields.
-fn tell(globals: &Globals, report: &Report) {
+/// Prints errors and warnings as text, and with `-v` a table of all fields.
+fn print_report(globals: &Globals, report: &Report) {
     for fault in &report.errors {
-        complain(&format!("error: {}", fault.message));
+        eprint_line(&format!("error: {}", fault.message));
     }
     if !globals.quiet {
         for fault in &report.warnings {
-            complain(&format!("warning: {}", fault.message));
+            eprint_line(&format!("warning: {}", fault.message));
         }
         for fault in &report.not_in_this_version {
-            complain(&format!("not in this version: {}", fault.message));
+            eprint_line(&format!("not in this version: {}", fault.message));
         }
     }
     if globals.verbose {

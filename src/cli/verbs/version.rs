@@ -1,4 +1,4 @@
-//! `jaco version`: what this binary is, and what answers.
+//! `jaco version`: prints the versions of this binary and the daemon.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::show;
@@ -10,17 +10,16 @@ use jaco_model::view::VersionView;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "version")]
 pub(crate) struct Version {
-    /// ask the daemon as well
+    /// also query the daemon
     #[argh(switch)]
     full: bool,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Version) -> Outcome {
     let mut view = crate::version::view();
     if verb.full {
         let client = Client::new(globals)?;
-        // A daemon that is not there has no version; that is no reason to fail.
+        // The client's version is still printed if the daemon is unreachable.
         let server = client.call::<VersionView>(&Call::get("/v1/version"));
         view.server_version = server.ok().map(|server| server.version);
     }

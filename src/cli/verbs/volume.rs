@@ -1,14 +1,14 @@
-//! `jaco volume`: the data that nodes hold.
+//! `jaco volume`: lists and removes named volumes.
 
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::show;
-use crate::cli::verbs::apply::confirm_removal;
+use crate::cli::prompt::confirm_removal;
 use crate::cli::verbs::get;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::RemovedVolumeView;
 
-/// look at named volumes, remove those that nothing uses
+/// list named volumes and remove unused ones
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "volume")]
 pub(crate) struct Volume {
@@ -28,19 +28,18 @@ enum Verb {
 #[argh(subcommand, name = "ls")]
 struct Ls {}
 
-/// remove a volume with its data, or give up one that went with a removed node
+/// remove a volume and its data, or forget a volume of a removed node
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rm")]
 struct Rm {
     /// name, as `volume ls` shows it
     #[argh(positional, arg_name = "VOLUME")]
     name: String,
-    /// only that of this host, where several have one
+    /// the node to remove it from, if several nodes have this volume
     #[argh(option)]
     node: Option<String>,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Volume) -> Outcome {
     match &verb.verb {
         Verb::Ls(Ls {}) => get::volumes(globals, &Client::new(globals)?),
@@ -52,7 +51,7 @@ fn remove(globals: &Globals, verb: &Rm) -> Outcome {
     confirm_removal(globals, "volume rm", &format!("the data in {}", verb.name))?;
     let client = Client::new(globals)?;
     let call = Call::delete(format!("/v1/volumes/{}", escape(&verb.name)));
-    let gone: RemovedVolumeView = client.call(&call.with_some("node", verb.node.as_ref()))?;
-    show(globals, &gone, || format!("Removed volume {} of {}\n", gone.name, gone.host));
+    let removed: RemovedVolumeView = client.call(&call.with_some("node", verb.node.as_ref()))?;
+    show(globals, &removed, || format!("Removed volume {} of {}\n", removed.name, removed.host));
     Ok(0)
 }

@@ -1,15 +1,15 @@
-//! `jaco wait`: until a deployment is where it should be.
+//! `jaco wait`: blocks until a deployment reaches a condition.
 
 use crate::cli::client::Client;
 use crate::cli::output::{print, show};
-use crate::cli::progress::{Wanted, follow, limit};
+use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::ErrorCode;
 use jaco_model::view::WaitFor;
 use serde::Serialize;
 
-/// wait until a deployment or one of its services is where it should be
+/// wait until a deployment or service reaches a condition
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "wait")]
 pub(crate) struct Wait {
@@ -19,15 +19,15 @@ pub(crate) struct Wait {
     /// active, running, healthy, completed, deleted or revision=N (default: active)
     #[argh(option, long = "for", default = "String::from(\"active\")")]
     condition: String,
-    /// longest wait; 0 is none (default: 10m)
+    /// time to wait; 0 waits forever (default: 10m)
     #[argh(option, default = "String::from(\"10m\")")]
     timeout: String,
 }
 
-/// The verb's JSON; `state` has an older name beside it.
+/// JSON output of `wait`. `status` is the older name of `state`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
-pub(super) struct Waited {
+pub(super) struct WaitReport {
     target: String,
     condition: String,
     reached: bool,
@@ -36,23 +36,22 @@ pub(super) struct Waited {
     code: Option<ErrorCode>,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
     let (goal, revision) = condition(&verb.condition)?;
     let (deployment, service) = match verb.target.split_once('/') {
         Some((deployment, service)) => (deployment, Some(service.to_owned())),
         None => (verb.target.as_str(), None),
     };
-    let wanted = Wanted {
+    let wanted = WaitSpec {
         deployment: deployment.to_owned(),
         service,
         revision,
         goal,
-        limit: limit(&verb.timeout)?,
+        limit: parse_timeout(&verb.timeout)?,
     };
     let client = Client::new(globals)?;
     let ended = follow(globals, &client, &wanted)?;
-    let answer = Waited {
+    let response = WaitReport {
         target: verb.target.clone(),
         condition: verb.condition.clone(),
         reached: ended.error.is_none(),
@@ -64,12 +63,12 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
     match (globals.output, ended.error) {
         (Format::Table, Some(error)) => return Err(error.into()),
         (Format::Table, None) => print(&format!("{}: {}\n", verb.target, ended.status)),
-        (Format::Json | Format::Yaml, _) => show(globals, &answer, String::new),
+        (Format::Json | Format::Yaml, _) => show(globals, &response, String::new),
     }
     if code == 0 { Ok(0) } else { Err(Failure::Silent(code)) }
 }
 
-/// Reads `--for`.
+/// Parses `--for`.
 fn condition(text: &str) -> Result<(WaitFor, Option<u64>), Failure> {
     let goal = match text {
         "active" => WaitFor::Active,

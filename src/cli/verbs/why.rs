@@ -1,4 +1,4 @@
-//! `jaco why`: the links between what is wanted and what is, with the first that is broken.
+//! `jaco why`: prints a chain of checks and highlights the first that fails.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::show;
@@ -6,10 +6,10 @@ use crate::cli::{Failure, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
 
-/// Words before a subject that say what it is.
+/// Keywords that select the kind of subject.
 pub(super) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", "route"];
 
-/// explain a replica, a node, a name, a path, a route or a certificate, link by link
+/// diagnose a replica, node, DNS name, network path, route or certificate step by step
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(
     subcommand,
@@ -22,17 +22,16 @@ pub(super) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", 
     example = "{command_name} cert shop.example.com"
 )]
 pub(crate) struct Why {
-    /// a replica, node or domain; or: name NAME, path FROM TO, node HOST, route DOMAIN[/PATH], cert
-    /// DOMAIN. FROM and TO are replicas, TO also
-    /// an IPv4 address, with :PORT or :PORT/udp if wanted
+    /// a replica, node or domain; or one of: name NAME, path FROM TO, node HOST, route
+    /// DOMAIN[/PATH], cert DOMAIN. FROM and TO are replicas; TO may also be an IPv4 address and may
+    /// end in :PORT or :PORT/udp
     #[argh(positional, arg_name = "SUBJECT")]
     words: Vec<String>,
-    /// the replica that asks for the name
+    /// the replica that resolves the name or opens the connection
     #[argh(option)]
     from: Option<String>,
 }
 
-/// Runs the verb.
 pub(crate) fn run(globals: &Globals, verb: &Why) -> Outcome {
     let question = question(&verb.words, verb.from.as_deref())?;
     let client = Client::new(globals)?;
@@ -50,19 +49,19 @@ pub(crate) fn run(globals: &Globals, verb: &Why) -> Outcome {
     Ok(0)
 }
 
-/// What is asked; `<deployment>/<service>` stands for a replica everywhere.
+/// Parses the arguments. `<deployment>/<service>` is accepted wherever a replica is.
 fn question(words: &[String], from: Option<&str>) -> Result<WhyQuestion, Failure> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let some = |text: &str| Some(text.to_owned());
     let mut question = WhyQuestion { from: from.map(str::to_owned), ..WhyQuestion::default() };
     match (words.as_slice(), from) {
         (["name", name], Some(_)) => question.name = some(name),
-        // The asker may stand where that of a path stands.
-        (["name", name, asker], None) => {
-            (question.name, question.from) = (some(name), some(asker));
+        // As for `path`, the source may be positional instead of `--from`.
+        (["name", name, source], None) => {
+            (question.name, question.from) = (some(name), some(source));
         }
         (["name", _], None) => {
-            return Err(Failure::usage("a name is seen from somewhere: --from REPLICA"));
+            return Err(Failure::usage("why name needs --from REPLICA"));
         }
         (["path", to], Some(_)) => question.to = some(to),
         (["path", source, to], None) => {
@@ -75,15 +74,15 @@ fn question(words: &[String], from: Option<&str>) -> Result<WhyQuestion, Failure
         ([subject], None) if !KINDS.contains(subject) => question.subject = some(subject),
         _ => {
             return Err(Failure::usage(
-                "ask for REPLICA, DOMAIN, node HOST, name NAME --from REPLICA, path FROM TO[:PORT], \
-                 route DOMAIN[/PATH], or cert DOMAIN",
+                "expected REPLICA, DOMAIN, node HOST, name NAME --from REPLICA, path FROM \
+                 TO[:PORT], route DOMAIN[/PATH], or cert DOMAIN",
             ));
         }
     }
     Ok(question)
 }
 
-/// The answer, the links in order, and what to do about the first that is broken.
+/// Formats the summary, the steps in order, and the hint for the first failure.
 fn text(globals: &Globals, view: &WhyView) -> String {
     let mut text = format!("{} {}: {}\n", view.kind, view.subject, view.summary);
     let width = view.chain.iter().map(|link| link.step.len()).max().unwrap_or_default();
@@ -105,7 +104,7 @@ fn text(globals: &Globals, view: &WhyView) -> String {
     text
 }
 
-/// A mark before a link: the first broken one stands out.
+/// Returns the marker for a step. The first failure is highlighted.
 fn mark(globals: &Globals, link: &WhyStep, is_first: bool) -> String {
     let (mark, colour) = match (link.ok, is_first) {
         (true, _) => ("   ok  ", 32),
@@ -122,8 +121,8 @@ fn mark(globals: &Globals, link: &WhyStep, is_first: bool) -> String {
 mod tests {
     use super::*;
 
-    /// The query of a command line, or why there is none.
-    fn asked(line: &str) -> String {
+    /// Returns the parsed query as JSON, or the error message.
+    fn parsed(line: &str) -> String {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let verb = match Why::from_args(&["why"], &words) {
@@ -150,13 +149,13 @@ mod tests {
             ("path shop-web-0 shop-db-0:5432", r#"{"from":"shop-web-0","to":"shop-db-0:5432"}"#),
             ("path --from shop-web-0 10.0.0.1", r#"{"from":"shop-web-0","to":"10.0.0.1"}"#),
         ] {
-            assert_eq!(asked(typed), query, "{typed}");
+            assert_eq!(parsed(typed), query, "{typed}");
         }
     }
 
     #[test]
-    fn half_a_question_is_refused() {
-        assert!(asked("name db").contains("--from"));
+    fn an_incomplete_question_is_rejected() {
+        assert!(parsed("name db").contains("--from"));
         for typed in [
             "",
             "path",
@@ -168,7 +167,7 @@ mod tests {
             "shop-web-0 shop-db-0",
             "a --from b",
         ] {
-            assert!(asked(typed).starts_with("ask for REPLICA"), "{typed}: {}", asked(typed));
+            assert!(parsed(typed).starts_with("expected REPLICA"), "{typed}: {}", parsed(typed));
         }
     }
 

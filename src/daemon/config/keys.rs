@@ -1,6 +1,6 @@
-//! Every key of jacod.yaml: its kind, its default, and whether this version uses it.
+//! The table of all jacod.yaml keys with their types and defaults.
 
-/// What a key's value may be.
+/// The type and allowed range of a value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
     /// `true` or `false`.
@@ -13,7 +13,7 @@ pub(super) enum Kind {
     Enum(&'static [&'static str]),
     /// A duration within a range, in milliseconds.
     Duration(u64, u64),
-    /// A size; stands for bytes.
+    /// A size in bytes.
     Size,
     /// An absolute path.
     Path,
@@ -25,11 +25,11 @@ pub(super) enum Kind {
     Name,
     /// `host:port`.
     HostPort,
-    /// An address of this host or of a private network, with a port.
+    /// A loopback or private address with a port.
     PrivatePort,
     /// A list of `address:port` to listen on.
     Listeners,
-    /// An IPv4 prefix between the lengths.
+    /// An IPv4 prefix whose length is within a range.
     Cidr(u8, u8),
     /// A list of prefixes or addresses, of IPv4 or IPv6.
     Cidrs,
@@ -39,9 +39,9 @@ pub(super) enum Kind {
     Ports,
     /// A list of absolute paths that are not system directories.
     BindPaths,
-    /// Any list of texts.
+    /// A list of strings.
     List,
-    /// A map of texts.
+    /// A map of strings.
     Map,
     /// A level, or a map of subsystem to level.
     Levels,
@@ -51,16 +51,15 @@ pub(super) enum Kind {
     Providers,
 }
 
-/// One key.
+/// The definition of one configuration key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Key {
-    /// With dots between the parts.
+    /// Dotted path, such as `ingress.enabled`.
     pub(super) path: &'static str,
-    /// What its value may be.
     pub(super) kind: Kind,
-    /// Its default, as it would be written.
+    /// The default in its text form.
     pub(super) default: &'static str,
-    /// Whether this version does anything with it.
+    /// False for reserved keys, which are validated but have no effect.
     pub(super) used: bool,
 }
 
@@ -68,7 +67,7 @@ const fn used(path: &'static str, kind: Kind, default: &'static str) -> Key {
     Key { path, kind, default, used: true }
 }
 
-const fn later(path: &'static str, kind: Kind, default: &'static str) -> Key {
+const fn reserved(path: &'static str, kind: Kind, default: &'static str) -> Key {
     Key { path, kind, default, used: false }
 }
 
@@ -76,7 +75,7 @@ const MIN: u64 = 60_000;
 const HOUR: u64 = 60 * MIN;
 const DAY: u64 = 24 * HOUR;
 
-/// All keys, by path.
+/// All keys, sorted by path.
 pub(super) const KEYS: &[Key] = &[
     used("acme_ca", Kind::Text, ""),
     used("acme_ca_root", Kind::Path, ""),
@@ -89,32 +88,32 @@ pub(super) const KEYS: &[Key] = &[
     used("admission.bind_paths", Kind::BindPaths, "/srv,/mnt,/media"),
     used("admission.require_label", Kind::Bool, "false"),
     used("advertise_addr", Kind::Text, ""),
-    later("audit.file", Kind::Path, ""),
-    later("audit.max_age", Kind::Duration(DAY, 365 * DAY), "30d"),
-    later("audit.max_events", Kind::Int(1_000, 50_000), "10000"),
+    reserved("audit.file", Kind::Path, ""),
+    reserved("audit.max_age", Kind::Duration(DAY, 365 * DAY), "30d"),
+    reserved("audit.max_events", Kind::Int(1_000, 50_000), "10000"),
     used("auto_feature_level", Kind::Bool, "true"),
-    later("backup.dir", Kind::Path, ""),
-    later("backup.keep", Kind::Int(1, 1_000), "7"),
-    later("backup.recipients", Kind::List, ""),
-    later("backup.schedule", Kind::Text, ""),
+    reserved("backup.dir", Kind::Path, ""),
+    reserved("backup.keep", Kind::Int(1, 1_000), "7"),
+    reserved("backup.recipients", Kind::List, ""),
+    reserved("backup.schedule", Kind::Text, ""),
     used("block_prefix", Kind::Int(22, 28), "26"),
-    later("cert.node_ttl", Kind::Duration(DAY, 365 * DAY), "90d"),
+    reserved("cert.node_ttl", Kind::Duration(DAY, 365 * DAY), "90d"),
     used("cluster_addr", Kind::HostPort, "0.0.0.0:7001"),
-    later("dashboard", Kind::Bool, "true"),
+    reserved("dashboard", Kind::Bool, "true"),
     used("data_dir", Kind::Path, "/var/lib/jaco"),
-    later("dns.forwarder_timeout", Kind::Duration(0, 10_000), "2s"),
+    reserved("dns.forwarder_timeout", Kind::Duration(0, 10_000), "2s"),
     used("dns.forwarders", Kind::Addresses, ""),
-    later("dns.ttl", Kind::Duration(0, 5_000), "5s"),
+    reserved("dns.ttl", Kind::Duration(0, 5_000), "5s"),
     used("docker_host", Kind::UnixUrl, "unix:///var/run/docker.sock"),
-    later("generic_resources", Kind::List, ""),
+    reserved("generic_resources", Kind::List, ""),
     used("history_limit", Kind::Int(1, 50), "10"),
-    later("image_gc.enabled", Kind::Bool, "true"),
-    later("image_gc.foreign", Kind::Bool, "false"),
-    later("image_gc.high", Kind::Int(1, 100), "85"),
-    later("image_gc.low", Kind::Int(1, 100), "75"),
-    later("image_gc.min_age", Kind::Duration(0, 365 * DAY), "24h"),
-    later("image_store.enabled", Kind::Bool, "true"),
-    later("image_store.max_size", Kind::Size, "20GiB"),
+    reserved("image_gc.enabled", Kind::Bool, "true"),
+    reserved("image_gc.foreign", Kind::Bool, "false"),
+    reserved("image_gc.high", Kind::Int(1, 100), "85"),
+    reserved("image_gc.low", Kind::Int(1, 100), "75"),
+    reserved("image_gc.min_age", Kind::Duration(0, 365 * DAY), "24h"),
+    reserved("image_store.enabled", Kind::Bool, "true"),
+    reserved("image_store.max_size", Kind::Size, "20GiB"),
     used("ingress.access_log", Kind::Enum(&["off", "errors", "all"]), "errors"),
     used("ingress.access_log_file", Kind::Path, ""),
     used("ingress.connections_per_client", Kind::Int(0, u32::MAX as u64), "0"),
@@ -138,8 +137,8 @@ pub(super) const KEYS: &[Key] = &[
     used("node_labels", Kind::Map, "{}"),
     used("node_name", Kind::Name, ""),
     used("node_status_interval", Kind::Duration(0, 5 * MIN), "30s"),
-    later("otlp.endpoint", Kind::Text, ""),
-    later("otlp.sample", Kind::Number(0.0, 1.0), "1"),
+    reserved("otlp.endpoint", Kind::Text, ""),
+    reserved("otlp.sample", Kind::Number(0.0, 1.0), "1"),
     used("raft_tick", Kind::Duration(50, 500), "100ms"),
     used("rebalance", Kind::Enum(&["auto", "off"]), "auto"),
     used("reschedule_grace", Kind::Duration(0, DAY), "0s"),
@@ -147,7 +146,7 @@ pub(super) const KEYS: &[Key] = &[
     used("reserved.memory", Kind::Size, "0"),
     used("socket_group", Kind::Text, "jaco"),
     used("unix_socket", Kind::Socket, "/var/run/jaco/jaco.sock"),
-    later("voter_replace_after", Kind::Duration(30_000, DAY), "5m"),
+    reserved("voter_replace_after", Kind::Duration(30_000, DAY), "5m"),
     used("wg_port", Kind::Int(1, 65_535), "51820"),
     used("wireguard.endpoint", Kind::HostPort, ""),
     used("wireguard.mode", Kind::Enum(&["auto", "kernel", "userspace"]), "auto"),
@@ -155,12 +154,12 @@ pub(super) const KEYS: &[Key] = &[
     used("witness", Kind::List, ""),
 ];
 
-/// One key by its path.
 pub(super) fn find(path: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.path == path)
 }
 
-/// The key that an environment variable sets: `JACO_IPAM_POOL` or one of the fixed names.
+/// Returns the key that an environment variable such as `JACO_IPAM_POOL` sets. `JACO_SOCKET` and
+/// `JACO_LOG` are short aliases.
 pub(super) fn of_variable(name: &str) -> Option<&'static Key> {
     let rest = name.strip_prefix("JACO_")?;
     let path = match rest {
@@ -177,7 +176,7 @@ pub(super) fn of_variable(name: &str) -> Option<&'static Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::config::providers;
+    use crate::daemon::config::dns_providers;
     use std::collections::BTreeSet;
 
     #[test]
@@ -195,8 +194,8 @@ mod tests {
             }
             lines.insert(format!("{path}: {default:?} by default"));
         }
-        for (kind, own) in providers::OWN {
-            let keys = own.iter().chain(&providers::COMMON);
+        for (kind, own) in dns_providers::KEYS_BY_TYPE {
+            let keys = own.iter().chain(&dns_providers::COMMON_KEYS);
             lines.extend(keys.map(|key| format!("acme_dns.* of type {kind}: {key}")));
         }
         crate::interface::check("configuration.txt", lines);

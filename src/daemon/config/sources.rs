@@ -1,10 +1,10 @@
-//! Defaults, file and environment: read, checked with positions, merged by figment.
+//! Reads, validates and merges the configuration sources, tracking the origin of each value.
 
 use super::Config;
-use super::check;
+use super::cluster_settings::{self, Settings};
+use super::dns_providers;
 use super::keys::{self, KEYS, Key, Kind};
-use super::providers;
-use super::shared::{self, Settings};
+use super::parse;
 use figment::Figment;
 use figment::providers::Serialized;
 use figment::value::{Dict, Value};
@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 /// A configuration that passed every check.
 #[derive(Debug)]
 pub(crate) struct Loaded {
-    /// What the daemon uses.
     pub(crate) config: Config,
     /// Every key with its value and origin.
     pub(crate) effective: Vec<Effective>,
@@ -25,63 +24,65 @@ pub(crate) struct Loaded {
     pub(crate) warnings: Vec<String>,
 }
 
-/// One key as it took effect.
+/// The effective value of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(crate) struct Effective {
-    /// With dots between the parts.
+    /// Dotted path.
     pub(crate) key: &'static str,
-    /// As it would be written.
+    /// The value in its text form.
     pub(crate) value: String,
     /// `default`, `file:LINE`, `env:NAME` or `cluster`.
     pub(crate) origin: String,
 }
 
-/// Where values were found, by key.
+/// Collects the values that override defaults.
 #[derive(Default)]
-struct Found {
+struct Overrides {
+    /// Text form, origin and parsed value by key.
     values: BTreeMap<&'static str, (String, String, Value)>,
+    /// Line, column and message.
     faults: Vec<(u32, u32, String)>,
     warnings: Vec<String>,
 }
 
-/// Reads the configuration. A file that is not named and does not exist means defaults. What the
-/// cluster decided wins over both.
+/// Loads the configuration. Variables override the file, and `settings` override both. A missing
+/// file is an error only if it was named explicitly.
 ///
 /// # Errors
-/// All faults, one line each: `file:line:column: path: message`.
+/// Returns all errors, one line each: `file:line:column: path: message`.
 pub(crate) fn load_with(
     file: Option<&Path>,
     variables: &BTreeMap<String, String>,
     settings: &Settings,
 ) -> Result<Loaded, Vec<String>> {
-    let mut found = Found::default();
-    found.read_file(file, variables)?;
-    found.read_variables(variables)?;
-    found.read_settings(settings);
+    let mut overrides = Overrides::default();
+    overrides.read_file(file, variables)?;
+    overrides.read_variables(variables)?;
+    overrides.read_settings(settings);
     let mut figment = Figment::new();
     let mut effective = Vec::new();
     for key in KEYS {
-        let default = || check::text(key.kind, key.default).unwrap_or_else(Value::from);
-        let (value, origin, parsed) = found
+        let default = || parse::text(key.kind, key.default).unwrap_or_else(Value::from);
+        let (value, origin, parsed) = overrides
             .values
             .remove(key.path)
             .unwrap_or_else(|| (key.default.to_owned(), "default".to_owned(), default()));
         if !key.used && origin != "default" {
-            found.warnings.push(format!("{}: has no effect in this version", key.path));
+            overrides.warnings.push(format!("{}: has no effect in this version", key.path));
         }
         effective.push(Effective { key: key.path, value, origin });
         figment = figment.merge(Serialized::default(key.path, parsed));
     }
-    come_together(&effective, ["acme_eab.key_id", "acme_eab.hmac_key_file"])?;
+    require_both(&effective, ["acme_eab.key_id", "acme_eab.hmac_key_file"])?;
     let mut config: Config = figment.extract().map_err(|error| vec![error.to_string()])?;
-    let is_said = |value: &Effective| value.key == "ipam_pool" && value.origin != "default";
-    config.has_ipam_pool = effective.iter().any(is_said);
-    Ok(Loaded { config, effective, warnings: found.warnings })
+    let is_explicit = |value: &Effective| value.key == "ipam_pool" && value.origin != "default";
+    config.has_ipam_pool = effective.iter().any(is_explicit);
+    Ok(Loaded { config, effective, warnings: overrides.warnings })
 }
 
-/// Two keys of which each means nothing without the other.
-fn come_together(effective: &[Effective], pair: [&'static str; 2]) -> Result<(), Vec<String>> {
+/// Checks that either both keys are set or neither.
+fn require_both(effective: &[Effective], pair: [&'static str; 2]) -> Result<(), Vec<String>> {
     let is_set = |key: &str| effective.iter().any(|one| one.key == key && !one.value.is_empty());
     match pair.map(is_set) {
         [true, false] => Err(vec![format!("{}: {} is required with it", pair[0], pair[1])]),
@@ -93,7 +94,7 @@ fn come_together(effective: &[Effective], pair: [&'static str; 2]) -> Result<(),
 /// The default path; may be missing.
 const DEFAULT_FILE: &str = "/etc/jaco/jacod.yaml";
 
-impl Found {
+impl Overrides {
     fn read_file(
         &mut self,
         file: Option<&Path>,
@@ -122,7 +123,7 @@ impl Found {
         Err(faults.map(|(line, column, text)| format!("{name}:{line}:{column}: {text}")).collect())
     }
 
-    /// Reads one level of the file; `prefix` ends with a dot below the top.
+    /// Reads one nesting level. `prefix` is empty at the top level and otherwise ends with a dot.
     fn read_map(&mut self, prefix: &str, node: &Node) {
         let entries = match &node.value {
             node::Value::Map(entries) => entries,
@@ -162,20 +163,20 @@ impl Found {
         self.faults.push((node.at.line, node.at.column, format!("{path}: {message}")));
     }
 
-    /// A value that only another version understands leaves this node's own.
+    /// Applies the cluster settings. A value that does not parse may come from another version, so
+    /// it causes a warning and the local value stays.
     fn read_settings(&mut self, settings: &Settings) {
         for (path, text) in settings {
-            let Some(key) = shared::find(path) else { continue };
-            let Ok(value) = check::text(key.kind, text) else {
-                self.warnings
-                    .push(format!("{path}: the cluster's value is not understood: {text}"));
+            let Some(key) = cluster_settings::find(path) else { continue };
+            let Ok(value) = parse::text(key.kind, text) else {
+                self.warnings.push(format!("{path}: the cluster's value is invalid: {text}"));
                 continue;
             };
             let shared = (text.clone(), "cluster".to_owned(), value);
             if let Some((own, origin, _)) = self.values.insert(key.path, shared)
                 && own != *text
             {
-                let warning = format!("{path}: the cluster's value holds, not that of {origin}");
+                let warning = format!("{path}: the cluster's value overrides {origin}");
                 self.warnings.push(warning);
             }
         }
@@ -190,7 +191,7 @@ impl Found {
                 }
                 continue;
             };
-            match check::text(key.kind, text) {
+            match parse::text(key.kind, text) {
                 Ok(value) => {
                     self.values.insert(key.path, (text.clone(), format!("env:{name}"), value));
                 }
@@ -213,15 +214,15 @@ const CLIENT_VARIABLES: [&str; 8] = [
     "JACO_JOIN_TOKEN",
 ];
 
-/// One value of the file, as text for people and as figment merges it.
+/// Parses a YAML value into its text form and its figment value.
 fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
     match (&node.value, kind) {
         (node::Value::Scalar { text, .. }, Kind::Levels) => {
-            let dict = Dict::from([("default".to_owned(), check::level(text)?)]);
+            let dict = Dict::from([("default".to_owned(), parse::level(text)?)]);
             Ok((text.clone(), Value::from(dict)))
         }
         (node::Value::Scalar { text, .. }, kind) if !is_collection(kind) => {
-            Ok((text.clone(), check::text(kind, text)?))
+            Ok((text.clone(), parse::text(kind, text)?))
         }
         (
             node::Value::List(items),
@@ -233,14 +234,14 @@ fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
             | Kind::List,
         ) => {
             let texts = items.iter().map(scalar).collect::<Result<Vec<_>, _>>()?;
-            Ok((texts.join(","), check::list(kind, texts.iter().copied())?))
+            Ok((texts.join(","), parse::list(kind, texts.iter().copied())?))
         }
         (node::Value::Map(entries), Kind::Map | Kind::Levels) => {
             let mut dict = Dict::new();
             let mut shown = Vec::new();
             for entry in entries {
                 let text = scalar(&entry.value)?;
-                let value = if kind == Kind::Map { Value::from(text) } else { check::level(text)? };
+                let value = if kind == Kind::Map { Value::from(text) } else { parse::level(text)? };
                 shown.push(format!("{}={text}", entry.key));
                 dict.insert(entry.key.clone(), value);
             }
@@ -249,7 +250,7 @@ fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
         (node::Value::Map(entries), Kind::Providers) => {
             let mut read = BTreeMap::new();
             for entry in entries {
-                let provider = providers::provider(&entry.value);
+                let provider = dns_providers::provider(&entry.value);
                 let named = provider.map_err(|fault| format!("{}: {fault}", entry.key))?;
                 read.insert(entry.key.clone(), named);
             }
@@ -349,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn all_faults_come_at_once_with_their_places() {
+    fn all_errors_are_reported_with_positions() {
         let text = "data_dirr: /a\nraft_tick: 2s\ningress:\n  http_adr: [x]\n  https_addr: [\"[::]:443\", lb.example:443]\nwitness: yes\n";
         assert_eq!(
             load_text(text, &[]).unwrap_err(),
@@ -357,16 +358,16 @@ mod tests {
                 "jacod.yaml:1:1: data_dirr: unknown key (did you mean \"data_dir\"?)",
                 "jacod.yaml:2:12: raft_tick: expected a duration from 50ms to 500ms",
                 "jacod.yaml:4:3: ingress.http_adr: unknown key (did you mean \"ingress.http_addr\"?)",
-                "jacod.yaml:5:15: ingress.https_addr: \"lb.example:443\" is no address to listen on: write \
-                 an IP address and a port, such as 0.0.0.0:80 for all of this host or [::]:80 with \
-                 IPv6; names are not looked up",
+                "jacod.yaml:5:15: ingress.https_addr: \"lb.example:443\" is not a listen \
+                 address: write an IP address and a port, such as 0.0.0.0:80 for all interfaces \
+                 or [::]:80 with IPv6; names are not looked up",
                 "jacod.yaml:6:10: witness: expected a list, found text",
             ]
         );
     }
 
     #[test]
-    fn a_key_of_a_later_version_is_checked_and_said_to_have_no_effect() {
+    fn a_reserved_key_is_validated_and_warns() {
         let loaded = load_text("dashboard: false\n", &[("JACO_NOPE", "1")]).unwrap();
         assert_eq!(
             loaded.warnings,
@@ -376,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_a_binding_come_together() {
+    fn an_account_binding_needs_both_keys() {
         let text = "acme_eab: {key_id: customer-7, hmac_key_file: /etc/jaco/eab}\n";
         let loaded = load_text(text, &[]).unwrap();
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);

@@ -1,10 +1,10 @@
-//! The time, for this host and for the cluster, and the member's timer.
+//! Host time, cluster time and the wiring's timer.
 
 use super::Hub;
 use jaco_kit_core::Now;
 
 impl Hub {
-    /// The clocks of this host, of which the member is told first.
+    /// Reads this host's clocks and reports them to the wiring.
     pub(crate) fn now(&self) -> Now {
         let mut inner = self.inner.borrow_mut();
         let (now, is_synchronised) = (inner.clock.now(), inner.kernel_clock.is_synchronised());
@@ -12,13 +12,13 @@ impl Hub {
         now
     }
 
-    /// The clocks with cluster time in the place of this host's.
+    /// Like [`Hub::now`], but with cluster time as the wall clock.
     pub(crate) fn cluster_now(&self) -> Now {
         let now = self.now();
         self.inner.borrow().member.cluster_now(now)
     }
 
-    /// Keeps one timer, for the member's deadline.
+    /// Arms the timer for the wiring's next deadline.
     pub(super) fn arm(&self) {
         let (at, wait) = {
             let mut inner = self.inner.borrow_mut();
@@ -33,6 +33,7 @@ impl Hub {
         let hub = self.clone();
         actix::spawn(async move {
             tokio::time::sleep(wait).await;
+            // Superseded timers are not cancelled; they expire here without effect.
             if hub.inner.borrow().timer != Some(at) {
                 return;
             }

@@ -1,6 +1,7 @@
-//! The drivers of the shells: every effect goes through the wiring table.
+//! Drivers of the raft, scheduler, runtime and liveness shells. They pass each effect to the
+//! wiring.
 
-use super::{Boards, Hub};
+use super::{Hub, StatusChannels};
 use jaco_kit::{Broken, Clock, Perform};
 use jaco_kit_core::Now;
 use jaco_model::event::Event;
@@ -15,7 +16,7 @@ impl Perform<jaco_raft_core::Effect> for RaftDriver {
         let now = self.0.now();
         let arrived = match &effect {
             jaco_raft_core::Effect::Restore { at, .. } => Some(at.index),
-            // The log may have got there by itself, and then the snapshot is not wanted any more.
+            // The log may have caught up without the snapshot, which then counts as installed.
             jaco_raft_core::Effect::Apply(entries) => entries.last().map(|entry| entry.index),
             _ => None,
         };
@@ -68,9 +69,14 @@ impl Perform<jaco_liveness_core::Effect> for LivenessDriver {
     }
 }
 
-/// Shows a new state to all watchers and mirrors the audit log to the log stream. Who leads counts
-/// the ends of orders.
-pub(super) fn publish(boards: &Boards, state: Arc<State>, events: &[Event], leads: bool) {
+/// Publishes a new state and mirrors audit events to the log. Only the leader counts finished ACME
+/// orders, so that each is counted once in the cluster.
+pub(super) fn publish(
+    channels: &StatusChannels,
+    state: Arc<State>,
+    events: &[Event],
+    is_leader: bool,
+) {
     for event in events {
         match event {
             Event::Audited(line) => {
@@ -79,7 +85,7 @@ pub(super) fn publish(boards: &Boards, state: Arc<State>, events: &[Event], lead
                     kind = line.kind, identity = %line.identity, index = line.raft_index,
                     payload = ?line.payload, "audit event"
                 );
-                boards.renewals.send_if_modified(|renewals| leads && renewals.count(line));
+                channels.renewals.send_if_modified(|renewals| is_leader && renewals.count(line));
             }
             Event::InstanceChanged { id, from, to } => {
                 let from = from.map_or("new", |state| state.as_str());
@@ -92,5 +98,5 @@ pub(super) fn publish(boards: &Boards, state: Arc<State>, events: &[Event], lead
             | Event::CertificateChanged { .. } => {}
         }
     }
-    boards.state.send_replace(state);
+    channels.state.send_replace(state);
 }

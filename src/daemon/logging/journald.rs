@@ -7,7 +7,6 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Where journald listens.
 const SOCKET: &str = "/run/systemd/journal/socket";
 
 /// A layer that writes to journald.
@@ -17,7 +16,7 @@ pub(super) struct Journald {
 }
 
 impl Journald {
-    /// `None` when journald does not listen.
+    /// Returns `None` if journald is not running.
     pub(super) fn connect() -> Option<Journald> {
         let socket = UnixDatagram::unbound().ok()?;
         socket.connect(SOCKET).ok()?;
@@ -41,7 +40,7 @@ impl<S: Subscriber> Layer<S> for Journald {
         for (name, value) in &fields.named {
             put(&mut datagram, name, value);
         }
-        // Nothing can be done about a journal that does not take the line.
+        // A logging failure cannot be logged, so the event is dropped.
         let _ = self.socket.send(&datagram);
     }
 }
@@ -56,7 +55,7 @@ fn priority(level: Level) -> &'static str {
     }
 }
 
-/// The length-prefixed form, which allows any bytes in a value.
+/// Appends a field in the length-prefixed form, which allows any bytes in the value.
 fn put(datagram: &mut Vec<u8>, name: &str, value: &str) {
     datagram.extend_from_slice(name.as_bytes());
     datagram.push(b'\n');

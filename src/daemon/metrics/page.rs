@@ -1,4 +1,4 @@
-//! The text format of Prometheus: families of samples, with labels.
+//! A writer for the Prometheus text format.
 
 use jaco_ingress::Durations;
 use std::fmt::Write;
@@ -11,14 +11,14 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Begins the samples of one name.
+    /// Starts a metric family.
     pub(super) fn family(&mut self, name: &'static str, kind: &str, help: &str) {
         self.family = name;
         // Writing to a string does not fail.
         let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// Adds one sample; `suffix` goes behind the family's name.
+    /// Adds a sample. `suffix` is appended to the family name.
     pub(super) fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: u64) {
         self.line(suffix, labels, &value.to_string());
     }
@@ -29,6 +29,7 @@ impl Page {
         let bounds = Durations::bounds().iter().map(|micros| seconds(*micros));
         let bounds = bounds.chain(["+Inf".to_owned()]);
         for (bound, in_bucket) in bounds.zip(&durations.buckets) {
+            // Prometheus buckets are cumulative.
             count += in_bucket;
             let mut labels = labels.to_vec();
             labels.push(("le", &bound));
@@ -49,7 +50,6 @@ impl Page {
         let _ = writeln!(self.text, "{close} {value}");
     }
 
-    /// The page.
     pub(super) fn text(self) -> String {
         self.text
     }
@@ -59,7 +59,7 @@ fn escape(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// Microseconds in seconds, exactly.
+/// Formats microseconds as seconds without floating-point rounding.
 fn seconds(micros: u64) -> String {
     let text = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()

@@ -1,9 +1,9 @@
-//! How orders of certificates end.
+//! Counts the results of ACME orders.
 
 use jaco_model::entity::{AuditEvent, CaKind};
 
-/// Ends of orders while this node led, from the start of the daemon on: summed up over all nodes
-/// every order counts once.
+/// Orders that finished while this node was the leader, since the daemon started. The sum over all
+/// nodes counts each order once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Renewals {
     issued: u64,
@@ -13,7 +13,7 @@ pub(crate) struct Renewals {
 }
 
 impl Renewals {
-    /// Takes a line of the audit log that this node has just written; whether it is of an order.
+    /// Counts an audit event. Returns true if it was the result of an order.
     pub(crate) fn count(&mut self, line: &AuditEvent) -> bool {
         let is_rehearsal =
             line.payload.get("env").is_some_and(|env| env == CaKind::Staging.as_str());
@@ -28,7 +28,7 @@ impl Renewals {
         true
     }
 
-    /// By the label `result`.
+    /// Returns the counts by `result` label.
     pub(super) fn results(&self) -> [(&'static str, u64); 4] {
         [
             ("failed", self.failed),
@@ -45,7 +45,7 @@ mod tests {
     use jaco_model::{Identity, WallMs};
 
     #[test]
-    fn every_end_counts_once_and_rehearsals_apart() {
+    fn each_order_counts_once_and_staging_separately() {
         let mut renewals = Renewals::default();
         for (kind, env, counts) in [
             ("certificate_issued", "staging", true),

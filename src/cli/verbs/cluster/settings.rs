@@ -1,4 +1,4 @@
-//! `jaco cluster get` and `jaco cluster set`: settings that hold for all nodes.
+//! `jaco cluster get` and `jaco cluster set`: cluster-wide settings.
 
 use crate::cli::client::{Call, Client};
 use crate::cli::output::{Table, notice, show};
@@ -6,20 +6,20 @@ use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ChangeSettingsRequest, SettingsView};
 
-/// show settings that a cluster can decide for all its nodes
+/// show the cluster-wide settings
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "get")]
 pub(super) struct Get {
-    /// only this one
+    /// show only this setting
     #[argh(positional, arg_name = "KEY")]
     key: Option<String>,
 }
 
-/// decide settings for all nodes
+/// change cluster-wide settings
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "set")]
 pub(super) struct Set {
-    /// KEY=VALUE, or KEY- to leave it to each node's jacod.yaml again
+    /// KEY=VALUE, or KEY- to fall back to each node's jacod.yaml
     #[argh(positional, arg_name = "CHANGE")]
     changes: Vec<String>,
 }
@@ -30,8 +30,7 @@ pub(super) fn get(globals: &Globals, verb: Get) -> Outcome {
     if let Some(key) = verb.key {
         view.settings.retain(|known, _| *known == key);
         if view.settings.is_empty() {
-            let message =
-                format!("{key}: no setting of the cluster; `jaco cluster get` lists them");
+            let message = format!("{key}: not a cluster setting; `jaco cluster get` lists them");
             return Err(Failure::usage(message));
         }
     }
@@ -44,13 +43,15 @@ pub(super) fn set(globals: &Globals, verb: Set) -> Outcome {
     let client = Client::new(globals)?;
     let view: SettingsView = client.call(&Call::post("/v1/cluster/settings", &request))?;
     print(globals, &view);
-    let late = view.settings.iter().filter(|(_, setting)| setting.at_restart);
-    let late: Vec<&str> = late.map(|(key, _)| key.as_str()).collect();
-    if !late.is_empty() {
-        let late = late.join(", ");
+    let need_restart = view.settings.iter().filter(|(_, setting)| setting.at_restart);
+    let need_restart: Vec<&str> = need_restart.map(|(key, _)| key.as_str()).collect();
+    if !need_restart.is_empty() {
+        let need_restart = need_restart.join(", ");
         notice(
             globals,
-            &format!("{late}: from the next start of each daemon on (systemctl restart jaco)"),
+            &format!(
+                "{need_restart}: takes effect when each daemon restarts (systemctl restart jaco)"
+            ),
         );
     }
     Ok(0)

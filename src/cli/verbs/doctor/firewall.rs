@@ -1,4 +1,5 @@
-//! Ports of JACO that the host's own firewall closes, and the command that opens them.
+//! Finds JACO's ports that the host firewall (firewalld, ufw or iptables) blocks, and suggests the
+//! command that opens them.
 //!
 //! Opening them is left to the operator, who may want them closed. A port that is open to some
 //! sources counts as open.
@@ -12,7 +13,8 @@ use std::process::Command;
 /// A port number and its protocol.
 type Port = (u16, &'static str);
 
-/// Checks firewalld or iptables; `None` if nothing is closed, or the caller may not look.
+/// Checks firewalld or iptables. Returns `None` if nothing is blocked or the user lacks the
+/// permission to read the rules.
 pub(super) fn check(config: &Config) -> Option<Check> {
     let ports = ports(config);
     match firewall_cmd("--list-all") {
@@ -24,7 +26,7 @@ pub(super) fn check(config: &Config) -> Option<Check> {
     }
 }
 
-/// The ports between members, of the ingress, and the published ones.
+/// Returns the cluster ports, the ingress ports and the published ports.
 fn ports(config: &Config) -> Vec<Port> {
     let tcp = |address: &String| Some((address.rsplit_once(':')?.1.parse().ok()?, "tcp"));
     let mut ports: Vec<Port> =
@@ -41,15 +43,16 @@ fn ports(config: &Config) -> Vec<Port> {
 }
 
 fn firewall_cmd(option: &str) -> Option<String> {
-    // Others would be asked for a password.
+    // polkit would prompt a non-root user for a password.
     rustix::process::geteuid().is_root().then_some(())?;
     let output = Command::new("firewall-cmd").arg(option).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Judges the output of `iptables -S`.
+/// Checks the output of `iptables -S`.
 fn iptables(listed: &str, ports: &[Port]) -> Option<Check> {
     let closing = ["-P INPUT DROP", "-A INPUT -j DROP", "-A INPUT -j REJECT"];
+    // Without a default drop or reject, all ports count as open.
     listed.lines().find(|line| closing.iter().any(|start| line.starts_with(start)))?;
     let opens = |rule: &str, (number, protocol): Port| {
         let value = |flag| rule.split(' ').skip_while(|word| *word != flag).nth(1);
@@ -62,12 +65,12 @@ fn iptables(listed: &str, ports: &[Port]) -> Option<Check> {
     let closed = closed(ports, |port| listed.lines().any(|rule| opens(rule, port)));
     let hint = match listed.contains("-N ufw-user-input") {
         true => format!("ufw allow {}", closed.join("; ufw allow ")),
-        false => "accept them in the chain INPUT of iptables".to_owned(),
+        false => "accept them in the iptables INPUT chain".to_owned(),
     };
     warning(&closed, &hint)
 }
 
-/// Judges the default zone as `firewall-cmd --list-all` prints it.
+/// Checks the default zone, as printed by `firewall-cmd --list-all`.
 fn firewalld(zone: &str, mesh_has_zone: bool, ports: &[Port]) -> Option<Check> {
     let words = |key| {
         zone.lines()
@@ -108,7 +111,7 @@ fn closed(ports: &[Port], is_open: impl Fn(Port) -> bool) -> Vec<String> {
 }
 
 fn warning(closed: &[String], hint: &str) -> Option<Check> {
-    let message = format!("this host's firewall closes {}", closed.join(", "));
+    let message = format!("this host's firewall blocks {}", closed.join(", "));
     (!closed.is_empty()).then(|| Check::warn("firewall", message, hint))
 }
 
@@ -119,7 +122,7 @@ mod tests {
     const PORTS: [Port; 3] = [(80, "tcp"), (7001, "tcp"), (51820, "udp")];
 
     #[test]
-    fn ufw_is_told_to_allow_what_it_closes() {
+    fn blocked_ports_get_a_ufw_hint() {
         let listed = "-P INPUT DROP\n-N ufw-user-input\n-A INPUT -i wg-jaco -j ACCEPT\n\
             -A ufw-user-input -p tcp -m multiport --dports 22,7000:7001,51820 -j ACCEPT\n";
         let hint = iptables(listed, &PORTS).unwrap().hint.unwrap();
@@ -132,7 +135,7 @@ mod tests {
         let zone =
             "public (active)\n  target: default\n  services: http ssh\n  ports: 7000-7001/tcp\n";
         let message = firewalld(zone, false, &PORTS).unwrap().message;
-        assert_eq!(message, "this host's firewall closes 51820/udp, wg-jaco");
+        assert_eq!(message, "this host's firewall blocks 51820/udp, wg-jaco");
         assert!(firewalld(zone, true, &PORTS[..2]).is_none());
         assert!(firewalld("trusted\n  target: ACCEPT\n", false, &PORTS).is_none());
     }

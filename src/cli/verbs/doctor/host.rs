@@ -7,7 +7,7 @@ use jaco_runtime::Engine;
 use std::path::Path;
 use std::process::Command;
 
-/// All checks, with this host's name.
+/// Runs all host checks and labels them with the hostname.
 pub(super) fn checks() -> Vec<Check> {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let mut checks = match config::load(None, &crate::daemon::variables()) {
@@ -18,15 +18,15 @@ pub(super) fn checks() -> Vec<Check> {
             always.into_iter().chain(super::firewall::check(&config)).collect()
         }
         Err(faults) => {
-            vec![Check::fail("config", faults.join("; "), "jaco doctor --config says more")]
+            vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")]
         }
     };
-    checks.extend([clock(time::now()), kernel(), packet_filter(), tunnel()]);
+    checks.extend([clock(time::now()), kernel(), nftables(), mesh()]);
     checks.extend(conntrack(Path::new("/proc/sys/net/netfilter")));
     checks.into_iter().map(|check| Check { node: name.clone(), ..check }).collect()
 }
 
-/// Warns of a unit that does not start at boot.
+/// Warns if the systemd unit is not enabled.
 pub(super) fn boot() -> Option<Check> {
     let output = Command::new("systemctl").args(["is-enabled", "jaco.service"]).output().ok()?;
     let check = Check::warn("boot", "jacod does not start at boot", "systemctl enable jaco");
@@ -35,44 +35,44 @@ pub(super) fn boot() -> Option<Check> {
 
 fn settings(warnings: &[String]) -> Check {
     match warnings {
-        [] => Check::ok("config", "the configuration holds"),
+        [] => Check::ok("config", "the configuration is valid"),
         warnings => Check::warn("config", warnings.join("; "), "jaco doctor --config"),
     }
 }
 
-/// Docker Engine as this user reaches it: there, and new enough.
+/// Checks that this user can reach the engine and that its version is supported.
 fn docker(docker_host: &str) -> Check {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let answer = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
+    let response = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
         runtime.block_on(async {
             let engine = Engine::connect(docker_host).await.map_err(|error| error.to_string())?;
             engine.facts().await.map_err(|fault| fault.reason)
         })
     });
-    match answer {
+    match response {
         Ok(facts) => Check::ok("docker", format!("Engine {}, API {}", facts.version, facts.api)),
-        Err(words) => Check::fail(
+        Err(message) => Check::fail(
             "docker",
-            words,
-            "JACO needs Docker 20.10 or newer, and the right to use its socket",
+            message,
+            "JACO needs Docker 20.10 or newer, and permission to use its socket",
         ),
     }
 }
 
-/// Least free space of the data directory, in bytes.
+/// Minimum free space for the data directory, in bytes.
 const SPACE_MIN: u64 = 256 * 1024 * 1024;
 
-/// Free space where the daemon keeps its state.
+/// Checks the free space for the data directory.
 fn disk(dir: &Path) -> Check {
-    // Before the first start the directory does not exist; what counts then is where it will be.
+    // Before the first start the directory does not exist, so use its nearest ancestor.
     let found = dir.ancestors().find_map(|dir| rustix::fs::statvfs(dir).ok());
     let Some(space) = found else {
-        return Check::warn("disk", format!("cannot look at {}", dir.display()), "run as root");
+        return Check::warn("disk", format!("cannot access {}", dir.display()), "run as root");
     };
     let free = space.f_bavail.saturating_mul(space.f_frsize);
     let message = format!("{} MiB free for {}", free / 1024 / 1024, dir.display());
     match free < SPACE_MIN {
-        true => Check::fail("disk", message, "make room: without it no change can be stored"),
+        true => Check::fail("disk", message, "free some space, or changes cannot be stored"),
         false => Check::ok("disk", message),
     }
 }
@@ -80,7 +80,7 @@ fn disk(dir: &Path) -> Check {
 /// 2025-01-01 in milliseconds since the Unix epoch: older than any build of this program.
 const TOO_EARLY: u64 = 1_735_689_600_000;
 
-/// A clock that was never set breaks certificates, logs and time limits.
+/// Detects a clock that was never set, which breaks certificates, logs and timeouts.
 fn clock(now: u64) -> Check {
     let message = jaco_model::WallMs(now).to_string();
     match now < TOO_EARLY {
@@ -89,11 +89,11 @@ fn clock(now: u64) -> Check {
     }
 }
 
-/// What this version needs of the kernel.
+/// Checks the kernel version and cgroup v2.
 fn kernel() -> Check {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     if is_too_old(&release) {
-        let hint = "the packet filter needs Linux 5.4, or its nftables as a backport";
+        let hint = "the firewall needs Linux 5.4, or its nftables as a backport";
         return Check::warn("kernel", format!("Linux {release}"), hint);
     }
     match Path::new("/sys/fs/cgroup/cgroup.controllers").try_exists() {
@@ -101,7 +101,7 @@ fn kernel() -> Check {
         Ok(false) | Err(_) => Check::warn(
             "kernel",
             format!("Linux {release} without cgroup v2"),
-            "limits of containers hold less well; boot with systemd.unified_cgroup_hierarchy=1",
+            "container limits are less reliable; boot with systemd.unified_cgroup_hierarchy=1",
         ),
     }
 }
@@ -110,21 +110,21 @@ fn is_too_old(release: &str) -> bool {
     release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([5, 4])
 }
 
-/// Containers start only behind a packet filter.
-fn packet_filter() -> Check {
+/// Checks nf_tables, without which no container starts.
+fn nftables() -> Check {
     match jaco_firewall::drop_counters() {
         Ok(counters) if counters.is_empty() => {
-            Check::ok("nftables", "nf_tables answers; no table of JACO is installed")
+            Check::ok("nftables", "nf_tables works; JACO's table is not installed")
         }
         Ok(counters) => {
             let dropped: u64 = counters.values().map(|counted| counted.packets).sum();
             Check::ok(
                 "nftables",
-                format!("nf_tables answers; JACO's table dropped {dropped} packets"),
+                format!("nf_tables works; JACO's table dropped {dropped} packets"),
             )
         }
         Err(error) if !rustix::process::geteuid().is_root() => {
-            Check::warn("nftables", error.to_string(), "run as root to look at the packet filter")
+            Check::warn("nftables", error.to_string(), "run as root to read the firewall")
         }
         Err(error) => Check::fail(
             "nftables",
@@ -135,25 +135,25 @@ fn packet_filter() -> Check {
     }
 }
 
-/// Warns of a table of connections that is four fifths full: a full one drops new connections.
+/// Warns if the conntrack table is 80 % full, because a full table drops new connections.
 fn conntrack(settings: &Path) -> Option<Check> {
     let read = |name| std::fs::read_to_string(settings.join(name)).ok()?.trim().parse::<u64>().ok();
-    let (count, most) = (read("nf_conntrack_count")?, read("nf_conntrack_max")?);
-    let message = format!("the kernel tracks {count} of at most {most} connections");
-    let hint = format!("sysctl net.netfilter.nf_conntrack_max={}", most * 4);
-    (most > 0 && count * 5 >= most * 4).then(|| Check::warn("conntrack", message, &hint))
+    let (count, max) = (read("nf_conntrack_count")?, read("nf_conntrack_max")?);
+    let message = format!("the kernel tracks {count} of at most {max} connections");
+    let hint = format!("sysctl net.netfilter.nf_conntrack_max={}", max * 4);
+    (max > 0 && count * 5 >= max * 4).then(|| Check::warn("conntrack", message, &hint))
 }
 
-fn is_there(path: &str) -> bool {
+fn exists(path: &str) -> bool {
     Path::new(path).try_exists().unwrap_or(false)
 }
 
-/// Whether a kernel's list of modules has WireGuard. The daemon's first question loads it.
+/// Returns true if the kernel's module lists include WireGuard. It is loaded on first use.
 fn has_wireguard(modules: &Path) -> bool {
     let names = |list: &str| {
         let text = std::fs::read_to_string(modules.join(list)).unwrap_or_default();
         text.lines().any(|line| {
-            // What follows the colon is what a module needs.
+            // The part after the colon lists the module's dependencies.
             let name = line.split(':').next().unwrap_or_default();
             name.rsplit('/').next().is_some_and(|file| file.starts_with("wireguard.ko"))
         })
@@ -161,14 +161,14 @@ fn has_wireguard(modules: &Path) -> bool {
     names("modules.dep") || names("modules.builtin")
 }
 
-/// What carries the traffic between nodes.
-fn tunnel() -> Check {
+/// Checks that kernel WireGuard or a TUN device is available for the mesh.
+fn mesh() -> Check {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let modules = Path::new("/lib/modules").join(release);
-    if is_there("/sys/module/wireguard") || has_wireguard(&modules) {
+    if exists("/sys/module/wireguard") || has_wireguard(&modules) {
         return Check::ok("mesh", "the kernel has WireGuard");
     }
-    if is_there("/dev/net/tun") {
+    if exists("/dev/net/tun") {
         return Check::ok("mesh", "no WireGuard in the kernel; the built-in one uses /dev/net/tun");
     }
     Check::fail(
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_connections_that_fills_up_is_reported() {
+    fn a_nearly_full_conntrack_table_is_reported() {
         let settings = tempfile::tempdir().unwrap();
         std::fs::write(settings.path().join("nf_conntrack_max"), "100\n").unwrap();
         for (count, warns) in [("79\n", false), ("80\n", true)] {

@@ -1,18 +1,18 @@
 //! `jaco get certs` and `jaco get cert`.
 
-use super::block;
+use super::key_values;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show, state};
 use crate::cli::{Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::CertificateView;
 
-/// list certificates of the front door
+/// list ingress certificates
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "certs")]
 pub(super) struct Certs {}
 
-/// show the certificate of a domain; without one list all
+/// show the certificate of a domain, or list all certificates
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "cert")]
 pub(super) struct Cert {
@@ -29,7 +29,7 @@ pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
 }
 
 /// Runs `get cert`.
-pub(super) fn one(globals: &Globals, client: &Client, verb: &Cert) -> Outcome {
+pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Cert) -> Outcome {
     let Some(domain) = &verb.domain else { return list(globals, client) };
     let path = format!("/v1/certificates/{}", escape(domain));
     let view: CertificateView = client.call(&Call::get(path))?;
@@ -47,8 +47,8 @@ fn table(globals: &Globals, rows: &[CertificateView], now: u64) -> String {
             state(globals, &row.state),
             row.environment.clone(),
             row.issuer.clone().unwrap_or_default(),
-            moment(row.not_after.as_deref(), now),
-            moment(row.next_attempt_at.as_deref(), now),
+            format_time(row.not_after.as_deref(), now),
+            format_time(row.next_attempt_at.as_deref(), now),
             row.last_error.clone().unwrap_or_default(),
         ]);
     }
@@ -61,7 +61,7 @@ fn details(globals: &Globals, view: &CertificateView, now: u64) -> String {
         (Some(error), Some(reason)) => format!("{reason}: {error}"),
         (error, _) => error.clone().unwrap_or_default(),
     };
-    let mut text = block(&[
+    let mut text = key_values(&[
         ("Domain", view.domain.clone()),
         ("State", state(globals, &view.state)),
         ("Step", step.to_owned()),
@@ -71,12 +71,12 @@ fn details(globals: &Globals, view: &CertificateView, now: u64) -> String {
         ("Issuer", view.issuer.clone().unwrap_or_default()),
         ("Names", view.names.join(", ")),
         ("Not before", view.not_before.clone().unwrap_or_default()),
-        ("Not after", moment(view.not_after.as_deref(), now)),
+        ("Not after", format_time(view.not_after.as_deref(), now)),
         ("Last renewal at", view.last_renewal_at.clone().unwrap_or_default()),
         ("Deployments", view.deployments.join(", ")),
         ("Failures", if view.failures > 0 { view.failures.to_string() } else { String::new() }),
         ("Last error", error),
-        ("Next attempt", moment(view.next_attempt_at.as_deref(), now)),
+        ("Next attempt", format_time(view.next_attempt_at.as_deref(), now)),
     ]);
     if let Some(alarm) = &view.alarm {
         text.push_str(&format!("\nWarning: {alarm}\n"));
@@ -84,9 +84,9 @@ fn details(globals: &Globals, view: &CertificateView, now: u64) -> String {
     text
 }
 
-/// A moment and how far it is from now.
-fn moment(at: Option<&str>, now: u64) -> String {
-    at.map(|at| format!("{at} ({})", time::distance(at, now))).unwrap_or_default()
+/// Formats a timestamp followed by its distance from `now`.
+fn format_time(at: Option<&str>, now: u64) -> String {
+    at.map(|at| format!("{at} ({})", time::format_relative(at, now))).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_says_until_when_and_why_not() {
+    fn the_list_shows_expiry_and_last_error() {
         let wanted = "\
 DOMAIN     STATE    ENVIRONMENT  ISSUER  NOT_AFTER                     NEXT_ATTEMPT                    LAST_ERROR
 shop.test  FAILED   prod         R13     2026-03-01T00:00:00Z (in 9d)  2026-02-20T00:30:00Z (in 30m)  nobody answers on port 80

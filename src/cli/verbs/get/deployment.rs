@@ -1,6 +1,6 @@
 //! `jaco get deployment`: one revision of a deployment, with its documents.
 
-use super::block;
+use super::key_values;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show, state};
 use crate::cli::{Globals, Outcome};
@@ -14,7 +14,7 @@ pub(super) struct Deployment {
     /// deployment
     #[argh(positional, arg_name = "DEPLOYMENT")]
     deployment: String,
-    /// a kept revision (default: the current one)
+    /// a retained revision (default: the current one)
     #[argh(option)]
     revision: Option<u64>,
     /// show values that look secret
@@ -22,7 +22,6 @@ pub(super) struct Deployment {
     reveal: bool,
 }
 
-/// Runs the verb.
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outcome {
     let call = Call::get(format!("/v1/deployments/{}", escape(&verb.deployment)))
         .with_some("revision", verb.revision)
@@ -34,7 +33,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outc
 
 fn text(globals: &Globals, view: &DeploymentView) -> String {
     let previous = view.previous_revision.map(|revision| revision.to_string());
-    let mut text = block(&[
+    let mut text = key_values(&[
         ("Deployment", view.name.clone()),
         ("Revision", view.applied_revision.to_string()),
         ("Previous", previous.unwrap_or_default()),
@@ -65,7 +64,7 @@ fn text(globals: &Globals, view: &DeploymentView) -> String {
     text
 }
 
-/// The number of a replicated service; a global one has a replica on every node.
+/// Returns the replica count, or `global` for a service that runs on every node.
 fn replicas(service: &ServiceSummary) -> String {
     match service.mode.as_str() {
         "global" => "global".to_owned(),

@@ -1,6 +1,6 @@
-//! `jaco get replica`: one replica, what it depends on, and what became of it so far.
+//! `jaco get replica`: one replica with its dependencies and state history.
 
-use super::block;
+use super::key_values;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show, state, upper};
 use crate::cli::verbs::status::reason;
@@ -18,7 +18,6 @@ pub(super) struct Replica {
     id: String,
 }
 
-/// Runs the verb.
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Replica) -> Outcome {
     let view: ReplicaDetail =
         client.call(&Call::get(format!("/v1/replicas/{}", escape(&verb.id))))?;
@@ -31,7 +30,7 @@ fn text(globals: &Globals, view: &ReplicaDetail) -> String {
     let pairs = |map: &BTreeMap<String, String>| {
         map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ")
     };
-    let mut text = block(&[
+    let mut text = key_values(&[
         ("Replica", row.id.clone()),
         ("Instance", row.instance.clone()),
         ("Deployment", row.deployment.clone()),

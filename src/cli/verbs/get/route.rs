@@ -10,12 +10,12 @@ use jaco_model::view::{RouteRow, RouteView};
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "routes")]
 pub(super) struct Routes {
-    /// only of this domain
+    /// only routes of this domain
     #[argh(option)]
     domain: Option<String>,
 }
 
-/// show the routes of a domain, in the order in which they are tried
+/// show the routes of a domain in matching order
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "route")]
 pub(super) struct Route {
@@ -38,7 +38,7 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome 
                 row.service.clone(),
                 port(row),
                 row.tls.clone(),
-                yes(row.strip_path),
+                yes_no(row.strip_path),
             ]);
         }
         table.fit(globals.width())
@@ -46,7 +46,7 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome 
     Ok(0)
 }
 
-pub(super) fn one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
+pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
     let path = format!("/v1/routes/{}", verb.domain);
     let view: RouteView = client.call(&Call::get(path))?;
     show(globals, &view, || {
@@ -59,8 +59,8 @@ pub(super) fn one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
                 row.service.clone(),
                 port(row),
                 row.tls.clone(),
-                yes(row.strip_path),
-                yes(entry.catch_all),
+                yes_no(row.strip_path),
+                yes_no(entry.catch_all),
                 format!("{}/{}", row.ready_replicas, row.total_replicas),
             ]);
         }
@@ -73,6 +73,6 @@ fn port(row: &RouteRow) -> String {
     row.port.map(|port| port.to_string()).unwrap_or_default()
 }
 
-fn yes(value: bool) -> String {
+fn yes_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
 }

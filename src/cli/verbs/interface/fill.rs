@@ -1,23 +1,23 @@
-//! Values of any type made of nothing: with everything in them, or with as little as there can be.
+//! A deserializer that generates fully populated or minimal sample values of any type.
 
 use serde::Deserialize;
 use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{Deserializer, IntoDeserializer, Visitor};
 
-/// Every text, and so every key of a map, in a full value. Prefixes of addresses take it too.
+/// The value of every string and map key in a full sample. It also parses as an IP prefix.
 pub(super) const TEXT: &str = "10.0.0.0/8";
 
-/// The amount of content of a value.
+/// Generator settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fill {
-    /// Optional fields are there, and texts and numbers are more than nothing.
+    /// Options are `Some`, strings are non-empty and numbers are non-zero.
     pub(super) is_full: bool,
-    /// The number of lists within each other that have an element.
+    /// The nesting depth up to which lists have an element.
     pub(super) lists: usize,
 }
 
 impl Fill {
-    /// A value of any type but those with flattened fields.
+    /// Generates a value. Types with flattened fields are not supported.
     pub(super) fn make<T: Deserialize<'static>>(self) -> T {
         T::deserialize(self).unwrap()
     }

@@ -2,9 +2,9 @@
 
 use super::list::members;
 use crate::cli::client::{Call, Client};
-use crate::cli::output::{complain, notice, show};
-use crate::cli::progress::limit;
-use crate::cli::verbs::doctor::warn_of_firewall;
+use crate::cli::output::{eprint_line, notice, show};
+use crate::cli::progress::parse_timeout;
+use crate::cli::verbs::doctor::warn_about_firewall;
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_kit::Clock;
@@ -16,11 +16,11 @@ use std::io::{BufRead, IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
-/// make a token with which one new node may join
+/// create a single-use token for joining a new node
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "issue-join-token")]
 pub(crate) struct IssueJoinToken {
-    /// how long the token is good for (default: 24h)
+    /// lifetime of the token (default: 24h)
     #[argh(option, default = "String::from(\"24h\")")]
     ttl: String,
     /// print the cluster's root certificate as well
@@ -28,20 +28,20 @@ pub(crate) struct IssueJoinToken {
     show_ca: bool,
 }
 
-/// make this node a member of a cluster
+/// join this node to an existing cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "join")]
 pub(crate) struct Join {
-    /// a member's API, host:port
+    /// host:port of a member's join API
     #[argh(option)]
     peer: String,
-    /// the join token; better in JACO_JOIN_TOKEN or a file
+    /// the join token; JACO_JOIN_TOKEN or --token-file is safer
     #[argh(option)]
     token: Option<String>,
     /// file with the join token; - is standard input
     #[argh(option)]
     token_file: Option<String>,
-    /// longest wait until the node is ready; 0 is none (default: 2m)
+    /// time to wait for the node to be ready; 0 waits forever (default: 2m)
     #[argh(option, default = "String::from(\"2m\")")]
     timeout: String,
     /// do not enable the service at boot
@@ -49,11 +49,11 @@ pub(crate) struct Join {
     no_systemd_enable: bool,
 }
 
-/// begin again with an empty log, under the identity that this node has
+/// rejoin the cluster with an empty log, keeping this node's identity
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rejoin")]
 pub(crate) struct Rejoin {
-    /// longest wait until the node is ready; 0 is none (default: 2m)
+    /// time to wait for the node to be ready; 0 waits forever (default: 2m)
     #[argh(option, default = "String::from(\"2m\")")]
     timeout: String,
 }
@@ -71,25 +71,25 @@ pub(super) fn issue(globals: &Globals, verb: &IssueJoinToken) -> Outcome {
         for other in &view.alternatives {
             text.push_str(&format!("  or with --peer={other}\n"));
         }
-        text.push_str(&format!("Good for one node until {}.\n", view.expires_at));
+        text.push_str(&format!("Valid for one node until {}.\n", view.expires_at));
         if verb.show_ca {
             text.push_str(&view.ca_pem);
         }
         text
     });
-    warn_of_firewall(globals);
+    warn_about_firewall(globals);
     Ok(0)
 }
 
 /// Runs `join`.
 pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
-    let limit = limit(&verb.timeout)?;
+    let limit = parse_timeout(&verb.timeout)?;
     let token = token(&verb)?;
-    let client = Client::new(&globals.patient(JOIN_LIMIT))?;
-    warn_of_firewall(globals);
+    let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
+    warn_about_firewall(globals);
     let request = JoinRequest { peer: verb.peer, token };
     let view: JoinView = client.call(&Call::post("/v1/cluster/join", &request))?;
-    // It is a member now, also if the wait is interrupted.
+    // Enable the unit first: the node is already a member, even if the wait is interrupted.
     if !verb.no_systemd_enable {
         crate::install::enable(globals);
     }
@@ -97,19 +97,19 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     Ok(0)
 }
 
-/// A join may have to wait for an election, and a rejoin for the leader among many.
-const JOIN_LIMIT: Duration = Duration::from_secs(60);
+/// A join may have to wait for an election, and a rejoin tries each member to find the leader.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `rejoin`.
 pub(super) fn rejoin(globals: &Globals, verb: &Rejoin) -> Outcome {
-    let limit = limit(&verb.timeout)?;
-    let client = Client::new(&globals.patient(JOIN_LIMIT))?;
+    let limit = parse_timeout(&verb.timeout)?;
+    let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
     let view: JoinView = client.call(&Call::post("/v1/cluster/rejoin", &()))?;
     finish(globals, view, limit)?;
     Ok(0)
 }
 
-/// Waits until the node is ready, and says so.
+/// Waits until the node is ready and prints the result.
 fn finish(globals: &Globals, view: JoinView, limit: Millis) -> Result<(), Failure> {
     let client = Client::new(globals)?;
     if globals.output == Format::Table {
@@ -126,15 +126,16 @@ fn finish(globals: &Globals, view: JoinView, limit: Millis) -> Result<(), Failur
         if limit.0 > 0 && clock.mono().0 >= limit.0 {
             break;
         }
-        client.pause(Duration::from_millis(LOOK_EVERY_MS));
+        client.pause(Duration::from_millis(POLL_INTERVAL_MS));
     }
     let message = "this node joined, but is not ready yet; see `jaco cluster status`";
     Err(Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "ready").into())
 }
 
-const LOOK_EVERY_MS: u64 = 100;
+const POLL_INTERVAL_MS: u64 = 100;
 
-/// JSON of `join` and `rejoin`; `host` and `state` have older names beside them.
+/// JSON output of `join` and `rejoin`. `hostname` and `status` are older names of `host` and
+/// `state`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(in crate::cli::verbs) struct Joined {
@@ -147,7 +148,7 @@ pub(in crate::cli::verbs) struct Joined {
 }
 
 fn show_joined(globals: &Globals, view: JoinView, me: NodeView) {
-    let answer = Joined {
+    let response = Joined {
         host: view.hostname.clone(),
         hostname: view.hostname,
         cluster_id: view.cluster_id,
@@ -155,10 +156,10 @@ fn show_joined(globals: &Globals, view: JoinView, me: NodeView) {
         state: me.status.clone(),
         status: me.status,
     };
-    show(globals, &answer, || "Joined cluster.\n".to_owned());
+    show(globals, &response, || "Joined cluster.\n".to_owned());
 }
 
-/// The token from the flag, the file, the environment or a prompt.
+/// Reads the token from `--token-file`, `--token`, the environment or a prompt, in that order.
 fn token(verb: &Join) -> Result<String, Failure> {
     if let Some(path) = &verb.token_file {
         return from_file(path);
@@ -170,11 +171,11 @@ fn token(verb: &Join) -> Result<String, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage("join needs a token: --token-file, JACO_JOIN_TOKEN or --token"));
     }
-    complain("Join token (an empty line ends it):");
+    eprint_line("Join token (an empty line ends it):");
     read_wrapped(std::io::stdin().lock()).map_err(|error| Failure::internal(error.to_string()))
 }
 
-/// Reads lines up to a whole token or an empty line: a terminal may have wrapped what was copied.
+/// Reads until the token is complete or a line is empty, because a pasted token may be wrapped.
 fn read_wrapped(input: impl BufRead) -> std::io::Result<String> {
     let mut token = String::new();
     for line in input.lines() {

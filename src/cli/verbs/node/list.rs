@@ -5,9 +5,9 @@ use crate::cli::output::{Table, show, state, upper};
 use crate::cli::{Failure, Globals, Outcome};
 use jaco_model::view::{NodeView, NodesView};
 
-/// The members as the daemon knows them now, for callers that look again.
+/// Fetches the nodes without retries, for callers that poll.
 pub(super) fn members(client: &Client) -> Result<Vec<NodeView>, Failure> {
-    Ok(client.look::<NodesView>(&Call::get("/v1/nodes"))?.nodes)
+    Ok(client.call_once::<NodesView>(&Call::get("/v1/nodes"))?.nodes)
 }
 
 pub(super) fn list(globals: &Globals) -> Outcome {
@@ -28,7 +28,7 @@ pub(super) fn list(globals: &Globals) -> Outcome {
             table.row([
                 node.hostname.clone(),
                 node.address.clone(),
-                standing(globals, node),
+                status_cell(globals, node),
                 node.schedulable.to_string(),
                 upper(&node.suffrage),
                 node.version.clone(),
@@ -40,8 +40,8 @@ pub(super) fn list(globals: &Globals) -> Outcome {
     Ok(0)
 }
 
-/// The status, and what is said of the node beside it.
-fn standing(globals: &Globals, node: &NodeView) -> String {
+/// Formats the STATUS column: the status, the conditions and any mesh path problem.
+fn status_cell(globals: &Globals, node: &NodeView) -> String {
     let conditions = node.conditions.iter().map(|condition| upper(condition));
     let path = node.wireguard.as_ref().and_then(|mesh| mesh.path.as_deref());
     let path = path.filter(|path| *path != "ok").map(|path| format!("MESH_{}", upper(path)));

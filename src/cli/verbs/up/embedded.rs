@@ -1,7 +1,7 @@
-//! The daemon inside `jaco up`, on hosts without one.
+//! The daemon that `jaco up` embeds on hosts that are not cluster members.
 
 use crate::cli::Failure;
-use crate::cli::output::complain;
+use crate::cli::output::eprint_line;
 use crate::daemon::config::{self, Config};
 use crate::daemon::{Options, run as serve};
 use std::collections::BTreeMap;
@@ -11,10 +11,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Longest time until the embedded daemon serves.
-const START_LIMIT: Duration = Duration::from_secs(30);
+/// Maximum wait for the embedded daemon's API.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A daemon on a thread of its own.
+/// A daemon running on its own thread.
 pub(super) struct Embedded {
     stop: oneshot::Sender<()>,
     thread: JoinHandle<u8>,
@@ -30,7 +30,7 @@ impl Embedded {
             ready: Some(ready),
             stop: Some(stopped),
             signals: false,
-            listens: false,
+            opens_ports: false,
         };
         let spawned = std::thread::Builder::new().name("jacod".into());
         let thread = spawned.spawn(move || {
@@ -38,7 +38,7 @@ impl Embedded {
             serve(config, options)
         });
         let thread = thread.map_err(|error| Failure::internal(error.to_string()))?;
-        match is_ready.recv_timeout(START_LIMIT) {
+        match is_ready.recv_timeout(START_TIMEOUT) {
             Ok(()) => Ok(Embedded { stop, thread }),
             Err(RecvTimeoutError::Disconnected) => {
                 let _ = thread.join();
@@ -51,15 +51,15 @@ impl Embedded {
     }
 
     pub(super) fn stop(self) {
-        // A daemon that has ended already needs no word.
+        // Sending fails only if the daemon has already exited.
         let _ = self.stop.send(());
         if self.thread.join().is_err() {
-            complain("the embedded daemon panicked");
+            eprint_line("the embedded daemon panicked");
         }
     }
 }
 
-/// The defaults of development mode; `DOCKER_HOST` is honoured as by Docker's own tools.
+/// Builds the embedded daemon's configuration. Like Docker's tools, it honours `DOCKER_HOST`.
 pub(super) fn config(dir: &Path) -> Result<Config, Failure> {
     let mut variables = BTreeMap::from([
         ("JACO_DATA_DIR", dir.join("data").display().to_string()),
@@ -72,6 +72,7 @@ pub(super) fn config(dir: &Path) -> Result<Config, Failure> {
         variables.insert("JACO_DOCKER_HOST", host);
     }
     let variables = variables.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+    // An empty file keeps /etc/jaco/jacod.yaml from being read.
     let empty = Path::new("/dev/null");
     let loaded = config::load(Some(empty), &variables);
     Ok(loaded.map_err(|faults| Failure::usage(faults.join("\n")))?.config)

@@ -1,0 +1,122 @@
+//! Reads the user's `docker login` credentials from Docker's config file or a credential helper.
+
+use super::client::Client;
+use super::output::eprint_line;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use jaco_model::image::{canonical_repository, registry_key, server_address};
+use jaco_model::spec::SecretText;
+use jaco_model::view::Login;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{env, io};
+use tokio::io::AsyncWriteExt;
+
+/// Generous, because a helper may prompt the user to unlock a keyring.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Docker's `config.json`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Config {
+    auths: BTreeMap<String, Entry>,
+    creds_store: String,
+    cred_helpers: BTreeMap<String, String>,
+}
+
+/// An entry of `auths`, or the output of a helper.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct Entry {
+    auth: String,
+    identitytoken: String,
+    #[serde(alias = "Username")]
+    username: String,
+    #[serde(alias = "Secret")]
+    password: String,
+}
+
+/// Returns the credentials for the registries of the given images. An unreadable credential is only
+/// a warning, because the image may be public.
+pub(crate) fn find(client: &Client, references: &BTreeSet<&str>) -> Vec<Login> {
+    let config = read_config().unwrap_or_default();
+    let servers: BTreeSet<_> =
+        references.iter().map(|it| server_address(&canonical_repository(it)).to_owned()).collect();
+    let login = |server: &String| {
+        let registry = registry_key(server);
+        // Same precedence as Docker: the registry's helper, the default helper, then `auths`.
+        let entry = match entry_for(&config.cred_helpers, &registry)
+            .unwrap_or(&config.creds_store)
+            .as_str()
+        {
+            "" => entry_for(&config.auths, &registry)?.clone(),
+            helper => {
+                let program = format!("docker-credential-{helper}");
+                let response = client.block_on(run_helper(&program, server));
+                response
+                    .inspect_err(|error| {
+                        eprint_line(&format!(
+                            "Warning: {program} returned no credential for {registry}: {error}"
+                        ))
+                    })
+                    .ok()?
+            }
+        };
+        let (username, secret) =
+            entry.user_and_secret().filter(|(_, secret)| !secret.is_empty())?;
+        Some(Login { registry, username, secret: SecretText::new(secret) })
+    };
+    servers.iter().filter_map(login).collect()
+}
+
+fn read_config() -> Option<Config> {
+    let directory = env::var_os("DOCKER_CONFIG").filter(|it| !it.is_empty()).map(PathBuf::from);
+    let path = directory.or_else(|| Some(env::home_dir()?.join(".docker")))?.join("config.json");
+    let parsed = serde_json::from_slice(&std::fs::read(&path).ok()?);
+    // The parser's message may quote a password.
+    parsed
+        .inspect_err(|error| {
+            eprint_line(&format!(
+                "Warning: {}:{} is malformed; its credentials are not used",
+                path.display(),
+                error.line()
+            ))
+        })
+        .ok()
+}
+
+fn entry_for<'a, T>(entries: &'a BTreeMap<String, T>, registry: &str) -> Option<&'a T> {
+    entries.iter().find(|(address, _)| registry_key(address) == registry).map(|(_, entry)| entry)
+}
+
+async fn run_helper(program: &str, server: &str) -> io::Result<Entry> {
+    let mut child = tokio::process::Command::new(program)
+        .arg("get")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    if let Some(mut input) = child.stdin.take() {
+        input.write_all(server.as_bytes()).await?;
+    }
+    let output = tokio::time::timeout(HELPER_TIMEOUT, child.wait_with_output()).await??;
+    if output.stdout.starts_with(b"credentials not found") {
+        return Ok(Entry::default());
+    }
+    serde_json::from_slice(&output.stdout).map_err(|_| io::Error::other(output.status.to_string()))
+}
+
+impl Entry {
+    fn user_and_secret(self) -> Option<(String, String)> {
+        if !self.identitytoken.is_empty() {
+            return Some((Login::TOKEN_USER.to_owned(), self.identitytoken));
+        }
+        if self.auth.is_empty() {
+            return Some((self.username, self.password));
+        }
+        let pair = String::from_utf8(BASE64_STANDARD.decode(self.auth).ok()?).ok()?;
+        pair.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+    }
+}

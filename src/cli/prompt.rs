@@ -1,0 +1,49 @@
+//! Interactive prompts: confirmations and hidden input.
+
+use super::output::eprint_line;
+use super::{Failure, Globals};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use std::io::{self, IsTerminal};
+
+/// Asks for confirmation before `command` permanently removes `thing`.
+pub(crate) fn confirm_removal(
+    globals: &Globals,
+    command: &str,
+    thing: &str,
+) -> Result<(), Failure> {
+    if globals.yes {
+        Ok(())
+    } else if !has_terminal() {
+        Err(Failure::usage(format!("{command} needs --yes without a terminal")))
+    } else if ask_yes_no(&format!("Remove {thing}?")) {
+        Ok(())
+    } else {
+        eprint_line("Nothing was removed.");
+        Err(Failure::Silent(1))
+    }
+}
+
+/// Returns true if the user can both see a prompt and respond to it.
+pub(crate) fn has_terminal() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks a question on the terminal. The default is no.
+pub(crate) fn ask_yes_no(question: &str) -> bool {
+    eprint_line(&format!("{question} [y/N]"));
+    let mut line = String::new();
+    io::stdin().read_line(&mut line).is_ok() && matches!(line.trim(), "y" | "Y" | "yes")
+}
+
+/// Reads one line from the terminal without echoing it.
+pub(crate) fn read_hidden(question: &str) -> io::Result<String> {
+    let before = tcgetattr(io::stdin())?;
+    let mut no_echo = before.clone();
+    no_echo.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Flush, &no_echo)?;
+    eprint_line(question);
+    let line = io::stdin().lines().next().transpose();
+    // Restore the echo before returning a read error.
+    tcsetattr(io::stdin(), OptionalActions::Now, &before)?;
+    Ok(line?.unwrap_or_default())
+}

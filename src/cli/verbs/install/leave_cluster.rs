@@ -1,0 +1,140 @@
+//! Executes a purge plan: leaves the cluster or, as the last member, deletes its deployments.
+
+use super::Uninstall;
+use super::purge_plan::{Kind, POLL_INTERVAL, PurgePlan};
+use crate::cli::client::{Call, Client, escape};
+use crate::cli::output::notice;
+use crate::cli::progress::{WaitSpec, follow};
+use crate::cli::{Failure, Globals};
+use crate::install;
+use jaco_kit::Clock;
+use jaco_model::view::{ClusterView, RemoveNodeRequest, WaitFor};
+use jaco_model::{ErrorCode, Fault, Millis};
+use std::path::Path;
+
+/// Maximum wait for the replicas to move to other nodes.
+const DRAIN_TIMEOUT: Millis = Millis::secs(300);
+/// With `--force`, the removal stops waiting for the replicas after this time.
+const FORCE_AFTER: Millis = Millis::secs(60);
+/// Maximum wait for the removal of one deployment.
+const DELETE_TIMEOUT: Millis = Millis::secs(300);
+
+impl PurgePlan {
+    /// Leaves the cluster or ends it. `is_confirmed` means that the user accepted the consequences
+    /// interactively. Returns instructions for any step left to the user.
+    pub(super) fn execute(
+        &self,
+        globals: &Globals,
+        verb: &Uninstall,
+        data_dir: &Path,
+        is_confirmed: bool,
+    ) -> Result<Option<String>, Failure> {
+        let client = Client::new(globals)?;
+        let remains = |why: &str| {
+            let host = &self.host;
+            Some(format!("{why}; on another member, run: jaco node remove --force {host}"))
+        };
+        match &self.kind {
+            Kind::NoCluster | Kind::CannotLeave { has_others: false, .. } => Ok(None),
+            Kind::CannotLeave { why, .. } => Ok(remains(why)),
+            Kind::LastMember { deployments } => {
+                let delete = |name: &String| delete(globals, &client, name, verb.volumes);
+                deployments.iter().try_for_each(delete)?;
+                let dir = data_dir.display();
+                Ok(verb.no_systemd.then(|| {
+                    format!("jacod may still run and write to {dir}: stop it, then run this again")
+                }))
+            }
+            Kind::Leave { .. } => {
+                notice(globals, &format!("Taking {} out of the cluster", self.host));
+                let Err(failure) = self.leave(&client, data_dir, is_confirmed, verb.force) else {
+                    return Ok(None);
+                };
+                match failure.fault() {
+                    // Fails even with `--force`: without a quorum, the other members could not even
+                    // remove this node afterwards.
+                    Some(fault) if fault.code == ErrorCode::WouldLoseQuorum => {
+                        let hint = "bring the members that are down back first, or remove them \
+                                    permanently: jaco node remove --force HOST";
+                        Err(fault.clone().with("hint", hint).into())
+                    }
+                    Some(_) if verb.force && verb.no_systemd => Err(self.still_member_error()),
+                    Some(fault) if verb.force => Ok(remains(&fault.message)),
+                    Some(fault) if !fault.details.contains_key("hint") => {
+                        let hint = "--force purges this host anyway";
+                        Err(fault.clone().with("hint", hint).into())
+                    }
+                    _ => Err(failure),
+                }
+            }
+        }
+    }
+
+    /// Removes this node and waits until the daemon has stopped its workloads and left.
+    fn leave(
+        &self,
+        client: &Client,
+        data_dir: &Path,
+        is_confirmed: bool,
+        force: bool,
+    ) -> Result<(), Failure> {
+        let is = |failure: &Failure, code| failure.fault().is_some_and(|fault| fault.code == code);
+        let mut is_forced = false;
+        match self.request_removal(client, false) {
+            // This node has the only copy of volumes that are in use.
+            Err(failure) if (is_confirmed || force) && is(&failure, ErrorCode::InUse) => {
+                self.request_removal(client, true)?;
+                is_forced = true;
+            }
+            // The node has already been removed.
+            Err(failure)
+                if is(&failure, ErrorCode::NodeFenced)
+                    || is(&failure, ErrorCode::ClusterUninitialized) => {}
+            outcome => outcome?,
+        }
+        let clock = Clock::new();
+        while !has_left(client, data_dir) {
+            let waited = clock.mono().0;
+            if force && !is_forced && waited > FORCE_AFTER.0 {
+                // Errors are ignored, because a daemon that is exiting rejects the request.
+                is_forced = self.request_removal(client, true).is_ok();
+            }
+            if waited > DRAIN_TIMEOUT.0 {
+                let message = format!("{} has not left yet; the removal continues", self.host);
+                return Err(Fault::new(ErrorCode::WaitTimeout, message)
+                    .with("waiting_for", "removal")
+                    .with("hint", "run the same command again")
+                    .into());
+            }
+            client.pause(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn request_removal(&self, client: &Client, force: bool) -> Result<(), Failure> {
+        let call = format!("/v1/nodes/{}/remove", escape(&self.host));
+        let response =
+            client.call::<serde_json::Value>(&Call::post(call, &RemoveNodeRequest { force }));
+        response.map(drop)
+    }
+}
+
+/// Returns true if the daemon has deleted its membership and has since exited or restarted.
+fn has_left(client: &Client, data_dir: &Path) -> bool {
+    !install::is_member(data_dir)
+        && match client.call_once::<ClusterView>(&Call::get("/v1/cluster")) {
+            Ok(view) => !view.initialized,
+            Err(failure) => {
+                failure.fault().is_some_and(|fault| fault.code == ErrorCode::Unreachable)
+            }
+        }
+}
+
+/// Deletes a deployment through the daemon, so that its replicas stop in the right order.
+fn delete(globals: &Globals, client: &Client, name: &str, volumes: bool) -> Result<(), Failure> {
+    notice(globals, &format!("Deleting deployment {name}"));
+    let call = Call::delete(format!("/v1/deployments/{}", escape(name)));
+    let _: serde_json::Value = client.call(&call.with("volumes", volumes))?;
+    let wanted = WaitSpec::new(name, WaitFor::Deleted, DELETE_TIMEOUT);
+    follow(globals, client, &wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
+}

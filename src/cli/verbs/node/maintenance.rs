@@ -1,0 +1,192 @@
+//! Node maintenance: `jaco node cordon`, `uncordon`, `drain`, `label` and `inspect`.
+
+use super::list::members;
+use crate::cli::client::{Call, Client, escape};
+use crate::cli::output::{notice, show, yaml};
+use crate::cli::progress::parse_timeout;
+use crate::cli::{Failure, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_kit::Clock;
+use jaco_model::view::{
+    DrainNodeRequest, LabelNodeRequest, NodeView, ReplicaRow, RestartRequest, RestartedView,
+};
+use jaco_model::{ErrorCode, Fault};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// stop scheduling new replicas on a node; existing replicas keep running
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "cordon")]
+pub(crate) struct Cordon {
+    /// hostname
+    #[argh(positional, arg_name = "HOST")]
+    host: String,
+}
+
+/// allow scheduling on a node again, and cancel any drain
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "uncordon")]
+pub(crate) struct Uncordon {
+    /// hostname
+    #[argh(positional, arg_name = "HOST")]
+    host: String,
+}
+
+/// move all replicas off a node for maintenance, starting replacements first
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "drain")]
+pub(crate) struct Drain {
+    /// hostname
+    #[argh(positional, arg_name = "HOST")]
+    host: String,
+    /// stop replicas that cannot move, such as those with local data, until `uncordon`
+    #[argh(switch)]
+    force: bool,
+    /// return once the drain has begun
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// time to wait for the drain; 0 waits forever (default: 5m)
+    #[argh(option, default = "String::from(\"5m\")")]
+    deadline: String,
+}
+
+/// set labels for placement with KEY=VALUE, remove them with KEY-
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "label")]
+pub(crate) struct Label {
+    /// hostname
+    #[argh(positional, arg_name = "HOST")]
+    host: String,
+    /// KEY=VALUE or KEY-
+    #[argh(positional, arg_name = "LABEL")]
+    labels: Vec<String>,
+    /// move replicas whose constraints the node no longer satisfies
+    #[argh(switch)]
+    apply_now: bool,
+}
+
+/// show the details of a node
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "inspect")]
+pub(crate) struct Inspect {
+    /// hostname
+    #[argh(positional, arg_name = "HOST")]
+    host: String,
+}
+
+fn call(host: &str, action: &str) -> String {
+    format!("/v1/nodes/{}/{action}", escape(host))
+}
+
+/// Posts a node action that has no parameters.
+fn change(globals: &Globals, host: &str, action: &str, done: &str) -> Outcome {
+    let client = Client::new(globals)?;
+    let node: NodeView = client.call(&Call::post(call(host, action), &serde_json::json!({})))?;
+    show(globals, &node, || format!("{done} node {host}\n"));
+    Ok(0)
+}
+
+pub(super) fn cordon(globals: &Globals, verb: &Cordon) -> Outcome {
+    change(globals, &verb.host, "cordon", "Cordoned")
+}
+
+pub(super) fn uncordon(globals: &Globals, verb: &Uncordon) -> Outcome {
+    change(globals, &verb.host, "uncordon", "Uncordoned")
+}
+
+pub(super) fn drain(globals: &Globals, verb: &Drain) -> Outcome {
+    let limit = parse_timeout(&verb.deadline)?;
+    let host = &verb.host;
+    let client = Client::new(globals)?;
+    let request = DrainNodeRequest { force: verb.force };
+    let mut node: NodeView = client.call(&Call::post(call(host, "drain"), &request))?;
+    let clock = Clock::new();
+    let mut last_printed = u32::MAX;
+    while !verb.detach && node.replicas > 0 {
+        if node.replicas != last_printed {
+            notice(globals, &format!("  {} on {host}", count(node.replicas)));
+            last_printed = node.replicas;
+        }
+        if limit.0 > 0 && clock.mono().0 >= limit.0 {
+            return Err(drain_timeout_error(&client, host)?.into());
+        }
+        client.pause(POLL_INTERVAL);
+        node = member(&client, host)?;
+        if !node.conditions.iter().any(|word| word.starts_with("drain")) {
+            let fault =
+                Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"));
+            return Err(fault.with("operation", "uncordon").into());
+        }
+    }
+    let done = if node.replicas == 0 { "Drained" } else { "Draining" };
+    show(globals, &node, || format!("{done} node {host}\n"));
+    Ok(0)
+}
+
+fn count(replicas: u32) -> String {
+    if replicas == 1 { "1 replica".to_owned() } else { format!("{replicas} replicas") }
+}
+
+/// Builds the drain timeout error, which lists the remaining replicas.
+fn drain_timeout_error(client: &Client, host: &str) -> Result<Fault, Failure> {
+    let rows: Vec<ReplicaRow> = client.call(&Call::get("/v1/replicas").with("node", host))?;
+    let left: Vec<&str> = rows.iter().map(|row| row.id.as_str()).collect();
+    let message = format!("{host} is not empty yet; it stays cordoned and the drain continues");
+    let fault = Fault::new(ErrorCode::DrainTimeout, message).with("host", host);
+    Ok(fault
+        .with("remaining", left.join(", "))
+        .with("hint", "`jaco status` shows why; --force stops replicas that cannot move"))
+}
+
+fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
+    let found = members(client)?.into_iter().find(|node| node.hostname == host);
+    found.ok_or_else(|| {
+        let fault = Fault::new(ErrorCode::NotFound, format!("no member is called \"{host}\""));
+        fault.with("kind", "node").with("name", host).into()
+    })
+}
+
+pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
+    let mut request = LabelNodeRequest::default();
+    for label in &verb.labels {
+        match (label.split_once('='), label.strip_suffix('-')) {
+            (Some((key, value)), _) if !key.is_empty() => {
+                request.set.insert(key.to_owned(), value.to_owned());
+            }
+            (None, Some(key)) if !key.is_empty() => {
+                request.remove.insert(key.to_owned());
+            }
+            _ => return Err(Failure::usage(format!("{label} is neither KEY=VALUE nor KEY-"))),
+        }
+    }
+    if verb.labels.is_empty() && !verb.apply_now {
+        return Err(Failure::usage("label needs at least one KEY=VALUE or KEY-"));
+    }
+    let client = Client::new(globals)?;
+    let node: NodeView = client.call(&Call::post(call(&verb.host, "labels"), &request))?;
+    show(globals, &node, || {
+        let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
+        format!("Labels of {}: {}\n", verb.host, labels.collect::<Vec<_>>().join(", "))
+    });
+    for replica in &node.constraint_violated {
+        if verb.apply_now {
+            let request = RestartRequest { target: replica.clone(), in_place: false };
+            let _: RestartedView = client.call(&Call::post("/v1/restart", &request))?;
+            notice(globals, &format!("Moving {replica}"));
+        } else {
+            notice(
+                globals,
+                &format!("{replica} no longer fits {}; --apply-now moves it", verb.host),
+            );
+        }
+    }
+    Ok(0)
+}
+
+pub(super) fn inspect(globals: &Globals, verb: &Inspect) -> Outcome {
+    let client = Client::new(globals)?;
+    let node = member(&client, &verb.host)?;
+    show(globals, &node, || yaml(&node));
+    Ok(0)
+}

@@ -1,0 +1,239 @@
+//! Subcommands shared by `jaco secret` and `jaco config`.
+
+use crate::cli::client::{Call, Client, escape};
+use crate::cli::manifest::OsFiles;
+use crate::cli::output::{Table, show, yaml};
+use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::prompt::{confirm_removal, read_hidden};
+use crate::cli::{Failure, Globals, Outcome, upload};
+use argh::{ArgsInfo, FromArgs};
+use jaco_manifest::Files;
+use jaco_model::spec::ObjectKind;
+use jaco_model::view::{ObjectRequest, ObjectView, RemovedView, WaitFor};
+use jaco_model::{ContentId, ErrorCode, Fault};
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
+
+/// store a value under a new name
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "create")]
+pub(super) struct Create {
+    /// name in compose files
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// file with the value, or - for standard input (default: standard input or a prompt)
+    #[argh(positional, arg_name = "FILE")]
+    file: Option<String>,
+    /// take the value from this environment variable
+    #[argh(option)]
+    from_env: Option<String>,
+    /// restrict it to this deployment, and delete it together with the deployment
+    #[argh(option)]
+    deployment: Option<String>,
+    /// a label, as KEY=VALUE; repeatable
+    #[argh(option)]
+    label: Vec<String>,
+}
+
+/// list names, versions and users
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+pub(super) struct Ls {
+    /// only those of this deployment
+    #[argh(option)]
+    deployment: Option<String>,
+}
+
+/// show the metadata, without the value
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "inspect")]
+pub(super) struct Inspect {
+    /// name of the secret or config
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// the deployment that it was created for
+    #[argh(option)]
+    deployment: Option<String>,
+}
+
+/// print the value
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "cat")]
+pub(super) struct Cat {
+    /// name of the secret or config
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// the deployment that it was created for
+    #[argh(option)]
+    deployment: Option<String>,
+}
+
+/// store a new value and replace the replicas that mount it
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "rotate")]
+pub(super) struct Rotate {
+    /// name of the secret or config
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// file with the value, or - for standard input (default: standard input or a prompt)
+    #[argh(positional, arg_name = "FILE")]
+    file: Option<String>,
+    /// take the value from this environment variable
+    #[argh(option)]
+    from_env: Option<String>,
+    /// the deployment that it was created for
+    #[argh(option)]
+    deployment: Option<String>,
+    /// keep the running replicas until the next apply
+    #[argh(switch)]
+    no_roll: bool,
+    /// return once the change is committed, without waiting
+    #[argh(switch, short = 'd')]
+    detach: bool,
+}
+
+/// remove a value that no retained revision uses
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "rm")]
+pub(super) struct Rm {
+    /// name of the secret or config
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// the deployment that it was created for
+    #[argh(option)]
+    deployment: Option<String>,
+    /// remove it even if it is in use; retained revisions keep their value
+    #[argh(switch)]
+    force: bool,
+}
+
+/// Runs the subcommands for one kind of object: secrets or configs.
+pub(super) struct Objects<'a> {
+    globals: &'a Globals,
+    client: Client,
+    kind: ObjectKind,
+}
+
+impl<'a> Objects<'a> {
+    pub(super) fn new(globals: &'a Globals, kind: ObjectKind) -> Result<Objects<'a>, Failure> {
+        Ok(Objects { globals, client: Client::new(globals)?, kind })
+    }
+
+    pub(super) fn create(&self, verb: &Create) -> Outcome {
+        let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
+        let request = ObjectRequest { content, labels: labels(&verb.label), no_roll: false };
+        let created: ObjectView = self.client.call(
+            &Call::post(self.path(&verb.name, ""), &request)
+                .with_some("deployment", verb.deployment.as_ref()),
+        )?;
+        show(self.globals, &created, || format!("Created {} {}\n", self.kind, created.name));
+        Ok(0)
+    }
+
+    pub(super) fn list(&self, verb: &Ls) -> Outcome {
+        let rows: Vec<ObjectView> = self.client.call(
+            &Call::get(format!("/v1/{}s", self.kind))
+                .with_some("deployment", verb.deployment.as_ref()),
+        )?;
+        let mut table = Table::new(&["NAME", "SCOPE", "VERSION", "UPDATED", "USED_BY"]);
+        for row in rows.clone() {
+            let scope = row.deployment.unwrap_or_else(|| "cluster".to_owned());
+            table.row([
+                row.name,
+                scope,
+                row.version.to_string(),
+                row.updated_at,
+                row.used_by.join(","),
+            ]);
+        }
+        show(self.globals, &rows, || table.fit(self.globals.width()));
+        Ok(0)
+    }
+
+    pub(super) fn inspect(&self, verb: &Inspect) -> Outcome {
+        let view: ObjectView = self.client.call(
+            &Call::get(self.path(&verb.name, "")).with_some("deployment", verb.deployment.as_ref()),
+        )?;
+        show(self.globals, &view, || yaml(&view));
+        Ok(0)
+    }
+
+    pub(super) fn cat(&self, verb: &Cat) -> Outcome {
+        let call = Call::get(self.path(&verb.name, "/value"))
+            .with_some("deployment", verb.deployment.as_ref());
+        let value = self.client.block_on(self.client.fetch_bytes(&call))?;
+        io::stdout()
+            .write_all(&value)
+            .map(|()| 0)
+            .map_err(|error| Failure::internal(error.to_string()))
+    }
+
+    pub(super) fn rotate(&self, verb: &Rotate) -> Outcome {
+        let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
+        let request = ObjectRequest { content, labels: BTreeMap::new(), no_roll: verb.no_roll };
+        let view: ObjectView = self.client.call(
+            &Call::post(self.path(&verb.name, "/rotate"), &request)
+                .with_some("deployment", verb.deployment.as_ref()),
+        )?;
+        show(self.globals, &view, || {
+            format!("Stored version {} of {} {}\n", view.version, self.kind, view.name)
+        });
+        // Follow every rollout to its end, then report the first failure.
+        let mut failure = None;
+        for (deployment, revision) in
+            view.revisions.into_iter().filter(|_| !verb.detach && !verb.no_roll)
+        {
+            let wanted = WaitSpec {
+                deployment,
+                service: None,
+                revision: Some(revision),
+                goal: WaitFor::Active,
+                limit: parse_timeout("10m")?,
+            };
+            failure = failure.or(follow(self.globals, &self.client, &wanted)?.error);
+        }
+        failure.map_or(Ok(0), |fault| Err(fault.into()))
+    }
+
+    pub(super) fn remove(&self, verb: &Rm) -> Outcome {
+        let (kind, name) = (self.kind, &verb.name);
+        confirm_removal(self.globals, &format!("{kind} rm"), &format!("{kind} {name}"))?;
+        let call = Call::delete(self.path(name, "")).with("force", verb.force);
+        let removed: RemovedView =
+            self.client.call(&call.with_some("deployment", verb.deployment.as_ref()))?;
+        show(self.globals, &removed, || format!("Removed {kind} {name}\n"));
+        Ok(0)
+    }
+
+    fn path(&self, name: &str, action: &str) -> String {
+        format!("/v1/{}s/{}{action}", self.kind, escape(name))
+    }
+
+    fn upload(&self, file: Option<&str>, variable: Option<&str>) -> Result<ContentId, Failure> {
+        let value = match (file, variable) {
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage("FILE and --from-env are mutually exclusive"));
+            }
+            (None, Some(name)) => std::env::var_os(name)
+                .map(|it| it.into_encoded_bytes())
+                .ok_or_else(|| io::Error::other(format!("{name} is not set"))),
+            (None, None) if io::stdin().is_terminal() => {
+                read_hidden("Value:").map(String::into_bytes)
+            }
+            (file, None) => OsFiles.read(Path::new(file.unwrap_or("-"))),
+        };
+        // The error omits FILE, because the user may have typed the secret in its place.
+        let read_error = |error| {
+            Fault::new(ErrorCode::ValidationFailed, format!("cannot read the value: {error}"))
+                .with("hint", "name a file, pipe the value in, or use --from-env")
+        };
+        upload::content(&self.client, value.map_err(read_error)?.as_slice())
+    }
+}
+
+/// Parses `--label` flags. A label without `=` has an empty value.
+pub(super) fn labels(flags: &[String]) -> BTreeMap<String, String> {
+    let pairs = flags.iter().map(|it| it.split_once('=').unwrap_or((it, "")));
+    pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}

@@ -1,0 +1,62 @@
+//! Detects that the host has lost the address that the daemon listens on and has a new one.
+//!
+//! The daemon then exits and its service manager restarts it, which selects the addresses again and
+//! does not interrupt containers or requests. An additional interface, such as a VPN, does not
+//! trigger a restart while the current address exists.
+
+use crate::daemon::address::{Addresses, preferred, resolve};
+use crate::daemon::config::Config;
+use std::time::Duration;
+
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Remembers the new addresses that the previous check found.
+#[derive(Debug, Default)]
+pub(super) struct AddressWatcher(Option<Addresses>);
+
+impl AddressWatcher {
+    /// Returns the new address once two consecutive checks agree on it. Returns `None` while the
+    /// host has no usable address.
+    pub(super) fn check(&mut self, config: &Config, used: Option<&Addresses>) -> Option<String> {
+        let keys = (&config.listen_addr, &config.cluster_addr, &config.advertise_addr);
+        let is_lost = !used.is_some_and(Addresses::are_assigned);
+        self.record(
+            is_lost
+                .then(|| resolve(keys.0, keys.1, keys.2, preferred(&config.data_dir)).ok())
+                .flatten(),
+            used,
+        )
+    }
+
+    fn record(&mut self, found: Option<Addresses>, used: Option<&Addresses>) -> Option<String> {
+        let other = found.filter(|found| used != Some(found));
+        let before = std::mem::replace(&mut self.0, other);
+        let agreed = self.0.as_ref().filter(|other| before.as_ref() == Some(*other));
+        agreed.map(|agreed| agreed.public_peer.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(host: &str) -> Addresses {
+        resolve(&format!("{host}:7000"), &format!("{host}:7001"), "", None).unwrap()
+    }
+
+    #[test]
+    fn a_host_has_moved_once_two_checks_agree() {
+        let (old, new) = (at("192.0.2.1"), at("192.0.2.2"));
+        let mut moved = AddressWatcher::default();
+        assert_eq!(moved.record(Some(new.clone()), Some(&old)), None);
+        assert_eq!(moved.record(None, Some(&old)), None, "the address went again");
+        assert_eq!(moved.record(Some(new.clone()), Some(&old)), None);
+        assert_eq!(moved.record(Some(new), Some(&old)).as_deref(), Some("192.0.2.2:7001"));
+    }
+
+    #[test]
+    fn an_address_that_the_host_still_has_is_kept() {
+        assert!(at("127.0.0.1").are_assigned());
+        assert!(!at("192.0.2.1").are_assigned());
+    }
+}

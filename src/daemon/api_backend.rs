@@ -1,0 +1,296 @@
+//! The daemon's implementation of the API's [`Backend`] trait. It runs on the API threads and
+//! passes requests to the main thread.
+
+use crate::daemon::config::{self, Config};
+use crate::daemon::content::Content;
+use crate::daemon::hub::{StatusChannels, overloaded};
+use crate::daemon::join::Joined;
+use crate::daemon::network_setup::forwarders;
+use crate::daemon::{inventory, why};
+use jaco_api::{
+    Admission, Asker, Backend, BoxFuture, Contacts, Inventory, InventoryRequest, LogQuery,
+    LogStream, Membership,
+};
+use jaco_content::Store;
+use jaco_images::Images;
+use jaco_ingress::acme::Resolvers;
+use jaco_kit::Clock;
+use jaco_model::command::{ApplyDeployment, Envelope, Reply};
+use jaco_model::entity::Instance;
+use jaco_model::view::{
+    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
+    WhyQuestion, WhyView,
+};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs};
+use jaco_peers::NodeFiles;
+use jaco_runtime::DriverHandle;
+use jaco_state::State;
+use jaco_why::{Case, Facts, Known, Look};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// A request to the main thread.
+pub(crate) enum Request {
+    /// Propose a command.
+    Propose(Box<Envelope>, oneshot::Sender<Result<Reply, Fault>>),
+    /// Become the first member of a new cluster.
+    Init(Option<String>, oneshot::Sender<Result<InitView, Fault>>),
+    /// Wait until all acknowledged writes are applied (a consistent read).
+    Read(oneshot::Sender<Result<u64, Fault>>),
+    /// Issue a join token with the given lifetime.
+    IssueToken(Asker, Duration, oneshot::Sender<Result<JoinTokenView, Fault>>),
+    /// Join a cluster, or with `None` rejoin this node's cluster.
+    Join(Option<JoinRequest>, oneshot::Sender<Result<JoinView, Fault>>),
+    /// A join or rejoin has finished; start the member if it succeeded.
+    Begin(Result<Box<Joined>, Fault>, oneshot::Sender<Result<JoinView, Fault>>),
+    /// Collect local facts for `jaco why`.
+    //~ CollectFacts
+    Look(Box<Look>, oneshot::Sender<Result<Facts, Fault>>),
+    /// Store this node's first certificate and open the cluster ports.
+    OpenPorts(NodeFiles),
+}
+
+/// Capacity of the main thread's request queue.
+pub(crate) const REQUESTS_MAX: usize = 1_024;
+
+/// The backend shared by all API threads.
+pub(crate) struct DaemonBackend {
+    requests: mpsc::Sender<Request>,
+    channels: StatusChannels,
+    engine: Arc<OnceLock<DriverHandle>>,
+    content: Content,
+    clock: Clock,
+    admission: Admission,
+    dns_providers: Vec<String>,
+    /// The DNS resolvers that ACME orders use.
+    resolvers: Resolvers,
+    metrics_enabled: bool,
+    raises_level: bool,
+    /// Path of the configuration file.
+    file: Option<PathBuf>,
+}
+
+impl DaemonBackend {
+    /// `engine` is set once this daemon is a member.
+    pub(crate) fn new(
+        requests: mpsc::Sender<Request>,
+        channels: StatusChannels,
+        engine: Arc<OnceLock<DriverHandle>>,
+        content: Content,
+        clock: Clock,
+        config: &Config,
+        file: Option<PathBuf>,
+    ) -> DaemonBackend {
+        let admission = Admission {
+            bind_paths: config.admission.bind_paths.clone(),
+            requires_label: config.admission.require_label,
+            own_paths: vec![
+                config.data_dir.clone(),
+                config.unix_socket.clone(),
+                config.run_dir().join("secrets"),
+            ],
+        };
+        let dns_providers = config.acme_dns.keys().cloned().collect();
+        let resolvers = Resolvers::chosen(forwarders(&config.dns.forwarders));
+        DaemonBackend {
+            requests,
+            channels,
+            engine,
+            content,
+            clock,
+            admission,
+            dns_providers,
+            resolvers,
+            metrics_enabled: config.metrics.enabled,
+            raises_level: config.auto_feature_level,
+            file,
+        }
+    }
+
+    fn engine(&self) -> Option<jaco_runtime::Engine> {
+        self.engine.get().and_then(DriverHandle::engine)
+    }
+}
+
+/// Sends a request to the main thread and awaits the reply. Fails if the queue is full.
+pub(crate) fn send_request<R, T: Send + 'static>(
+    requests: &mpsc::Sender<R>,
+    request: impl FnOnce(oneshot::Sender<Result<T, Fault>>) -> R,
+) -> BoxFuture<Result<T, Fault>> {
+    let (sender, receiver) = oneshot::channel();
+    let sent = requests.try_send(request(sender)).map_err(|_| overloaded());
+    Box::pin(async move {
+        sent?;
+        receiver.await.unwrap_or_else(|_| Err(stopping()))
+    })
+}
+
+/// Returns the error for a request that was dropped because the daemon is stopping.
+pub(crate) fn stopping() -> Fault {
+    Fault::new(
+        ErrorCode::NoLeader,
+        "the daemon is stopping; the change may or may not be committed",
+    )
+    .with("outcome", "unknown")
+}
+
+impl Backend for DaemonBackend {
+    fn version(&self) -> VersionView {
+        let view = crate::version::view();
+        VersionView { server_version: Some(view.version.clone()), ..view }
+    }
+
+    fn membership(&self) -> watch::Receiver<Membership> {
+        self.channels.membership.subscribe()
+    }
+
+    fn state(&self) -> watch::Receiver<Arc<State>> {
+        self.channels.state.subscribe()
+    }
+
+    fn now(&self) -> WallMs {
+        WallMs(self.clock.wall().0)
+    }
+
+    fn init(&self, name: Option<String>) -> BoxFuture<Result<InitView, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::Init(name, reply_tx))
+    }
+
+    fn join(&self, request: JoinRequest) -> BoxFuture<Result<JoinView, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::Join(Some(request), reply_tx))
+    }
+
+    fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::Join(None, reply_tx))
+    }
+
+    fn issue_join_token(
+        &self,
+        asker: Asker,
+        ttl: Duration,
+    ) -> BoxFuture<Result<JoinTokenView, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::IssueToken(asker, ttl, reply_tx))
+    }
+
+    fn read(&self) -> BoxFuture<Result<u64, Fault>> {
+        send_request(&self.requests, Request::Read)
+    }
+
+    fn contacts(&self) -> Contacts {
+        let suspects = self.channels.suspects.borrow().clone();
+        let peers = self.channels.peers.borrow().clone();
+        let nodes: Vec<NodeId> = self.channels.state.borrow().nodes.keys().cloned().collect();
+        let last_contact = |node: NodeId| Some((node.clone(), peers.as_ref()?.silence(&node)?));
+        let mesh = self.channels.mesh.borrow();
+        let paths = mesh.paths.iter().map(|path| (path.node.clone(), path.condition.as_str()));
+        let paths = paths.collect();
+        Contacts { suspects, ages: nodes.into_iter().filter_map(last_contact).collect(), paths }
+    }
+
+    fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::Propose(Box::new(envelope), reply_tx))
+    }
+
+    fn images(&self) -> Result<&Images, Fault> {
+        Ok(&self.content.images)
+    }
+
+    fn content(&self) -> Result<&Store, Fault> {
+        Ok(&self.content.store)
+    }
+
+    fn inventory(
+        &self,
+        node: &NodeId,
+        request: &InventoryRequest,
+    ) -> BoxFuture<Result<Inventory, Fault>> {
+        match self.channels.me().as_ref() == Some(node) {
+            true => Box::pin(inventory::local(self.engine(), request.clone())),
+            false => inventory::remote(&self.channels, node, request),
+        }
+    }
+
+    fn plan(
+        &self,
+        state: &State,
+        wish: ApplyDeployment,
+        without_nodes: Vec<NodeName>,
+    ) -> Result<PlanView, Fault> {
+        let without_nodes = without_nodes.into_iter().collect();
+        jaco_scheduler::preview(state, &jaco_scheduler::Preview { wish, without_nodes })
+    }
+
+    fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
+        let case = match Case::open(state.clone(), &question) {
+            Ok(case) => case,
+            Err(fault) => return Box::pin(async { Err(fault) }),
+        };
+        let looks = case.looks().into_iter();
+        let me = self.channels.me();
+        let peers = self.channels.peers.borrow().clone();
+        let requests = looks.map(|(node, look)| match me.as_ref() == Some(&node) {
+            true => {
+                let own = send_request(&self.requests, |reply_tx| {
+                    Request::Look(Box::new(look), reply_tx)
+                });
+                why::local(node, own)
+            }
+            false => why::remote(node, peers.as_ref(), &look),
+        });
+        let requests: Vec<_> = requests.collect();
+        let suspects = self.channels.suspects.borrow().clone();
+        let now = WallMs(self.clock.wall().0);
+        let host = case.host().map(str::to_owned);
+        let own_certificate = host.as_ref().and_then(|host| jaco_api::own_end(&state, host));
+        let resolvers = self.resolvers.clone();
+        Box::pin(async move {
+            let resolved = why::resolve(&resolvers, host.as_deref());
+            let (facts, resolved) =
+                tokio::join!(futures_util::future::join_all(requests), resolved);
+            let facts = facts.into_iter().collect();
+            Ok(case.explain(&Known { facts, suspects, resolved, own_certificate, now }))
+        })
+    }
+
+    fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream {
+        if self.channels.me().is_some_and(|me| me != instance.node) {
+            let peers = self.channels.peers.borrow().clone();
+            return crate::daemon::container_logs::stream_remote(
+                peers.as_ref(),
+                instance,
+                host,
+                query,
+            );
+        }
+        let engine = self.engine.get().cloned();
+        crate::daemon::container_logs::stream(engine, instance, host, query)
+    }
+
+    fn dns_providers(&self) -> Vec<String> {
+        self.dns_providers.clone()
+    }
+
+    fn metrics(&self) -> Option<String> {
+        self.metrics_enabled.then(|| crate::daemon::metrics::text(&self.channels))
+    }
+
+    fn admission(&self) -> Admission {
+        self.admission.clone()
+    }
+
+    fn settings(&self, shared: &config::Settings) -> Result<SettingsView, Fault> {
+        config::view(self.file.as_deref(), shared)
+    }
+
+    fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {
+        config::check_setting(key, value)
+    }
+
+    fn raises_level(&self) -> bool {
+        let state = self.channels.state.borrow();
+        let shared = state.cluster.as_ref().and_then(|it| it.settings.get("auto_feature_level"));
+        shared.map_or(self.raises_level, |value| value == "true")
+    }
+}

@@ -1,0 +1,59 @@
+//! Fatal errors of a member: stops raft and fences the node if its state is wrong.
+
+use super::{Hub, Inner};
+use crate::daemon::node_files::Fence;
+use jaco_kit::Broken;
+use jaco_model::{ErrorCode, Fault};
+use jaco_raft_core::Error as RaftError;
+use jaco_wiring::Error;
+
+impl Inner {
+    /// Records a fatal error. If the local state is wrong, the node is fenced until it rejoins.
+    pub(super) fn fail(&mut self, error: Error) {
+        let fence = match &error {
+            Error::Diverged { index } => Some(Fence::Diverged(index.to_string())),
+            Error::Raft(RaftError::Forgotten { acknowledged, .. }) => {
+                Some(Fence::OldCopy(acknowledged.to_string()))
+            }
+            _ => None,
+        };
+        if let Some((file, why)) = self.peers_file.as_ref().zip(fence) {
+            file.fence(&why);
+        }
+        self.has_write_failed = matches!(error, Error::Raft(RaftError::StorageFailed(_)));
+        if self.has_write_failed {
+            // Nothing more will be applied here. Dropping the senders makes the callers report an
+            // unknown outcome, as at shutdown.
+            self.pending_commands.clear();
+            self.pending_reads.clear();
+        }
+        self.fatal = Some(error);
+    }
+}
+
+impl Hub {
+    /// Takes the pending fatal error, if any.
+    //~ take_fatal_error
+    pub(super) fn broken(&self) -> Result<(), Broken> {
+        match self.inner.borrow_mut().fatal.take() {
+            Some(error) => Err(Broken(crate::daemon::logging::chain(&error))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the error for writes and consistent reads after a disk write has failed.
+    //~ storage_error
+    pub(super) fn refusal(&self) -> Option<Fault> {
+        self.has_write_failed().then(|| {
+            let message = "a disk write failed on this node: it accepts no changes until space \
+                           is free";
+            Fault::new(ErrorCode::StorageFailed, message)
+                .with("hint", "free some space, or use another node")
+        })
+    }
+
+    /// Returns true if raft stopped only because a disk write failed.
+    pub(crate) fn has_write_failed(&self) -> bool {
+        self.inner.borrow().has_write_failed
+    }
+}

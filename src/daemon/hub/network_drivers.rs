@@ -1,0 +1,298 @@
+//! Drivers of the cluster network's shells: mesh, firewall, DNS, ingress and ACME.
+
+use super::{Hub, Inner, push_to};
+use crate::daemon::boot::{Mailbox, post};
+use crate::daemon::{sd_notify, socket_activation};
+use jaco_firewall_core::{Isolation, Report};
+use jaco_kit::{Broken, Clock, Perform};
+use jaco_kit_core::Now;
+use jaco_netmesh_core::{MeshView, Notice};
+use jaco_wiring::Step;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+/// Handles of the network drivers. A driver that failed to start is `None`: its operations are
+/// dropped, and containers that depend on them do not start.
+#[derive(Default)]
+pub(crate) struct NetworkDrivers {
+    /// WireGuard, links and routes.
+    pub(crate) netmesh: Option<jaco_netmesh::DriverHandle>,
+    /// The WireGuard port.
+    pub(crate) port: u16,
+    /// nftables.
+    pub(crate) firewall: Option<jaco_firewall::DriverHandle>,
+    /// The DNS responder.
+    pub(crate) dns: Option<jaco_dns::DriverHandle>,
+    /// The HTTP proxy.
+    pub(crate) ingress: Option<jaco_ingress::DriverHandle>,
+    /// The balancer of published ports, and the mailbox for its listen results.
+    pub(crate) ports: Option<(jaco_ingress::L4, Mailbox<jaco_ingress_core::Input>)>,
+    /// The ACME client.
+    pub(crate) acme: Option<jaco_ingress::acme::AcmeDriver>,
+    /// True if this node orders certificates while it is the leader.
+    pub(crate) orders: Option<bool>,
+}
+
+/// Performs the effects of the mesh core.
+pub(crate) struct NetmeshDriver(pub(crate) Hub);
+
+impl Perform<jaco_netmesh_core::Effect> for NetmeshDriver {
+    fn perform(&mut self, effect: jaco_netmesh_core::Effect) -> Result<(), Broken> {
+        let steps = self.0.inner.borrow_mut().member.from_netmesh(effect);
+        self.0.run(steps);
+        Ok(())
+    }
+}
+
+/// Performs the effects of the firewall core.
+pub(crate) struct FirewallDriver(pub(crate) Hub);
+
+impl Perform<jaco_firewall_core::Effect> for FirewallDriver {
+    fn perform(&mut self, effect: jaco_firewall_core::Effect) -> Result<(), Broken> {
+        let now = self.0.now();
+        let steps = self.0.inner.borrow_mut().member.from_firewall(now, effect);
+        self.0.run(steps);
+        Ok(())
+    }
+}
+
+/// Performs the effects of the DNS core.
+pub(crate) struct DnsDriver(pub(crate) Hub);
+
+impl Perform<jaco_dns_core::Effect> for DnsDriver {
+    fn perform(&mut self, effect: jaco_dns_core::Effect) -> Result<(), Broken> {
+        let steps: Vec<Step> = self.0.inner.borrow_mut().member.from_dns(effect);
+        self.0.run(steps);
+        Ok(())
+    }
+}
+
+/// Performs the effects of the ingress core.
+pub(crate) struct IngressDriver(pub(crate) Hub);
+
+impl Perform<jaco_ingress_core::Effect> for IngressDriver {
+    fn perform(&mut self, effect: jaco_ingress_core::Effect) -> Result<(), Broken> {
+        let steps: Vec<Step> = self.0.inner.borrow_mut().member.from_ingress(effect);
+        self.0.run(steps);
+        Ok(())
+    }
+}
+
+/// Performs the effects of the ACME core.
+pub(crate) struct AcmeShellDriver(pub(crate) Hub);
+
+impl Perform<jaco_ingress_core::acme::Effect> for AcmeShellDriver {
+    fn perform(&mut self, effect: jaco_ingress_core::acme::Effect) -> Result<(), Broken> {
+        let now = self.0.now();
+        let steps = self.0.inner.borrow_mut().member.from_acme(now, effect);
+        self.0.run(steps);
+        Ok(())
+    }
+
+    fn now(&self, _: Clock) -> Now {
+        self.0.cluster_now()
+    }
+}
+
+impl Hub {
+    pub(crate) fn update_drivers(&self, set: impl FnOnce(&mut NetworkDrivers)) {
+        set(&mut self.inner.borrow_mut().drivers);
+    }
+
+    /// Publishes the metrics handles of the HTTP proxy and the port balancer.
+    pub(crate) fn publish_meters(&self) {
+        let inner = self.inner.borrow();
+        let proxy = inner.drivers.ingress.as_ref().map(jaco_ingress::DriverHandle::meters);
+        let ports = inner.drivers.ports.as_ref().map(|(l4, _)| l4.meters());
+        inner.channels.meters.send_replace(Some((proxy, ports)));
+    }
+
+    /// Holds containers back until the mesh is up.
+    pub(crate) fn expect_mesh(&self) {
+        self.inner.borrow_mut().member.expect_mesh();
+    }
+
+    /// Records that the mesh driver failed to start.
+    pub(crate) fn mesh_failed(&self, why: String) {
+        let steps = {
+            let mut inner = self.inner.borrow_mut();
+            inner.channels.mesh.send_modify(|mesh| mesh.fault = Some(why.clone()));
+            inner.member.mesh_failed(why)
+        };
+        self.run(steps);
+    }
+
+    pub(crate) fn ingress_handles(&self) -> IngressHandles {
+        let drivers = &self.inner.borrow().drivers;
+        let ports = drivers.ports.as_ref().map(|(l4, _)| l4.clone());
+        IngressHandles { ingress: drivers.ingress.clone(), ports }
+    }
+
+    /// Returns the mesh driver if it has started.
+    pub(crate) fn netmesh(&self) -> Option<jaco_netmesh::DriverHandle> {
+        self.inner.borrow().drivers.netmesh.clone()
+    }
+}
+
+/// Handles of the HTTP proxy and the port balancer, for shutdown.
+pub(crate) struct IngressHandles {
+    ingress: Option<jaco_ingress::DriverHandle>,
+    ports: Option<jaco_ingress::L4>,
+}
+
+impl IngressHandles {
+    /// Shuts down gracefully. If the proxy serves anything, it first drains for `lame_duck`. Then
+    /// both stop accepting and wait up to `within` for open connections.
+    pub(crate) async fn close(self, lame_duck: Duration, within: Duration) {
+        if let Some(ingress) = self.ingress.as_ref().filter(|ingress| ingress.serves()) {
+            ingress.drain();
+            tokio::time::sleep(lame_duck).await;
+        }
+        let ingress = async {
+            if let Some(ingress) = &self.ingress {
+                ingress.stop(within).await;
+            }
+        };
+        let ports = async {
+            if let Some(ports) = &self.ports {
+                ports.stop(within).await;
+            }
+        };
+        tokio::join!(ingress, ports);
+    }
+}
+
+impl Inner {
+    pub(super) fn netmesh(&self, effect: jaco_netmesh_core::Effect) {
+        match (&effect, &self.drivers.netmesh) {
+            (jaco_netmesh_core::Effect::Notify(notice), _) => log_notice(notice),
+            (jaco_netmesh_core::Effect::Show(view), Some(driver)) => {
+                self.publish_mesh(view, driver)
+            }
+            (_, Some(driver)) => driver.run(effect),
+            (_, None) => {}
+        }
+    }
+
+    /// Passes the mesh facts to the runtime, which reports them, and publishes the full view.
+    fn publish_mesh(&self, view: &MeshView, driver: &jaco_netmesh::DriverHandle) {
+        if let Some(path_mtu) = view.path_mtu {
+            let facts = driver.facts(self.drivers.port, path_mtu);
+            let input = jaco_runtime_core::Input::Mesh(facts);
+            push_to(self.shells.runtime.as_ref(), input);
+        }
+        if let Some(why) = &view.fault {
+            tracing::warn!(why, "the mesh is not in its desired state");
+        }
+        self.channels.mesh.send_replace(view.clone());
+    }
+
+    pub(super) fn firewall(&self, effect: jaco_firewall_core::Effect) {
+        match (&effect, &self.drivers.firewall) {
+            (jaco_firewall_core::Effect::Report(report), _) => self.log_report(report),
+            (_, Some(driver)) => driver.run(effect),
+            (_, None) => {}
+        }
+    }
+
+    fn log_report(&self, report: &Report) {
+        match report {
+            Report::Isolation(Isolation::Available) => {
+                tracing::info!(target: "firewall", "the firewall is installed");
+            }
+            Report::Isolation(Isolation::Unavailable { reason, exposed }) => {
+                tracing::warn!(target: "firewall", %reason, exposed, "isolation is unavailable");
+            }
+            Report::SelfTestFailed { difference } => {
+                tracing::error!(target: "firewall", difference, "firewall self-test failed");
+            }
+            Report::Reconciled { difference, by, took, count } => {
+                let (by, ms) = (by.as_deref().unwrap_or("unknown"), took.as_millis());
+                tracing::warn!(
+                    target: "firewall", difference, by, ms, count,
+                    "the firewall had been changed and was repaired"
+                );
+            }
+        }
+    }
+
+    pub(super) fn call_acme(
+        &self,
+        op: jaco_kit_core::OpId,
+        at: jaco_model::WallMs,
+        call: jaco_ingress_core::acme::Call,
+    ) {
+        if let Some(driver) = &self.drivers.acme {
+            driver.ask(op, at, call);
+        }
+    }
+
+    pub(super) fn ingress(&self, effect: jaco_ingress_core::Effect) {
+        use jaco_ingress_core::{Effect, Input, ListenKind};
+        if let Some((l4, mailbox)) = &self.drivers.ports {
+            match &effect {
+                Effect::Serve(table) => l4.serve(table.clone()),
+                Effect::Listen { op, key } if matches!(key.kind, ListenKind::Port(_)) => {
+                    let (op, mailbox) = (*op, mailbox.clone());
+                    l4.open(*key, move |result| {
+                        let result = result.map_err(|error| jaco_ingress::socket_fault(&error));
+                        post(&mailbox, Input::Listening { op, result });
+                    });
+                }
+                Effect::Unlisten { key } => l4.close(*key),
+                Effect::Listen { .. } | Effect::ShowClosed(_) => {}
+            }
+        }
+        if let Effect::ShowClosed(closed) = &effect {
+            // The map includes earlier failures, so log only the changes.
+            let before = self.channels.closed.borrow().clone();
+            for (key, fault) in closed.iter().filter(|(key, fault)| before.get(key) != Some(fault))
+            {
+                let (key, why) = (key.to_string(), &fault.why);
+                tracing::warn!(target: "ingress", key, why, "cannot listen on an address");
+            }
+            self.channels.closed.send_replace(closed.clone());
+        }
+        let Some(driver) = &self.drivers.ingress else { return };
+        match effect {
+            Effect::Listen { key, .. } => {
+                driver.run(effect);
+                // systemd holds the socket across restarts, so connections queue instead of
+                // failing.
+                if let Some(socket) = driver.socket(key) {
+                    sd_notify::store_socket(&socket_activation::name(key), socket.as_fd());
+                }
+            }
+            Effect::Unlisten { key } => {
+                driver.run(effect);
+                if !matches!(key.kind, ListenKind::Port(_)) {
+                    sd_notify::remove_socket(&socket_activation::name(key));
+                }
+            }
+            Effect::Serve(_) | Effect::ShowClosed(_) => driver.run(effect),
+        }
+    }
+
+    pub(super) fn dns(&self, effect: jaco_dns_core::Effect) {
+        if let Some(driver) = &self.drivers.dns {
+            driver.run(effect);
+        }
+    }
+}
+
+fn log_notice(notice: &Notice) {
+    match notice {
+        Notice::PathDegraded { node, condition } => {
+            tracing::warn!(%node, condition, "a mesh path is down");
+        }
+        Notice::MtuLowered { node, mtu } => {
+            tracing::warn!(%node, mtu, "full-size packets were lost; lowered the MTU");
+        }
+        Notice::PoolConflict(other) => {
+            tracing::error!(%other, "the address pool conflicts with another network");
+        }
+        Notice::DataplaneImpaired { broken, of } => {
+            tracing::error!(broken, of, "most mesh paths are down");
+        }
+    }
+}

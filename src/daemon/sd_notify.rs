@@ -1,0 +1,97 @@
+//! systemd integration: readiness, watchdog and the file descriptor store (sd_notify(3)). Without
+//! `NOTIFY_SOCKET`, notifications are skipped.
+
+use rustix::net::{
+    SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, sendmsg_addr,
+};
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::os::fd::BorrowedFd;
+use std::os::unix::net::UnixDatagram;
+use std::time::Duration;
+
+pub(crate) fn ready() {
+    send("READY=1");
+}
+
+pub(crate) fn reloading() {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
+    send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
+}
+
+pub(crate) fn stopping() {
+    send("STOPPING=1");
+}
+
+/// Returns true if the whole host is shutting down, or `None` if systemd gives no clear result.
+pub(crate) async fn is_host_stopping() -> Option<bool> {
+    let mut systemctl = tokio::process::Command::new("systemctl");
+    let result = systemctl.arg("is-system-running").kill_on_drop(true).output();
+    match tokio::time::timeout(Duration::from_secs(1), result).await.ok()? {
+        Ok(output) => match output.stdout.trim_ascii() {
+            b"" | b"unknown" => None,
+            state => Some(state == b"stopping"),
+        },
+        // A host without systemd.
+        Err(_) => Some(false),
+    }
+}
+
+/// Adds a socket to systemd's file descriptor store, which passes it to the next daemon.
+pub(crate) fn store_socket(name: &str, socket: BorrowedFd<'_>) {
+    let message = format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}");
+    let result = service_manager().map_or(Ok(()), |address| send_with(&message, socket, &address));
+    if let Err(error) = result {
+        tracing::debug!(%error, "cannot give a socket to the service manager");
+    }
+}
+
+/// Removes a socket from the file descriptor store.
+pub(crate) fn remove_socket(name: &str) {
+    send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"));
+}
+
+fn send_with(message: &str, socket: BorrowedFd<'_>, to: &SocketAddrUnix) -> io::Result<()> {
+    let from = UnixDatagram::unbound()?;
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    let sockets = [socket];
+    control.push(SendAncillaryMessage::ScmRights(&sockets));
+    let text = [IoSlice::new(message.as_bytes())];
+    sendmsg_addr(&from, to, &text, &mut control, SendFlags::NOSIGNAL)?;
+    Ok(())
+}
+
+/// Returns the address in `NOTIFY_SOCKET`.
+fn service_manager() -> Option<SocketAddrUnix> {
+    let path = std::env::var("NOTIFY_SOCKET").ok()?;
+    let address = match path.strip_prefix('@') {
+        Some(name) => SocketAddrUnix::new_abstract_name(name.as_bytes()),
+        None => SocketAddrUnix::new(path.as_str()),
+    };
+    address.ok()
+}
+
+/// Pings the watchdog from the main thread twice per interval. Returns if it is not enabled.
+pub(crate) async fn watchdog() {
+    let micros = std::env::var("WATCHDOG_USEC").ok().and_then(|text| text.parse::<u64>().ok());
+    let Some(micros) = micros.filter(|micros| *micros > 0) else { return };
+    let mut every = tokio::time::interval(Duration::from_micros(micros / 2));
+    loop {
+        every.tick().await;
+        send("WATCHDOG=1");
+    }
+}
+
+/// Sends one notification. A failure is only logged.
+fn send(message: &str) {
+    let Some(address) = service_manager() else { return };
+    let sent = UnixDatagram::unbound().and_then(|socket| {
+        let sent = rustix::net::sendto(&socket, message.as_bytes(), SendFlags::NOSIGNAL, &address);
+        sent.map_err(io::Error::from)
+    });
+    if let Err(error) = sent {
+        tracing::debug!(%error, "cannot notify the service manager");
+    }
+}
