@@ -1,4 +1,4 @@
-//! The node's rules for what a manifest may reach on its hosts.
+//! Admission rules that limit a manifest's access to the hosts.
 
 use jaco_model::spec::{DeploymentSpec, MountKind};
 use jaco_model::{ErrorCode, Fault};
@@ -16,8 +16,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Refuses mounts of the daemon's own paths, with the links of this host followed. This guards
-    /// against mistakes: an administrator may still mount a directory above them.
+    /// Rejects mounts of the daemon's own paths, following this host's symlinks. This only guards
+    /// against mistakes: an administrator can still mount a parent directory.
     pub(crate) fn check_mounts(&self, spec: &DeploymentSpec) -> Result<(), Fault> {
         let own: Vec<PathBuf> = self.own_paths.iter().map(|path| resolved(path)).collect();
         for service in spec.services.values() {
@@ -25,6 +25,7 @@ impl Admission {
                 service.container.mounts.iter().filter_map(|mount| match &mount.kind {
                     MountKind::Bind { source, .. } => Some(source),
                     MountKind::Volume { volume, .. } => {
+                        // The `local` driver can bind a host directory through `device`.
                         spec.volumes.get(volume)?.driver_opts.get("device")
                     }
                     MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => {
@@ -49,7 +50,7 @@ impl Admission {
     }
 }
 
-/// The path without links, as far as it exists.
+/// Resolves symlinks in the longest prefix of `path` that exists.
 fn resolved(path: &Path) -> PathBuf {
     let real = |above: &Path| {
         Some(std::fs::canonicalize(above).ok()?.join(path.strip_prefix(above).ok()?))

@@ -1,24 +1,20 @@
-//! `POST /v1/deployments` and `POST /v1/plan`: from resolved documents to a revision.
+//! `POST /v1/deployments` and `POST /v1/plan`: compiles resolved documents into a revision.
 
-use crate::answer::{Answer, Refusal};
-use crate::change::{body, unexpected_reply};
-use crate::look::status_word;
+use crate::context::Api;
+use crate::deployments::applied;
 use crate::pins::Pins;
-use crate::server::{Api, Request};
-use crate::{Membership, inventory, project};
+use crate::request::{RequestContext, parse_body};
+use crate::response::{ApiError, ApiResult};
+use crate::{Membership, existing_data, project};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
 use jaco_manifest::{Input, Outcome, PathKind, Problems, Site, parse_document_of};
-use jaco_model::command::{ApplyDeployment, Command, Reply};
+use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::entity::{Documents, Origin};
 use jaco_model::spec::{DeploymentSpec, FailureAction, PortMode, ServiceSpec};
-use jaco_model::view::{
-    AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, Warning,
-};
-use jaco_model::{
-    DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, WallMs, level,
-};
+use jaco_model::view::{ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, Warning};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, level};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,36 +23,44 @@ use std::sync::Arc;
 const DOCUMENT_MAX: usize = 4 * 1024 * 1024;
 
 /// `POST /v1/deployments`
-pub(crate) async fn apply(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
-    let wanted: ApplyRequest = body(&bytes)?;
+pub(crate) async fn apply(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let wanted: ApplyRequest = parse_body(&bytes)?;
     let started = api.backend.now();
-    let Prepared { state, mut wish, pins, mut warnings } =
+    let Prepared { state, mut command, pins, mut warnings } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
     if wanted.no_rollback {
-        wish.spec.services.values_mut().for_each(pause_on_failure);
+        command.spec.services.values_mut().for_each(pause_on_failure);
     }
-    (wish.expected_revision, wish.origin) = (wanted.expect_revision.map(Revision), wanted.origin);
+    (command.expected_revision, command.origin) =
+        (wanted.expect_revision.map(Revision), wanted.origin);
     if state.feature_level() < level::COMPOSE {
-        wish.origin.repository.clear();
+        // Older nodes would drop this field, and their state hash would differ.
+        command.origin.repository.clear();
     }
-    for content in wish.spec.files().map(|file| &file.content).collect::<BTreeSet<_>>() {
+    // Replicate first, so that a committed revision does not depend on this node's copy.
+    for content in command.spec.files().map(|file| &file.content).collect::<BTreeSet<_>>() {
         api.backend.content()?.replicate(content).await?;
     }
-    warnings.extend(pins.share(&api, &request, &wish.spec).await?);
-    let deployment = wish.spec.name.clone();
+    warnings.extend(pins.share(&api, &request, &command.spec).await?);
+    let deployment = command.spec.name.clone();
     // The caller may have given up on a long transfer and applied something else meanwhile.
     if !api.state()?.images.ptr_eq(&state.images) {
-        wish.expected_revision
+        command
+            .expected_revision
             .get_or_insert(state.current(&deployment).map_or(Revision(0), |it| it.number));
     }
-    let reply = api.propose(&request, Command::Apply(Box::new(wish))).await?;
+    let reply = api.propose(&request, Command::Apply(Box::new(command))).await?;
     Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
 }
 
 /// An apply that is ready to be proposed or previewed.
 struct Prepared {
     state: Arc<State>,
-    wish: ApplyDeployment,
+    command: ApplyDeployment,
     pins: Pins,
     warnings: Vec<Warning>,
 }
@@ -66,9 +70,10 @@ async fn prepare(
     api: &Api,
     documents: DocumentsRequest,
     resolve: ResolveImage,
-) -> Answer<Prepared> {
+) -> ApiResult<Prepared> {
     let project = documents.project.clone().unwrap_or_default();
-    // An older state could pin a secret from before its rotation. Without a leader, `plan` still answers.
+    // A stale state could pin a secret from before its rotation, so read consistently. Without a
+    // leader, use the local state so that `plan` still works.
     let me = match api.backend.membership().borrow().clone() {
         Membership::Member { node, leader } => Some((node, leader.is_some())),
         Membership::Uninitialized | Membership::CatchingUp | Membership::Failed(_) => None,
@@ -82,19 +87,19 @@ async fn prepare(
         compile(api, &documents, site.clone())?;
     project::pin_files(&state, &mut spec, &project)?;
     warnings.extend(project::warnings(&state, &spec, &site));
-    warnings.extend(inventory::follow_data(api, &state, &mut spec, &project, home).await?);
+    warnings.extend(existing_data::apply_to_spec(api, &state, &mut spec, &project, home).await?);
     let pins =
         Pins::resolve(api, &state, &spec, resolve, project.clone()).await.map_err(|fault| {
             let is_built =
                 fault.detail("service").is_some_and(|name| built.contains(&ServiceName::new(name)));
             if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
         })?;
-    warnings.extend(pins.warnings().chain(hidden_clients(&spec)));
+    warnings.extend(pins.warnings().chain(client_address_warnings(&spec)));
     let documents = Documents {
         compose: project::without_secrets(documents.compose, &spec),
         jaco: documents.jaco,
     };
-    let wish = ApplyDeployment {
+    let command = ApplyDeployment {
         spec,
         documents,
         images: pins.by_service(),
@@ -102,12 +107,13 @@ async fn prepare(
         origin: Origin::default(),
         privileged,
     };
-    warnings.extend(jaco_state::budget_warnings(&state, &wish.spec, api.backend.now()));
-    Ok(Prepared { state, wish, pins, warnings })
+    warnings.extend(jaco_state::budget_warnings(&state, &command.spec, api.backend.now()));
+    Ok(Prepared { state, command, pins, warnings })
 }
 
-/// Names the services whose address lists would take every client for a neighbour.
-fn hidden_clients(spec: &DeploymentSpec) -> impl Iterator<Item = Warning> {
+/// Warns about services that see their clients under a private address, which defeats their IP
+/// allow lists.
+fn client_address_warnings(spec: &DeploymentSpec) -> impl Iterator<Item = Warning> {
     spec.services.values().filter_map(|service| {
         let mut balanced = service.ports.iter().filter(|it| it.mode == PortMode::Ingress && it.options.proxy_protocol.is_none());
         let (port, reason) = balanced.find_map(|port| port.published.zip(spec.hides_clients(service, port)))?;
@@ -124,17 +130,17 @@ fn pause_on_failure(service: &mut ServiceSpec) {
 }
 
 /// `POST /v1/plan`
-pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> Answer<HttpResponse> {
-    let wanted: PlanRequest = body(&bytes)?;
-    let Prepared { state, wish, warnings, .. } =
+pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
+    let wanted: PlanRequest = parse_body(&bytes)?;
+    let Prepared { state, command, warnings, .. } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
     let without = wanted.without_nodes.into_iter().map(NodeName::new).collect();
-    let mut view = api.backend.plan(&state, wish, without)?;
+    let mut view = api.backend.plan(&state, command, without)?;
     view.warnings.extend(warnings);
     Ok(HttpResponse::Ok().json(view))
 }
 
-/// A document that passed every check of this version.
+/// Documents that compiled and passed all checks.
 struct Accepted {
     spec: DeploymentSpec,
     privileged: BTreeMap<ServiceName, Vec<String>>,
@@ -143,8 +149,9 @@ struct Accepted {
     built: BTreeSet<ServiceName>,
 }
 
-/// Checks the documents as the client did, and refuses what this version does not run.
-fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> Answer<Accepted> {
+/// Repeats the client's checks, then applies this node's admission rules and rejects unsupported
+/// features.
+fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> ApiResult<Accepted> {
     for document in [&documents.compose, &documents.jaco] {
         if document.len() > DOCUMENT_MAX {
             let fault = Fault::new(ErrorCode::LimitExceeded, "a document is larger than 4 MiB");
@@ -174,11 +181,11 @@ fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> Answer<Ac
     } = outcome;
     let warnings = problems.warnings.iter().map(|p| p.fault(problems.file(p.at.file))).collect();
     if !problems.errors.is_empty() {
-        return Err(Refusal::of_manifest(problems.faults()));
+        return Err(ApiError::from_faults(problems.faults()));
     }
     if !not_in_version.is_empty() {
-        let refused = Problems { errors: not_in_version, ..problems };
-        return Err(Refusal::of_manifest(refused.faults()));
+        let rejected = Problems { errors: not_in_version, ..problems };
+        return Err(ApiError::from_faults(rejected.faults()));
     }
     if let Some(name) = wanted.keys().find(|name| !documents.secrets.contains_key(*name)) {
         let message = format!("the content of secret \"{name}\" was not sent with the documents");
@@ -191,67 +198,39 @@ fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> Answer<Ac
     }
     if let Some(spec) = &spec {
         admission.check_mounts(spec)?;
-        crate::certificate::check(spec, api.backend.now())?;
+        crate::custom_certificate::check(spec, api.backend.now())?;
     }
     match spec {
         Some(mut spec) => {
-            crate::challenge::resolve(&mut spec, &api.backend.dns_providers())?;
+            crate::dns_provider::resolve(&mut spec, &api.backend.dns_providers())?;
             Ok(Accepted { spec, privileged, warnings, built: builds.into_keys().collect() })
         }
-        None => {
-            Err(Fault::new(ErrorCode::Internal, "the documents gave neither spec nor error").into())
-        }
+        None => Err(Fault::new(
+            ErrorCode::Internal,
+            "the compiler returned neither a spec nor an error",
+        )
+        .into()),
     }
 }
 
-/// What the documents are called in positions.
+/// File names used in error positions.
 const FILES: [&str; 2] = ["compose.yaml", "jaco.yaml"];
 
-/// Both documents as trees; what only a client can resolve is refused.
-fn parse(documents: &DocumentsRequest) -> Answer<(Node, Option<Node>)> {
-    let refused = |problems: Problems| Refusal::of_manifest(problems.faults());
-    let compose = parse_document_of(&documents.compose, &FILES, FileId(0)).map_err(refused)?;
+/// Parses both documents. Rejects keys that only the client can resolve, such as `env_file`.
+fn parse(documents: &DocumentsRequest) -> ApiResult<(Node, Option<Node>)> {
+    let rejected = |problems: Problems| ApiError::from_faults(problems.faults());
+    let compose = parse_document_of(&documents.compose, &FILES, FileId(0)).map_err(rejected)?;
     let mut problems = Problems { files: vec![FILES[0].to_owned()], ..Problems::default() };
     jaco_manifest::check_resolved(&compose, &mut problems);
     problems.finish();
     if !problems.errors.is_empty() {
-        return Err(refused(problems));
+        return Err(rejected(problems));
     }
     if documents.jaco.is_empty() {
         return Ok((compose, None));
     }
-    let overlay = parse_document_of(&documents.jaco, &FILES, FileId(1)).map_err(refused)?;
+    let overlay = parse_document_of(&documents.jaco, &FILES, FileId(1)).map_err(rejected)?;
     Ok((compose, Some(overlay)))
-}
-
-/// The answer of `apply` and `rollback`.
-pub(crate) fn applied(
-    api: &Api,
-    deployment: &DeploymentName,
-    reply: Reply,
-    warnings: Vec<Warning>,
-    started: WallMs,
-) -> Answer<AppliedView> {
-    let Reply::Revised { revision, previous, changed, restored } = reply else {
-        return Err(unexpected_reply());
-    };
-    let state = api.state()?;
-    let status = status_word(&state, deployment);
-    let elapsed_ms = api.backend.now().0.saturating_sub(started.0);
-    Ok(AppliedView {
-        deployment: deployment.to_string(),
-        revision: revision.0,
-        applied_revision: revision.0,
-        previous_revision: previous.map(|revision| revision.0),
-        changed,
-        state: status.clone(),
-        status,
-        rollback: None,
-        restored_revision: restored.map(|revision| revision.0),
-        services: Vec::new(),
-        warnings,
-        duration_seconds: elapsed_ms as f64 / 1_000.0,
-    })
 }
 
 #[cfg(test)]
@@ -279,15 +258,15 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_client_can_resolve_is_refused() {
+    fn keys_that_only_a_client_can_resolve_are_rejected() {
         let documents = DocumentsRequest {
             name: "shop".to_owned(),
             compose: "services: {web: {image: a, env_file: x.env}}".to_owned(),
             jaco: String::new(),
             ..DocumentsRequest::default()
         };
-        let refusal = parse(&documents).unwrap_err();
-        assert_eq!(refusal.status_code(), 422);
-        assert!(refusal.to_string().starts_with("env_file_unresolved"), "{refusal}");
+        let error = parse(&documents).unwrap_err();
+        assert_eq!(error.status_code(), 422);
+        assert!(error.to_string().starts_with("env_file_unresolved"), "{error}");
     }
 }

@@ -1,5 +1,6 @@
-//! What the API needs from the rest of the daemon.
+//! The [`Backend`] trait: the API's interface to the rest of the daemon.
 
+use crate::admission::Admission;
 use futures_util::Stream;
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;
@@ -9,6 +10,7 @@ use jaco_model::view::{
 };
 use jaco_model::{Fault, Identity, NodeId, NodeName, WallMs};
 use jaco_state::State;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
@@ -19,19 +21,18 @@ use tokio::sync::watch;
 /// A future that may move between threads.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Log lines as they come; the stream ends when there is nothing more to follow.
+/// A stream of log lines that ends when there is nothing left to follow.
 pub type LogStream = Pin<Box<dyn Stream<Item = Result<LogLine, Fault>> + Send>>;
 
-/// Whether this daemon is part of a cluster.
+/// The cluster membership of this daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Membership {
     /// No marker file: `cluster init` comes first.
     Uninitialized,
-    /// A member that does not yet know again all that it knew before it was restarted.
+    /// A member that is replaying its log after a restart.
     CatchingUp,
-    /// A member whose durable state cannot be used; `node rejoin` is the way out.
+    /// A member whose durable state is unusable. `node rejoin` recovers it.
     Failed(Fault),
-    /// A member.
     Member {
         /// This node.
         node: NodeId,
@@ -40,48 +41,66 @@ pub enum Membership {
     },
 }
 
-/// The log lines that are wanted.
+/// Selects log lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogQuery {
-    /// Go on with new lines.
+    /// Keep streaming new lines.
     pub follow: bool,
-    /// Only lines from then on.
     pub since: Option<WallMs>,
-    /// Only lines before then.
     pub until: Option<WallMs>,
-    /// Only the last lines; `None` is all.
+    /// Number of lines from the end, or `None` for all.
     pub tail: Option<u64>,
 }
 
-/// What this node knows of the others by itself.
+/// Reachability of the peers as seen from this node. It is not replicated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+//~ PeerReachability
 pub struct Contacts {
     /// Nodes that this node or most observers cannot reach.
     pub suspects: BTreeSet<NodeId>,
-    /// How long ago each other node was last heard.
+    /// Time since the last contact with each peer.
     pub ages: BTreeMap<NodeId, Duration>,
-    /// What packets of containers find on the way to each other node: `ok`, `one_way` or `dead`.
+    /// State of the mesh path to each peer: `ok`, `one_way` or `dead`.
     pub paths: BTreeMap<NodeId, &'static str>,
 }
 
-/// Who asks for a command.
+/// The originator of a command, for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//~ Requester
 pub struct Asker {
-    /// Who asks.
     pub identity: Identity,
     /// The local user.
     pub os_user: Option<String>,
 }
 
+/// Volumes and paths to look for on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InventoryRequest {
+    /// Names of volumes.
+    pub volumes: BTreeSet<String>,
+    /// Absolute paths.
+    pub paths: BTreeSet<String>,
+}
+
+/// A node's response to an [`InventoryRequest`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inventory {
+    /// The volumes that exist, and whether a running container uses each.
+    pub volumes: BTreeMap<String, bool>,
+    /// True for each path that exists. Paths that the daemon cannot access are omitted.
+    pub paths: BTreeMap<String, bool>,
+}
+
 /// The rest of the daemon. One value serves all requests, from any thread.
 pub trait Backend: Send + Sync + 'static {
-    /// The daemon's version.
     fn version(&self) -> VersionView;
 
-    /// Whether this daemon is part of a cluster, and changes of that.
+    /// Subscribes to this daemon's cluster membership.
     fn membership(&self) -> watch::Receiver<Membership>;
 
-    /// The replicated state, and every new one.
+    /// Subscribes to the replicated state.
     fn state(&self) -> watch::Receiver<Arc<State>>;
 
     /// The wall clock.
@@ -93,24 +112,23 @@ pub trait Backend: Send + Sync + 'static {
     /// Joins the cluster of a peer.
     fn join(&self, request: JoinRequest) -> BoxFuture<Result<JoinView, Fault>>;
 
-    /// Begins again with an empty log under the identity that this node has.
+    /// Joins again with an empty log, keeping this node's identity.
     fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>>;
 
-    /// Makes a join token.
     fn issue_join_token(
         &self,
-        asker: Asker,
+        requester: Asker,
         ttl: Duration,
     ) -> BoxFuture<Result<JoinTokenView, Fault>>;
 
-    /// Waits until the state shown here holds everything that was acknowledged anywhere before the
-    /// call; gives the index.
+    /// Waits until the local state includes every write acknowledged before the call, which makes
+    /// the next read linearizable. Returns the log index.
     fn read(&self) -> BoxFuture<Result<u64, Fault>>;
 
-    /// What this node knows of the others.
+    //~ peer_reachability
     fn contacts(&self) -> Contacts;
 
-    /// Writes a command and answers once it is durable and applied.
+    /// Proposes a command and returns once it is durable and applied.
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>>;
 
     /// The images of the cluster.
@@ -119,43 +137,42 @@ pub trait Backend: Send + Sync + 'static {
     /// This node's content store.
     fn content(&self) -> Result<&jaco_content::Store, Fault>;
 
-    /// Asks a member which of some volumes and paths its host has.
+    /// Checks which of the requested volumes and paths exist on `node`.
     fn inventory(
         &self,
         node: &NodeId,
-        request: &crate::InventoryRequest,
-    ) -> BoxFuture<Result<crate::Inventory, Fault>>;
+        request: &InventoryRequest,
+    ) -> BoxFuture<Result<Inventory, Fault>>;
 
     /// The effect that an apply would have on `state`, as if some nodes were down.
     fn plan(
         &self,
         state: &State,
-        wish: ApplyDeployment,
+        command: ApplyDeployment,
         without_nodes: Vec<NodeName>,
     ) -> Result<PlanView, Fault>;
 
-    /// Why something in `state` is as it is, with what the nodes concerned see now.
+    /// Answers a `jaco why` question from `state` and from live facts of the nodes involved.
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>>;
 
     /// Log lines of one instance.
     fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream;
 
-    /// What this node counts, as text for Prometheus; `None` when that is switched off.
+    /// This node's metrics in the Prometheus text format, or `None` if they are disabled.
     fn metrics(&self) -> Option<String>;
 
-    /// The rules for what a manifest may reach on its hosts.
-    fn admission(&self) -> crate::Admission;
+    fn admission(&self) -> Admission;
 
-    /// The settings that a cluster can decide, as they hold on this node under the given ones of the
-    /// cluster.
+    /// The effective values of the cluster-wide settings on this node, given the overrides in
+    /// `shared`.
     fn settings(&self, shared: &BTreeMap<String, String>) -> Result<SettingsView, Fault>;
 
-    /// Refuses a setting that a cluster cannot decide, or a value that no node understands.
+    /// Rejects a key that cannot be set cluster-wide, or an invalid value.
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault>;
 
-    /// Whether the feature level rises by itself.
+    /// Returns true if the feature level is raised automatically.
     fn raises_level(&self) -> bool;
 
-    /// Names of the configured providers of DNS-01.
+    /// Names of the configured DNS-01 providers.
     fn dns_providers(&self) -> Vec<String>;
 }

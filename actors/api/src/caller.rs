@@ -1,4 +1,4 @@
-//! Who is on the other end of a connection.
+//! Identifies the local user behind a connection to the API socket.
 
 use jaco_model::Identity;
 use std::any::Any;
@@ -23,7 +23,7 @@ impl Caller {
         Identity::from("local")
     }
 
-    /// The user's id and, where the host knows it, name: `1000 (anna)`.
+    /// The user id, with the name if `/etc/passwd` has one: `1000 (anna)`.
     pub(crate) fn os_user(&self) -> Option<String> {
         let uid = self.uid?;
         let name = std::fs::read_to_string("/etc/passwd").ok().and_then(|file| name_of(&file, uid));

@@ -1,23 +1,23 @@
 //! Uploads to the content store.
 
-use crate::answer::Answer;
-use crate::change::body;
-use crate::server::Api;
+use crate::context::Api;
+use crate::request::parse_body;
+use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_model::view::{ContentRequest, ContentView};
 
 /// `POST /v1/content/chunks`
-pub(crate) async fn add_chunk(api: Data<Api>, bytes: Bytes) -> Answer<HttpResponse> {
+pub(crate) async fn add_chunk(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
     api.member()?;
     let id = api.backend.content()?.add_chunk(bytes.into()).await?;
     Ok(HttpResponse::Ok().json(ContentView { id }))
 }
 
 /// `POST /v1/content`
-pub(crate) async fn add(api: Data<Api>, bytes: Bytes) -> Answer<HttpResponse> {
+pub(crate) async fn add(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
     api.member()?;
-    let ContentRequest { chunks } = body(&bytes)?;
+    let ContentRequest { chunks } = parse_body(&bytes)?;
     let id = api.backend.content()?.add(chunks).await?;
     Ok(HttpResponse::Ok().json(ContentView { id }))
 }

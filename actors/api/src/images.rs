@@ -1,8 +1,8 @@
 //! Calls about the images in the content store.
 
-use crate::answer::Answer;
-use crate::change::body;
-use crate::server::{Api, Request};
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -17,7 +17,7 @@ use jaco_state::State;
 const AT_ONCE: usize = 16;
 
 /// `GET /v1/images`
-pub(crate) async fn list(api: Data<Api>) -> Answer<HttpResponse> {
+pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let mut rows = stream::iter(state.images.values())
         .map(|it| views(&api, it))
@@ -29,10 +29,14 @@ pub(crate) async fn list(api: Data<Api>) -> Answer<HttpResponse> {
 }
 
 /// `POST /v1/images`
-pub(crate) async fn push(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
+pub(crate) async fn push(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
     api.member()?;
     let (images, mut rows) = (api.backend.images()?, Vec::new());
-    let stored = match body(&bytes)? {
+    let stored = match parse_body(&bytes)? {
         PushRequest::Engine { reference, id } => {
             vec![images.push(&reference, id.as_deref()).await?]
         }
@@ -49,8 +53,8 @@ pub(crate) async fn push(api: Data<Api>, request: Request, bytes: Bytes) -> Answ
 pub(crate) async fn remove(
     api: Data<Api>,
     name: Path<String>,
-    request: Request,
-) -> Answer<HttpResponse> {
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let Some(image) = state.image_called(&name) else {
         let fault = Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
@@ -62,9 +66,13 @@ pub(crate) async fn remove(
 }
 
 /// `POST /v1/images/prune`
-pub(crate) async fn prune(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
+pub(crate) async fn prune(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    let PruneRequest { all_unused, before, dry_run } = body(&bytes)?;
+    let PruneRequest { all_unused, before, dry_run } = parse_body(&bytes)?;
     let unused = state.unused_images(WallMs(before.unwrap_or(u64::MAX)), all_unused);
     if !dry_run {
         api.change(&request, ResourceChange::RemoveImages(unused.clone())).await?;
@@ -77,7 +85,7 @@ async fn answer(
     before: &State,
     removed: Vec<String>,
     release: bool,
-) -> Answer<HttpResponse> {
+) -> ApiResult<HttpResponse> {
     let images = || removed.iter().filter_map(|digest| before.images.get(digest));
     if release {
         api.backend.images()?.release(images().map(|it| it.content.clone()).collect()).await;
@@ -86,7 +94,7 @@ async fn answer(
         .json(PrunedView { freed_bytes: images().map(|it| it.size).sum(), removed }))
 }
 
-async fn views(api: &Api, image: &StoredImage) -> Answer<Vec<ImageView>> {
+async fn views(api: &Api, image: &StoredImage) -> ApiResult<Vec<ImageView>> {
     let (state, holders) = (api.state()?, api.backend.content()?.holders(&image.content).await);
     let mut nodes: Vec<_> = holders.iter().map(|it| jaco_state::host_of(&state, it)).collect();
     nodes.sort();

@@ -1,57 +1,65 @@
 //! The HTTP API: decode, command or query, encode.
 //!
-//! Handlers read the replicated state or propose a command; they never decide. What they need
-//! from the rest of the daemon is one trait, [`Backend`], so that this crate knows neither raft
-//! nor Docker. It listens on a unix socket, whose callers count as local administrators. On TCP there
-//! is one call alone, by which nodes join ([`serve_door`]).
+//! Handlers read the replicated state or propose a command. They reach the rest of the daemon only
+//! through [`Backend`], so this crate depends on neither raft nor Docker. The API listens on a unix
+//! socket, whose callers count as local administrators. Only the join API and the metrics are
+//! served over TCP.
+//!
+//! `server` maps paths to handlers, which are in one file per resource. The types that handlers
+//! share are in `context`, `request` and `response`.
 
 #![forbid(unsafe_code)]
 
 mod admission;
-mod answer;
 mod apply;
+mod audit;
 mod backend;
 mod caller;
-mod certificate;
-mod certs;
-mod challenge;
-mod change;
+mod certificate_cache;
+mod certificates;
+mod cluster;
 mod content;
-mod detail;
-mod door;
+mod context;
+mod custom_certificate;
+mod deployments;
+mod dns_provider;
+mod existing_data;
+mod health;
 mod images;
+mod ingress_routes;
 #[cfg(test)]
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
-mod inventory;
-mod leaves;
+mod join_api;
 mod logs;
-mod look;
 mod metrics;
 mod networks;
 mod nodes;
-mod objects;
 mod openapi;
 mod pins;
 mod project;
 mod registries;
-mod route;
-mod rows;
+mod replicas;
+mod request;
+mod response;
+mod secrets_configs;
 mod server;
 mod settings;
+mod status;
 mod stream;
 mod target;
 #[cfg(test)]
 mod testing;
-mod upkeep;
+mod volumes;
 mod wait;
 mod why;
 
 pub use admission::Admission;
-pub use backend::{Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership};
+pub use backend::{
+    Asker, Backend, BoxFuture, Contacts, Inventory, InventoryRequest, LogQuery, LogStream,
+    Membership,
+};
 pub use caller::Caller;
-pub use certs::own_end;
-pub use door::{Doorkeeper, serve_door};
-pub use inventory::{Inventory, InventoryRequest};
-pub use metrics::serve_metrics;
-pub use server::{Error, serve};
+pub use certificates::own_end;
+pub use join_api::{Doorkeeper, serve_door};
+pub use server::{Error, serve, serve_metrics};

@@ -1,8 +1,8 @@
 //! `GET /v1/logs`: the lines of many replicas, merged as they arrive.
 
-use crate::answer::Answer;
 use crate::backend::{LogQuery, LogStream};
-use crate::server::Api;
+use crate::context::Api;
+use crate::response::ApiResult;
 use crate::stream::ndjson;
 use crate::target::Target;
 use actix_web::HttpResponse;
@@ -31,7 +31,7 @@ pub(crate) struct LogsQuery {
     previous: bool,
 }
 
-/// One line of the answer.
+/// One line of the response.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Line {
@@ -49,7 +49,7 @@ impl From<Result<LogLine, Fault>> for Line {
 }
 
 /// `GET /v1/logs`
-pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> Answer<HttpResponse> {
+pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let target = Target::parse(&state, &query.target)?;
     let wanted = LogQuery {
@@ -58,10 +58,10 @@ pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> Answer<Http
         until: query.until.map(WallMs),
         tail: query.tail,
     };
-    let mut merged = Merged::new(api.clone(), target, wanted);
-    merged.join(&state, query.previous);
+    let mut merged = MergedLogs::new(api.clone(), target, wanted);
+    merged.add_instances(&state, query.previous);
     if merged.known.is_empty() && !query.follow {
-        return Err(nothing(&query).into());
+        return Err(no_container(&query).into());
     }
     let lines = if query.follow {
         merged.follow(api.backend.state()).left_stream()
@@ -71,16 +71,17 @@ pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> Answer<Http
     Ok(ndjson(lines.map(Line::from)))
 }
 
-/// No container to read from.
-fn nothing(query: &LogsQuery) -> Fault {
+/// The error for a target that has no container to read from.
+fn no_container(query: &LogsQuery) -> Fault {
     let what = if query.previous { "no ended container" } else { "no container yet" };
     Fault::new(ErrorCode::NotFound, format!("{} has {what}", query.target))
         .with("kind", "container")
         .with("name", &query.target)
 }
 
-/// The logs of all instances of a target; new instances join by themselves.
-struct Merged {
+/// The merged logs of all instances of a target. While following, new instances are added
+/// automatically.
+struct MergedLogs {
     api: Data<Api>,
     target: Target,
     query: LogQuery,
@@ -88,13 +89,13 @@ struct Merged {
     lines: SelectAll<LogStream>,
 }
 
-impl Merged {
-    fn new(api: Data<Api>, target: Target, query: LogQuery) -> Merged {
-        Merged { api, target, query, known: BTreeSet::new(), lines: SelectAll::new() }
+impl MergedLogs {
+    fn new(api: Data<Api>, target: Target, query: LogQuery) -> MergedLogs {
+        MergedLogs { api, target, query, known: BTreeSet::new(), lines: SelectAll::new() }
     }
 
-    /// Begins to read every matching instance that is not read yet.
-    fn join(&mut self, state: &State, previous: bool) {
+    /// Opens the log of every matching instance that is not being read yet.
+    fn add_instances(&mut self, state: &State, previous: bool) {
         if previous {
             let past: Vec<Instance> = state
                 .replicas
@@ -118,18 +119,18 @@ impl Merged {
         let Instance { deployment, service, id, .. } = instance;
         let exact = match &self.target {
             Target::Instance(wanted) => wanted == id,
-            other => other.holds(deployment, service, &id.replica),
+            other => other.contains(deployment, service, &id.replica),
         };
-        let made = instance.status.container_id.is_some()
+        let has_container = instance.status.container_id.is_some()
             || instance.status.exit_code.is_some()
             || instance.status.started_at.is_some();
-        if exact && made && self.known.insert(id.clone()) {
+        if exact && has_container && self.known.insert(id.clone()) {
             let host = jaco_state::host_of(state, &instance.node);
             self.lines.push(self.api.backend.logs(instance, &host, self.query.clone()));
         }
     }
 
-    /// Lines until the client goes away.
+    /// Streams lines until the client disconnects.
     fn follow(
         self,
         states: watch::Receiver<Arc<State>>,
@@ -139,7 +140,7 @@ impl Merged {
                 let next = async {
                     match merged.lines.next().await {
                         Some(line) => line,
-                        // Nothing to read from now: only a new state can change that.
+                        // All streams have ended. Only a state change can add another.
                         None => std::future::pending().await,
                     }
                 };
@@ -152,7 +153,7 @@ impl Merged {
                         // A replica that joins late is read from its start, not from its tail.
                         merged.query.tail = None;
                         let state = states.borrow_and_update().clone();
-                        merged.join(&state, false);
+                        merged.add_instances(&state, false);
                     }
                 }
             }

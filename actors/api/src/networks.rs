@@ -1,24 +1,46 @@
-//! Calls about the networks of the cluster, which several deployments join.
+//! Handlers for `/v1/networks`, and for `/v1/cluster/networks`, which deployments can share.
 
-use crate::answer::Answer;
-use crate::change::body;
-use crate::server::{Api, Request};
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::{ClusterNetwork, Scope};
-use jaco_model::view::{ClusterNetworkView, RemovedView};
+use jaco_model::view::{ClusterNetworkView, NetworkView, RemovedView};
 use jaco_state::State;
+use std::collections::BTreeMap;
+
+/// `GET /v1/networks`
+pub(crate) async fn list_in_use(api: Data<Api>) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    let mut used: BTreeMap<(String, String, String), u32> = BTreeMap::new();
+    for instance in state.instances.values() {
+        let host = jaco_state::host_of(&state, &instance.node);
+        for network in instance.status.addresses.keys() {
+            let name = jaco_model::name::network_name(&instance.deployment, network);
+            *used.entry((name, instance.deployment.to_string(), host.clone())).or_default() += 1;
+        }
+    }
+    let views = used.into_iter();
+    let views =
+        views.map(|((name, deployment, host), used)| NetworkView { name, deployment, host, used });
+    Ok(HttpResponse::Ok().json(views.collect::<Vec<_>>()))
+}
 
 /// `GET /v1/cluster/networks`
-pub(crate) async fn list(api: Data<Api>) -> Answer<HttpResponse> {
+pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     Ok(HttpResponse::Ok().json(views(&*api.state()?).collect::<Vec<_>>()))
 }
 
 /// `POST /v1/cluster/networks`
-pub(crate) async fn create(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
+pub(crate) async fn create(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
     api.member()?;
-    let network: ClusterNetwork = body(&bytes)?;
+    let network: ClusterNetwork = parse_body(&bytes)?;
     let name = network.name.clone();
     api.change(&request, ResourceChange::CreateNetwork(network)).await?;
     Ok(HttpResponse::Ok().json(views(&*api.state()?).find(|it| it.name == name)))
@@ -28,8 +50,8 @@ pub(crate) async fn create(api: Data<Api>, request: Request, bytes: Bytes) -> An
 pub(crate) async fn remove(
     api: Data<Api>,
     name: Path<String>,
-    request: Request,
-) -> Answer<HttpResponse> {
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
     api.member()?;
     let name = name.into_inner();
     api.change(&request, ResourceChange::RemoveNetwork(name.clone())).await?;

@@ -1,101 +1,205 @@
-//! Calls about members: tokens, joining, leaving.
+//! Handlers for `/v1/nodes`: list, join tokens, remove, cordon, drain and labels.
 
-use crate::answer::Answer;
-use crate::backend::Asker;
+use crate::backend::{Asker, Contacts};
 use crate::caller::Caller;
-use crate::change::body;
-use crate::rows;
-use crate::server::{Api, Request};
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::{ApiResult, rfc3339};
+use crate::target::suggest;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path};
-use jaco_model::command::Command;
-use jaco_model::entity::{Leaving, Node};
+use jaco_model::command::{Command, NodeAction};
+use jaco_model::entity::{Drain, Leaving, Node};
 use jaco_model::view::{
-    JoinRequest, JoinTokenRequest, NodesView, RaisedView, RemoveNodeRequest, RemovedNodeView,
+    CapacityView, DrainNodeRequest, JoinTokenRequest, LabelNodeRequest, MeshNodeView, NodeView,
+    NodesView, RemoveNodeRequest, RemovedNodeView,
 };
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a join token is good for when nobody says otherwise.
+/// Default lifetime of a join token.
 const TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
-/// The longest life of a join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// `GET /v1/nodes`
-pub(crate) async fn nodes(api: Data<Api>) -> Answer<HttpResponse> {
+pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let contacts = api.backend.contacts();
-    Ok(HttpResponse::Ok().json(NodesView { nodes: rows::nodes(&state, &contacts) }))
+    Ok(HttpResponse::Ok().json(NodesView { nodes: rows(&state, &contacts) }))
 }
 
 /// `POST /v1/nodes/join-tokens`
 pub(crate) async fn issue_join_token(
     api: Data<Api>,
-    request: Request,
+    request: RequestContext,
     bytes: Bytes,
-) -> Answer<HttpResponse> {
-    let wanted: JoinTokenRequest = body(&bytes)?;
+) -> ApiResult<HttpResponse> {
+    let params: JoinTokenRequest = parse_body(&bytes)?;
     api.member()?;
-    let ttl = wanted.ttl_ms.map_or(TOKEN_TTL, Duration::from_millis);
+    let ttl = params.ttl_ms.map_or(TOKEN_TTL, Duration::from_millis);
     if ttl.is_zero() || ttl > TOKEN_TTL_MAX {
-        let message = "a join token lives from a second up to 30 days";
+        let message = "the lifetime of a join token must be above 0 and at most 30 days";
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
         return Err(fault.with("field", "ttl").with("reason", "range").into());
     }
-    let asker = Asker { identity: Caller::identity(), os_user: request.caller.os_user() };
-    Ok(HttpResponse::Ok().json(api.backend.issue_join_token(asker, ttl).await?))
+    let requester = Asker { identity: Caller::identity(), os_user: request.caller.os_user() };
+    Ok(HttpResponse::Ok().json(api.backend.issue_join_token(requester, ttl).await?))
 }
 
-/// `POST /v1/cluster/join`
-pub(crate) async fn join(api: Data<Api>, bytes: Bytes) -> Answer<HttpResponse> {
-    let request: JoinRequest = body(&bytes)?;
-    Ok(HttpResponse::Ok().json(api.backend.join(request).await?))
-}
-
-/// `POST /v1/cluster/rejoin`
-pub(crate) async fn rejoin(api: Data<Api>) -> Answer<HttpResponse> {
-    Ok(HttpResponse::Ok().json(api.backend.rejoin().await?))
-}
-
-/// `POST /v1/nodes/{name}/remove`; the removal goes on after the answer.
+/// `POST /v1/nodes/{name}/remove`; the removal continues after the response.
 pub(crate) async fn remove(
     api: Data<Api>,
     name: Path<String>,
-    request: Request,
+    request: RequestContext,
     bytes: Bytes,
-) -> Answer<HttpResponse> {
-    let wanted: RemoveNodeRequest = body(&bytes)?;
+) -> ApiResult<HttpResponse> {
+    let params: RemoveNodeRequest = parse_body(&bytes)?;
     let state = api.state()?;
-    let node = known_node(&state, &name)?.id.clone();
-    let leaving = if wanted.force { Leaving::Force } else { Leaving::Drain };
-    if !wanted.force {
+    let node = find_node(&state, &name)?.id.clone();
+    let leaving = if params.force { Leaving::Force } else { Leaving::Drain };
+    if !params.force {
+        // The node may hold the only copy of some content.
         api.backend.content()?.evacuate(&node).await?;
     }
     api.propose(&request, Command::RemoveNode { node, leaving }).await?;
     let host = name.into_inner();
-    let answer = RemovedNodeView { host: host.clone(), hostname: host, removed: false };
-    Ok(HttpResponse::Accepted().json(answer))
+    let response = RemovedNodeView { host: host.clone(), hostname: host, removed: false };
+    Ok(HttpResponse::Accepted().json(response))
 }
 
-/// `POST /v1/cluster/features`
-pub(crate) async fn raise_level(api: Data<Api>, request: Request) -> Answer<HttpResponse> {
-    api.state()?;
-    let level = level::NEWEST;
-    api.propose(&request, Command::RaiseFeatureLevel { level }).await?;
-    Ok(HttpResponse::Ok().json(RaisedView { level }))
+/// `POST /v1/nodes/{name}/cordon`
+pub(crate) async fn cordon(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
+    manage(&api, &name, &request, NodeAction::Cordon).await
 }
 
-pub(crate) fn known_node<'a>(state: &'a State, name: &str) -> Answer<&'a Node> {
+/// `POST /v1/nodes/{name}/uncordon`
+pub(crate) async fn uncordon(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
+    manage(&api, &name, &request, NodeAction::Uncordon).await
+}
+
+/// `POST /v1/nodes/{name}/drain`; the replicas move after the response.
+pub(crate) async fn drain(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let params: DrainNodeRequest = parse_body(&bytes)?;
+    let drain = if params.force { Drain::Stop } else { Drain::Move };
+    manage(&api, &name, &request, NodeAction::Drain { drain }).await
+}
+
+/// `POST /v1/nodes/{name}/labels`
+pub(crate) async fn label(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let LabelNodeRequest { set, remove } = parse_body(&bytes)?;
+    manage(&api, &name, &request, NodeAction::Label { set, remove }).await
+}
+
+/// Proposes `action` and responds with the updated node.
+async fn manage(
+    api: &Api,
+    name: &str,
+    request: &RequestContext,
+    action: NodeAction,
+) -> ApiResult<HttpResponse> {
+    let node = find_node(&*api.state()?, name)?.id.clone();
+    api.propose(request, Command::ManageNode { node, action }).await?;
+    let state = api.read(true).await?;
+    let members = rows(&state, &api.backend.contacts());
+    let member = members.into_iter().find(|member| member.hostname == name);
+    Ok(HttpResponse::Ok().json(member))
+}
+
+fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
     if let Some(node) = state.nodes.values().find(|node| node.name.as_str() == name) {
         return Ok(node);
     }
-    let fault = Fault::new(ErrorCode::NotFound, format!("no member is called \"{name}\""))
+    let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{name}\""))
         .with("kind", "node")
         .with("name", name);
     let names = state.nodes.values().map(|node| node.name.as_str());
-    Err(match jaco_model::suggest::closest(name, names) {
-        Some(near) => fault.with("suggestion", near).into(),
-        None => fault.into(),
+    Err(suggest(fault, name, names).into())
+}
+
+/// Lists all nodes, sorted by hostname.
+pub(crate) fn rows(state: &State, contacts: &Contacts) -> Vec<NodeView> {
+    let mut rows: Vec<_> = state.nodes.values().map(|one| row(state, one, contacts)).collect();
+    rows.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    rows
+}
+
+fn row(state: &State, node: &Node, contacts: &Contacts) -> NodeView {
+    let facts = &node.facts;
+    let mut labels = facts.labels.clone();
+    labels.extend(node.labels.clone());
+    let mut conditions = facts.conditions.clone();
+    let flapping_until = node.steadiness.spared_until(state.cluster_time());
+    conditions.extend(flapping_until.map(|_| "flapping".to_owned()));
+    conditions.extend(node.drain.map(|_| {
+        let is_empty = state.instances_on(&node.id).next().is_none();
+        if is_empty { "drained".to_owned() } else { "draining".to_owned() }
+    }));
+    conditions.extend(node.leaving.map(|_| "leaving".to_owned()));
+    conditions.extend(contacts.suspects.contains(&node.id).then(|| "suspect".to_owned()));
+    let mesh_ip = node.mesh_address.map(|address| address.to_string()).unwrap_or_default();
+    NodeView {
+        host: node.name.to_string(),
+        hostname: node.name.to_string(),
+        address: facts.address.clone(),
+        state: node.status.as_str().to_owned(),
+        status: node.status.as_str().to_owned(),
+        conditions,
+        schedulable: node.schedulable,
+        suffrage: if node.voter { "voter" } else { "nonvoter" }.to_owned(),
+        version: facts.version.clone(),
+        engine_version: facts.engine_version.clone(),
+        labels,
+        platform: facts.platform.clone(),
+        capacity: CapacityView::from(&facts.capacity),
+        reserved: reserved(state, node),
+        replicas: u32::try_from(state.instances_on(&node.id).count()).unwrap_or(u32::MAX),
+        last_contact_seconds: contacts.ages.get(&node.id).map(Duration::as_secs),
+        down_since: node.down_since().map(rfc3339),
+        flapping_until: flapping_until.map(rfc3339),
+        constraint_violated: jaco_state::misplaced(state, node)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
+            ip: mesh_ip.clone(),
+            address: mesh_ip,
+            kind: mesh.kind.as_str().to_owned(),
+            mtu: mesh.mtu,
+            path: contacts.paths.get(&node.id).map(|path| (*path).to_owned()),
+        }),
+    }
+}
+
+/// Sums the reservations of the instances placed on a node.
+fn reserved(state: &State, node: &Node) -> CapacityView {
+    let specs = state.instances_on(&node.id).filter_map(|instance| state.spec_of(instance));
+    let (cpu_milli, memory) = specs.fold((0, 0), |(cpu, memory), spec| {
+        let resources = &spec.container.resources;
+        (cpu + resources.reserved_cpu_milli, memory + resources.reserved_memory)
+    });
+    CapacityView::from(&jaco_model::entity::Capacity {
+        cpu_milli,
+        memory,
+        generic: BTreeMap::new(),
     })
 }

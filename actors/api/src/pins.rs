@@ -1,7 +1,8 @@
 //! The images of an apply: pinned to digests, and within reach of every node.
 
-use crate::answer::Answer;
-use crate::server::{Api, Request};
+use crate::context::Api;
+use crate::request::RequestContext;
+use crate::response::ApiResult;
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::ImagePin;
@@ -74,9 +75,9 @@ impl Pins {
     pub(crate) async fn share(
         &self,
         api: &Api,
-        request: &Request,
+        request: &RequestContext,
         spec: &DeploymentSpec,
-    ) -> Answer<Vec<Warning>> {
+    ) -> ApiResult<Vec<Warning>> {
         let (images, state, mut seen) = (api.backend.images()?, api.state()?, BTreeSet::new());
         let shared = self.found.iter().filter(|(_, it)| {
             state.feature_level() >= level::COMPOSE && seen.insert(it.pin.exact_name())

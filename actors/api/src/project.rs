@@ -1,4 +1,4 @@
-//! The caller's project in an apply: the node that has its directory, and the versions of its files.
+//! Binds an apply to the caller's project: the node that has its directory, and its uploaded files.
 
 use jaco_manifest::Site;
 use jaco_model::entity::Node;
@@ -7,7 +7,7 @@ use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
 use jaco_state::State;
 
-/// The cluster as the compiler needs it. `home` is the node that has the project's directory.
+/// Describes the cluster to the manifest compiler. `home` is the node with the project directory.
 pub(crate) fn site<'a>(
     state: &'a State,
     name: &DeploymentName,
@@ -17,7 +17,7 @@ pub(crate) fn site<'a>(
     let current = state.current(name).map(|record| &*record.spec);
     let kept =
         state.revisions.range((name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX)));
-    // Also earlier revisions: a profile may have left the database out for a while.
+    // Search earlier revisions too: a profile may have disabled the service that has the data.
     let bound = kept.rev().map(|(_, it)| it.spec.bound_paths()).find(|it| !it.is_empty());
     let held = state
         .volumes
@@ -36,7 +36,7 @@ pub(crate) fn site<'a>(
     }
 }
 
-/// Gives each mounted file its version: the upload, or the newest one of an external object.
+/// Pins each mounted file to the uploaded content, or to the newest version of an external object.
 pub(crate) fn pin_files(
     state: &State,
     spec: &mut DeploymentSpec,
@@ -73,16 +73,17 @@ pub(crate) fn pin_files(
     Ok(())
 }
 
-/// The compose document without the secrets that are written out in it, for the replicated state.
+/// Redacts inline secrets from the compose document before it enters the replicated state.
 pub(crate) fn without_secrets(compose: String, spec: &DeploymentSpec) -> String {
-    // Without files the document stays as older members store it.
+    // Without mounted files, keep the document exactly as older nodes store it.
     let parsed = spec.files().next().and_then(|_| jaco_manifest::parse_document(&compose, "").ok());
     parsed
         .and_then(|mut it| jaco_manifest::mask_secrets(&mut it).then(|| jaco_manifest::emit(&it)))
         .unwrap_or(compose)
 }
 
-/// Names the services that a directory keeps on one node, and says if it is not the caller's.
+/// Warns about services that a bound directory pins to a node, and about a bound directory that is
+/// not the caller's.
 pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, site: &Site<'_>) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for (name, service) in &spec.services {
@@ -97,11 +98,11 @@ pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, site: &Site<'_>) ->
         } else if state.nodes.len() > 1 && !service.placement.constraints.contains(&at.constraint())
         {
             format!(
-                "{name} binds {paths} below {directory} of the node that it is placed on; with :ro the files travel"
+                "{name} binds {paths} below {directory} of the node that it is placed on; with :ro the files are copied to each node"
             )
         } else if state.nodes.len() > 1 {
             format!(
-                "{name} stays on {node}, where {paths} can be written; with :ro the files travel and it can move"
+                "{name} stays on {node}, where {paths} can be written; with :ro the files are copied to other nodes and it can move"
             )
         } else {
             continue;

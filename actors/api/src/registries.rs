@@ -1,8 +1,8 @@
-//! Calls about credentials for registries.
+//! Handlers for `/v1/registries`: credentials for image registries.
 
-use crate::answer::Answer;
-use crate::change::body;
-use crate::server::{Api, Request};
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Query};
 use jaco_model::command::ResourceChange;
@@ -12,7 +12,7 @@ use jaco_model::view::{CredentialView, Login, RemovedView};
 use jaco_model::{ErrorCode, Fault};
 use serde::Deserialize;
 
-/// Bytes of a credential. The engine takes it in an HTTP header.
+/// Maximum size of a credential in bytes. The engine receives it in an HTTP header.
 const LOGIN_MAX: usize = 64 << 10;
 
 /// Query of `POST /v1/registries`.
@@ -24,7 +24,7 @@ pub(crate) struct LoginQuery {
 }
 
 /// `GET /v1/registries`
-pub(crate) async fn list(api: Data<Api>) -> Answer<HttpResponse> {
+pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     Ok(HttpResponse::Ok()
         .json(api.state()?.credentials.values().map(|it| view(it)).collect::<Vec<_>>()))
 }
@@ -33,23 +33,23 @@ pub(crate) async fn list(api: Data<Api>) -> Answer<HttpResponse> {
 pub(crate) async fn login(
     api: Data<Api>,
     query: Query<LoginQuery>,
-    request: Request,
+    request: RequestContext,
     bytes: Bytes,
-) -> Answer<HttpResponse> {
+) -> ApiResult<HttpResponse> {
     api.member()?;
-    let (mut login, images) = (body::<Login>(&bytes)?, api.backend.images()?);
+    let (mut login, images) = (parse_body::<Login>(&bytes)?, api.backend.images()?);
     login.registry = registry_key(&login.registry);
     let invalid = |message| Err(Fault::new(ErrorCode::ValidationFailed, message).into());
-    // The address is not repeated: it may have `user:password@` in front.
+    // The error does not quote the address, which may start with `user:password@`.
     if !is_under(&format!("{}/image", login.registry), &login.registry) {
         return invalid("a registry is host[:port][/namespace], such as docker.io or ghcr.io/team");
     }
     if login.username.is_empty() || login.secret.reveal().is_empty() || bytes.len() > LOGIN_MAX {
-        return invalid("a credential has a user and a password, together at most 64 KiB");
+        return invalid("a credential needs a user and a password, together at most 64 KiB");
     }
     if !query.no_verify {
         images.verify(&login).await.map_err(|fault| {
-            fault.with("hint", "nothing was stored; --no-verify stores it untried")
+            fault.with("hint", "nothing was stored; --no-verify stores it without checking it")
         })?;
     }
     let credential =
@@ -59,9 +59,13 @@ pub(crate) async fn login(
 }
 
 /// `POST /v1/registries/logout`
-pub(crate) async fn logout(api: Data<Api>, request: Request, bytes: Bytes) -> Answer<HttpResponse> {
+pub(crate) async fn logout(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
     api.member()?;
-    let key: CredentialKey = body(&bytes)?;
+    let key: CredentialKey = parse_body(&bytes)?;
     let name = registry_key(&key.registry);
     api.change(
         &request,

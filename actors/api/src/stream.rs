@@ -1,12 +1,17 @@
-//! Answers that go on: one JSON object per line.
+//! Streaming responses, with one JSON object per line (NDJSON).
 
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
 use futures_util::{Stream, StreamExt};
+use jaco_state::State;
 use serde::Serialize;
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
 
-/// An answer of NDJSON lines. Values that do not serialise are left out (ours always do).
+/// Streams `values` as NDJSON. Values that fail to serialise are skipped; the API's types never
+/// fail.
 pub(crate) fn ndjson<T, S>(values: S) -> HttpResponse
 where
     T: Serialize + 'static,
@@ -18,4 +23,12 @@ where
         Some(Ok::<_, Infallible>(Bytes::from(line)))
     });
     HttpResponse::Ok().content_type("application/x-ndjson").streaming(lines)
+}
+
+/// Waits for a state change, then debounces so that a burst counts once. Returns `None` at
+/// shutdown.
+pub(crate) async fn next_state(states: &mut watch::Receiver<Arc<State>>) -> Option<()> {
+    states.changed().await.ok()?;
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    Some(())
 }

@@ -1,16 +1,15 @@
-//! `<dep>`, `<dep>/<service>`, a replica or an instance: what a call is about.
+//! Resolves the target of a request: `<deployment>`, `<deployment>/<service>`, a replica or an
+//! instance.
 
 use jaco_model::command::RestartTarget;
 use jaco_model::suggest::closest;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, ReplicaId, ServiceName};
 use jaco_state::State;
 
-/// What a call is about; everything in it exists.
+/// The target of a request. Its names were checked against the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// A whole deployment.
     Deployment(DeploymentName),
-    /// One service of it.
     Service(DeploymentName, ServiceName),
     /// One replica, whatever its generation.
     Replica(ReplicaId),
@@ -19,11 +18,11 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Reads a target; names that do not exist are refused with the closest one.
+    /// Parses a target. The error for an unknown name suggests the closest existing one.
     pub(crate) fn parse(state: &State, text: &str) -> Result<Target, Fault> {
         if let Some((deployment, service)) = text.split_once('/') {
-            let deployment = known_deployment(state, deployment)?;
-            let service = known_service(state, &deployment, service)?;
+            let deployment = find_deployment(state, deployment)?;
+            let service = find_service(state, &deployment, service)?;
             return Ok(Target::Service(deployment, service));
         }
         if state.deployments.contains_key(text) {
@@ -40,7 +39,6 @@ impl Target {
         Err(unknown(state, text))
     }
 
-    /// The deployment this is part of.
     pub(crate) fn deployment(&self, state: &State) -> Option<DeploymentName> {
         match self {
             Target::Deployment(name) | Target::Service(name, _) => Some(name.clone()),
@@ -50,8 +48,8 @@ impl Target {
         }
     }
 
-    /// Whether a replica belongs to it.
-    pub(crate) fn holds(
+    /// Returns true if the target includes this replica.
+    pub(crate) fn contains(
         &self,
         deployment: &DeploymentName,
         service: &ServiceName,
@@ -65,7 +63,6 @@ impl Target {
         }
     }
 
-    /// The same as the target of a restart.
     pub(crate) fn restart(self) -> RestartTarget {
         match self {
             Target::Deployment(deployment) => RestartTarget::Deployment { deployment },
@@ -77,8 +74,8 @@ impl Target {
     }
 }
 
-/// A deployment that exists.
-pub(crate) fn known_deployment(state: &State, name: &str) -> Result<DeploymentName, Fault> {
+/// Checks that a deployment exists.
+pub(crate) fn find_deployment(state: &State, name: &str) -> Result<DeploymentName, Fault> {
     if state.deployments.contains_key(name) {
         return Ok(DeploymentName::from(name));
     }
@@ -91,7 +88,7 @@ pub(crate) fn known_deployment(state: &State, name: &str) -> Result<DeploymentNa
 }
 
 /// A service of the deployment's current revision, or one that still has replicas.
-fn known_service(
+fn find_service(
     state: &State,
     deployment: &DeploymentName,
     name: &str,
@@ -119,7 +116,8 @@ fn unknown(state: &State, text: &str) -> Fault {
     suggest(fault, text, names).with("name", text)
 }
 
-fn suggest<'a>(fault: Fault, text: &str, names: impl Iterator<Item = &'a str>) -> Fault {
+/// Adds the name that is closest to `text`, if any, as a suggestion.
+pub(crate) fn suggest<'a>(fault: Fault, text: &str, names: impl Iterator<Item = &'a str>) -> Fault {
     match closest(text, names) {
         Some(name) => fault.with("suggestion", name),
         None => fault,

@@ -1,4 +1,4 @@
-//! A daemon that is not in a cluster, for tests of routes and refusals.
+//! A stub [`Backend`] for tests of routing and error responses.
 
 use crate::backend::{Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership};
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
@@ -14,24 +14,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Refuses everything.
-pub(crate) struct Unborn {
+/// A daemon that is not in a cluster and rejects every command.
+pub(crate) struct UninitializedBackend {
     membership: watch::Sender<Membership>,
     state: watch::Sender<Arc<State>>,
 }
 
-impl Default for Unborn {
-    fn default() -> Unborn {
+impl Default for UninitializedBackend {
+    fn default() -> UninitializedBackend {
         let membership = watch::Sender::new(Membership::Uninitialized);
-        Unborn { membership, state: watch::Sender::new(Arc::default()) }
+        UninitializedBackend { membership, state: watch::Sender::new(Arc::default()) }
     }
 }
 
-fn refused<T: Send + 'static>() -> BoxFuture<Result<T, Fault>> {
+fn rejected<T: Send + 'static>() -> BoxFuture<Result<T, Fault>> {
     Box::pin(async { Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster")) })
 }
 
-impl Backend for Unborn {
+impl Backend for UninitializedBackend {
     fn version(&self) -> VersionView {
         VersionView::default()
     }
@@ -49,23 +49,23 @@ impl Backend for Unborn {
     }
 
     fn init(&self, _: Option<String>) -> BoxFuture<Result<InitView, Fault>> {
-        refused()
+        rejected()
     }
 
     fn join(&self, _: JoinRequest) -> BoxFuture<Result<JoinView, Fault>> {
-        refused()
+        rejected()
     }
 
     fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>> {
-        refused()
+        rejected()
     }
 
     fn issue_join_token(&self, _: Asker, _: Duration) -> BoxFuture<Result<JoinTokenView, Fault>> {
-        refused()
+        rejected()
     }
 
     fn read(&self) -> BoxFuture<Result<u64, Fault>> {
-        refused()
+        rejected()
     }
 
     fn contacts(&self) -> Contacts {
@@ -73,7 +73,7 @@ impl Backend for Unborn {
     }
 
     fn propose(&self, _: Envelope) -> BoxFuture<Result<Reply, Fault>> {
-        refused()
+        rejected()
     }
 
     fn images(&self) -> Result<&jaco_images::Images, Fault> {
@@ -89,7 +89,7 @@ impl Backend for Unborn {
         _: &jaco_model::NodeId,
         _: &crate::InventoryRequest,
     ) -> BoxFuture<Result<crate::Inventory, Fault>> {
-        refused()
+        rejected()
     }
 
     fn plan(&self, _: &State, _: ApplyDeployment, _: Vec<NodeName>) -> Result<PlanView, Fault> {
@@ -97,7 +97,7 @@ impl Backend for Unborn {
     }
 
     fn why(&self, _: Arc<State>, _: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
-        refused()
+        rejected()
     }
 
     fn logs(&self, _: &Instance, _: &str, _: LogQuery) -> LogStream {

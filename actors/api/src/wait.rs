@@ -1,12 +1,12 @@
-//! `GET /v1/deployments/{name}/wait`: how a change goes, line by line, until it is over.
+//! `GET /v1/deployments/{name}/wait`: streams the progress of a change until it succeeds or fails.
 
-use crate::answer::Answer;
-use crate::look::{Name, next_state, status_word};
-use crate::server::Api;
-use crate::stream::ndjson;
-use crate::target::known_deployment;
+use crate::context::Api;
+use crate::deployments::status_name;
+use crate::response::ApiResult;
+use crate::stream::{ndjson, next_state};
+use crate::target::find_deployment;
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Query};
+use actix_web::web::{Data, Path, Query};
 use futures_util::stream;
 use jaco_kit::Clock;
 use jaco_model::entity::{
@@ -22,16 +22,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Query of the call.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WaitQuery {
     /// The revision whose change is followed; the current one when left out.
     revision: Option<u64>,
-    /// What to wait for.
     #[serde(default, rename = "for")]
     goal: WaitFor,
-    /// Longest wait in milliseconds; 0 is none.
+    /// Timeout in milliseconds; 0 disables it.
     #[serde(default)]
     timeout_ms: u64,
     /// Only this service.
@@ -41,12 +39,12 @@ pub(crate) struct WaitQuery {
 /// `GET /v1/deployments/{name}/wait`
 pub(crate) async fn wait(
     api: Data<Api>,
-    name: Name,
+    name: Path<String>,
     query: Query<WaitQuery>,
-) -> Answer<HttpResponse> {
+) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let query = query.into_inner();
-    let name = match known_deployment(&state, &name) {
+    let name = match find_deployment(&state, &name) {
         Err(_) if query.goal == WaitFor::Deleted => DeploymentName::new(name.as_str()),
         known => known?,
     };
@@ -69,18 +67,18 @@ struct Watcher {
     query: WaitQuery,
     clock: Clock,
     api: Data<Api>,
-    /// The fault of the rollout that was rolled back, once it was.
+    /// The failure that caused a rollback. It is reported once the rollback has finished.
     rolled_back: Option<Fault>,
 }
 
-/// What one look at the state says.
-enum Look {
+/// The result of checking the state once.
+enum Check {
     Step(Progress),
     End(Progress),
 }
 
 impl Watcher {
-    /// One line for each change, the last one with how it ended.
+    /// Yields a line whenever the progress changes. The last line has the result.
     fn lines(
         self,
         states: watch::Receiver<Arc<State>>,
@@ -89,23 +87,24 @@ impl Watcher {
             let (mut watcher, mut states, mut last) = following?;
             loop {
                 let state = states.borrow_and_update().clone();
-                match watcher.look(&state) {
-                    Look::End(progress) => return Some((progress, None)),
-                    Look::Step(progress) if last.as_ref() != Some(&progress) => {
+                match watcher.check(&state) {
+                    Check::End(progress) => return Some((progress, None)),
+                    Check::Step(progress) if last.as_ref() != Some(&progress) => {
                         last = Some(progress.clone());
                         return Some((progress, Some((watcher, states, last))));
                     }
-                    Look::Step(_) => {}
+                    Check::Step(_) => {}
                 }
-                watcher.pause(&mut states).await?;
+                watcher.wait_for_change(&mut states).await?;
             }
         })
     }
 
-    /// Until the state changes, progress of a pull is worth showing, or time is up.
-    async fn pause(&self, states: &mut watch::Receiver<Arc<State>>) -> Option<()> {
-        let refresh = match self.left() {
-            Some(left) => left.min(Duration::from_secs(1)),
+    /// Waits for a state change or the timeout, but at most 1 s: pull progress is not in the state
+    /// and has to be polled.
+    async fn wait_for_change(&self, states: &mut watch::Receiver<Arc<State>>) -> Option<()> {
+        let refresh = match self.time_left() {
+            Some(time_left) => time_left.min(Duration::from_secs(1)),
             None => Duration::from_secs(1),
         };
         match tokio::time::timeout(refresh, next_state(states)).await {
@@ -115,35 +114,40 @@ impl Watcher {
     }
 
     /// Time left; `None` when there is no limit.
-    fn left(&self) -> Option<Duration> {
+    fn time_left(&self) -> Option<Duration> {
         let limit = (self.query.timeout_ms > 0).then_some(self.query.timeout_ms)?;
         Some(Duration::from_millis(limit.saturating_sub(self.clock.mono().0)))
     }
 
-    fn look(&mut self, state: &State) -> Look {
+    fn check(&mut self, state: &State) -> Check {
         let Some(deployment) = state.deployments.get(&self.name) else {
-            return Look::End(self.gone());
+            return Check::End(self.deleted());
         };
-        let status = status_word(state, &deployment.name);
+        let status = status_name(state, &deployment.name);
         let services = self.services(state, deployment);
         if let Some(error) = self.failure(state, deployment) {
-            return Look::End(self.ended(error, status, deployment, services));
+            return Check::End(self.ended(error, status, deployment, services));
         }
         if self.reached(state, &services) {
             let revision = deployment.revision.0;
-            return Look::End(match self.rolled_back.take() {
+            return Check::End(match self.rolled_back.take() {
                 Some(error) => self.ended(error, status, deployment, services),
                 None => Progress::Reached { state: status.clone(), status, revision, services },
             });
         }
-        if self.left() == Some(Duration::ZERO) {
-            return Look::End(self.ended(self.late(&services), status, deployment, services));
+        if self.time_left() == Some(Duration::ZERO) {
+            return Check::End(self.ended(
+                self.timeout_fault(&services),
+                status,
+                deployment,
+                services,
+            ));
         }
-        Look::Step(Progress::Step { state: status.clone(), status, services })
+        Check::Step(Progress::Step { state: status.clone(), status, services })
     }
 
-    /// The deployment does not exist any more.
-    fn gone(&self) -> Progress {
+    /// The final line for a deployment that no longer exists.
+    fn deleted(&self) -> Progress {
         let (status, revision, services) = ("deleted".to_owned(), self.revision.0, Vec::new());
         if self.query.goal == WaitFor::Deleted {
             return Progress::Reached { state: status.clone(), status, revision, services };
@@ -169,7 +173,7 @@ impl Watcher {
         Progress::Ended { error, state, status, revision, restored_revision, services }
     }
 
-    /// Why the condition can no longer be reached.
+    /// Returns an error if the goal can no longer be reached.
     fn failure(&mut self, state: &State, deployment: &Deployment) -> Option<Fault> {
         if self.query.goal == WaitFor::Deleted {
             return None;
@@ -201,7 +205,7 @@ impl Watcher {
         })
     }
 
-    /// The revision is not the current one any more: rolled back, or overtaken.
+    /// Handles a newer revision. A rollback is followed to its end; another apply is a conflict.
     fn superseded(&mut self, state: &State, deployment: &Deployment) -> Option<Fault> {
         let record = state.revision(&self.name, self.revision);
         if record.is_some_and(|record| record.status == RevisionStatus::RolledBack) {
@@ -223,7 +227,7 @@ impl Watcher {
         Some(Fault::new(ErrorCode::Conflict, message).with("operation", "apply"))
     }
 
-    fn late(&self, services: &[ServiceProgress]) -> Fault {
+    fn timeout_fault(&self, services: &[ServiceProgress]) -> Fault {
         let waiting: Vec<String> = services
             .iter()
             .filter(|service| service.running < service.wanted)
@@ -231,7 +235,7 @@ impl Watcher {
             .collect();
         let waiting = if waiting.is_empty() { self.name.to_string() } else { waiting.join(", ") };
         let limit = jaco_model::Millis(self.query.timeout_ms);
-        let message = format!("not there after {limit}; the work goes on");
+        let message = format!("timed out after {limit}; the change continues in the background");
         Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", waiting)
     }
 
@@ -249,19 +253,19 @@ impl Watcher {
                 instances.peek().is_some()
                     && instances.all(|i| i.status.state == InstanceState::Completed)
             }
-            // Reached when the deployment is gone, which `look` sees first.
+            // Reached when the deployment is gone, which `check` sees first.
             WaitFor::Deleted => false,
         }
     }
 
-    /// How far each service is, in order of name.
+    /// The progress of each service, sorted by name.
     fn services(&self, state: &State, deployment: &Deployment) -> Vec<ServiceProgress> {
         let Some(record) = state.current(&self.name) else { return Vec::new() };
         let services = record.spec.services.values().filter(|service| self.wants(&service.name));
         services.map(|service| self.progress(state, deployment, service)).collect()
     }
 
-    /// How far one service is: ready replicas of the wanted kind, and what the others do.
+    /// Counts the replicas that are ready and up to date, and summarises the others.
     fn progress(
         &self,
         state: &State,
@@ -278,7 +282,7 @@ impl Watcher {
             let instances = state.instances_of(&replica.id);
             let newest = instances.max_by_key(|i| (i.desired == Desired::Run, i.id.generation));
             let Some(instance) = newest else {
-                *doing.entry(waiting_words(replica)).or_default() += 1;
+                *doing.entry(pending_text(replica)).or_default() += 1;
                 continue;
             };
             let current = jaco_state::is_up_to_date(state, replica, instance);
@@ -297,8 +301,8 @@ impl Watcher {
                     let lost = other == InstanceState::Lost;
                     let waits = replica.waiting.as_ref().filter(|_| lost);
                     let waits = waits.map(|why| format!(" ({})", why.code)).unwrap_or_default();
-                    let words = format!("{} {host}{pull}{waits}", other.as_str());
-                    *doing.entry(words).or_default() += 1;
+                    let text = format!("{} {host}{pull}{waits}", other.as_str());
+                    *doing.entry(text).or_default() += 1;
                 }
             }
         }
@@ -307,7 +311,7 @@ impl Watcher {
     }
 }
 
-/// Adds what the aborted rollout says about the failing replica.
+/// Adds the failed rollout's details about the replica that caused the failure.
 fn with_cause(state: &State, name: &DeploymentName, failed: Revision, fault: Fault) -> Fault {
     let mut rollouts = state.rollouts.values().filter(|rollout| rollout.deployment == *name);
     let kept = state.revision(name, failed).and_then(|record| record.failure.clone());
@@ -322,7 +326,7 @@ fn with_cause(state: &State, name: &DeploymentName, failed: Revision, fault: Fau
     fault
 }
 
-fn waiting_words(replica: &Replica) -> String {
+fn pending_text(replica: &Replica) -> String {
     match &replica.waiting {
         Some(fault) if fault.code == ErrorCode::Unschedulable => {
             let nodes = fault.details.iter().take(3).map(|(node, why)| format!("; {node}: {why}"));

@@ -1,4 +1,4 @@
-//! Own certificates of routes: key and chain belong together, cover the domain and are in date.
+//! Parses and validates the certificates that users supply for routes.
 
 use jaco_model::pem_bundle::{Leaf, PemBundle};
 use jaco_model::spec::{DeploymentSpec, TlsMode};
@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Checks every route's own certificate.
+/// Checks that each custom certificate matches its key, covers its domain and is valid at `now`.
 ///
 /// # Errors
 /// `cert_invalid` with `secret`, `domain` and `reason`.
@@ -17,7 +17,7 @@ pub(crate) fn check(spec: &DeploymentSpec, now: WallMs) -> Result<(), Fault> {
     for route in &spec.routes {
         let TlsMode::Own(secret) = &route.tls else { continue };
         let Some(text) = spec.secrets.get(secret) else { continue };
-        one(text.reveal(), &route.domain, now).map_err(|reason| {
+        validate(text.reveal(), &route.domain, now).map_err(|reason| {
             let message = format!("secret \"{secret}\" cannot serve {}: {reason}", route.domain);
             Fault::new(ErrorCode::CertInvalid, message)
                 .with("secret", secret)
@@ -28,7 +28,7 @@ pub(crate) fn check(spec: &DeploymentSpec, now: WallMs) -> Result<(), Fault> {
     Ok(())
 }
 
-fn one(text: &str, domain: &str, now: WallMs) -> Result<(), String> {
+fn validate(text: &str, domain: &str, now: WallMs) -> Result<(), String> {
     let bundle = PemBundle::read(text)?;
     let key = PrivateKeyDer::from_pem_slice(bundle.key.as_bytes())
         .map_err(|error| format!("no key: {error}"))?;
@@ -48,18 +48,12 @@ fn chain(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     chain.map_err(|error| format!("the chain is damaged: {error}"))
 }
 
-/// Reads the certificate that serves, in a text as its user gave it.
-///
-/// # Errors
-/// Says what is wrong with it.
-pub(crate) fn own_leaf(text: &str) -> Result<Leaf, String> {
+/// Parses the leaf certificate of a user's PEM bundle.
+pub(crate) fn custom_leaf(text: &str) -> Result<Leaf, String> {
     PemBundle::read(text).map(|bundle| bundle.leaf)
 }
 
-/// Reads the first certificate of a chain.
-///
-/// # Errors
-/// Says what is wrong with it.
+/// Parses the first certificate of a chain.
 pub(crate) fn first_leaf(pem: &str) -> Result<Leaf, String> {
     let chain = chain(pem.as_bytes())?;
     let first = chain.first().ok_or("it has no certificate")?;
@@ -83,16 +77,16 @@ mod tests {
         let whole = format!("{cert}{key}");
         let today = WallMs(1_800_000_000_000);
         for good in ["shop.test", "a.shop.test", "*.shop.test"] {
-            one(&whole, good, today).unwrap();
+            validate(&whole, good, today).unwrap();
         }
         for bad in ["other.test", "a.b.shop.test", "test"] {
-            assert!(one(&whole, bad, today).unwrap_err().contains("not of"), "{bad}");
+            assert!(validate(&whole, bad, today).unwrap_err().contains("not of"), "{bad}");
         }
         let (_, other) = pem(&["shop.test"]);
         let mixed = format!("{cert}{other}");
-        assert!(one(&mixed, "shop.test", today).unwrap_err().contains("belong"));
+        assert!(validate(&mixed, "shop.test", today).unwrap_err().contains("belong"));
         let late = WallMs(70_000_000_000_000);
-        assert!(one(&whole, "shop.test", late).unwrap_err().contains("valid until"));
-        assert!(one(&cert, "shop.test", today).is_err(), "no key");
+        assert!(validate(&whole, "shop.test", late).unwrap_err().contains("valid until"));
+        assert!(validate(&cert, "shop.test", today).is_err(), "no key");
     }
 }

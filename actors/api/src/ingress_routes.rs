@@ -1,26 +1,26 @@
-//! Calls about routes.
+//! Handlers for `/v1/routes`: the HTTP routes of the ingress.
 
-use crate::answer::Answer;
-use crate::server::Api;
+use crate::context::Api;
+use crate::response::ApiResult;
+use crate::target::suggest;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query};
 use jaco_model::entity::{Desired, Instance};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
-use jaco_model::suggest::closest;
 use jaco_model::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::{RouteOf, State, owner_of};
 use serde::Deserialize;
 
-/// Query of the list.
+/// Query of `GET /v1/routes`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Wanted {
+pub(crate) struct RoutesQuery {
     domain: Option<String>,
 }
 
 /// `GET /v1/routes`
-pub(crate) async fn routes(api: Data<Api>, wanted: Query<Wanted>) -> Answer<HttpResponse> {
+pub(crate) async fn list(api: Data<Api>, wanted: Query<RoutesQuery>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let mut rows = rows(&state, None);
     if let Some(domain) = wanted.into_inner().domain {
@@ -30,7 +30,7 @@ pub(crate) async fn routes(api: Data<Api>, wanted: Query<Wanted>) -> Answer<Http
 }
 
 /// `GET /v1/routes/{domain}`
-pub(crate) async fn route(api: Data<Api>, domain: Path<String>) -> Answer<HttpResponse> {
+pub(crate) async fn inspect(api: Data<Api>, domain: Path<String>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let domain = domain.into_inner();
     let mut all = routed(&state, None);
@@ -39,13 +39,8 @@ pub(crate) async fn route(api: Data<Api>, domain: Path<String>) -> Answer<HttpRe
         let message = format!("no route has the domain \"{domain}\"");
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "route");
         let known = routed(&state, None);
-        let near = closest(&domain, known.iter().map(|(_, route)| route.domain.as_str()));
-        let fault = fault.with("name", &domain);
-        return Err(match near {
-            Some(near) => fault.with("suggestion", near),
-            None => fault,
-        }
-        .into());
+        let domains = known.iter().map(|(_, route)| route.domain.as_str());
+        return Err(suggest(fault.with("name", &domain), &domain, domains).into());
     }
     let owner = owner_of(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
     // The longest path is tried first.

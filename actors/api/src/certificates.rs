@@ -1,16 +1,15 @@
-//! Calls about certificates: one line for each domain that is served over TLS.
+//! Handlers for `/v1/certificates`, with one row per domain that is served over TLS.
 
-use crate::answer::Answer;
-use crate::certificate::own_leaf;
-use crate::leaves::Leaves;
-use crate::rows::stamp;
-use crate::server::Api;
+use crate::certificate_cache::CertificateCache;
+use crate::context::Api;
+use crate::custom_certificate::custom_leaf;
+use crate::response::{ApiResult, rfc3339};
+use crate::target::suggest;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
 use jaco_model::entity::CaKind;
 use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
-use jaco_model::suggest::closest;
 use jaco_model::view::CertificateView;
 use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
 use jaco_state::{
@@ -21,31 +20,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// `GET /v1/certificates`
-pub(crate) async fn certificates(api: Data<Api>) -> Answer<HttpResponse> {
+pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    Ok(HttpResponse::Ok().json(rows(&state, None, &api.leaves, api.backend.now())))
+    Ok(HttpResponse::Ok().json(rows(&state, None, &api.certificate_cache, api.backend.now())))
 }
 
 /// `GET /v1/certificates/{domain}`
-pub(crate) async fn one(api: Data<Api>, domain: Path<String>) -> Answer<HttpResponse> {
+pub(crate) async fn inspect(api: Data<Api>, domain: Path<String>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let domain = domain.into_inner();
-    let rows = rows(&state, None, &api.leaves, api.backend.now());
+    let rows = rows(&state, None, &api.certificate_cache, api.backend.now());
     if let Some(row) = rows.iter().find(|row| row.domain == domain) {
         return Ok(HttpResponse::Ok().json(row));
     }
-    let message = format!("no route is served with a certificate of \"{domain}\"");
+    let message = format!("no route is served with a certificate for \"{domain}\"");
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "certificate");
-    let near = closest(&domain, rows.iter().map(|row| row.domain.as_str()));
-    let fault = fault.with("name", &domain);
-    Err(near.map_or(fault.clone(), |near| fault.with("suggestion", near)).into())
+    let domains = rows.iter().map(|row| row.domain.as_str());
+    Err(suggest(fault.with("name", &domain), &domain, domains).into())
 }
 
-/// All certificates that routes ask for, or those of a deployment's domains, by domain.
+/// Lists the certificates that routes need, sorted by domain and optionally for one deployment.
 pub(crate) fn rows(
     state: &State,
     of: Option<&DeploymentName>,
-    leaves: &Leaves,
+    cache: &CertificateCache,
     now: WallMs,
 ) -> Vec<CertificateView> {
     let mut domains: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
@@ -56,7 +54,7 @@ pub(crate) fn rows(
     }
     let automatic: BTreeMap<String, CertificateRow> =
         certificates_of(state).into_iter().map(|row| (row.domain.clone(), row)).collect();
-    leaves.keep(|domain| domains.contains_key(domain));
+    cache.retain(|domain| domains.contains_key(domain));
     let wildcards = Wildcards::of(state);
     let views = domains.into_iter().filter_map(|(domain, routes)| {
         let is_of = of.is_none_or(|of| routes.iter().any(|(spec, _)| spec.name == *of));
@@ -64,13 +62,13 @@ pub(crate) fn rows(
         let view = match &route.tls {
             TlsMode::Own(secret) => {
                 let text = owner.secrets.get(secret);
-                own(text.map(|text| leaves.own(domain, text)), domain, secret, now)
+                custom(text.map(|text| cache.custom(domain, text)), domain, secret, now)
             }
             _ => {
                 let row = automatic.get(domain)?;
-                match wildcard(state, &wildcards, &automatic, (domain, owner), leaves, now) {
+                match wildcard(state, &wildcards, &automatic, (domain, owner), cache, now) {
                     Some(view) => view,
-                    None => auto(state, row, leaves, now),
+                    None => auto(state, row, cache, now),
                 }
             }
         };
@@ -91,42 +89,47 @@ fn names(routes: &[RouteOf<'_>], owner: &DeploymentSpec) -> Vec<String> {
     names
 }
 
-/// The line of a domain that the certificate of a wildcard serves, or will.
+/// The row of a domain that is, or will be, served by a wildcard certificate.
 fn wildcard(
     state: &State,
     wildcards: &Wildcards<'_>,
     automatic: &BTreeMap<String, CertificateRow>,
     (domain, owner): (&str, &DeploymentSpec),
-    leaves: &Leaves,
+    cache: &CertificateCache,
     now: WallMs,
 ) -> Option<CertificateView> {
     let wildcard = wildcards.instead(state, domain, &owner.name, now)?;
     let view = match wildcard.tls {
         TlsMode::Own(secret) => {
             let text = wildcard.owner.secrets.get(secret);
-            own(text.map(|text| leaves.own(wildcard.domain, text)), domain, secret, now)
+            custom(text.map(|text| cache.custom(wildcard.domain, text)), domain, secret, now)
         }
-        _ => auto(state, automatic.get(wildcard.domain)?, leaves, now),
+        _ => auto(state, automatic.get(wildcard.domain)?, cache, now),
     };
     let served_by = Some(wildcard.domain.to_owned());
     Some(CertificateView { domain: domain.to_owned(), served_by, ..view })
 }
 
-/// The line of a certificate that JACO gets.
-fn auto(state: &State, row: &CertificateRow, leaves: &Leaves, now: WallMs) -> CertificateView {
+/// The row of an ACME certificate.
+fn auto(
+    state: &State,
+    row: &CertificateRow,
+    cache: &CertificateCache,
+    now: WallMs,
+) -> CertificateView {
     let known = state.certificates.get(&row.domain).filter(|known| known.issued.is_some());
     let issued = known.and_then(|known| known.issued.as_ref());
-    let leaf = known.and_then(|known| leaves.automatic(known).ok());
+    let leaf = known.and_then(|known| cache.automatic(known).ok());
     let kind = row.order.filter(|_| issued.is_none()).or(issued.map(|one| one.environment));
     CertificateView {
         domain: row.domain.clone(),
         environment: environment(kind).to_owned(),
-        not_after: row.not_after.map(stamp),
-        last_renewal_at: row.issued_at.map(stamp),
+        not_after: row.not_after.map(rfc3339),
+        last_renewal_at: row.issued_at.map(rfc3339),
         state: row.status(now).as_str().to_owned(),
         issuer: leaf.as_ref().map(|leaf| leaf.issuer.clone()),
         names: leaf.map(|leaf| leaf.names.clone()).unwrap_or_default(),
-        not_before: row.not_before.map(stamp),
+        not_before: row.not_before.map(rfc3339),
         source: "auto".to_owned(),
         served_by: None,
         deployments: Vec::new(),
@@ -137,12 +140,12 @@ fn auto(state: &State, row: &CertificateRow, leaves: &Leaves, now: WallMs) -> Ce
         reason: row.class.clone(),
         message: row.last_error.clone(),
         last_error: row.last_error.clone(),
-        next_attempt_at: row.next_attempt_at(now).map(stamp),
+        next_attempt_at: row.next_attempt_at(now).map(rfc3339),
     }
 }
 
-/// The line of a certificate that a user gave.
-fn own(
+/// The row of a custom certificate.
+fn custom(
     read: Option<Result<Arc<Leaf>, String>>,
     domain: &str,
     secret: &str,
@@ -171,23 +174,24 @@ fn own(
     CertificateView {
         state: status.as_str().to_owned(),
         alarm: own_certificate_alarm(leaf.not_after, now).map(|alarm| alarm.to_string()),
-        not_after: Some(stamp(leaf.not_after)),
-        not_before: Some(stamp(leaf.not_before)),
+        not_after: Some(rfc3339(leaf.not_after)),
+        not_before: Some(rfc3339(leaf.not_before)),
         issuer: Some(leaf.issuer.clone()),
         names: leaf.names.clone(),
         ..view
     }
 }
 
-/// Until when the certificate is valid that a user gave for a host, or why it cannot be read;
-/// `None` when there is none.
+/// Returns the expiry time of the custom certificate for `host`, or its parse error. Returns `None`
+/// if the host has no custom certificate.
+//~ custom_certificate_expiry
 pub fn own_end(state: &State, host: &str) -> Option<Result<WallMs, String>> {
     let (owner, route) = owner_of(&routes_of_host(state, host))?;
     let TlsMode::Own(secret) = &route.tls else { return None };
-    Some(own_leaf(owner.secrets.get(secret)?.reveal()).map(|leaf| leaf.not_after))
+    Some(custom_leaf(owner.secrets.get(secret)?.reveal()).map(|leaf| leaf.not_after))
 }
 
-/// Which kind of authority, as views call it.
+/// The API's name for a kind of ACME CA.
 fn environment(kind: Option<CaKind>) -> &'static str {
     match kind {
         Some(CaKind::Production) => "prod",
@@ -207,34 +211,34 @@ mod tests {
 
     const DAY: u64 = 86_400_000;
 
-    /// A certificate that ends on day 20,000, with its key.
+    /// A certificate that expires on day 20,000 of the Unix epoch, with its key.
     fn pem(name: &str) -> String {
         let mut parts = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
         parts.not_before = rcgen::date_time_ymd(2024, 1, 1);
         parts.not_after = rcgen::date_time_ymd(2024, 10, 4);
-        parts.distinguished_name.push(rcgen::DnType::CommonName, "the house's authority");
+        parts.distinguished_name.push(rcgen::DnType::CommonName, "the in-house CA");
         let key = rcgen::KeyPair::generate().unwrap();
         parts.self_signed(&key).unwrap().pem() + &key.serialize_pem()
     }
 
     #[test]
-    fn an_own_certificate_speaks_for_itself() {
+    fn a_custom_certificate_shows_issuer_names_and_expiry() {
         let text = pem("shop.test");
-        let read = || Some(own_leaf(&text).map(Arc::new));
-        let view = own(read(), "shop.test", "door", WallMs(19_990 * DAY));
-        assert_eq!((view.state.as_str(), view.source.as_str()), ("active", "door"));
-        assert_eq!(view.issuer.as_deref(), Some("the house's authority"));
+        let read = || Some(custom_leaf(&text).map(Arc::new));
+        let view = custom(read(), "shop.test", "site-cert", WallMs(19_990 * DAY));
+        assert_eq!((view.state.as_str(), view.source.as_str()), ("active", "site-cert"));
+        assert_eq!(view.issuer.as_deref(), Some("the in-house CA"));
         assert_eq!(view.names, ["shop.test"]);
         assert_eq!(view.not_after.as_deref(), Some("2024-10-04T00:00:00Z"));
         assert_eq!(view.alarm.as_deref(), Some("it ends in 10 days"));
-        let late = own(read(), "shop.test", "door", WallMs(20_001 * DAY));
+        let late = custom(read(), "shop.test", "site-cert", WallMs(20_001 * DAY));
         assert_eq!(late.state, "expired");
     }
 
     #[test]
-    fn an_own_certificate_that_cannot_be_read_has_failed() {
-        let read = own_leaf("nonsense").map(Arc::new);
-        let view = own(Some(read), "shop.test", "door", WallMs(0));
+    fn an_unparsable_custom_certificate_has_failed() {
+        let read = custom_leaf("nonsense").map(Arc::new);
+        let view = custom(Some(read), "shop.test", "site-cert", WallMs(0));
         assert_eq!(view.state, "failed");
         assert!(view.last_error.unwrap().contains("no PEM block"), "{:?}", view.reason);
         assert!(!format!("{:?}", view.alarm).contains("nonsense"));
@@ -306,9 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn a_name_under_a_wildcard_says_what_serves_it() {
-        let rows = rows(&state(), None, &Leaves::default(), WallMs(DAY));
-        let told: Vec<_> = rows
+    fn a_name_under_a_wildcard_shows_the_wildcard_certificate() {
+        let rows = rows(&state(), None, &CertificateCache::default(), WallMs(DAY));
+        let actual: Vec<_> = rows
             .iter()
             .map(|row| (&*row.domain, &*row.state, row.served_by.as_deref(), &*row.names[0]))
             .collect();
@@ -316,6 +320,6 @@ mod tests {
             ("*.shop.test", "active", None, "*.shop.test"),
             ("a.shop.test", "active", Some("*.shop.test"), "*.shop.test"),
         ];
-        assert_eq!(told, all);
+        assert_eq!(actual, all);
     }
 }

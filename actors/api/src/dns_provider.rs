@@ -1,13 +1,13 @@
-//! Which provider publishes the proof of a domain that is checked by DNS.
+//! Selects the DNS provider for each route that uses the DNS-01 challenge.
 
 use jaco_model::spec::{Challenge, DeploymentSpec};
 use jaco_model::{ErrorCode, Fault};
 
-/// Gives routes without a named provider the only one that there is, of the deployment's own before
-/// those of the configuration (`known`), and refuses names that nobody knows.
+/// Fills in the provider of routes that name none, if the choice is unambiguous. The deployment's
+/// providers take precedence over those in the daemon's configuration (`known`).
 ///
 /// # Errors
-/// `validation_failed` for the first such route.
+/// `validation_failed` for the first route whose provider is missing, ambiguous or unknown.
 pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(), Fault> {
     let own: Vec<String> = spec.acme_dns.keys().cloned().collect();
     let all: Vec<String> = own.iter().chain(known).cloned().collect();
@@ -28,7 +28,7 @@ pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(),
             _ if all.contains(name) => continue,
             _ => format!("no DNS provider is called {name}; there are {}", all.join(", ")),
         };
-        let message = format!("{} is to be proven by DNS, but {message}", route.domain);
+        let message = format!("{} uses the DNS-01 challenge, but {message}", route.domain);
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
         return Err(fault.with("domain", &route.domain));
     }

@@ -1,29 +1,28 @@
-//! What the certificates that are served say of themselves, read once each: `status` is asked often,
-//! and there may be thousands of them.
+//! Cache of parsed certificates. `status` is requested often and may list thousands of them.
 
-use crate::certificate::{first_leaf, own_leaf};
+use crate::custom_certificate::{custom_leaf, first_leaf};
 use jaco_model::entity::Certificate;
 use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::SecretText;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// What was read, by domain.
+/// Parsed leaf certificates by domain.
 #[derive(Debug, Default)]
-pub(crate) struct Leaves {
-    known: Mutex<BTreeMap<String, Known>>,
+pub(crate) struct CertificateCache {
+    known: Mutex<BTreeMap<String, Entry>>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct Entry {
     source: Source,
     leaf: Result<Arc<Leaf>, String>,
 }
 
-/// Of what it was read.
+/// The input that an entry was parsed from.
 #[derive(Clone, Debug)]
 enum Source {
-    /// Of a record of the state, which is another one when it has changed.
+    /// Compared by pointer, because the state replaces a record when it changes.
     Automatic(Arc<Certificate>),
     Own(SecretText),
 }
@@ -42,32 +41,26 @@ impl Source {
             Source::Automatic(known) => {
                 first_leaf(known.issued.as_ref().map_or("", |issued| issued.chain.as_str()))
             }
-            Source::Own(text) => own_leaf(text.reveal()),
+            Source::Own(text) => custom_leaf(text.reveal()),
         }
     }
 }
 
-impl Leaves {
-    /// The certificate that JACO got.
-    ///
-    /// # Errors
-    /// Says what is wrong with it.
+impl CertificateCache {
+    /// Returns the leaf of an ACME certificate, or its parse error.
     pub(crate) fn automatic(&self, known: &Arc<Certificate>) -> Result<Arc<Leaf>, String> {
         self.read(&known.domain, Source::Automatic(known.clone()))
     }
 
-    /// The certificate that a user gave for a domain.
-    ///
-    /// # Errors
-    /// Says what is wrong with it.
-    pub(crate) fn own(&self, domain: &str, text: &SecretText) -> Result<Arc<Leaf>, String> {
+    /// Returns the leaf of a custom certificate, or its parse error.
+    pub(crate) fn custom(&self, domain: &str, text: &SecretText) -> Result<Arc<Leaf>, String> {
         self.read(domain, Source::Own(text.clone()))
     }
 
-    /// Forgets domains that are gone.
-    pub(crate) fn keep(&self, is_there: impl Fn(&str) -> bool) {
+    /// Evicts the domains that no longer exist.
+    pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
         if let Ok(mut known) = self.known.lock() {
-            known.retain(|domain, _| is_there(domain));
+            known.retain(|domain, _| exists(domain));
         }
     }
 
@@ -78,7 +71,7 @@ impl Leaves {
             return known.leaf.clone();
         }
         let leaf = read(&source);
-        known.insert(domain.to_owned(), Known { source, leaf: leaf.clone() });
+        known.insert(domain.to_owned(), Entry { source, leaf: leaf.clone() });
         leaf
     }
 }
@@ -93,25 +86,25 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_read_once_until_it_is_another_one() {
-        let leaves = Leaves::default();
+    fn a_certificate_is_parsed_once_until_it_changes() {
+        let cache = CertificateCache::default();
         let (first, second) = (pem("a.test"), pem("b.test"));
-        let read = leaves.own("a.test", &first).unwrap();
-        let again = leaves.own("a.test", &first).unwrap();
+        let read = cache.custom("a.test", &first).unwrap();
+        let again = cache.custom("a.test", &first).unwrap();
         assert!(Arc::ptr_eq(&read, &again), "it was read twice");
         assert_eq!(read.names, ["a.test"]);
-        assert_eq!(leaves.own("a.test", &second).unwrap().names, ["b.test"]);
-        assert!(leaves.own("a.test", &SecretText::new("none")).is_err());
-        assert!(leaves.automatic(&Arc::new(Certificate::default())).is_err());
+        assert_eq!(cache.custom("a.test", &second).unwrap().names, ["b.test"]);
+        assert!(cache.custom("a.test", &SecretText::new("none")).is_err());
+        assert!(cache.automatic(&Arc::new(Certificate::default())).is_err());
     }
 
     #[test]
     fn a_domain_that_is_gone_is_forgotten() {
-        let leaves = Leaves::default();
-        leaves.own("a.test", &pem("a.test")).unwrap();
-        leaves.own("b.test", &pem("b.test")).unwrap();
-        leaves.keep(|domain| domain == "b.test");
-        let known = leaves.known.lock().unwrap();
+        let cache = CertificateCache::default();
+        cache.custom("a.test", &pem("a.test")).unwrap();
+        cache.custom("b.test", &pem("b.test")).unwrap();
+        cache.retain(|domain| domain == "b.test");
+        let known = cache.known.lock().unwrap();
         assert_eq!(known.keys().collect::<Vec<_>>(), ["b.test"]);
     }
 }

@@ -1,8 +1,8 @@
-//! Calls about secrets and configs.
+//! Handlers for `/v1/secrets` and `/v1/configs`.
 
-use crate::answer::{Answer, Refusal, bad_body};
-use crate::change::body;
-use crate::server::{Api, Request};
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::{ApiError, ApiResult, bad_body};
 use actix_web::dev::Payload;
 use actix_web::web::{Bytes, Data, Query};
 use actix_web::{FromRequest, HttpRequest, HttpResponse};
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::future::{Ready, ready};
 
-/// Query of all these calls.
+/// Query of all endpoints in this file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ObjectQuery {
@@ -25,22 +25,22 @@ pub(crate) struct ObjectQuery {
     force: bool,
 }
 
-/// The object that path and query name.
-pub(crate) struct Named {
+/// The secret or config that the request's path and query select.
+pub(crate) struct ObjectRef {
     key: ObjectKey,
     force: bool,
 }
 
-impl FromRequest for Named {
-    type Error = Refusal;
-    type Future = Ready<Answer<Named>>;
+impl FromRequest for ObjectRef {
+    type Error = ApiError;
+    type Future = Ready<ApiResult<ObjectRef>>;
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
         let is_secret = request.match_pattern().is_some_and(|it| it.starts_with("/v1/secrets"));
         let kind = if is_secret { ObjectKind::Secret } else { ObjectKind::Config };
         let name = request.match_info().query("name").to_owned();
         let query = Query::from_query(request.query_string()).map_err(|error| bad_body(&error));
-        ready(query.map(|Query(ObjectQuery { deployment, force })| Named {
+        ready(query.map(|Query(ObjectQuery { deployment, force })| ObjectRef {
             key: ObjectKey { kind, name, deployment },
             force,
         }))
@@ -48,7 +48,10 @@ impl FromRequest for Named {
 }
 
 /// `GET /v1/secrets`, `GET /v1/configs`
-pub(crate) async fn list(api: Data<Api>, Named { key, .. }: Named) -> Answer<HttpResponse> {
+pub(crate) async fn list(
+    api: Data<Api>,
+    ObjectRef { key, .. }: ObjectRef,
+) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let listed = state.objects.values().filter(|it| {
         it.key.kind == key.kind && (key.deployment.is_none() || it.key.deployment == key.deployment)
@@ -57,13 +60,13 @@ pub(crate) async fn list(api: Data<Api>, Named { key, .. }: Named) -> Answer<Htt
 }
 
 /// `GET /v1/secrets/{name}`, `GET /v1/configs/{name}`
-pub(crate) async fn inspect(api: Data<Api>, named: Named) -> Answer<HttpResponse> {
+pub(crate) async fn inspect(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     Ok(HttpResponse::Ok().json(view(&state, state.object(&named.key)?)))
 }
 
 /// `GET /v1/configs/{name}/value`
-pub(crate) async fn value(api: Data<Api>, named: Named) -> Answer<HttpResponse> {
+pub(crate) async fn value(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpResponse> {
     let content = api.state()?.object(&named.key)?.content.clone();
     let value = api.backend.content()?.read(content, OBJECT_MAX).await?;
     Ok(HttpResponse::Ok().content_type("application/octet-stream").body(value))
@@ -72,10 +75,10 @@ pub(crate) async fn value(api: Data<Api>, named: Named) -> Answer<HttpResponse> 
 /// `POST /v1/secrets/{name}`, `POST /v1/configs/{name}`
 pub(crate) async fn create(
     api: Data<Api>,
-    named: Named,
-    request: Request,
+    named: ObjectRef,
+    request: RequestContext,
     bytes: Bytes,
-) -> Answer<HttpResponse> {
+) -> ApiResult<HttpResponse> {
     let ObjectRequest { content, labels, .. } = accept(&api, &bytes).await?;
     let change = ResourceChange::CreateObject { key: named.key.clone(), content, labels };
     api.change(&request, change).await?;
@@ -85,10 +88,10 @@ pub(crate) async fn create(
 /// `POST /v1/secrets/{name}/rotate`, `POST /v1/configs/{name}/rotate`
 pub(crate) async fn rotate(
     api: Data<Api>,
-    named: Named,
-    request: Request,
+    named: ObjectRef,
+    request: RequestContext,
     bytes: Bytes,
-) -> Answer<HttpResponse> {
+) -> ApiResult<HttpResponse> {
     let ObjectRequest { content, no_roll, .. } = accept(&api, &bytes).await?;
     let change = ResourceChange::RotateObject { key: named.key.clone(), content, roll: !no_roll };
     api.change(&request, change).await?;
@@ -98,24 +101,28 @@ pub(crate) async fn rotate(
 /// `DELETE /v1/secrets/{name}`, `DELETE /v1/configs/{name}`
 pub(crate) async fn remove(
     api: Data<Api>,
-    Named { key, force }: Named,
-    request: Request,
-) -> Answer<HttpResponse> {
+    ObjectRef { key, force }: ObjectRef,
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
     api.member()?;
     let name = key.name.clone();
     api.change(&request, ResourceChange::RemoveObject { key, force }).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 
-/// Reads a request, checks the size of its value, and copies that to a second node.
-async fn accept(api: &Api, bytes: &Bytes) -> Answer<ObjectRequest> {
+/// Parses a request, checks the size of its value, and replicates the value to a second node.
+async fn accept(api: &Api, bytes: &Bytes) -> ApiResult<ObjectRequest> {
     api.member()?;
-    let (request, store) = (body::<ObjectRequest>(bytes)?, api.backend.content()?);
+    let (request, store) = (parse_body::<ObjectRequest>(bytes)?, api.backend.content()?);
+    // Read one byte past the limit to detect an oversized value.
     let size = store.read(request.content.clone(), OBJECT_MAX + 1).await?.len();
     if !(1..=OBJECT_MAX).contains(&size) {
-        return Err(Fault::new(ErrorCode::LimitExceeded, "a value has 1 byte to 512 KiB")
-            .with("limit", OBJECT_MAX)
-            .into());
+        return Err(Fault::new(
+            ErrorCode::LimitExceeded,
+            "the value must be between 1 byte and 512 KiB",
+        )
+        .with("limit", OBJECT_MAX)
+        .into());
     }
     store.replicate(&request.content).await?;
     Ok(request)

@@ -1,8 +1,9 @@
-//! Data that the hosts had before an apply: volumes of docker compose, and directories.
+//! Finds data that the hosts had before an apply: docker compose volumes and bound directories.
 //!
 //! No service starts on an empty volume or directory while another node has its data.
 
-use crate::server::Api;
+use crate::backend::{Inventory, InventoryRequest};
+use crate::context::Api;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceSpec,
@@ -10,34 +11,14 @@ use jaco_model::spec::{
 use jaco_model::view::{PathKind, ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{ErrorCode, Fault, level, name};
 use jaco_state::State;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The things that a member is asked to look for.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct InventoryRequest {
-    /// Names of volumes.
-    pub volumes: BTreeSet<String>,
-    /// Absolute paths.
-    pub paths: BTreeSet<String>,
-}
-
-/// The things that it found.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Inventory {
-    /// The volumes that exist, and whether a running container uses each.
-    pub volumes: BTreeMap<String, bool>,
-    /// Whether each path exists. One that the daemon may not see is left out.
-    pub paths: BTreeMap<String, bool>,
-}
-
 type Found<'a> = [(&'a Node, Inventory)];
 
-/// Asks the members that are up, and fits volumes and placement of `spec` to their answers.
-pub(crate) async fn follow_data(
+/// Queries the nodes that are up, and adjusts the volumes and placement in `spec` to the data
+/// found.
+pub(crate) async fn apply_to_spec(
     api: &Api,
     state: &State,
     spec: &mut DeploymentSpec,
@@ -48,7 +29,7 @@ pub(crate) async fn follow_data(
         return Ok(Vec::new());
     }
     let candidates = new_volumes(state, spec, project);
-    let free = spec.services.values().filter(|it| state.nodes.len() > 1 && may_go_anywhere(it));
+    let free = spec.services.values().filter(|it| state.nodes.len() > 1 && is_unpinned(it));
     let request = InventoryRequest {
         volumes: candidates.values().flatten().cloned().collect(),
         paths: free
@@ -60,14 +41,14 @@ pub(crate) async fn follow_data(
     if request == InventoryRequest::default() {
         return Ok(Vec::new());
     }
-    let ask = async |node: &Arc<Node>| match node.status {
+    let query = async |node: &Arc<Node>| match node.status {
         NodeStatus::Down => Err(Fault::new(ErrorCode::NodeUnreachable, "it is down")),
         _ => api.backend.inventory(&node.id, &request).await,
     };
-    let answers = futures_util::future::join_all(state.nodes.values().map(ask)).await;
+    let responses = futures_util::future::join_all(state.nodes.values().map(query)).await;
     let (mut found, mut warnings) = (Vec::new(), Vec::new());
-    for (node, answer) in state.nodes.values().map(AsRef::<Node>::as_ref).zip(answers) {
-        match answer {
+    for (node, response) in state.nodes.values().map(AsRef::<Node>::as_ref).zip(responses) {
+        match response {
             Ok(mut inventory) => {
                 // The caller sees more of its own host than the daemon does.
                 let seen =
@@ -85,7 +66,8 @@ pub(crate) async fn follow_data(
         }
     }
     adopt_volumes(spec, &candidates, &found, project.volumes)?;
-    for service in spec.services.values_mut().filter(|it| may_go_anywhere(it)) {
+    for service in spec.services.values_mut().filter(|it| is_unpinned(it)) {
+        // Excluding a node that already runs the service would evict its replicas.
         let running: BTreeSet<_> = state
             .instances_of_service(&(spec.name.clone(), service.name.clone()))
             .map(|it| &it.node)
@@ -103,8 +85,8 @@ pub(crate) async fn follow_data(
     Ok(warnings)
 }
 
-/// Carries earlier adoptions over. Returns the volumes that are new, each with the names that its data
-/// may have, its own first.
+/// Carries earlier adoptions over. Returns the new volumes, each with the names under which its
+/// data may exist, starting with its own.
 fn new_volumes(
     state: &State,
     spec: &mut DeploymentSpec,
@@ -157,7 +139,7 @@ fn adopt_volumes(
             continue;
         };
         let holders = || found.iter().filter_map(|(node, it)| Some((node, *it.volumes.get(name)?)));
-        // A volume that the file names is used without a question, as Docker does.
+        // A volume named in the file is adopted without confirmation, as Docker does.
         match (choice, holders().find(|(_, in_use)| *in_use)) {
             _ if *name == volume.name => {}
             (Some(VolumeChoice::New), _) => continue,
@@ -192,7 +174,7 @@ fn adopt_volumes(
     ))
 }
 
-fn may_go_anywhere(service: &ServiceSpec) -> bool {
+fn is_unpinned(service: &ServiceSpec) -> bool {
     matches!(service.placement.policy, PlacementPolicy::Spread | PlacementPolicy::Pack)
         && !service
             .placement
@@ -201,7 +183,8 @@ fn may_go_anywhere(service: &ServiceSpec) -> bool {
             .any(|it| it.equal && it.key == ConstraintKey::Hostname)
 }
 
-/// The nodes without a path of the service that another node has; none if that is all of them.
+/// Returns the nodes that lack a bound path which another node has, unless that would exclude every
+/// eligible node.
 fn lacking_paths<'a>(service: &ServiceSpec, found: &Found<'a>) -> Vec<&'a Node> {
     let lacks = |inventory: &Inventory, mount: &Mount| {
         mount.bind_source().is_some_and(|path| {

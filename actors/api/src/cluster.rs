@@ -1,0 +1,105 @@
+//! Handlers for `/v1/cluster`: status, init, join and the feature level.
+
+use crate::admission::Admission;
+use crate::backend::{Contacts, Membership};
+use crate::context::{Api, catching_up};
+use crate::nodes;
+use crate::request::{RequestContext, parse_body};
+use crate::response::{ApiResult, rfc3339};
+use actix_web::HttpResponse;
+use actix_web::web::{Bytes, Data};
+use jaco_model::command::Command;
+use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::view::{ClusterView, FeatureView, JoinRequest, QuorumView, RaisedView};
+use jaco_model::{NodeId, level};
+use jaco_state::State;
+use std::sync::Arc;
+
+/// `GET /v1/cluster`; also works before `cluster init`.
+pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
+    let membership = api.backend.membership().borrow().clone();
+    let leader = match membership {
+        Membership::Uninitialized => {
+            return Ok(HttpResponse::Ok().json(ClusterView::default()));
+        }
+        Membership::CatchingUp => return Err(catching_up()),
+        Membership::Failed(fault) => return Err(fault.into()),
+        Membership::Member { leader, .. } => leader,
+    };
+    let state = api.backend.state().borrow().clone();
+    let Admission { bind_paths: free_bind_paths, requires_label, .. } = api.backend.admission();
+    let contacts = api.backend.contacts();
+    let features = features(&state, api.backend.raises_level());
+    let view = cluster_view(&state, leader.as_ref(), &contacts);
+    let view = ClusterView { free_bind_paths, requires_label, features: Some(features), ..view };
+    Ok(HttpResponse::Ok().json(view))
+}
+
+/// `POST /v1/cluster/init`
+pub(crate) async fn init(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
+    let request: jaco_model::view::InitRequest = parse_body(&bytes)?;
+    let view = api.backend.init(request.name).await?;
+    Ok(HttpResponse::Ok().json(view))
+}
+
+/// `POST /v1/cluster/join`
+pub(crate) async fn join(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
+    let request: JoinRequest = parse_body(&bytes)?;
+    Ok(HttpResponse::Ok().json(api.backend.join(request).await?))
+}
+
+/// `POST /v1/cluster/rejoin`
+pub(crate) async fn rejoin(api: Data<Api>) -> ApiResult<HttpResponse> {
+    Ok(HttpResponse::Ok().json(api.backend.rejoin().await?))
+}
+
+/// `POST /v1/cluster/features`
+pub(crate) async fn raise_level(
+    api: Data<Api>,
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
+    api.state()?;
+    let level = level::NEWEST;
+    api.propose(&request, Command::RaiseFeatureLevel { level }).await?;
+    Ok(HttpResponse::Ok().json(RaisedView { level }))
+}
+
+fn cluster_view(state: &State, leader: Option<&NodeId>, contacts: &Contacts) -> ClusterView {
+    let voting = || state.nodes.values().filter(|node| node.voter);
+    let is_healthy = |node: &&Arc<Node>| {
+        node.status != NodeStatus::Down && !contacts.suspects.contains(&node.id)
+    };
+    let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+    let (voters, healthy) = (count(voting().count()), count(voting().filter(is_healthy).count()));
+    ClusterView {
+        initialized: true,
+        leader: leader.map(|node| jaco_state::host_of(state, node)),
+        raft_index: state.applied_index,
+        nodes: nodes::rows(state, contacts),
+        cluster_id: state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()),
+        name: state.cluster.as_ref().map(|cluster| cluster.name.clone()),
+        epoch: state.cluster.as_ref().map(|cluster| cluster.epoch),
+        pool: Some(state.pool().to_string()),
+        block_prefix: Some(state.ipam().block_prefix),
+        pool_use: Some(state.pool_use(state.cluster_time())),
+        quorum: leader.map(|_| QuorumView {
+            voters,
+            healthy,
+            can_lose: healthy.saturating_sub(voters / 2 + 1),
+        }),
+        free_bind_paths: Vec::new(),
+        requires_label: false,
+        features: None,
+    }
+}
+
+fn features(state: &State, rises: bool) -> FeatureView {
+    let (level, newest) = (state.feature_level(), level::NEWEST);
+    let old = state.members_below(newest).filter(|_| level < newest);
+    FeatureView {
+        level,
+        newest,
+        waits_for: old.map(|node| node.name.to_string()).collect(),
+        rises_at: state.level_rises_at().filter(|_| rises).map(rfc3339),
+    }
+}

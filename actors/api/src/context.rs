@@ -1,0 +1,90 @@
+//! [`Api`]: the handlers' access to the replicated state and the backend.
+
+use crate::backend::{Backend, Membership};
+use crate::caller::Caller;
+use crate::certificate_cache::CertificateCache;
+use crate::request::RequestContext;
+use crate::response::{ApiError, ApiResult};
+use jaco_model::command::{Command, Envelope, Reply, ResourceChange};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
+use std::sync::Arc;
+
+/// State shared by all handlers.
+pub(crate) struct Api {
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) certificate_cache: CertificateCache,
+}
+
+impl Api {
+    pub(crate) fn new(backend: Arc<dyn Backend>) -> Api {
+        Api { backend, certificate_cache: CertificateCache::default() }
+    }
+
+    /// Returns the local copy of the replicated state. Fails unless this daemon is a member.
+    pub(crate) fn state(&self) -> ApiResult<Arc<State>> {
+        self.member()?;
+        Ok(self.backend.state().borrow().clone())
+    }
+
+    /// Like [`Api::state`], but with `consistent` the state includes every write acknowledged
+    /// before the call.
+    pub(crate) async fn read(&self, consistent: bool) -> ApiResult<Arc<State>> {
+        self.member()?;
+        if consistent {
+            self.backend.read().await?;
+        }
+        self.state()
+    }
+
+    /// Fails unless this daemon is a member of a cluster and has replayed its log.
+    //~ require_member
+    pub(crate) fn member(&self) -> ApiResult<()> {
+        match &*self.backend.membership().borrow() {
+            Membership::Member { .. } => Ok(()),
+            Membership::Failed(fault) => Err(fault.clone().into()),
+            Membership::Uninitialized => Err(uninitialized()),
+            Membership::CatchingUp => Err(catching_up()),
+        }
+    }
+
+    /// Proposes a command on behalf of the caller.
+    pub(crate) async fn propose(
+        &self,
+        request: &RequestContext,
+        command: Command,
+    ) -> ApiResult<Reply> {
+        let envelope = Envelope {
+            request_id: request.id,
+            at: self.backend.now(),
+            identity: Caller::identity(),
+            os_user: request.caller.os_user(),
+            command,
+        };
+        Ok(self.backend.propose(envelope).await?)
+    }
+
+    /// Proposes a resource change on behalf of the caller.
+    //~ change_resource
+    pub(crate) async fn change(
+        &self,
+        request: &RequestContext,
+        change: ResourceChange,
+    ) -> ApiResult<()> {
+        self.propose(request, Command::ChangeResource { change }).await.map(drop)
+    }
+}
+
+/// The error while the log is replayed. Reads would otherwise miss writes that were acknowledged
+/// before the restart.
+pub(crate) fn catching_up() -> ApiError {
+    Fault::new(ErrorCode::NoLeader, "the daemon has just started and is replaying its log")
+        .with("retry_after", 1)
+        .into()
+}
+
+fn uninitialized() -> ApiError {
+    Fault::new(ErrorCode::ClusterUninitialized, "this node is not in a cluster yet")
+        .with("hint", "jaco cluster init")
+        .into()
+}

@@ -1,0 +1,278 @@
+//! Handlers for `/v1/deployments`: list, inspect, history, rollback, scale and delete.
+//!
+//! Creating and updating are in `apply.rs`, waiting is in `wait.rs`.
+
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::{ApiResult, rfc3339, unexpected_reply};
+use crate::target::find_deployment;
+use actix_web::HttpResponse;
+use actix_web::web::{Bytes, Data, Path, Query};
+use jaco_model::command::{Command, Reply, Rollback};
+use jaco_model::entity::{Deployment, RevisionRecord};
+use jaco_model::spec::{PlacementPolicy, ServiceMode};
+use jaco_model::view::{
+    AppliedView, DeletedView, DeploymentSummary, DeploymentView, RevisionView, RollbackRequest,
+    ScaleRequest, ScaledService, ScaledView, ServiceSummary, Warning,
+};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
+use jaco_state::State;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// `GET /v1/deployments`
+pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    let summaries = state.deployments.values().map(|deployment| DeploymentSummary {
+        name: deployment.name.to_string(),
+        revision: deployment.revision.0,
+        applied_revision: deployment.revision.0,
+        previous_revision: deployment.previous.map(|revision| revision.0),
+        state: status_name(&state, &deployment.name),
+        status: status_name(&state, &deployment.name),
+        services: state
+            .current(&deployment.name)
+            .map(|record| record.spec.services.keys().map(ToString::to_string).collect())
+            .unwrap_or_default(),
+    });
+    Ok(HttpResponse::Ok().json(summaries.collect::<Vec<_>>()))
+}
+
+/// Query of `GET /v1/deployments/{name}`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeploymentQuery {
+    revision: Option<u64>,
+    #[serde(default)]
+    reveal: bool,
+}
+
+/// `GET /v1/deployments/{name}`
+pub(crate) async fn inspect(
+    api: Data<Api>,
+    name: Path<String>,
+    query: Query<DeploymentQuery>,
+) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    let name = find_deployment(&state, &name)?;
+    let Some(deployment) = state.deployments.get(&name) else {
+        return Err(Fault::new(ErrorCode::Internal, "the deployment vanished").into());
+    };
+    let number = query.revision.map_or(deployment.revision, Revision);
+    let record =
+        state.revision(&name, number).ok_or_else(|| no_revision(&state, deployment, number))?;
+    let (compose_yaml, env_masked) = redact(&record.documents.compose, query.reveal);
+    let (jaco_yaml, _) = redact(&record.documents.jaco, query.reveal);
+    Ok(HttpResponse::Ok().json(DeploymentView {
+        name: name.to_string(),
+        revision: number.0,
+        applied_revision: number.0,
+        previous_revision: deployment.previous.map(|revision| revision.0),
+        state: status_name(&state, &deployment.name),
+        status: status_name(&state, &deployment.name),
+        services: services(&state, deployment, record),
+        jaco_yaml,
+        compose_yaml,
+        env_masked,
+        origin_directory: deployment.origin.directory.clone(),
+        origin_user: deployment.origin.user.clone(),
+        origin_repository: deployment.origin.repository.clone(),
+    }))
+}
+
+/// `GET /v1/deployments/{name}/history`; newest first.
+pub(crate) async fn history(api: Data<Api>, name: Path<String>) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    let name = find_deployment(&state, &name)?;
+    let kept = state.revisions.iter().filter(|((deployment, _), _)| *deployment == name);
+    let mut views: Vec<RevisionView> = kept.map(|(_, record)| revision(record)).collect();
+    views.reverse();
+    Ok(HttpResponse::Ok().json(views))
+}
+
+/// `POST /v1/deployments/{name}/rollback`
+pub(crate) async fn rollback(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let params: RollbackRequest = parse_body(&bytes)?;
+    let started = api.backend.now();
+    let state = api.state()?;
+    let deployment = find_deployment(&state, &name)?;
+    let command = Command::Rollback(Rollback {
+        deployment: deployment.clone(),
+        to: params.to.map(Revision),
+        cause: None,
+        expected_revision: params.expect_revision.map(Revision),
+    });
+    let reply = api.propose(&request, command).await?;
+    Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, Vec::new(), started)?))
+}
+
+/// `POST /v1/deployments/{name}/scale`
+pub(crate) async fn scale(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let params: ScaleRequest = parse_body(&bytes)?;
+    let state = api.state()?;
+    let deployment = find_deployment(&state, &name)?;
+    let services = params.services.into_iter();
+    let command = Command::Scale {
+        deployment: deployment.clone(),
+        services: services.map(|(name, n)| (ServiceName::new(name), n)).collect(),
+    };
+    let Reply::Scaled { services } = api.propose(&request, command).await? else {
+        return Err(unexpected_reply());
+    };
+    let services = services.into_iter();
+    let services =
+        services.map(|(name, (from, to))| ScaledService { name: name.to_string(), from, to });
+    let view = ScaledView { deployment: deployment.to_string(), services: services.collect() };
+    Ok(HttpResponse::Ok().json(view))
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeleteQuery {
+    #[serde(default)]
+    volumes: bool,
+}
+
+/// `DELETE /v1/deployments/{name}`
+pub(crate) async fn delete(
+    api: Data<Api>,
+    name: Path<String>,
+    query: Query<DeleteQuery>,
+    request: RequestContext,
+) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    let deployment = find_deployment(&state, &name)?;
+    let held = state.volumes.values().filter(|volume| volume.deployment == deployment);
+    let volumes: Vec<String> = match query.volumes {
+        true => held.map(|volume| volume.name.clone()).collect(),
+        false => Vec::new(),
+    };
+    let command = Command::Delete { deployment: deployment.clone(), volumes: query.volumes };
+    api.propose(&request, command).await?;
+    let deployment = deployment.to_string();
+    let response = DeletedView { deployment, deleted: true, volumes_removed: volumes };
+    Ok(HttpResponse::Accepted().json(response))
+}
+
+/// Builds the response of `apply` and `rollback`.
+pub(crate) fn applied(
+    api: &Api,
+    deployment: &DeploymentName,
+    reply: Reply,
+    warnings: Vec<Warning>,
+    started: WallMs,
+) -> ApiResult<AppliedView> {
+    let Reply::Revised { revision, previous, changed, restored } = reply else {
+        return Err(unexpected_reply());
+    };
+    let state = api.state()?;
+    let status = status_name(&state, deployment);
+    let elapsed_ms = api.backend.now().0.saturating_sub(started.0);
+    Ok(AppliedView {
+        deployment: deployment.to_string(),
+        revision: revision.0,
+        applied_revision: revision.0,
+        previous_revision: previous.map(|revision| revision.0),
+        changed,
+        state: status.clone(),
+        status,
+        rollback: None,
+        restored_revision: restored.map(|revision| revision.0),
+        services: Vec::new(),
+        warnings,
+        duration_seconds: elapsed_ms as f64 / 1_000.0,
+    })
+}
+
+/// The name of a deployment's status, or `deleted` if it does not exist.
+pub(crate) fn status_name(state: &State, name: &DeploymentName) -> String {
+    let deployment = state.deployments.get(name);
+    let status = deployment.map(|deployment| jaco_state::deployment_status(state, deployment));
+    status.map_or("deleted", |status| status.status.as_str()).to_owned()
+}
+
+/// Redacts secrets unless `reveal` is set. Also returns whether anything was redacted.
+fn redact(document: &str, reveal: bool) -> (String, bool) {
+    if reveal || document.is_empty() {
+        return (document.to_owned(), false);
+    }
+    // A stored document that no longer parses cannot be redacted, so it is withheld.
+    let Ok(mut tree) = jaco_manifest::parse_document(document, "compose.yaml") else {
+        return (String::new(), true);
+    };
+    if jaco_manifest::mask(&mut tree) {
+        (jaco_manifest::emit(&tree), true)
+    } else {
+        (document.to_owned(), false)
+    }
+}
+
+/// The error for a revision that is not in the history.
+fn no_revision(state: &State, deployment: &Deployment, number: Revision) -> Fault {
+    let kept = state.revisions.keys().filter(|(name, _)| *name == deployment.name);
+    let kept: Vec<String> = kept.map(|(_, revision)| revision.to_string()).collect();
+    let message = format!("deployment \"{}\" has no revision {number}", deployment.name);
+    Fault::new(ErrorCode::RevisionNotFound, message)
+        .with("revision", number)
+        .with("kept", kept.join(", "))
+}
+
+fn services(
+    state: &State,
+    deployment: &Deployment,
+    record: &RevisionRecord,
+) -> Vec<ServiceSummary> {
+    let services = record.spec.services.values().map(|service| {
+        let image = record.images.get(&service.name);
+        let networks = service.container.networks.iter();
+        ServiceSummary {
+            name: service.name.to_string(),
+            replicas: state.wanted_replicas(deployment, service).unwrap_or_default(),
+            placement: match service.placement.policy {
+                PlacementPolicy::Spread => "spread",
+                PlacementPolicy::Pack => "pack",
+                PlacementPolicy::Hosts => "hosts",
+                PlacementPolicy::Global => "global",
+            }
+            .to_owned(),
+            hosts: service.placement.hosts.iter().map(ToString::to_string).collect(),
+            networks: networks.map(|attachment| attachment.network.clone()).collect(),
+            image: service.container.image.clone(),
+            digest: image.map(|pin| pin.digest.clone()).unwrap_or_default(),
+            mode: match service.mode {
+                ServiceMode::Replicated { .. } => "replicated",
+                ServiceMode::Global => "global",
+            }
+            .to_owned(),
+        }
+    });
+    services.collect()
+}
+
+fn revision(record: &RevisionRecord) -> RevisionView {
+    let pins = record.images.iter();
+    let digests: BTreeMap<String, String> =
+        pins.map(|(name, pin)| (name.to_string(), pin.digest.clone())).collect();
+    RevisionView {
+        revision: record.number.0,
+        applied_at: rfc3339(record.applied_at),
+        identity: record.identity.to_string(),
+        state: record.status.as_str().to_owned(),
+        status: record.status.as_str().to_owned(),
+        restored_from: record.restored_from.map(|revision| revision.0),
+        failure: record.failure_details(),
+        digests: digests.clone(),
+        images: digests,
+        summary: record.summary.clone(),
+    }
+}

@@ -1,0 +1,96 @@
+//! The join API: a TCP port, served over TLS with the node's certificate.
+//!
+//! New nodes join through it, authenticated by the join token in the request body. Existing nodes
+//! use it to find out whether they were removed.
+
+use crate::backend::BoxFuture;
+use crate::health;
+use crate::response::{ApiError, ApiResult, bad_body, unknown_endpoint};
+use crate::server::Error;
+use actix_web::dev::Server;
+use actix_web::web::{self, Data, Payload};
+use actix_web::{App, HttpResponse, HttpServer};
+use jaco_model::{ErrorCode, Fault};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Largest body, in bytes: a certificate request and a few facts.
+const BODY_MAX: usize = 16 * 1024;
+
+/// Maximum number of concurrent connections, including idle ones.
+const CONNECTIONS_MAX: usize = 1_024;
+
+/// Handles requests to the join API. Requests and responses are JSON that this crate does not
+/// parse.
+//~ JoinService
+pub trait Doorkeeper: Send + Sync + 'static {
+    /// Handles a join request.
+    fn admit(&self, request: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>>;
+
+    /// Reports whether a node is still a member. A node that was removed while offline cannot ask
+    /// on the peer port, which rejects it.
+    //~ membership_status
+    fn standing(&self, request: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>>;
+}
+
+/// Serves the join API on a socket that is already bound.
+//~ serve_join_api
+pub fn serve_door(
+    service: Arc<dyn Doorkeeper>,
+    listener: TcpListener,
+    tls: rustls::ServerConfig,
+) -> Result<Server, Error> {
+    let service: Data<dyn Doorkeeper> = Data::from(service);
+    let server = HttpServer::new(move || {
+        App::new()
+            .app_data(service.clone())
+            .route("/healthz", web::get().to(health::health))
+            .route("/v1/cluster/admit", web::post().to(admit))
+            .route("/v1/cluster/standing", web::post().to(standing))
+            .default_service(web::to(unknown_endpoint))
+    })
+    .workers(1)
+    .max_connections(CONNECTIONS_MAX)
+    .shutdown_timeout(2)
+    .client_request_timeout(Duration::from_secs(5))
+    .tls_handshake_timeout(Duration::from_secs(5))
+    .keep_alive(Duration::from_secs(5))
+    .disable_signals()
+    .listen_rustls_0_23(listener, tls)
+    .map_err(Error::Listen)?;
+    Ok(server.run())
+}
+
+/// Timeout for reading a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// `POST /v1/cluster/admit`
+async fn admit(service: Data<dyn Doorkeeper>, payload: Payload) -> ApiResult<HttpResponse> {
+    let request = read(payload).await?;
+    json_response(service.admit(request).await)
+}
+
+/// `POST /v1/cluster/standing`
+async fn standing(service: Data<dyn Doorkeeper>, payload: Payload) -> ApiResult<HttpResponse> {
+    let request = read(payload).await?;
+    json_response(service.standing(request).await)
+}
+
+/// Reads the body with limits on size and time, because the caller is not authenticated yet.
+async fn read(payload: Payload) -> ApiResult<Vec<u8>> {
+    match tokio::time::timeout(BODY_TIMEOUT, payload.to_bytes_limited(BODY_MAX)).await {
+        Ok(Ok(Ok(body))) => Ok(body.to_vec()),
+        Ok(Ok(Err(error))) => Err(bad_body(&error)),
+        Ok(Err(_)) => {
+            let fault = Fault::new(ErrorCode::LimitExceeded, "the request is too large");
+            Err(fault.with("limit", BODY_MAX).into())
+        }
+        Err(_) => Err(bad_body(&"timed out while reading it")),
+    }
+}
+
+fn json_response(response: Result<Vec<u8>, Fault>) -> ApiResult<HttpResponse> {
+    let response = response.map_err(ApiError::from)?;
+    Ok(HttpResponse::Ok().content_type("application/json").body(response))
+}

@@ -1,0 +1,249 @@
+//! Handlers for `/v1/replicas` and `/v1/restart`.
+
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::{ApiError, ApiResult, rfc3339, unexpected_reply};
+use crate::target::{Target, find_deployment, suggest};
+use actix_web::HttpResponse;
+use actix_web::web::{Bytes, Data, Path, Query};
+use jaco_model::command::{Command, Reply};
+use jaco_model::entity::{Instance, Replica, Slot, Transition};
+use jaco_model::spec::{Condition, PortSpec, Protocol, ServiceSpec};
+use jaco_model::view::{
+    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartRequest, RestartedView,
+    TransitionView,
+};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// Query of `GET /v1/replicas`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReplicasQuery {
+    target: Option<String>,
+    deployment: Option<String>,
+    service: Option<String>,
+    node: Option<String>,
+    state: Option<String>,
+    #[serde(default)]
+    all: bool,
+}
+
+impl ReplicasQuery {
+    fn wants(&self, row: &ReplicaRow) -> bool {
+        let is = |wanted: &Option<String>, is: &str| {
+            wanted.as_deref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(is))
+        };
+        is(&self.deployment, &row.deployment)
+            && is(&self.service, &row.service)
+            && is(&self.node, &row.host)
+            && is(&self.state, &row.state)
+    }
+}
+
+/// `GET /v1/replicas`
+pub(crate) async fn list(api: Data<Api>, query: Query<ReplicasQuery>) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    if let Some(deployment) = &query.deployment {
+        find_deployment(&state, deployment)?;
+    }
+    let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
+    let mut found = rows(&state, target.as_ref(), query.all);
+    found.retain(|row| query.wants(row));
+    Ok(HttpResponse::Ok().json(found))
+}
+
+/// `GET /v1/replicas/{id}`: a replica by id, or one of its instances.
+pub(crate) async fn inspect(api: Data<Api>, id: Path<String>) -> ApiResult<HttpResponse> {
+    let state = api.state()?;
+    let by_instance = id.parse::<jaco_model::InstanceId>().ok();
+    let replica = state.replicas.get(id.as_str()).or_else(|| {
+        by_instance.as_ref().and_then(|instance| state.replicas.get(&instance.replica))
+    });
+    let replica = replica.ok_or_else(|| no_such_replica(&state, &id))?;
+    let instances: Vec<&Instance> =
+        state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past).collect();
+    let shown = match by_instance.filter(|instance| *instance.replica.as_str() != *id.as_str()) {
+        Some(wanted) => instances.iter().find(|instance| instance.id == wanted).copied(),
+        None => jaco_state::shown_instance(&state, replica).map(AsRef::as_ref),
+    };
+    Ok(HttpResponse::Ok().json(detail(&state, replica, shown)))
+}
+
+/// `POST /v1/restart`
+pub(crate) async fn restart(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let params: RestartRequest = parse_body(&bytes)?;
+    let state = api.state()?;
+    let target = Target::parse(&state, &params.target)?;
+    let deployment = target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
+    let command = Command::Restart { target: target.restart(), in_place: params.in_place };
+    let Reply::Restarted { instances } = api.propose(&request, command).await? else {
+        return Err(unexpected_reply());
+    };
+    let restarted = instances.iter().map(ToString::to_string).collect();
+    Ok(HttpResponse::Ok().json(RestartedView { deployment, restarted }))
+}
+
+/// Lists the replicas of a target, sorted by deployment, service and slot.
+pub(crate) fn rows(state: &State, target: Option<&Target>, with_past: bool) -> Vec<ReplicaRow> {
+    let mut replicas: Vec<_> = state.replicas.values().collect();
+    replicas.retain(|it| target.is_none_or(|t| t.contains(&it.deployment, &it.service, &it.id)));
+    replicas.sort_by_key(|&it| (&it.deployment, &it.service, &it.slot));
+    let mut rows = Vec::new();
+    for replica in replicas {
+        if with_past {
+            rows.extend(replica.past.iter().map(|it| instance_row(state, it)));
+        }
+        let mut instances = state.instances_of(&replica.id).peekable();
+        if instances.peek().is_none() {
+            rows.push(waiting_row(state, replica));
+        }
+        rows.extend(instances.map(|it| instance_row(state, it)));
+    }
+    rows
+}
+
+fn detail(state: &State, replica: &Replica, instance: Option<&Instance>) -> ReplicaDetail {
+    let row = match instance {
+        Some(instance) => instance_row(state, instance),
+        None => waiting_row(state, replica),
+    };
+    let rejected = replica.waiting.as_ref().filter(|_| instance.is_none());
+    let history = instance.map(|instance| instance.status.history.as_slice()).unwrap_or_default();
+    let past = replica.past.iter().rev();
+    ReplicaDetail {
+        row,
+        digest: instance.map(|instance| instance.image.digest.clone()).unwrap_or_default(),
+        depends_on: dependencies(state, replica),
+        placement: PlacementView {
+            rejected: rejected.map(|fault| fault.details.clone()).unwrap_or_default(),
+        },
+        state_history: history.iter().map(transition).collect(),
+        past: past.map(|instance| instance_row(state, instance)).collect(),
+    }
+}
+
+fn dependencies(state: &State, replica: &Replica) -> Vec<DependencyView> {
+    let record = state.current(&replica.deployment);
+    let service = record.and_then(|record| record.spec.services.get(&replica.service));
+    let dependencies = service.map(|service| service.depends_on.as_slice()).unwrap_or_default();
+    let views = dependencies.iter().map(|dependency| {
+        let met = jaco_state::dependency_met(state, &replica.deployment, dependency);
+        DependencyView {
+            service: dependency.service.to_string(),
+            condition: match dependency.condition {
+                Condition::ServiceStarted => "service_started",
+                Condition::ServiceHealthy => "service_healthy",
+                Condition::ServiceCompletedSuccessfully => "service_completed_successfully",
+            }
+            .to_owned(),
+            satisfied: met.is_ok(),
+            state: met.err().and_then(|f| f.detail("state").map(str::to_owned)).unwrap_or_default(),
+        }
+    });
+    views.collect()
+}
+
+fn no_such_replica(state: &State, id: &str) -> ApiError {
+    let ids = state.replicas.keys().map(|replica| replica.as_str());
+    let fault = Fault::new(ErrorCode::NotFound, format!("there is no replica named \"{id}\""))
+        .with("kind", "replica")
+        .with("name", id);
+    suggest(fault, id, ids).into()
+}
+
+fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
+    let status = &instance.status;
+    let shown = jaco_state::shown_state(state, instance);
+    let (code, message, details) = reason(jaco_state::shown_fault(state, instance).as_ref());
+    ReplicaRow {
+        id: instance.id.replica.to_string(),
+        deployment: instance.deployment.to_string(),
+        service: instance.service.to_string(),
+        index: index(&instance.slot),
+        state: shown.as_str().to_owned(),
+        since: rfc3339(status.since),
+        ready: shown.is_ready(),
+        host: jaco_state::host_of(state, &instance.node),
+        image: instance.image.reference.clone(),
+        revision: instance.revision.0,
+        container_id: status.container_id.clone().unwrap_or_default(),
+        restart_count: status.restarts,
+        code,
+        message,
+        details,
+        started_at: status.started_at.map(rfc3339),
+        last_health_at: status.last_health_at.map(rfc3339),
+        instance: instance.id.to_string(),
+        generation: instance.id.generation.0,
+        ip: status.addresses.values().next().cloned(),
+        ips: status.addresses.clone(),
+        ports: state.spec_of(instance).map(published).unwrap_or_default(),
+    }
+}
+
+/// The row of a slot that has no instance.
+fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
+    let (code, message, details) = reason(replica.waiting.as_ref());
+    let record = state.current(&replica.deployment);
+    let service = record.and_then(|record| record.spec.services.get(&replica.service));
+    ReplicaRow {
+        id: replica.id.to_string(),
+        deployment: replica.deployment.to_string(),
+        service: replica.service.to_string(),
+        index: index(&replica.slot),
+        state: "pending".to_owned(),
+        image: service.map(|service| service.container.image.clone()).unwrap_or_default(),
+        revision: record.map_or(0, |record| record.number.0),
+        code,
+        message,
+        details,
+        ..ReplicaRow::default()
+    }
+}
+
+/// The index of a slot, for services that number their replicas.
+fn index(slot: &Slot) -> Option<u32> {
+    match slot {
+        Slot::Index(index) => Some(*index),
+        Slot::Node(_) => None,
+    }
+}
+
+/// Splits a fault into the columns `code`, `message` and `details`.
+fn reason(fault: Option<&Fault>) -> (Option<String>, Option<String>, BTreeMap<String, String>) {
+    let code = fault.map(|fault| fault.code.to_string());
+    let message = fault.map(|fault| fault.message.clone());
+    (code, message, fault.map(|fault| fault.details.clone()).unwrap_or_default())
+}
+
+/// Published ports as Docker writes them.
+fn published(service: &ServiceSpec) -> Vec<String> {
+    service.ports.iter().filter_map(port).collect()
+}
+
+fn port(port: &PortSpec) -> Option<String> {
+    let protocol = match port.protocol {
+        Protocol::Tcp => "tcp",
+        Protocol::Udp => "udp",
+    };
+    let address = port.host_ip.map(|ip| format!("{ip}:")).unwrap_or_default();
+    Some(format!("{address}{}->{}/{protocol}", port.published?, port.target))
+}
+
+/// One line of an instance's history.
+fn transition(step: &Transition) -> TransitionView {
+    TransitionView {
+        ts: rfc3339(step.ts),
+        from: step.from.as_str().to_owned(),
+        to: step.to.as_str().to_owned(),
+        code: step.fault.as_ref().map(|fault| fault.code.to_string()),
+        message: step.fault.as_ref().map(|fault| fault.message.clone()),
+    }
+}

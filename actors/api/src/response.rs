@@ -1,0 +1,80 @@
+//! Error responses and the result type of handlers.
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpRequest, HttpResponse, ResponseError};
+use jaco_model::view::ErrorBody;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use std::fmt;
+
+/// An error response: the first fault, plus the full list if a manifest has several.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    body: ErrorBody,
+}
+
+impl ApiError {
+    /// Rejects a manifest. `faults` must not be empty.
+    pub(crate) fn from_faults(faults: Vec<Fault>) -> ApiError {
+        let unclear =
+            || Fault::new(ErrorCode::Internal, "the manifest was rejected without a reason");
+        let error = faults.first().cloned().unwrap_or_else(unclear);
+        let errors = if faults.len() > 1 { faults } else { Vec::new() };
+        ApiError { body: ErrorBody { error, errors } }
+    }
+}
+
+impl From<Fault> for ApiError {
+    fn from(error: Fault) -> ApiError {
+        ApiError { body: ErrorBody { error, errors: Vec::new() } }
+    }
+}
+
+impl From<jaco_content::Error> for ApiError {
+    fn from(error: jaco_content::Error) -> ApiError {
+        Fault::from(error).into()
+    }
+}
+
+impl fmt::Display for ApiError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.body.error.fmt(f)
+    }
+}
+
+impl ResponseError for ApiError {
+    fn status_code(&self) -> StatusCode {
+        let status = self.body.error.code.http_status();
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+
+    fn error_response(&self) -> HttpResponse {
+        let mut response = HttpResponse::build(self.status_code());
+        if let Some(seconds) = self.body.error.detail("retry_after") {
+            response.insert_header(("Retry-After", seconds));
+        }
+        response.json(&self.body)
+    }
+}
+
+pub(crate) type ApiResult<T> = Result<T, ApiError>;
+
+/// The error for a request body that cannot be parsed.
+pub(crate) fn bad_body(error: &dyn fmt::Display) -> ApiError {
+    Fault::new(ErrorCode::ParseFailed, format!("the request body is not valid: {error}")).into()
+}
+
+/// The error for a reply that does not match the command, which is a bug.
+pub(crate) fn unexpected_reply() -> ApiError {
+    Fault::new(ErrorCode::Internal, "unexpected reply from the state machine").into()
+}
+
+/// Fallback for an unknown path or method.
+pub(crate) async fn unknown_endpoint(request: HttpRequest) -> ApiResult<HttpResponse> {
+    let message = format!("there is no endpoint {} {}", request.method(), request.path());
+    Err(Fault::new(ErrorCode::NotFound, message).with("kind", "call").into())
+}
+
+/// Formats a time as RFC 3339.
+pub(crate) fn rfc3339(at: WallMs) -> String {
+    at.to_string()
+}

@@ -1,0 +1,104 @@
+//! `GET /v1/status`: deployments, replicas, routes and certificates in one response.
+
+use crate::context::Api;
+use crate::response::ApiResult;
+use crate::stream::{ndjson, next_state};
+use crate::target::Target;
+use crate::{certificates, ingress_routes, replicas};
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Query};
+use futures_util::stream;
+use jaco_model::entity::{Deployment, RolloutState};
+use jaco_model::view::{DeploymentRow, RolloutView, StatusView};
+use jaco_state::State;
+use serde::Deserialize;
+
+/// Query of `GET /v1/status`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StatusQuery {
+    target: Option<String>,
+    #[serde(default)]
+    all: bool,
+    #[serde(default)]
+    watch: bool,
+    #[serde(default)]
+    consistent: bool,
+}
+
+/// `GET /v1/status`; with `watch` one snapshot per change, at most five per second.
+pub(crate) async fn status(api: Data<Api>, query: Query<StatusQuery>) -> ApiResult<HttpResponse> {
+    let state = api.read(query.consistent).await?;
+    let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
+    let view = status_view(&state, target.as_ref(), query.all, &api);
+    if !query.watch {
+        return Ok(HttpResponse::Ok().json(view));
+    }
+    let states = api.backend.state();
+    let all = query.all;
+    let snapshots = stream::unfold((states, None), move |(mut states, last)| {
+        let (target, api) = (target.clone(), api.clone());
+        async move {
+            loop {
+                let state = states.borrow_and_update().clone();
+                let view = status_view(&state, target.as_ref(), all, &api);
+                if last.as_ref() != Some(&view) {
+                    return Some((view.clone(), (states, Some(view))));
+                }
+                next_state(&mut states).await?;
+            }
+        }
+    });
+    Ok(ndjson(snapshots))
+}
+
+/// The status of everything, or of a target.
+fn status_view(state: &State, target: Option<&Target>, all: bool, api: &Api) -> StatusView {
+    let of = target.and_then(|target| target.deployment(state));
+    let wanted = |deployment: &Deployment| {
+        target.is_none_or(|t| t.deployment(state).as_ref() == Some(&deployment.name))
+    };
+    let deployments = state.deployments.values().filter(|deployment| wanted(deployment));
+    StatusView {
+        deployments: deployments.map(|deployment| deployment_row(state, deployment)).collect(),
+        replicas: replicas::rows(state, target, all),
+        routes: ingress_routes::rows(state, of.as_ref()),
+        certs: certificates::rows(state, of.as_ref(), &api.certificate_cache, api.backend.now()),
+    }
+}
+
+fn deployment_row(state: &State, deployment: &Deployment) -> DeploymentRow {
+    let status = jaco_state::deployment_status(state, deployment);
+    let mut details = status.details.clone();
+    DeploymentRow {
+        name: deployment.name.to_string(),
+        revision: deployment.revision.0,
+        applied_revision: deployment.revision.0,
+        previous_revision: deployment.previous.map(|revision| revision.0),
+        state: status.status.as_str().to_owned(),
+        status: status.status.as_str().to_owned(),
+        code: details.remove("reason"),
+        message: details.remove("message"),
+        details,
+        failure: jaco_state::last_failure(state, &deployment.name),
+        status_details: status.details,
+        wanted: status.wanted,
+        running: status.running,
+        rollout: rollout_view(state, deployment),
+    }
+}
+
+/// Sums up the unfinished rollouts of a deployment's services.
+fn rollout_view(state: &State, deployment: &Deployment) -> Option<RolloutView> {
+    let of_deployment = state.rollouts.values().filter(|r| r.deployment == deployment.name);
+    let active: Vec<_> = of_deployment
+        .filter(|r| matches!(r.state, RolloutState::InProgress | RolloutState::Paused))
+        .collect();
+    let first = active.first()?;
+    let paused = active.iter().find(|rollout| rollout.state == RolloutState::Paused);
+    Some(RolloutView {
+        state: paused.unwrap_or(first).state.as_str().to_owned(),
+        step: active.iter().map(|rollout| rollout.done).sum(),
+        total: active.iter().map(|rollout| rollout.total).sum(),
+    })
+}
