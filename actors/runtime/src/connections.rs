@@ -9,12 +9,13 @@ use std::net::Ipv4Addr;
 /// `TCP_LISTEN` and `TCP_ESTABLISHED` of linux/net/tcp_states.h.
 const LISTEN: &str = "0A";
 const ESTABLISHED: &str = "01";
-/// What comes before an IPv4 address in an IPv6 one that stands for it (RFC 4291, 2.5.5.2), in the
-/// table's notation on a little-endian and on a big-endian machine.
+/// Prefix of an IPv4-mapped IPv6 address (RFC 4291, 2.5.5.2) in the table's notation, on
+/// little-endian and on big-endian machines.
 const MAPPED: [&str; 2] = ["0000000000000000FFFF0000", "00000000000000000000FFFF"];
 
 impl Engine {
-    /// How many established TCP connections a container has at these ports from these addresses.
+    /// Counts established TCP connections from matching addresses to `ports`, or to all listening
+    /// ports if `ports` is empty.
     pub(crate) async fn connections(
         &self,
         container: &str,
@@ -34,7 +35,7 @@ impl Engine {
     /// The TCP sockets of both address families, as in proc_pid_net(5).
     async fn socket_table(&self, container: &str) -> Result<String, EngineFault> {
         const OP: &str = "read sockets";
-        let found = self.asking().inspect_container(container, None).await;
+        let found = self.query_client().inspect_container(container, None).await;
         let found = found.map_err(|error| fault(OP, &error))?;
         let pid = found.state.and_then(|state| state.pid).unwrap_or_default();
         let mut lines = String::new();
@@ -70,7 +71,7 @@ fn established(table: &str, ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bo
     u32::try_from(counted.count()).unwrap_or(u32::MAX)
 }
 
-/// The ports that others reach by IPv4; of IPv6 addresses only `::` takes that too.
+/// The listening ports that are reachable over IPv4. Of IPv6 sockets, only those on `::` qualify.
 fn listening(table: &str) -> BTreeSet<u16> {
     let is_reachable = |local: &str| match address(local) {
         Some(address) => !address.is_loopback(),
@@ -81,7 +82,7 @@ fn listening(table: &str) -> BTreeSet<u16> {
         .collect()
 }
 
-/// An IPv4 address as the kernel writes it: a number in the machine's order of bytes.
+/// Parses an IPv4 address that the kernel printed as a hex number in native byte order.
 fn address(text: &str) -> Option<Ipv4Addr> {
     let word = MAPPED.iter().find_map(|mapped| text.strip_prefix(mapped)).unwrap_or(text);
     let number = u32::from_str_radix(word, 16).ok().filter(|_| word.len() == 8)?;
@@ -116,7 +117,7 @@ mod tests {
 
     #[test]
     #[cfg(target_endian = "little")]
-    fn counts_what_is_established_with_a_front_door() {
+    fn established_connections_from_the_ingress_are_counted() {
         let gateway = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1)]);
         let ports = BTreeSet::from([8080]);
         assert_eq!(established(TABLE, &ports, |it| gateway.contains(&it)), 1);

@@ -1,4 +1,4 @@
-//! Carries out the core's orders and returns their outcomes.
+//! Executes the core's effects against the engine and delivers their results as inputs.
 
 use crate::engine::Engine;
 use crate::error::last_512;
@@ -10,7 +10,7 @@ use crate::watch::{Deliver, watch};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
 use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -18,13 +18,13 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// Where the engine is.
+/// Configuration of the engine driver.
 #[derive(Clone, Debug)]
 pub struct EngineConfig {
     /// `unix:///path/to/docker.sock`.
     pub docker_host: String,
-    /// Directory for files that containers are given; made when it is needed. The engine must see
-    /// the same directory.
+    /// Directory for files that are mounted into containers, created on demand. The engine must see
+    /// it under the same path.
     pub files: PathBuf,
     /// The source of project files, configs and secrets.
     pub content: Option<Arc<dyn Content>>,
@@ -36,13 +36,13 @@ pub struct EngineConfig {
 #[derive(Debug)]
 pub struct Driver;
 
-/// A running driver. Cloning shares it; the last clone to go ends the watch over the engine, while
-/// orders that are under way run to their end.
+/// A handle to a running driver. Dropping the last clone stops watching the engine; operations in
+/// flight still complete.
 #[derive(Clone)]
 pub struct DriverHandle {
-    hands: Arc<Hands>,
+    inner: Arc<Inner>,
     runtime: Handle,
-    _watch: Arc<Watch>,
+    _watch: Arc<WatchGuard>,
 }
 
 impl Driver {
@@ -60,40 +60,40 @@ impl Driver {
         let (current, engine) = tokio::sync::watch::channel(None);
         let cluster_id = cluster_id.as_str().to_owned();
         let task = watch(config.docker_host, cluster_id.clone(), current, deliver.clone());
-        let watch = Arc::new(Watch(runtime.spawn(task).abort_handle()));
+        let watch = Arc::new(WatchGuard(runtime.spawn(task).abort_handle()));
         let files = Files { directory: config.files, content: config.content };
-        let hands =
-            Hands { engine, pulls: PullTable::new(config.images), cluster_id, files, deliver };
-        DriverHandle { hands: Arc::new(hands), runtime, _watch: watch }
+        let inner =
+            Inner { engine, pulls: PullTable::new(config.images), cluster_id, files, deliver };
+        DriverHandle { inner: Arc::new(inner), runtime, _watch: watch }
     }
 }
 
 impl DriverHandle {
-    /// Carries out one order in the background. Its outcome arrives as exactly one input.
+    /// Executes an effect in the background. An operation's result arrives as exactly one input.
     ///
-    /// Orders that are not for the engine fail, if they have an outcome at all.
+    /// Operations that are not meant for the engine fail.
     pub fn run(&self, effect: Effect) {
-        let hands = self.hands.clone();
+        let inner = self.inner.clone();
         self.runtime.spawn(async move {
-            if let Some(input) = hands.execute(effect).await {
-                (hands.deliver)(input);
+            if let Some(input) = inner.execute(effect).await {
+                (inner.deliver)(input);
             }
         });
     }
 
-    /// The engine, while it answers.
+    /// The engine connection, or `None` while the engine is down.
     pub fn engine(&self) -> Option<Engine> {
-        self.hands.engine.borrow().clone()
+        self.inner.engine.borrow().clone()
     }
 
     /// The last log lines of an instance whose container was removed, if they are still kept.
     pub async fn kept_logs(&self, instance: &InstanceId, query: &LogQuery) -> Option<LogStream> {
-        self.hands.files.log_tails().read(&instance.to_string(), query).await
+        self.inner.files.saved_logs().read(&instance.to_string(), query).await
     }
 
-    /// The pulls under way.
+    /// The pulls in progress.
     pub fn pulls(&self) -> &PullTable {
-        &self.hands.pulls
+        &self.inner.pulls
     }
 }
 
@@ -103,16 +103,16 @@ impl fmt::Debug for DriverHandle {
     }
 }
 
-/// Ends the watch when dropped.
-struct Watch(AbortHandle);
+/// Aborts the engine watcher when dropped.
+struct WatchGuard(AbortHandle);
 
-impl Drop for Watch {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-struct Hands {
+struct Inner {
     engine: tokio::sync::watch::Receiver<Option<Engine>>,
     pulls: PullTable,
     cluster_id: String,
@@ -120,52 +120,50 @@ struct Hands {
     deliver: Deliver,
 }
 
-impl Hands {
+impl Inner {
     async fn execute(&self, effect: Effect) -> Option<Input> {
         Some(match effect {
             Effect::Seated(_) | Effect::SetKillList(_) => return None,
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
             Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {
-                let asked = async { self.up("observe")?.observe(&self.cluster_id).await };
-                Input::Observed { op, result: asked.await }
+                let request = async { self.engine("observe")?.observe(&self.cluster_id).await };
+                Input::Observed { op, result: request.await }
             }
             Effect::Pull { op, instance, image, policy, platform } => {
-                let result =
-                    self.pull(&instance, WantedImage { pin: image, policy, platform }).await;
-                Input::Pulled { op, result }
+                let image = WantedImage { pin: image, policy, platform };
+                Input::Pulled { op, result: self.pull(&instance, image).await }
             }
             Effect::EnsureNetwork { op, plan } => {
-                let made = async { self.up("create network")?.ensure_network(&plan).await };
-                Input::Finished { op, result: made.await }
+                let request = async { self.engine("create network")?.ensure_network(&plan).await };
+                Input::Finished { op, result: request.await }
             }
             Effect::EnsureVolume { op, plan } => {
-                let made = async { self.up("create volume")?.ensure_volume(&plan).await };
-                Input::Finished { op, result: made.await }
+                let request = async { self.engine("create volume")?.ensure_volume(&plan).await };
+                Input::Finished { op, result: request.await }
             }
             Effect::Create { op, plan } => {
-                let made = async { self.up("create")?.create(&plan, &self.files).await };
-                Input::Created { op, result: made.await }
+                let request = async { self.engine("create")?.create(&plan, &self.files).await };
+                Input::Created { op, result: request.await }
             }
             Effect::Start { op, container, files } => {
                 Input::Finished { op, result: self.start(&container, &files).await }
             }
             Effect::Stop { op, container, grace } => {
-                let stopped =
-                    async { self.up("stop")?.stop_once(&container, grace, &self.files).await };
-                Input::Finished { op, result: stopped.await }
+                Input::Finished { op, result: self.stop(&container, grace).await }
             }
             Effect::Remove { op, container } => {
-                let removed = async { self.up("remove")?.remove(&container, &self.files).await };
+                let removed =
+                    async { self.engine("remove")?.remove(&container, &self.files).await };
                 Input::Finished { op, result: removed.await }
             }
             Effect::Inspect { op, container } => {
-                let asked = async { self.up("inspect")?.inspect(&container).await };
-                Input::Inspected { op, result: asked.await }
+                let request = async { self.engine("inspect")?.inspect(&container).await };
+                Input::Inspected { op, result: request.await }
             }
             Effect::Exec { op, container, hook, timeout } => {
-                let ran = async { self.up("exec")?.exec(&container, &hook, timeout).await };
-                Input::Executed { op, result: ran.await }
+                let request = async { self.engine("exec")?.exec(&container, &hook, timeout).await };
+                Input::Executed { op, result: request.await }
             }
             Effect::Probe { op, address, check, timeout, container } => {
                 Input::Probed { op, result: self.probe(&address, check, timeout, &container).await }
@@ -175,24 +173,35 @@ impl Hands {
                     from.contains(&peer)
                         || !peer.is_loopback() && outside.is_some_and(|pool| !pool.contains(&peer))
                 };
-                let counted = async {
-                    self.up("count connections")?.connections(&container, &ports, is_client).await
-                };
-                Input::Counted { op, result: counted.await }
+                let result = self.count_connections(&container, &ports, is_client).await;
+                Input::Counted { op, result }
             }
             Effect::ListPorts { op, container } => {
-                let listed = async { self.up("list ports")?.open_ports(&container).await };
+                let listed = async { self.engine("list ports")?.open_ports(&container).await };
                 Input::PortsListed { op, result: listed.await }
             }
             Effect::RemoveNetwork { op, name } => {
-                let removed = async { self.up("remove network")?.remove_network(&name).await };
+                let removed = async { self.engine("remove network")?.remove_network(&name).await };
                 Input::Finished { op, result: removed.await }
             }
             Effect::RemoveVolume { op, name } => {
-                let removed = async { self.up("remove volume")?.remove_volume(&name).await };
+                let removed = async { self.engine("remove volume")?.remove_volume(&name).await };
                 Input::Finished { op, result: removed.await }
             }
         })
+    }
+
+    async fn count_connections(
+        &self,
+        container: &str,
+        ports: &BTreeSet<u16>,
+        is_client: impl Fn(Ipv4Addr) -> bool,
+    ) -> Result<u32, EngineFault> {
+        self.engine("count connections")?.connections(container, ports, is_client).await
+    }
+
+    async fn stop(&self, container: &str, grace: Millis) -> Result<(), EngineFault> {
+        self.engine("stop")?.stop_once(container, grace, &self.files).await
     }
 
     async fn start(
@@ -203,12 +212,13 @@ impl Hands {
         for (deployment, file) in files {
             self.files.unpack(deployment, file).await?;
         }
-        self.up("start")?.start(container, &self.files).await
+        self.engine("start")?.start(container, &self.files).await
     }
 
     async fn pull(&self, instance: &InstanceId, image: WantedImage) -> Result<(), PullFault> {
-        let engine =
-            self.up("pull").map_err(|fault| PullFault::new(PullReason::Network, fault.reason))?;
+        let engine = self
+            .engine("pull")
+            .map_err(|fault| PullFault::new(PullReason::Network, fault.reason))?;
         self.pulls.pull(&engine, instance, image).await
     }
 
@@ -229,16 +239,16 @@ impl Hands {
             working_dir: None,
             environment: BTreeMap::new(),
         };
-        let ran = async { self.up("exec")?.exec(container, &hook, timeout).await };
-        match ran.await {
+        let request = async { self.engine("exec")?.exec(container, &hook, timeout).await };
+        match request.await {
             Ok(ended) if ended.exit_code == 0 => Ok(()),
             Ok(ended) => Err(last_512(&format!("exit code {}: {}", ended.exit_code, ended.output))),
             Err(fault) => Err(last_512(&fault.reason)),
         }
     }
 
-    /// The engine, if it answers.
-    fn up(&self, op: &'static str) -> Result<Engine, EngineFault> {
+    /// Returns the engine connection, or a retryable error for `op`.
+    fn engine(&self, op: &'static str) -> Result<Engine, EngineFault> {
         self.engine.borrow().clone().ok_or_else(|| EngineFault {
             op,
             reason: "Docker Engine does not answer".to_owned(),
@@ -248,10 +258,11 @@ impl Hands {
 }
 
 /// The fault of a request while [`DriverHandle::engine`] is `None`.
+//~ engine_unavailable
 pub fn engine_away() -> Fault {
     Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer").with("op", "connect")
 }
 
 fn misrouted() -> Fault {
-    Fault::new(ErrorCode::Internal, "the engine takes no proposals")
+    Fault::new(ErrorCode::Internal, "a proposal was routed to the engine driver")
 }

@@ -1,22 +1,22 @@
-//! A connection to one engine: which API version is spoken, and what the engine says of its host.
+//! The connection to the engine: API version negotiation, request timeouts and host facts.
 
-use crate::error::{Error, fault, words};
-use crate::facts::parse_rfc3339_ms;
+use crate::error::{Error, error_message, fault};
+use crate::inspect::parse_rfc3339_ms;
 use bollard::{BollardRequest, Docker};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::uri::PathAndQuery;
 use jaco_model::entity::{Capacity, Platform};
-use jaco_runtime_core::{EngineFacts, EngineFault};
-use std::collections::BTreeMap;
+use jaco_runtime_core::{EngineFacts, EngineFault, Label};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Longest wait for the head of an answer to a question that costs the engine nothing.
-const ASK: Duration = Duration::from_secs(10);
-/// Longest wait for the head of an answer to an order. Creating a container may copy the image's
-/// files into a volume, removing one may wait for its file systems.
-const ORDER: Duration = Duration::from_secs(120);
+/// Timeout for the response headers of a cheap request.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the response headers of a mutating request. A create may copy image files into a
+/// volume, and a removal may wait for unmounts.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A version of the engine's API, such as `1.41`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,9 +26,9 @@ pub struct ApiVersion {
 }
 
 impl ApiVersion {
-    /// The oldest version that is spoken: Docker Engine 20.10.
+    /// The oldest supported version: Docker Engine 20.10.
     pub const OLDEST: ApiVersion = ApiVersion::v1(41);
-    /// The newest version whose fields are known here.
+    /// The newest supported version.
     pub const NEWEST: ApiVersion = ApiVersion::v1(53);
 
     /// `1.<minor>`.
@@ -60,23 +60,25 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Connects to `unix:///path` and agrees on the newest API version that both sides know.
+    /// Connects to `unix:///path` and negotiates the newest API version that both sides support.
     ///
     /// # Errors
-    /// When `docker_host` is no unix socket, nobody answers within 10 s, or the engine speaks no
-    /// API version between [`ApiVersion::OLDEST`] and [`ApiVersion::NEWEST`].
+    /// Fails if `docker_host` is not a unix socket, the engine does not respond within 10 s, or it
+    /// supports no version between [`ApiVersion::OLDEST`] and [`ApiVersion::NEWEST`].
     pub async fn connect(docker_host: &str) -> Result<Engine, Error> {
         let path = docker_host
             .strip_prefix("unix://")
             .filter(|path| path.starts_with('/'))
             .ok_or_else(|| Error::Host(docker_host.to_owned()))?;
-        let silent = |error| Error::Silent { path: path.to_owned(), reason: words(&error) };
-        let docker = Docker::connect_with_unix(path, ASK.as_secs(), bollard::API_DEFAULT_VERSION)
-            .map_err(silent)?;
-        let about = tokio::time::timeout(ASK, docker.version())
+        let unreachable =
+            |error| Error::Silent { path: path.to_owned(), reason: error_message(&error) };
+        let docker =
+            Docker::connect_with_unix(path, QUERY_TIMEOUT.as_secs(), bollard::API_DEFAULT_VERSION)
+                .map_err(unreachable)?;
+        let about = tokio::time::timeout(QUERY_TIMEOUT, docker.version())
             .await
             .unwrap_or(Err(bollard::errors::Error::RequestTimeoutError))
-            .map_err(silent)?;
+            .map_err(unreachable)?;
         let parse = |text: Option<String>| text.and_then(|text| text.parse().ok());
         let newest = parse(about.api_version).unwrap_or(ApiVersion::v1(0));
         let oldest = parse(about.min_api_version).unwrap_or(newest.min(ApiVersion::OLDEST));
@@ -93,10 +95,7 @@ impl Engine {
         self.api
     }
 
-    /// What the engine says about itself and its host.
-    ///
-    /// # Errors
-    /// When the engine does not answer.
+    /// Queries the engine's version and the capabilities of its host.
     pub async fn facts(&self) -> Result<EngineFacts, EngineFault> {
         self.facts_and_time().await.map(|(facts, _)| facts)
     }
@@ -104,7 +103,7 @@ impl Engine {
     /// As [`Engine::facts`], with the engine's time in milliseconds since the Unix epoch, from
     /// which events can be replayed.
     pub(crate) async fn facts_and_time(&self) -> Result<(EngineFacts, u64), EngineFault> {
-        let docker = self.asking();
+        let docker = self.query_client();
         let about = docker.version().await.map_err(|error| fault("version", &error))?;
         let info = docker.info().await.map_err(|error| fault("info", &error))?;
         let positive = |n: Option<i64>| u64::try_from(n.unwrap_or_default()).unwrap_or_default();
@@ -141,18 +140,17 @@ impl Engine {
         Ok((facts, now))
     }
 
-    /// The client for questions.
-    pub(crate) fn asking(&self) -> Docker {
-        self.waiting(ASK)
+    /// A client with the short timeout for cheap requests.
+    pub(crate) fn query_client(&self) -> Docker {
+        self.client(QUERY_TIMEOUT)
     }
 
-    /// The client for orders.
-    pub(crate) fn ordering(&self) -> Docker {
-        self.waiting(ORDER)
+    /// A client with the long timeout for mutating requests.
+    pub(crate) fn command_client(&self) -> Docker {
+        self.client(COMMAND_TIMEOUT)
     }
 
-    /// The client for answers that may take as long as `limit`.
-    pub(crate) fn waiting(&self, limit: Duration) -> Docker {
+    pub(crate) fn client(&self, limit: Duration) -> Docker {
         self.docker.clone().with_timeout(limit)
     }
 
@@ -163,7 +161,7 @@ impl Engine {
         body: bytes::Bytes,
     ) -> Result<(), bollard::errors::Error> {
         let api = self.api;
-        let docker = self.ordering().with_request_modifier(move |mut request| {
+        let docker = self.command_client().with_request_modifier(move |mut request| {
             *request.method_mut() = hyper::Method::POST;
             request
                 .headers_mut()
@@ -173,23 +171,28 @@ impl Engine {
         docker.ping().await.map(drop)
     }
 
-    /// The client for an order whose body the client library cannot express.
-    pub(crate) fn ordering_with_body(&self, body: bytes::Bytes) -> Docker {
+    /// A client that replaces the request body, for fields that bollard cannot express.
+    pub(crate) fn client_with_body(&self, body: bytes::Bytes) -> Docker {
         let api = self.api;
-        self.ordering().with_request_modifier(move |request| {
+        self.command_client().with_request_modifier(move |request| {
             with_version(request, api).map(|_| bollard::body_full(body.clone()))
         })
     }
 }
 
-/// The newest version that both sides know.
+/// The list filter that selects the objects of one cluster.
+pub(crate) fn cluster_filter(cluster_id: &str) -> HashMap<String, Vec<String>> {
+    HashMap::from([("label".to_owned(), vec![format!("{}={cluster_id}", Label::ClusterId.key())])])
+}
+
+/// The newest version that both sides support.
 fn negotiate(oldest: ApiVersion, newest: ApiVersion) -> Option<ApiVersion> {
     let api = newest.min(ApiVersion::NEWEST);
     (api >= oldest && api >= ApiVersion::OLDEST).then_some(api)
 }
 
-/// Puts the version in front of the path. The client library leaves it out, and the engine then
-/// answers in its own newest version, whose answers may differ from those known here.
+/// Prefixes the path with the API version. bollard omits it, and the engine would then use its
+/// newest version, whose responses may have another format.
 fn with_version(request: BollardRequest, api: ApiVersion) -> BollardRequest {
     let path =
         format!("/v{api}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));
@@ -217,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_common_version_is_spoken() {
+    fn the_newest_common_version_is_negotiated() {
         let v = ApiVersion::v1;
         assert_eq!(negotiate(v(12), v(41)), Some(v(41)));
         assert_eq!(negotiate(v(24), v(51)), Some(v(51)));

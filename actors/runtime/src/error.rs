@@ -1,25 +1,21 @@
-//! Failures of the engine, and how they are told to the core.
+//! Engine errors and their conversion for the core.
 
 use crate::engine::ApiVersion;
 use bollard::errors::Error as ClientError;
 use jaco_runtime_core::EngineFault;
 use std::error::Error as _;
 
-/// No connection to an engine that this version can drive.
+/// Connecting to the engine failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Only local engines are driven.
+    /// Only local engines are supported.
     #[error("docker host {0:?} is not of the form unix:///path/to/docker.sock")]
     Host(String),
-    /// The socket is missing, closed, or nobody answers.
+    /// The socket is missing or closed, or the engine does not respond.
     #[error("Docker Engine at {path} does not answer: {reason}; check: systemctl status docker")]
-    Silent {
-        /// The socket.
-        path: String,
-        /// The system's or the client's words.
-        reason: String,
-    },
-    /// The engine knows no API version that this version speaks.
+    //~ Unreachable
+    Silent { path: String, reason: String },
+    /// The engine and JACO have no API version in common.
     #[error(
         "Docker Engine {version} speaks API {oldest} to {newest}, but {} to {} is needed; \
          use Docker Engine 20.10 or later, and a JACO that is not older than the engine",
@@ -29,15 +25,15 @@ pub enum Error {
     Api {
         /// The engine's version.
         version: String,
-        /// The oldest API version it speaks.
+        /// The oldest API version that the engine supports.
         oldest: ApiVersion,
-        /// The newest API version it speaks.
+        /// The newest API version that the engine supports.
         newest: ApiVersion,
     },
 }
 
-/// The engine's words without the client's wrapping.
-pub(crate) fn words(error: &ClientError) -> String {
+/// The engine's error message without bollard's prefix.
+pub(crate) fn error_message(error: &ClientError) -> String {
     match error {
         ClientError::DockerResponseServerError { message, .. } => message.trim().to_owned(),
         ClientError::DockerStreamError { error } => error.trim().to_owned(),
@@ -46,7 +42,7 @@ pub(crate) fn words(error: &ClientError) -> String {
     }
 }
 
-/// The last cause in the chain: the client's own layers add nothing that helps.
+/// The root cause. bollard's own layers add nothing useful.
 fn innermost(error: &ClientError) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -57,7 +53,7 @@ fn innermost(error: &ClientError) -> String {
     text
 }
 
-/// The HTTP status of an answer; `None` when there was no answer.
+/// The HTTP status, or `None` if there was no response.
 pub(crate) fn status(error: &ClientError) -> Option<u16> {
     match error {
         ClientError::DockerResponseServerError { status_code, .. } => Some(*status_code),
@@ -65,31 +61,30 @@ pub(crate) fn status(error: &ClientError) -> Option<u16> {
     }
 }
 
-/// Whether the engine says that the thing is not there.
-pub(crate) fn is_missing(error: &ClientError) -> bool {
+pub(crate) fn is_not_found(error: &ClientError) -> bool {
     status(error) == Some(404)
 }
 
-/// An error of the engine as the core takes it.
+/// Converts an engine error for the core.
 ///
-/// Only "bad parameter" is final: the engine uses 404, 409 and 500 also for what passes, such as a
-/// name still being released or a volume that is being unmounted.
+/// Only status 400 is permanent. The engine also uses 404, 409 and 500 for transient failures, such
+/// as a name that is still being released or a volume that is being unmounted.
 pub(crate) fn fault(op: &'static str, error: &ClientError) -> EngineFault {
-    EngineFault { op, reason: words(error), retry: status(error) != Some(400) }
+    EngineFault { op, reason: error_message(error), retry: status(error) != Some(400) }
 }
 
-/// Turns "not there" into success, for orders whose aim is that it is not there.
-pub(crate) fn gone_is_fine(
+/// Treats status 404 as success, which makes stops and removals idempotent.
+pub(crate) fn ignore_not_found(
     op: &'static str,
     result: Result<(), ClientError>,
 ) -> Result<(), EngineFault> {
     match result {
-        Err(error) if !is_missing(&error) => Err(fault(op, &error)),
+        Err(error) if !is_not_found(&error) => Err(fault(op, &error)),
         _ => Ok(()),
     }
 }
 
-/// At most the last 512 bytes of `text`, cut at a character.
+/// At most the last 512 bytes of `text`, cut at a character boundary.
 pub(crate) fn last_512(text: &str) -> String {
     let text = text.trim();
     let mut start = text.len().saturating_sub(512);

@@ -11,10 +11,10 @@ use jaco_runtime_core::{EngineFault, ExecOutcome};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Output kept while a command runs; enough for the last 512 bytes that are reported.
-const KEPT: usize = 4096;
+const OUTPUT_MAX: usize = 4096;
 
 impl Engine {
-    /// Runs a command to its end, or kills it after `timeout`.
+    /// Runs a command to completion, or kills it after `timeout`.
     pub(crate) async fn exec(
         &self,
         container: &str,
@@ -32,8 +32,8 @@ impl Engine {
             env: Some(environment.collect()),
             ..ExecConfig::default()
         };
-        let made = self.asking().create_exec(container, config).await;
-        let exec = made.map_err(|error| fault("exec", &error))?.id;
+        let created = self.query_client().create_exec(container, config).await;
+        let exec = created.map_err(|error| fault("exec", &error))?.id;
         let mut output = Vec::new();
         match tokio::time::timeout(timeout.std(), self.run_exec(&exec, &mut output)).await {
             Ok(ran) => ran?,
@@ -47,7 +47,7 @@ impl Engine {
                 });
             }
         }
-        let ended = self.asking().inspect_exec(&exec).await;
+        let ended = self.query_client().inspect_exec(&exec).await;
         let ended = ended.map_err(|error| fault("exec", &error))?;
         Ok(ExecOutcome {
             exit_code: ended.exit_code.unwrap_or_default(),
@@ -57,7 +57,7 @@ impl Engine {
 
     /// Starts the command and reads until it closes its output.
     async fn run_exec(&self, exec: &str, output: &mut Vec<u8>) -> Result<(), EngineFault> {
-        let started = self.ordering().start_exec(exec, None).await;
+        let started = self.command_client().start_exec(exec, None).await;
         let started = started.map_err(|error| fault("exec", &error))?;
         let StartExecResults::Attached { output: mut frames, input: _open } = started else {
             return Ok(());
@@ -65,18 +65,19 @@ impl Engine {
         while let Some(frame) = frames.next().await {
             let frame = frame.map_err(|error| fault("exec", &error))?;
             output.extend_from_slice(&frame.into_bytes());
-            if output.len() > 2 * KEPT {
-                output.drain(..output.len() - KEPT);
+            // Trim at twice the limit, to avoid moving the buffer for every frame.
+            if output.len() > 2 * OUTPUT_MAX {
+                output.drain(..output.len() - OUTPUT_MAX);
             }
         }
         Ok(())
     }
 
-    /// The engine has no way to end an exec, so its process is killed on the host, once it is sure
-    /// that the process belongs to the container: the engine may live in another PID namespace,
-    /// where the number means another process.
+    /// Kills the process from the host, because the engine has no API to end an exec. The cgroup is
+    /// checked first: if the engine runs in another PID namespace, the pid names another process
+    /// here.
     async fn kill_exec(&self, container: &str, exec: &str) {
-        let Ok(state) = self.asking().inspect_exec(exec).await else { return };
+        let Ok(state) = self.query_client().inspect_exec(exec).await else { return };
         let pid = state.pid.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         let Some(pid) = pid.filter(|_| state.running == Some(true)) else { return };
         let cgroup = format!("/proc/{}/cgroup", pid.as_raw_nonzero());
@@ -84,7 +85,7 @@ impl Engine {
         if cgroup.contains(container)
             && let Err(error) = kill_process(pid, Signal::KILL)
         {
-            tracing::warn!(container, %error, "command outlives its time limit");
+            tracing::warn!(container, %error, "cannot kill a command that timed out");
         }
     }
 }

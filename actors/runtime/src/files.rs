@@ -1,6 +1,7 @@
-//! Files that belong to a container and go with it: its `resolv.conf`, and the note of its stop.
+//! Files on the host that belong to a container: its `resolv.conf`, its stop deadline, and mounts
+//! from the content store.
 
-use crate::log_tails::LogTails;
+use crate::saved_logs::SavedLogs;
 use futures_util::future::BoxFuture;
 use jaco_model::spec::FileMount;
 use jaco_model::{DeploymentName, Fault};
@@ -9,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The content store, as far as containers need it.
+/// The driver's interface to the content store.
 pub trait Content: std::fmt::Debug + Send + Sync {
     /// Makes a file present on this node, and returns its path.
     fn unpack<'a>(
@@ -19,10 +20,10 @@ pub trait Content: std::fmt::Debug + Send + Sync {
     ) -> BoxFuture<'a, Result<PathBuf, Fault>>;
 }
 
-/// The directory of these files, and the store of those that containers share.
+/// Per-container files, and shared files from the content store.
 #[derive(Debug)]
 pub(crate) struct Files {
-    /// It need not be there yet.
+    /// Created on demand.
     pub(crate) directory: PathBuf,
     pub(crate) content: Option<Arc<dyn Content>>,
 }
@@ -45,22 +46,19 @@ impl Files {
         Ok(path.display().to_string())
     }
 
-    /// Writes the file of a container, which may be there already, and returns its path.
-    ///
-    /// # Errors
-    /// What went wrong, for people.
+    /// Creates or replaces the file of a container and returns its path.
     pub(crate) async fn write(&self, container: &str, text: &str) -> Result<String, String> {
         let path = self.directory.join(container);
-        let (told, text) = (path.display().to_string(), text.to_owned());
+        let (path_text, text) = (path.display().to_string(), text.to_owned());
         let written = tokio::task::spawn_blocking(move || replace(&path, &text)).await;
         let written = written.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        written.map_err(|error| format!("cannot write {told}: {error}"))?;
-        Ok(told)
+        written.map_err(|error| format!("cannot write {path_text}: {error}"))?;
+        Ok(path_text)
     }
 
     /// The logs that outlive their containers.
-    pub(crate) fn log_tails(&self) -> LogTails {
-        LogTails(self.directory.join("logs"))
+    pub(crate) fn saved_logs(&self) -> SavedLogs {
+        SavedLogs(self.directory.join("logs"))
     }
 
     /// Reads the file of a container, if it has one.
@@ -71,16 +69,17 @@ impl Files {
     /// Removes the file of a container, if it has one.
     pub(crate) async fn remove(&self, container: &str) {
         let path = self.directory.join(container);
-        // One that stays is overwritten or does no harm.
+        // A leftover file is harmless, so errors are ignored.
         let _ended = tokio::task::spawn_blocking(move || std::fs::remove_file(path)).await;
     }
 }
 
-/// Another container of that name may have the old file mounted: it keeps what it has.
+/// Replaces a file by rename, so that a container that has the old file mounted keeps its content.
 fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     if let Some(directory) = path.parent() {
         std::fs::create_dir_all(directory)?;
-        // A container may turn its file into a setuid program, which no user of the host must reach.
+        // A container may turn its file into a setuid program, which no user of the host must
+        // reach.
         std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o700))?;
     }
     let new = path.with_added_extension("new");

@@ -1,4 +1,4 @@
-//! What an inspection of a container means to the core.
+//! Converts the output of `docker inspect` into [`ContainerFacts`].
 
 use crate::error::last_512;
 use bollard::models::{
@@ -7,26 +7,19 @@ use bollard::models::{
 };
 use jaco_model::spec::{Probe, ProbeCheck};
 use jaco_model::{Generation, InstanceId, Millis, ReplicaId, WallMs};
-use jaco_runtime_core::{ContainerFacts, Health};
+use jaco_runtime_core::{ContainerFacts, Health, Label};
 use std::collections::{BTreeMap, HashMap};
 
-/// Labels that tie a container to the replicated state.
-pub(crate) const CLUSTER_ID: &str = "jaco.cluster_id";
-const REPLICA_ID: &str = "jaco.replica_id";
-const GENERATION: &str = "jaco.generation";
-const SPEC_HASH: &str = "jaco.spec_hash";
-
-/// The facts in one inspection.
-pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFacts {
-    let slow_healthcheck = answer.config.as_ref().and_then(slow_healthcheck);
-
-    let healthcheck_limit = answer.config.as_ref().and_then(healthcheck_limit).unwrap_or_default();
-    let labels = answer.config.and_then(|config| config.labels).unwrap_or_default();
-    let state = answer.state.unwrap_or_default();
+pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFacts {
+    let slow_healthcheck = response.config.as_ref().and_then(slow_healthcheck);
+    let healthcheck_limit =
+        response.config.as_ref().and_then(healthcheck_limit).unwrap_or_default();
+    let labels = response.config.and_then(|config| config.labels).unwrap_or_default();
+    let state = response.state.unwrap_or_default();
     let started_at_ms = state.started_at.as_deref().and_then(parse_rfc3339_ms);
     let running = state.running.unwrap_or_default();
     let (health, health_output, failing_streak) = health_facts(state.health.as_ref());
-    let networks = answer.network_settings.and_then(|s| s.networks).unwrap_or_default();
+    let networks = response.network_settings.and_then(|s| s.networks).unwrap_or_default();
     let networks: BTreeMap<String, EndpointSettings> = networks.into_iter().collect();
     let fixed = |(name, endpoint): (&String, &EndpointSettings)| {
         let address = endpoint.ipam_config.as_ref()?.ipv4_address.clone()?;
@@ -39,13 +32,12 @@ pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFact
         .filter(|(_, address)| !address.is_empty())
         .collect();
     ContainerFacts {
-        id: answer.id.unwrap_or_default(),
+        id: response.id.unwrap_or_default(),
         instance: instance(&labels),
-        has_anonymous_volumes: labels.contains_key(crate::create::ANONYMOUS_LABEL),
+        has_anonymous_volumes: labels.contains_key(Label::AnonymousVolumes.key()),
         slow_healthcheck,
-
         healthcheck_limit,
-        spec_hash: labels.get(SPEC_HASH).cloned().unwrap_or_default(),
+        spec_hash: labels.get(Label::SpecHash.key()).cloned().unwrap_or_default(),
         running,
         never_started: is_never_started(&state),
         exit_code: state.exit_code.filter(|_| !running && started_at_ms.is_some()),
@@ -59,19 +51,18 @@ pub(crate) fn container_facts(answer: ContainerInspectResponse) -> ContainerFact
     }
 }
 
-/// Whether the container was created and its process has never run.
 fn is_never_started(state: &ContainerState) -> bool {
     let started = state.started_at.as_deref().and_then(parse_rfc3339_ms).is_some();
     state.status == Some(ContainerStateStatusEnum::CREATED) && !started
 }
 
 fn instance(labels: &HashMap<String, String>) -> Option<InstanceId> {
-    let generation = labels.get(GENERATION)?.parse().ok()?;
-    let replica = ReplicaId::new(labels.get(REPLICA_ID)?.clone());
+    let generation = labels.get(Label::Generation.key())?.parse().ok()?;
+    let replica = ReplicaId::new(labels.get(Label::ReplicaId.key())?.clone());
     Some(InstanceId { replica, generation: Generation(generation) })
 }
 
-/// Nanoseconds of the engine, for which zero means not set.
+/// Converts a duration in nanoseconds. The engine uses zero for "not set".
 fn millis(ns: Option<i64>) -> Option<Millis> {
     ns.filter(|ns| *ns > 0).map(|ns| Millis(ns.unsigned_abs() / 1_000_000))
 }
@@ -87,7 +78,7 @@ fn healthcheck_limit(config: &ContainerConfig) -> Option<Millis> {
 fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
     let check = config.healthcheck.as_ref()?;
     let or_default = |ns| millis(ns).unwrap_or(Millis::secs(30));
-    let (kind, words) = check.test.as_ref()?.split_first()?;
+    let (kind, args) = check.test.as_ref()?.split_first()?;
     let mut command = match kind.as_str() {
         "CMD" => Vec::new(),
         "CMD-SHELL" => {
@@ -95,7 +86,7 @@ fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
         }
         _ => return None,
     };
-    command.extend_from_slice(words);
+    command.extend_from_slice(args);
     let interval = Millis::secs(1);
     (or_default(check.interval) > interval).then(|| Probe {
         check: ProbeCheck::Exec { command },
@@ -122,8 +113,8 @@ fn health_facts(health: Option<&EngineHealth>) -> (Health, String, u32) {
     (status, output, streak)
 }
 
-/// Milliseconds since the Unix epoch of a time as the engine writes it, `None` for Go's zero time
-/// (year 1) and for other texts.
+/// Parses an engine timestamp into milliseconds since the Unix epoch. Returns `None` for Go's zero
+/// time (year 1) and for invalid text.
 pub(crate) fn parse_rfc3339_ms(text: &str) -> Option<u64> {
     WallMs::parse_rfc3339(text).map(|moment| moment.0)
 }
@@ -150,8 +141,8 @@ mod tests {
     }
 
     #[test]
-    fn an_exited_container_tells_its_code_and_instance() {
-        let answer: ContainerInspectResponse = serde_json::from_value(serde_json::json!({
+    fn an_exited_container_has_its_code_and_instance() {
+        let response: ContainerInspectResponse = serde_json::from_value(serde_json::json!({
             "Id": "abc",
             "State": {
                 "Status": "exited", "Running": false, "OOMKilled": true, "ExitCode": 137,
@@ -170,7 +161,7 @@ mod tests {
             }}
         }))
         .unwrap();
-        let facts = container_facts(answer);
+        let facts = container_facts(response);
         let expected = ContainerFacts {
             has_anonymous_volumes: false,
             id: "abc".to_owned(),
@@ -182,7 +173,6 @@ mod tests {
             oom_killed: true,
             health: Health::Unhealthy,
             slow_healthcheck: None,
-
             healthcheck_limit: Millis(0),
             health_output: "new".to_owned(),
             failing_streak: 3,
@@ -197,12 +187,12 @@ mod tests {
 
     #[test]
     fn a_created_container_has_no_exit_code() {
-        let answer: ContainerInspectResponse = serde_json::from_value(serde_json::json!({
+        let response: ContainerInspectResponse = serde_json::from_value(serde_json::json!({
             "Id": "abc",
             "State": {"Status": "created", "ExitCode": 0, "StartedAt": "0001-01-01T00:00:00Z"}
         }))
         .unwrap();
-        let facts = container_facts(answer);
+        let facts = container_facts(response);
         assert!(facts.never_started);
         assert_eq!((facts.exit_code, facts.started_at_ms, facts.instance), (None, None, None));
     }

@@ -1,8 +1,8 @@
 //! The lease watchdog: a process that kills singletons whose lease has expired.
 //!
 //! The daemon stops them first. The watchdog covers a daemon that is dead or frozen and an engine
-//! that hangs, so it needs neither: it reads deadlines from a file and finds a container's processes
-//! by their cgroup. It runs only while the file exists.
+//! that hangs, so it needs neither: it reads deadlines from a file and finds a container's
+//! processes by their cgroup. It runs only while the file exists.
 
 use crate::engine::Engine;
 use jaco_kit::Clock;
@@ -40,25 +40,21 @@ impl Watchdog {
         Watchdog { directory: directory.to_owned(), docker_host: docker_host.to_owned() }
     }
 
-    /// Replaces the deadlines, by container id, and starts the process unless it runs.
-    ///
-    /// # Errors
-    /// When the file cannot be written or the process cannot be started.
+    /// Replaces the deadlines, by container id, and starts the watchdog process unless it is
+    /// running.
     pub fn set(&self, list: &KillList) -> io::Result<()> {
         let path = self.list_path();
         if list.is_empty() {
             return if path.try_exists()? { fs::remove_file(path) } else { Ok(()) };
         }
+        // Replace atomically: the watchdog would read a partial file as empty and exit.
         let next = path.with_extension("next");
         fs::write(&next, serde_json::to_vec(list)?)?;
         fs::rename(next, path)?;
         self.resume()
     }
 
-    /// Starts the process if there are deadlines and it does not run.
-    ///
-    /// # Errors
-    /// When the process cannot be started.
+    /// Starts the watchdog process if there are deadlines and it is not running.
     pub fn resume(&self) -> io::Result<()> {
         if !self.list_path().try_exists()? {
             return Ok(());
@@ -97,7 +93,7 @@ impl Watchdog {
     async fn kill(&self, container: &str) {
         let is_refused =
             |pid: &Pid| kill_process(*pid, Signal::KILL) == Err(rustix::io::Errno::PERM);
-        // A unit without CAP_KILL leaves only the engine.
+        // Without `CAP_KILL`, fall back to stopping the container through the engine.
         if processes(container).filter(is_refused).count() > 0
             && let Ok(engine) = Engine::connect(&self.docker_host).await
         {
@@ -119,7 +115,7 @@ fn processes(container: &str) -> impl Iterator<Item = Pid> {
     })
 }
 
-/// Returns whether `/proc/PID/cgroup` names a container. Only a whole id counts.
+/// Returns true if `/proc/PID/cgroup` names a container. Only a whole id counts.
 fn is_in(cgroups: &str, container: &str) -> bool {
     container.len() == 64 && cgroups.split(['/', '-', '.', '\n']).any(|part| part == container)
 }

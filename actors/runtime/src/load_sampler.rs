@@ -1,21 +1,20 @@
 //! Measures the load of the host and of the cluster's containers on it.
 
-use crate::engine::Engine;
-use crate::facts::CLUSTER_ID;
+use crate::engine::{Engine, cluster_filter};
 use bollard::models::{ContainerMemoryStats, ContainerSummary};
 use bollard::query_parameters::{ListContainersOptionsBuilder, StatsOptionsBuilder};
 use futures_util::stream::{self, StreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_runtime_core::Input;
+use jaco_runtime_core::{Input, Label};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
-/// Containers that are asked at a time. Older engines answer all of them once a second.
+/// Maximum number of concurrent stats requests. Older engines answer them together once a second.
 const STATS_AT_ONCE: usize = 64;
 
-/// The counters of the last sample: processor use is a difference.
+/// Samples the load. Keeps the previous counters, because CPU usage is their difference.
 #[derive(Debug, Default)]
 pub struct LoadSampler {
     /// Busy and total ticks of the host.
@@ -34,7 +33,7 @@ struct Reading {
 }
 
 impl LoadSampler {
-    /// Takes a sample; `None` when the kernel or the engine does not tell.
+    /// Takes a sample. Returns `None` if `/proc` or the engine cannot be read.
     pub async fn sample(
         &mut self,
         engine: &Engine,
@@ -45,7 +44,7 @@ impl LoadSampler {
         let (busy, total) = cpu_ticks(&tokio::fs::read_to_string("/proc/stat").await.ok()?)?;
         let before = std::mem::replace(&mut self.ticks, (busy, total));
         let meminfo = tokio::fs::read_to_string("/proc/meminfo").await.ok()?;
-        // A core weighs about as much as 4 GiB.
+        // Heaviest first, counting one CPU core as about 4 GiB.
         services.sort_by_key(|(.., of)| Reverse(of.cpu_milli.max(of.memory >> 22)));
         Some(NodeLoad {
             interval_ms,
@@ -80,17 +79,16 @@ impl LoadSampler {
 impl Engine {
     /// Measures the file system of the engine's data; `None` when it cannot be seen from here.
     pub async fn sample_disk(&self) -> Option<Input> {
-        let root = self.asking().info().await.ok()?.docker_root_dir?;
+        let root = self.query_client().info().await.ok()?.docker_root_dir?;
         let disk = tokio::task::spawn_blocking(|| rustix::fs::statvfs(root)).await.ok()?.ok()?;
         let used = disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize;
         Some(Input::DiskSampled { used, available: disk.f_bavail * disk.f_frsize })
     }
 
     async fn readings(&self, cluster_id: &str) -> Option<BTreeMap<String, Reading>> {
-        let filters =
-            HashMap::from([("label".to_owned(), vec![format!("{CLUSTER_ID}={cluster_id}")])]);
+        let filters = cluster_filter(cluster_id);
         let options = ListContainersOptionsBuilder::new().filters(&filters).build();
-        let running = self.asking().list_containers(Some(options)).await.ok()?;
+        let running = self.query_client().list_containers(Some(options)).await.ok()?;
         let readings =
             stream::iter(running).map(|one| self.reading(one)).buffer_unordered(STATS_AT_ONCE);
         Some(readings.filter_map(std::future::ready).collect().await)
@@ -99,12 +97,12 @@ impl Engine {
     async fn reading(&self, container: ContainerSummary) -> Option<(String, Reading)> {
         let (id, labels) = (container.id?, container.labels?);
         let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
-        let stats = Box::pin(self.asking().stats(&id, Some(options))).next().await?.ok()?;
+        let stats = Box::pin(self.query_client().stats(&id, Some(options))).next().await?.ok()?;
         let mut volumes = container.mounts.into_iter().flatten().filter_map(|mount| mount.name);
         let reading = Reading {
             service: (
-                labels.get("jaco.deployment")?.as_str().into(),
-                labels.get("jaco.service")?.as_str().into(),
+                labels.get(Label::Deployment.key())?.as_str().into(),
+                labels.get(Label::Service.key())?.as_str().into(),
             ),
             at_ms: Clock::since_boot(),
             cpu_ns: stats.cpu_stats.and_then(|cpu| cpu.cpu_usage?.total_usage).unwrap_or(0),

@@ -1,12 +1,11 @@
 //! Container logs as whole lines.
 //!
-//! The engine cuts lines at 16 KiB and sends each piece on its own; they are put together here.
-//! Every piece begins with a time, which is always asked for: lines of several replicas can only be
-//! merged by it.
+//! The engine splits lines into pieces of 16 KiB, which are reassembled here. Timestamps are always
+//! requested, because merging the logs of several replicas needs them.
 
 use crate::engine::Engine;
-use crate::error::{is_missing, words};
-use crate::facts::parse_rfc3339_ms;
+use crate::error::{error_message, is_not_found};
+use crate::inspect::parse_rfc3339_ms;
 use bollard::container::LogOutput;
 use bollard::errors::Error as ClientError;
 use bollard::query_parameters::LogsOptionsBuilder;
@@ -16,49 +15,46 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// A longer line is handed out in pieces of this size.
-const LONGEST: usize = 1024 * 1024;
-/// Where the engine cuts lines.
+/// A line is emitted unfinished once it reaches this many bytes.
+const LINE_MAX: usize = 1024 * 1024;
+/// The size at which the engine splits lines.
 const PIECE: usize = 16 * 1024;
 
 /// Lines of one container in the order of the engine.
 pub type LogStream = Pin<Box<dyn Stream<Item = Result<LogLine, LogError>> + Send>>;
 
-/// Which lines to read.
+/// Selects log lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogQuery {
-    /// Go on with new lines until the container ends.
+    /// Keep streaming new lines until the container exits.
     pub follow: bool,
     /// Only lines from this moment on.
     pub since: Option<WallMs>,
     /// Only lines up to this moment.
     pub until: Option<WallMs>,
-    /// Only so many of the last lines.
+    /// Number of lines from the end, or `None` for all.
     pub tail: Option<u64>,
 }
 
-/// One line.
+/// One line of a container's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// When it was written, nanoseconds since the Unix epoch.
+    /// Nanoseconds since the Unix epoch.
     pub ts_ns: u64,
-    /// Where it was written.
     pub stream: LogSource,
-    /// The text without its end of line; bytes that are no UTF-8 are replaced.
+    /// The text without its line ending. Invalid UTF-8 is replaced.
     pub line: String,
 }
 
-/// Where a line was written.
+/// The output stream of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogSource {
     /// Standard output; with a terminal, everything.
     Stdout,
-    /// Standard error.
     Stderr,
 }
 
 impl LogSource {
-    /// The name in output.
     pub const fn as_str(self) -> &'static str {
         match self {
             LogSource::Stdout => "stdout",
@@ -73,39 +69,26 @@ pub enum LogError {
     /// There is no such container.
     #[error("container {0} does not exist on this node")]
     Missing(String),
-    /// The log driver only writes.
+    /// The log driver does not support reading.
     #[error(
         "logs of {container} go to log driver {driver:?}, which cannot be read back; read them \
          where that driver sends them, or use logging driver json-file, local or journald"
     )]
-    Unreadable {
-        /// The container.
-        container: String,
-        /// Its log driver.
-        driver: String,
-    },
+    Unreadable { container: String, driver: String },
     /// The engine does not answer or the stream broke.
     #[error("logs of {container}: {reason}")]
-    Engine {
-        /// The container.
-        container: String,
-        /// The engine's words.
-        reason: String,
-    },
+    Engine { container: String, reason: String },
 }
 
 impl Engine {
-    /// Lines of a container, running or ended, by the engine's id or by the instance's name.
-    ///
-    /// # Errors
-    /// When the container does not exist, its log driver cannot be read, or the engine is silent.
+    /// Streams the log of a running or exited container, by engine id or instance name.
     pub async fn logs(&self, container: &str, query: LogQuery) -> Result<LogStream, LogError> {
         let broken = |error: &ClientError| LogError::Engine {
             container: container.to_owned(),
-            reason: words(error),
+            reason: error_message(error),
         };
-        let found = self.asking().inspect_container(container, None).await;
-        let found = found.map_err(|error| match is_missing(&error) {
+        let found = self.query_client().inspect_container(container, None).await;
+        let found = found.map_err(|error| match is_not_found(&error) {
             true => LogError::Missing(container.to_owned()),
             false => broken(&error),
         })?;
@@ -117,18 +100,19 @@ impl Engine {
             .stderr(true)
             .timestamps(true)
             .tail(&query.tail.map_or_else(|| "all".to_owned(), |lines| lines.to_string()));
-        // The engine takes whole seconds here; the rest is left to the assembler.
+        // The engine filters by whole seconds. The assembler applies the exact bounds.
         if let Some(since) = query.since {
             options = options.since(i32::try_from(since.0 / 1_000).unwrap_or(i32::MAX));
         }
         if let Some(until) = query.until {
             options = options.until(i32::try_from(until.0.div_ceil(1_000)).unwrap_or(i32::MAX));
         }
-        // A log that is followed may stay silent for as long as it likes.
-        let docker = self.waiting(Duration::from_secs(u64::from(u32::MAX)));
+        // No timeout: a followed log can be idle indefinitely.
+        let docker = self.client(Duration::from_secs(u64::from(u32::MAX)));
         let mut frames = Box::pin(docker.logs(container, Some(options.build()))).peekable();
+        // The request is only sent when the stream is polled, so peek to report errors early.
         if let Some(Err(error)) = Pin::new(&mut frames).peek().await {
-            let unreadable = words(error).contains("does not support reading");
+            let unreadable = error_message(error).contains("does not support reading");
             return Err(match unreadable {
                 true => LogError::Unreadable { container: container.to_owned(), driver },
                 false => broken(error),
@@ -158,7 +142,7 @@ where
             Some(Ok(frame)) => lines.take(&frame),
             Some(Err(error)) => {
                 lines.ended = true;
-                let reason = words(&error);
+                let reason = error_message(&error);
                 let error = LogError::Engine { container: container.clone(), reason };
                 return Some((Err(error), (frames, lines, container)));
             }
@@ -167,7 +151,7 @@ where
     }
 }
 
-/// Puts pieces together.
+/// Reassembles lines from the engine's pieces.
 struct Assembler {
     since_ns: u64,
     until_ns: u64,
@@ -199,18 +183,18 @@ impl Assembler {
         }
     }
 
-    /// One piece: a time, a blank, and text that ends the line if it ends with a newline.
+    /// Adds a piece: a timestamp, a space and text. A trailing newline completes the line.
     fn piece(&mut self, source: LogSource, piece: &[u8]) {
         let Some((ts_ns, text)) = split_time(piece) else { return };
         let slot = &mut self.open[source as usize];
-        // All pieces of a line carry its time. Another time means that the process ended in the
-        // middle of the line.
+        // All pieces of a line have the same timestamp. A different one means that the process
+        // exited in the middle of the line.
         if let Some((open_ns, open)) = slot.take_if(|(open_ns, _)| *open_ns != ts_ns) {
             self.ready.extend(line(open_ns, source, &open));
         }
         let (_, open) = slot.get_or_insert((ts_ns, Vec::new()));
         open.extend_from_slice(text);
-        if (open.ends_with(b"\n") || open.len() >= LONGEST)
+        if (open.ends_with(b"\n") || open.len() >= LINE_MAX)
             && let Some((_, open)) = slot.take()
             && (self.since_ns..=self.until_ns).contains(&ts_ns)
         {

@@ -1,9 +1,8 @@
-//! Networks and volumes: what containers are placed into.
+//! Lists, creates and removes networks and volumes.
 
 use crate::create::hash_map;
-use crate::engine::Engine;
-use crate::error::{fault, gone_is_fine, is_missing};
-use crate::facts::CLUSTER_ID;
+use crate::engine::{Engine, cluster_filter};
+use crate::error::{fault, ignore_not_found, is_not_found};
 use bollard::models::{
     Ipam, IpamConfig, Network, NetworkCreateRequest, Volume, VolumeCreateRequest,
 };
@@ -12,21 +11,20 @@ use bollard::query_parameters::{
     RemoveVolumeOptions,
 };
 use jaco_runtime_core::{
-    BridgePlan, EngineFault, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
+    EngineFault, Label, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
 };
 use std::collections::{BTreeMap, HashMap};
 use tokio::sync::Mutex;
 
-/// Before API 1.44 the engine makes a second network of the same name when two requests come at
-/// once, and both are then useless. One lock per process is enough: nobody else makes them.
+/// Before API 1.44, concurrent requests can create two networks of the same name, which makes both
+/// unusable. A process-wide lock is enough, because only this daemon creates these networks.
 static NETWORKS: Mutex<()> = Mutex::const_new(());
 
 impl Engine {
     /// All containers, networks and volumes with this cluster's label.
     pub(crate) async fn observe(&self, cluster_id: &str) -> Result<Observation, EngineFault> {
-        let label = format!("{CLUSTER_ID}={cluster_id}");
-        let filters = HashMap::from([("label".to_owned(), vec![label])]);
-        let docker = self.asking();
+        let filters = cluster_filter(cluster_id);
+        let docker = self.query_client();
         let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
         let networks = docker.list_networks(Some(options)).await;
         let networks = networks.map_err(|error| fault("list networks", &error))?;
@@ -43,52 +41,52 @@ impl Engine {
         Ok(Observation { containers, networks, volumes })
     }
 
-    /// Whether a container with this cluster's label is left; not while the engine does not say.
+    /// Returns true if a container of this cluster exists. Returns false if the engine fails.
+    //~ has_containers_of
     pub async fn runs_any_of(&self, cluster_id: &str) -> bool {
         self.containers(cluster_id).await.is_ok_and(|containers| !containers.is_empty())
     }
 
-    /// Makes a bridge network unless there is one of that name, which must be the planned one.
+    /// Creates a bridge network. An existing network of that name must match the plan.
     pub(crate) async fn ensure_network(&self, plan: &NetworkPlan) -> Result<(), EngineFault> {
         let _one_at_a_time = NETWORKS.lock().await;
-        match self.asking().inspect_network(&plan.name, None).await {
-            Ok(found) => return is_planned(plan, &found.labels.unwrap_or_default()),
-            Err(error) if is_missing(&error) => {}
+        match self.query_client().inspect_network(&plan.name, None).await {
+            Ok(found) => return check_matches_plan(plan, &found.labels.unwrap_or_default()),
+            Err(error) if is_not_found(&error) => {}
             Err(error) => return Err(fault("inspect network", &error)),
         }
-        let made = self.ordering().create_network(network_request(plan)).await;
-        made.map(drop).map_err(|error| fault("create network", &error))
+        let created = self.command_client().create_network(network_request(plan)).await;
+        created.map(drop).map_err(|error| fault("create network", &error))
     }
 
-    /// Removes a network.
     pub(crate) async fn remove_network(&self, name: &str) -> Result<(), EngineFault> {
-        gone_is_fine("remove network", self.ordering().remove_network(name).await)
+        ignore_not_found("remove network", self.command_client().remove_network(name).await)
     }
 
-    /// Makes a volume unless it is there with the same driver and options.
+    /// Creates a volume. An existing volume of that name must have the same driver and options.
     pub(crate) async fn ensure_volume(&self, plan: &VolumePlan) -> Result<(), EngineFault> {
-        let refused =
+        let rejected =
             |reason: String| Err(EngineFault { op: "create volume", reason, retry: false });
-        match self.asking().inspect_volume(&plan.name).await {
+        match self.query_client().inspect_volume(&plan.name).await {
             Ok(_) if plan.external => return Ok(()),
             Ok(found) if found.driver == plan.driver && options_of(&found) == plan.driver_opts => {
                 return Ok(());
             }
             Ok(found) => {
-                return refused(format!(
+                return rejected(format!(
                     "volume {} exists with driver {} and other options; remove it or choose \
                      another name",
                     plan.name, found.driver
                 ));
             }
-            Err(error) if is_missing(&error) && plan.external => {
+            Err(error) if is_not_found(&error) && plan.external => {
                 return Err(EngineFault {
                     op: "inspect volume",
                     reason: format!("external volume {} does not exist on this node", plan.name),
                     retry: true,
                 });
             }
-            Err(error) if is_missing(&error) => {}
+            Err(error) if is_not_found(&error) => {}
             Err(error) => return Err(fault("inspect volume", &error)),
         }
         let request = VolumeCreateRequest {
@@ -98,30 +96,27 @@ impl Engine {
             labels: Some(hash_map(&plan.labels)),
             cluster_volume_spec: None,
         };
-        let made = self.ordering().create_volume(request).await;
-        made.map(drop).map_err(|error| fault("create volume", &error))
+        let created = self.command_client().create_volume(request).await;
+        created.map(drop).map_err(|error| fault("create volume", &error))
     }
 
-    /// Returns whether a running container uses a volume; `None` if there is no such volume.
-    ///
-    /// # Errors
-    /// When the engine does not say.
+    /// Returns whether a running container uses the volume, or `None` if the volume does not exist.
     pub async fn is_volume_in_use(&self, name: &str) -> Result<Option<bool>, EngineFault> {
-        match self.asking().inspect_volume(name).await {
-            Err(error) if is_missing(&error) => return Ok(None),
+        match self.query_client().inspect_volume(name).await {
+            Err(error) if is_not_found(&error) => return Ok(None),
             found => found.map_err(|error| fault("inspect volume", &error))?,
         };
         let options = ListContainersOptionsBuilder::new()
             .filters(&HashMap::from([("volume", vec![name])]))
             .build();
-        let users = self.asking().list_containers(Some(options)).await;
+        let users = self.query_client().list_containers(Some(options)).await;
         Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
     }
 
     /// Removes a volume and its data.
     pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
-        let removed = self.ordering().remove_volume(name, None::<RemoveVolumeOptions>).await;
-        gone_is_fine("remove volume", removed)
+        let removed = self.command_client().remove_volume(name, None::<RemoveVolumeOptions>).await;
+        ignore_not_found("remove volume", removed)
     }
 }
 
@@ -160,18 +155,21 @@ fn network_request(plan: &NetworkPlan) -> NetworkCreateRequest {
     }
 }
 
-/// Whether a network that is there may be used for a plan.
-fn is_planned(plan: &NetworkPlan, found: &HashMap<String, String>) -> Result<(), EngineFault> {
-    let refused = |reason: String| Err(EngineFault { op: "create network", reason, retry: true });
-    if found.get(CLUSTER_ID) != plan.labels.get(CLUSTER_ID) {
-        return refused(format!(
-            "network {} exists and is not of this cluster; it is not touched: remove or rename it",
+/// Checks by its labels that an existing network matches the plan.
+fn check_matches_plan(
+    plan: &NetworkPlan,
+    found: &HashMap<String, String>,
+) -> Result<(), EngineFault> {
+    let rejected = |reason: String| Err(EngineFault { op: "create network", reason, retry: true });
+    if found.get(Label::ClusterId.key()) != plan.labels.get(Label::ClusterId.key()) {
+        return rejected(format!(
+            "network {} exists and does not belong to this cluster; remove or rename it",
             plan.name
         ));
     }
     match &plan.bridge {
-        Some(bridge) if found.get(BridgePlan::REVISION_LABEL) != Some(&bridge.revision) => {
-            refused(format!("network {} exists with other options", plan.name))
+        Some(bridge) if found.get(Label::BridgeRevision.key()) != Some(&bridge.revision) => {
+            rejected(format!("network {} exists with other options", plan.name))
         }
         _ => Ok(()),
     }

@@ -1,7 +1,7 @@
-//! All that a cluster has on this engine, removed without its daemon: for a host that is purged.
+//! Removes a cluster's containers, networks and volumes without a daemon, to purge a host.
 
 use crate::engine::Engine;
-use crate::error::gone_is_fine;
+use crate::error::ignore_not_found;
 use bollard::query_parameters::RemoveContainerOptionsBuilder;
 use jaco_model::Millis;
 use jaco_runtime_core::EngineFault;
@@ -10,11 +10,12 @@ use jaco_runtime_core::EngineFault;
 const GRACE: Millis = Millis::secs(10);
 
 impl Engine {
-    /// Removes the cluster's containers and networks, and with `volumes` its volumes and their
-    /// data. Gives what the engine did not remove.
+    /// Removes the cluster's containers and networks and, with `volumes`, its volumes and their
+    /// data. Returns the errors of the removals that failed.
     ///
     /// # Errors
-    /// When the engine does not say what it has.
+    /// Fails if the engine cannot list them.
+    //~ purge
     pub async fn clear(
         &self,
         cluster_id: &str,
@@ -33,11 +34,12 @@ impl Engine {
     }
 
     /// Stops and removes a container with its anonymous volumes.
+    //~ force_remove
     async fn end(&self, container: &str) -> Result<(), EngineFault> {
-        // One that does not stop is killed.
+        // If the stop fails, the forced removal kills the container.
         let _ = self.stop(container, GRACE).await;
         let options = RemoveContainerOptionsBuilder::new().v(true).force(true).build();
-        let removed = self.ordering().remove_container(container, Some(options)).await;
-        gone_is_fine("remove", removed)
+        let removed = self.command_client().remove_container(container, Some(options)).await;
+        ignore_not_found("remove", removed)
     }
 }

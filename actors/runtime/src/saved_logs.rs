@@ -8,23 +8,23 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-/// The lines of a container, the bytes of a line, and the containers that are kept: 20 MB at most.
+/// Lines per container, bytes per line, and number of containers to keep: 20 MB at most.
 const LINES: u64 = 50;
 const LINE_BYTES: usize = 2_000;
 const CONTAINERS: usize = 200;
 
 /// A slow log driver must not hold up a rollout.
-const READ_LIMIT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A line as it is stored: nanoseconds, whether it went to stderr, and the text.
 type Stored = (u64, bool, String);
 
 /// A directory with one file per instance.
 #[derive(Debug)]
-pub(crate) struct LogTails(pub(crate) PathBuf);
+pub(crate) struct SavedLogs(pub(crate) PathBuf);
 
-impl LogTails {
-    /// Keeps the end of a container's log, as far as it can be read and written.
+impl SavedLogs {
+    /// Saves the last lines of a container's log, on a best-effort basis.
     pub(crate) async fn save(&self, engine: &Engine, instance: &str) {
         let store = |mut line: LogLine| {
             line.line.truncate(line.line.floor_char_boundary(LINE_BYTES));
@@ -42,7 +42,7 @@ impl LogTails {
                     .await,
             )
         };
-        let Ok(Some(lines)) = tokio::time::timeout(READ_LIMIT, read).await else { return };
+        let Ok(Some(lines)) = tokio::time::timeout(READ_TIMEOUT, read).await else { return };
         let (directory, instance) = (self.0.clone(), instance.to_owned());
         if let Ok(Err(error)) =
             tokio::task::spawn_blocking(move || write(&directory, &instance, &lines)).await
@@ -51,7 +51,7 @@ impl LogTails {
         }
     }
 
-    /// The kept lines of an instance that a query asks for.
+    /// Returns the saved lines of an instance that match `query`.
     pub(crate) async fn read(&self, instance: &str, query: &LogQuery) -> Option<LogStream> {
         let bytes = tokio::fs::read(self.0.join(Path::new(instance).file_name()?)).await.ok()?;
         let mut lines: Vec<Stored> = serde_json::from_slice(&bytes).ok()?;

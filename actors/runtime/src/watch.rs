@@ -1,50 +1,48 @@
-//! Watches the engine: up, down, hung, and what happens to this cluster's containers.
+//! Maintains the engine connection: reconnects, detects hangs, and forwards container events.
 
-use crate::engine::Engine;
-use crate::error::words;
-use crate::facts::CLUSTER_ID;
+use crate::engine::{Engine, cluster_filter};
+use crate::error::error_message;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use jaco_runtime_core::{EngineEvent, Health, Input};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Between attempts to reach an engine that is down; an attempt costs one connect.
+/// Interval between reconnects. An attempt is cheap, so there is no back-off.
 const RECONNECT: Duration = Duration::from_millis(700);
-/// Between pings of an engine that is up.
 const PING_EVERY: Duration = Duration::from_secs(2);
-/// A ping that takes longer means that the engine hangs: 10 s after it last answered.
-const PING_LIMIT: Duration = Duration::from_secs(8);
+/// Together with the ping interval, a hung engine is detected 10 s after its last response.
+const PING_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Where inputs go.
+/// Sends an input to the core.
 pub(crate) type Deliver = Arc<dyn Fn(Input) + Send + Sync>;
 
-/// Keeps `current` at the engine while it answers. Runs until its task is aborted.
+/// Publishes the connection in `current` while the engine is up. Runs until its task is aborted.
 pub(crate) async fn watch(
     docker_host: String,
     cluster_id: String,
     current: watch::Sender<Option<Engine>>,
     deliver: Deliver,
 ) {
-    let mut down_told = false;
+    let mut is_down_reported = false;
     loop {
         let reason = match attach(&docker_host).await {
             Ok((engine, facts, since)) => {
+                // Publish first: the core reacts to `EngineUp` with operations that need it.
                 current.send_replace(Some(engine.clone()));
                 deliver(Input::EngineUp(facts));
                 let reason = follow(&engine, &cluster_id, since, &deliver).await;
                 current.send_replace(None);
-                down_told = false;
+                is_down_reported = false;
                 reason
             }
             Err(reason) => reason,
         };
-        if !down_told {
+        if !is_down_reported {
             deliver(Input::EngineDown { reason });
-            down_told = true;
+            is_down_reported = true;
         }
         tokio::time::sleep(RECONNECT).await;
     }
@@ -58,21 +56,21 @@ async fn attach(docker_host: &str) -> Result<Attached, String> {
     Ok((engine, facts, since))
 }
 
-/// Delivers events until the engine is lost; returns why.
+/// Delivers events until the connection is lost, and returns the reason.
 ///
-/// Events are asked for from the engine's time before it was said to be up, so that none is missed
-/// between the core's first look at the containers and the begin of the stream.
+/// Events are replayed from an engine time before `EngineUp`, so that none is missed between the
+/// core's first observation and the start of the stream.
 async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deliver) -> String {
     let filter = |values: &[&str]| values.iter().map(|v| (*v).to_owned()).collect::<Vec<String>>();
-    let filters = HashMap::from([
+    let mut filters = cluster_filter(cluster_id);
+    filters.extend([
         ("type".to_owned(), filter(&["container"])),
-        ("label".to_owned(), vec![format!("{CLUSTER_ID}={cluster_id}")]),
         ("event".to_owned(), filter(&["start", "kill", "die", "oom", "health_status", "destroy"])),
     ]);
     let since = format!("{}.{:03}", since_ms / 1_000, since_ms % 1_000);
     let options = EventsOptionsBuilder::new().since(&since).filters(&filters).build();
-    // The engine sends the head of its answer with the first event on some versions.
-    let docker = engine.waiting(Duration::from_secs(u64::from(u32::MAX)));
+    // No timeout: some engine versions send the response headers only with the first event.
+    let docker = engine.client(Duration::from_secs(u64::from(u32::MAX)));
     let mut events = Box::pin(docker.events(Some(options)));
     let listen = async {
         loop {
@@ -82,7 +80,9 @@ async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deli
                         deliver(input);
                     }
                 }
-                Some(Err(error)) => return format!("event stream broke: {}", words(&error)),
+                Some(Err(error)) => {
+                    return format!("event stream broke: {}", error_message(&error));
+                }
                 None => return "event stream ended".to_owned(),
             }
         }
@@ -93,14 +93,14 @@ async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deli
     }
 }
 
-/// Returns once the engine does not answer.
+/// Pings the engine until a ping fails, and returns the reason.
 async fn ping(engine: &Engine) -> String {
-    let docker = engine.asking();
+    let docker = engine.query_client();
     loop {
         tokio::time::sleep(PING_EVERY).await;
-        match tokio::time::timeout(PING_LIMIT, docker.ping()).await {
+        match tokio::time::timeout(PING_TIMEOUT, docker.ping()).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => return format!("ping failed: {}", words(&error)),
+            Ok(Err(error)) => return format!("ping failed: {}", error_message(&error)),
             Err(_) => return "the engine hangs: no answer for 10 s".to_owned(),
         }
     }

@@ -1,7 +1,7 @@
-//! Which address a container gets: the lowest of the block that nobody used a moment ago.
+//! Allocates container addresses: the lowest one in the block that was not used recently.
 //!
-//! An address that was just given up may still be in a neighbour's ARP table or in an answer of a
-//! name server. So it rests for a minute; the engine's own choice would not wait.
+//! A released address may still be in a neighbour's ARP table or DNS cache, so it is quarantined
+//! for a minute. The engine's own allocator would reuse it at once.
 
 use ipnet::Ipv4Net;
 use jaco_kit_core::Mono;
@@ -9,64 +9,68 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// How long an address rests after its last use.
-pub(crate) const REST: Duration = Duration::from_secs(60);
+/// Time before a released address is reused.
+pub(crate) const QUARANTINE: Duration = Duration::from_secs(60);
 
-/// The addresses of this node's containers, and those that rest.
+/// The addresses on this node that are in use or quarantined.
 #[derive(Debug, Default)]
-pub(crate) struct Addresses {
-    /// Since when an address rests; `None` while a container has it.
+pub(crate) struct AddressAllocator {
+    /// Start of each address's quarantine, or `None` while a container has the address.
     known: BTreeMap<Ipv4Addr, Option<Mono>>,
-    /// Those of containers without an owner, as the engine was last seen.
-    strays: BTreeSet<Ipv4Addr>,
+    /// Addresses of orphaned containers in the last observation.
+    orphans: BTreeSet<Ipv4Addr>,
 }
 
-impl Addresses {
-    /// Takes addresses that may have been in use a moment ago.
-    pub(crate) fn rest(&mut self, now: Mono, addresses: impl Iterator<Item = Ipv4Addr>) {
+impl AddressAllocator {
+    /// Quarantines addresses that may have been in use recently.
+    pub(crate) fn quarantine(&mut self, now: Mono, addresses: impl Iterator<Item = Ipv4Addr>) {
         for address in addresses {
             self.known.insert(address, Some(now));
         }
     }
 
-    /// Takes the addresses of containers that nobody owns.
-    pub(crate) fn observe(&mut self, strays: BTreeSet<Ipv4Addr>) {
-        self.strays = strays;
+    /// Records the addresses of orphaned containers.
+    pub(crate) fn observe(&mut self, orphans: BTreeSet<Ipv4Addr>) {
+        self.orphans = orphans;
     }
 
-    /// Takes what is in use now: what is no more begins to rest.
+    /// Quarantines addresses that are no longer in use, and frees those whose quarantine has ended.
+    //~ update
     pub(crate) fn settle(&mut self, now: Mono, mut in_use: BTreeSet<Ipv4Addr>) {
-        in_use.extend(&self.strays);
-        for (address, rests) in &mut self.known {
+        in_use.extend(&self.orphans);
+        for (address, released_at) in &mut self.known {
             if in_use.remove(address) {
-                *rests = None;
+                *released_at = None;
             } else {
-                rests.get_or_insert(now);
+                released_at.get_or_insert(now);
             }
         }
-        self.known.retain(|_, rests| rests.is_none_or(|since| now < since.plus(REST)));
+        self.known
+            .retain(|_, released_at| released_at.is_none_or(|since| now < since.plus(QUARANTINE)));
         self.known.extend(in_use.into_iter().map(|address| (address, None)));
     }
 
-    /// The lowest address of a block that may be given out.
+    /// Returns the lowest free address in `block`.
     pub(crate) fn lowest(&self, block: Ipv4Net) -> Option<Ipv4Addr> {
         hosts(block).find(|address| !self.known.contains_key(address))
     }
 
-    /// When the next address of a full block has rested.
+    /// Returns the earliest end of a quarantine in `block`.
     pub(crate) fn next_free(&self, block: Ipv4Net) -> Option<Mono> {
         let (first, last) = (block.network(), block.broadcast());
-        self.known.range(first..=last).filter_map(|(_, rests)| *rests).min().map(|at| at.plus(REST))
+        self.known
+            .range(first..=last)
+            .filter_map(|(_, released_at)| *released_at)
+            .min()
+            .map(|at| at.plus(QUARANTINE))
     }
 
-    /// Gives an address out.
-    pub(crate) fn hold(&mut self, address: Ipv4Addr) {
+    pub(crate) fn reserve(&mut self, address: Ipv4Addr) {
         self.known.insert(address, None);
     }
 }
 
-/// All addresses of a block that a container can have: not the network's, the gateway's, or the
-/// one for broadcasts.
+/// The addresses in `block`, except the network, gateway and broadcast addresses.
 fn hosts(block: Ipv4Net) -> impl Iterator<Item = Ipv4Addr> {
     let first = block.network().to_bits().saturating_add(2);
     (first..block.broadcast().to_bits()).map(Ipv4Addr::from_bits)
@@ -80,18 +84,18 @@ mod tests {
         "10.80.32.0/28".parse().unwrap()
     }
 
-    fn last_octet(addresses: &Addresses) -> Option<u8> {
+    fn last_octet(addresses: &AddressAllocator) -> Option<u8> {
         addresses.lowest(block()).map(|address| address.octets()[3])
     }
 
     #[test]
-    fn a_block_is_used_from_below_and_an_address_rests() {
-        let mut addresses = Addresses::default();
+    fn the_lowest_address_is_allocated_and_a_released_one_is_quarantined() {
+        let mut addresses = AddressAllocator::default();
         let mut in_use = BTreeSet::new();
         for expected in 2..15 {
             assert_eq!(last_octet(&addresses), Some(expected));
             let address = addresses.lowest(block()).unwrap();
-            addresses.hold(address);
+            addresses.reserve(address);
             in_use.insert(address);
         }
         assert_eq!((last_octet(&addresses), addresses.next_free(block())), (None, None));
@@ -106,17 +110,17 @@ mod tests {
     }
 
     #[test]
-    fn strays_and_the_recent_past_count() {
-        let mut addresses = Addresses::default();
+    fn orphaned_and_recently_used_addresses_are_skipped() {
+        let mut addresses = AddressAllocator::default();
         let at = |last| Ipv4Addr::new(10, 80, 32, last);
-        addresses.rest(Mono(0), [at(2)].into_iter());
+        addresses.quarantine(Mono(0), [at(2)].into_iter());
         addresses.observe([at(3)].into());
         addresses.settle(Mono(1), BTreeSet::new());
         assert_eq!(last_octet(&addresses), Some(4));
         addresses.observe(BTreeSet::new());
         addresses.settle(Mono(60_000), BTreeSet::new());
         assert_eq!(last_octet(&addresses), Some(2));
-        addresses.hold(at(2));
-        assert_eq!(last_octet(&addresses), Some(4), "the stray's address has not rested");
+        addresses.reserve(at(2));
+        assert_eq!(last_octet(&addresses), Some(4), "the orphan's address is quarantined");
     }
 }

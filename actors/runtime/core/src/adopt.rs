@@ -1,76 +1,81 @@
-//! Meeting containers that are there already: after a start of the daemon, after the engine was
-//! away, and at each look at everything it has.
+//! Adopts existing containers after a restart of the daemon, after an engine outage, and at each
+//! periodic observation.
 
 use crate::ContainerFacts;
-use crate::advance::Cx;
-use crate::checks::{Checks, Verdict};
-use crate::halt::{Halt, Why};
+use crate::graceful_stop::{AfterStop, GracefulStop};
+use crate::health::{Checks, HealthStatus};
+use crate::lifecycle::Context;
 use crate::plan;
-use crate::restart::exit_fault;
+use crate::restart_policy::exit_fault;
 use crate::task::{Phase, Task};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, InstanceId};
 
 impl Task {
-    /// Whether a container is the one this instance should have.
+    /// Returns true if the container has this instance's id and spec hash.
     pub(crate) fn owns(&self, facts: &ContainerFacts) -> bool {
         facts.instance.as_ref() == Some::<&InstanceId>(self.id())
             && facts.spec_hash == self.instance.spec_hash
     }
 
-    /// Compares what is believed with what the engine has.
-    pub(crate) fn observed(&mut self, facts: Option<&ContainerFacts>, cx: &mut Cx<'_>) {
+    /// Reconciles the task with its container in an observation of the engine.
+    pub(crate) fn observed(&mut self, facts: Option<&ContainerFacts>, cx: &mut Context<'_>) {
         match (self.phase.clone(), facts) {
-            (Phase::Unseen { last, gap }, facts) => self.adopt(facts, last.state, gap, cx),
+            (Phase::Unseen { last, after_outage }, facts) => {
+                self.adopt(facts, last.state, after_outage, cx)
+            }
             (Phase::Ended { .. } | Phase::Backoff { .. }, Some(facts)) if facts.running => {
-                self.take_up(facts, None, cx);
+                self.adopt_running(facts, None, cx);
             }
             (
                 Phase::Verifying { .. } | Phase::Ready { .. } | Phase::Degraded { .. },
                 Some(facts),
             ) => {
-                self.learn(facts);
+                self.update_container(facts);
                 if !facts.running {
                     let code = facts.exit_code.unwrap_or_default();
                     self.exited(code, cx.now, cx.settings);
-                } else if self.stays_unplugged() {
-                    self.phase = Phase::Halting(Halt::new(Why::Recreate, cx.now.mono));
+                } else if self.confirm_disconnected() {
+                    self.phase =
+                        Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono));
                 }
             }
-            // An attempt whose answer got lost may have left a container behind.
-            (_, Some(facts)) if self.is_bare() => {
+            // A create whose response was lost may have left a container behind.
+            (_, Some(facts)) if self.is_before_create() => {
                 if let Phase::Pulling { op, .. } = self.phase {
-                    cx.orders.forget(op);
+                    cx.ops.forget(op);
                 }
                 self.adopt(Some(facts), InstanceState::Pending, false, cx);
             }
             (_, Some(_)) => {}
-            (Phase::Ended { .. } | Phase::Backoff { .. } | Phase::Halting(_), None) => self.bury(),
-            (_, None) => self.vanished(cx),
+            (Phase::Ended { .. } | Phase::Backoff { .. } | Phase::Stopping(_), None) => {
+                self.forget_container()
+            }
+            (_, None) => self.container_removed(cx),
         }
     }
 
-    /// Whether somebody took a network away from the container, as two looks in a row say. The engine
-    /// does not give it back by itself.
-    fn stays_unplugged(&mut self) -> bool {
+    /// Returns true if the container lacked one of its networks in two consecutive observations.
+    /// The engine does not reconnect it.
+    fn confirm_disconnected(&mut self) -> bool {
         let Some(container) = &self.container else { return false };
         let mut attached = plan::attached(&self.service.container);
         let lacks_one = attached.any(|key| !container.addresses.contains_key(key));
-        std::mem::replace(&mut self.is_unplugged, lacks_one) && lacks_one
+        std::mem::replace(&mut self.is_disconnected, lacks_one) && lacks_one
     }
 
-    /// Takes over a container, or finds that there is none. `before` is what was reported last;
-    /// `gap` says that this core knew the container before the engine went away.
+    /// Adopts the container, if there is one. `before` is the last reported state. `after_outage`
+    /// is true if this core tracked the container before the engine went down.
     fn adopt(
         &mut self,
         facts: Option<&ContainerFacts>,
         before: InstanceState,
-        gap: bool,
-        cx: &mut Cx<'_>,
+        after_outage: bool,
+        cx: &mut Context<'_>,
     ) {
         let Some(facts) = facts else {
-            self.bury();
+            self.forget_container();
             self.phase = match before {
                 InstanceState::Completed => Phase::Ended { completed: true },
                 InstanceState::Failed => Phase::Ended { completed: false },
@@ -79,23 +84,28 @@ impl Task {
             return;
         };
         if before == InstanceState::Draining || !self.is_wanted() {
-            self.learn(facts);
+            self.update_container(facts);
             let resumed = before == InstanceState::Draining;
-            let halt = if resumed { Halt::resumed } else { Halt::new };
-            self.phase = Phase::Halting(halt(Why::Retire, cx.now.mono));
+            let stop = if resumed { GracefulStop::resumed } else { GracefulStop::new };
+            self.phase = Phase::Stopping(stop(AfterStop::Retire, cx.now.mono));
         } else if facts.running {
-            self.take_up(facts, Some(before), cx);
+            self.adopt_running(facts, Some(before), cx);
         } else if facts.never_started {
-            self.learn(facts);
+            self.update_container(facts);
             self.phase = Phase::Created;
         } else {
-            self.learn(facts);
-            self.take_up_dead(facts, before, gap, cx);
+            self.update_container(facts);
+            self.adopt_exited(facts, before, after_outage, cx);
         }
     }
 
-    /// Takes over a running container without touching it.
-    fn take_up(&mut self, facts: &ContainerFacts, before: Option<InstanceState>, cx: &mut Cx<'_>) {
+    /// Adopts a running container without restarting it.
+    fn adopt_running(
+        &mut self,
+        facts: &ContainerFacts,
+        before: Option<InstanceState>,
+        cx: &mut Context<'_>,
+    ) {
         let now = cx.now.mono;
         let known = match before {
             Some(InstanceState::Running) => Some(true),
@@ -103,18 +113,19 @@ impl Task {
             _ => None,
         };
         self.checks = Checks::start(&self.service, now, known);
-        self.learn(facts);
+        self.update_container(facts);
         if self.joined.is_empty()
-            && let Ok((_, runs)) = cx.peers.hosts(self)
+            && let Ok((_, runs)) = cx.namespaces.hosts(self)
         {
-            // A host that started later than its guest has left it behind.
+            // If the host started after its guest, the guest is in stale namespaces. Recording the
+            // earlier time makes this show up as a host restart.
             let mine = facts.started_at_ms;
             self.joined = runs.into_iter().map(|(id, at)| (id, at.min(mine.or(at)))).collect();
         }
         let verdict = self.checks.verdict();
-        let sick = verdict == Verdict::Sick;
+        let unhealthy = verdict == HealthStatus::Unhealthy;
         self.phase = match before {
-            Some(InstanceState::Running) if sick => {
+            Some(InstanceState::Running) if unhealthy => {
                 self.fault = Some(self.checks.fault());
                 Phase::Degraded { since: now, detail: None }
             }
@@ -122,11 +133,13 @@ impl Task {
                 self.fault = None;
                 Phase::Ready { since: now }
             }
-            Some(InstanceState::Degraded) if sick => Phase::Degraded { since: now, detail: None },
-            Some(InstanceState::Degraded) if verdict != Verdict::Undecided => {
-                self.becomes_ready(cx.now)
+            Some(InstanceState::Degraded) if unhealthy => {
+                Phase::Degraded { since: now, detail: None }
             }
-            // Whether its hooks ran is not known; they run at least once.
+            Some(InstanceState::Degraded) if verdict != HealthStatus::Undecided => {
+                self.mark_ready(cx.now)
+            }
+            // The hooks may or may not have run. They are guaranteed to run at least once.
             Some(InstanceState::Starting) if !self.service.container.post_start.is_empty() => {
                 self.post_start(0, cx)
             }
@@ -134,30 +147,31 @@ impl Task {
         };
     }
 
-    /// Takes over a container whose process ended while nobody looked.
-    fn take_up_dead(
+    /// Adopts a container that exited while the daemon or the engine was down.
+    fn adopt_exited(
         &mut self,
         facts: &ContainerFacts,
         before: InstanceState,
-        gap: bool,
-        cx: &mut Cx<'_>,
+        after_outage: bool,
+        cx: &mut Context<'_>,
     ) {
         let code = facts.exit_code.unwrap_or_default();
         match before {
             InstanceState::Completed => self.phase = Phase::Ended { completed: true },
             InstanceState::Failed => self.phase = Phase::Ended { completed: false },
-            _ if self.loops() && !gap => self.exited(code, cx.now, cx.settings),
+            // A restart of the daemon must not cut the back-off of a crash loop short.
+            _ if self.is_crash_looping() && !after_outage => self.exited(code, cx.now, cx.settings),
             _ if self.restarts_after(code) => {
-                // It ended with the engine or the host, not by its own fault.
+                // It probably exited with the engine or the host, so restart without back-off.
                 self.exit_code = Some(code);
                 self.fault = Some(exit_fault(code, facts.oom_killed, self.restarts));
-                self.phase = self.again();
+                self.phase = self.start_again();
             }
             _ => self.exited(code, cx.now, cx.settings),
         }
     }
 
-    fn loops(&self) -> bool {
+    fn is_crash_looping(&self) -> bool {
         self.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::ContainerExited)
     }
 

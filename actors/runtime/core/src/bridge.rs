@@ -1,5 +1,4 @@
-//! What the engine is told about a network of the address plan: options by engine version, and
-//! the digest that tells whether an existing network is still as it should be.
+//! Bridge network options for each engine version, and the digest that detects outdated networks.
 
 use crate::BridgePlan;
 use jaco_model::entity::{Block, ScopeRecord};
@@ -8,46 +7,45 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// What all networks of this node have in common.
+/// Settings shared by all bridges on this node.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct BridgeConfig {
     /// The engine's version, such as `20.10.24`.
     pub(crate) engine: String,
-    /// Largest packet of new bridges, in bytes.
+    /// MTU of new bridges, in bytes.
     pub(crate) mtu: u16,
-    /// A packet filter of ours keeps networks apart, hides their addresses on the way out, and
-    /// closes internal ones: the engine stays out of it.
-    pub(crate) filtered: bool,
+    /// JACO's firewall handles isolation, masquerading and internal networks instead of the engine.
+    pub(crate) has_firewall: bool,
 }
 
-impl Terms {
+impl BridgeConfig {
     /// The bridge of a scope's block on this node.
     pub(crate) fn bridge(&self, scope: &ScopeRecord, block: &Block, internal: bool) -> BridgePlan {
         let options = self.options(&scope.bridge);
         let (subnet, gateway) = (block.net, block.gateway());
-        let mut text = format!("{subnet}\n{gateway}\n{}\n", self.closed_by_engine(internal));
+        let mut text = format!("{subnet}\n{gateway}\n{}\n", self.needs_internal_flag(internal));
         for (key, value) in &options {
             text.push_str(&format!("{key}={value}\n"));
         }
         BridgePlan { subnet, gateway, revision: short_digest(&text), options }
     }
 
-    /// Whether the engine is to close an internal network. Its way of doing so also closes the
-    /// way to the same network on other nodes.
-    pub(crate) fn closed_by_engine(&self, internal: bool) -> bool {
-        internal && !self.filtered
+    /// Returns true if the engine's `internal` flag is needed. It is avoided where possible,
+    /// because it also blocks traffic to the same network on other nodes.
+    pub(crate) fn needs_internal_flag(&self, internal: bool) -> bool {
+        internal && !self.has_firewall
     }
 
-    /// What stops packets of the mesh on their way to containers differs from engine to engine
-    /// (moby: `libnetwork/drivers/bridge`); an option that an engine does not know is an error.
+    /// Driver options. Engine versions differ in how they filter mesh traffic to containers (moby:
+    /// `libnetwork/drivers/bridge`), and an option that the engine does not support is an error.
     fn options(&self, bridge: &str) -> BTreeMap<String, String> {
         let mut options = vec![
             ("com.docker.network.bridge.name", bridge.to_owned()),
-            ("com.docker.network.bridge.enable_ip_masquerade", (!self.filtered).to_string()),
+            ("com.docker.network.bridge.enable_ip_masquerade", (!self.has_firewall).to_string()),
             ("com.docker.network.bridge.enable_icc", "true".to_owned()),
             ("com.docker.network.driver.mtu", self.mtu.to_string()),
         ];
-        let version = major_minor(&self.engine).filter(|_| self.filtered);
+        let version = major_minor(&self.engine).filter(|_| self.has_firewall);
         if version >= Some((28, 0)) {
             let mode = "nat-unprotected".to_owned();
             options.push(("com.docker.network.bridge.gateway_mode_ipv4", mode));
@@ -60,7 +58,7 @@ impl Terms {
     }
 }
 
-/// The first two numbers of a version; `None` for one that has no two.
+/// Parses major and minor version, ignoring suffixes.
 fn major_minor(version: &str) -> Option<(u32, u32)> {
     let mut parts = version.split('.');
     let mut number = || {
@@ -75,7 +73,7 @@ fn major_minor(version: &str) -> Option<(u32, u32)> {
 fn short_digest(text: &str) -> String {
     let mut short = String::new();
     for byte in Sha256::digest(text).iter().take(6) {
-        write!(short, "{byte:02x}").expect("a string takes text");
+        write!(short, "{byte:02x}").expect("writing to a String cannot fail");
     }
     short
 }
@@ -86,7 +84,7 @@ mod tests {
     use jaco_model::entity::Scope;
     use jaco_model::{DeploymentName, NodeId, WallMs};
 
-    fn bridge(engine: &str, mtu: u16, filtered: bool) -> BridgePlan {
+    fn bridge(engine: &str, mtu: u16, has_firewall: bool) -> BridgePlan {
         let scope = Scope::new(DeploymentName::new("shop"), "front");
         let record = ScopeRecord {
             scope: scope.clone(),
@@ -102,7 +100,7 @@ mod tests {
             since: WallMs(0),
             idle_since: None,
         };
-        Terms { engine: engine.to_owned(), mtu, filtered }.bridge(&record, &block, false)
+        BridgeConfig { engine: engine.to_owned(), mtu, has_firewall }.bridge(&record, &block, false)
     }
 
     #[test]
@@ -129,12 +127,15 @@ mod tests {
             assert_eq!(plan.options["com.docker.network.driver.mtu"], "1420");
         }
         let plan = bridge("29.0.0", 1420, false);
-        assert!(!plan.options.contains_key(gateway_mode), "without a filter the engine protects");
+        assert!(
+            !plan.options.contains_key(gateway_mode),
+            "without the firewall the engine filters"
+        );
         assert_eq!(plan.gateway.to_string(), "10.81.0.65");
-        for (filtered, closed) in [(false, true), (true, false)] {
-            let terms = Terms { engine: String::new(), mtu: 1420, filtered };
-            assert_eq!(terms.closed_by_engine(true), closed);
-            assert!(!terms.closed_by_engine(false));
+        for (has_firewall, closed) in [(false, true), (true, false)] {
+            let bridge_config = BridgeConfig { engine: String::new(), mtu: 1420, has_firewall };
+            assert_eq!(bridge_config.needs_internal_flag(true), closed);
+            assert!(!bridge_config.needs_internal_flag(false));
         }
     }
 

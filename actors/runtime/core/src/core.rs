@@ -1,19 +1,21 @@
-//! [`RuntimeCore`]: takes inputs apart, lets every instance take its steps, and reports.
+//! [`RuntimeCore`]: dispatches inputs, advances every instance, and reports the changes.
+//!
+//! Tested by `tests/runtime/golden.rs` (scripts in `tests/testdata`) and `tests/runtime/random.rs`.
 
 mod reconcile;
 
-use crate::address::Addresses;
-use crate::advance::Cx;
-use crate::bridge::Terms;
+use crate::address_allocator::AddressAllocator;
+use crate::bridge::BridgeConfig;
 use crate::lease::Lease;
-use crate::node::{Condition, Engine};
-use crate::orders::{Orders, Subject};
+use crate::lifecycle::Context;
+use crate::networks_volumes::Resources;
+use crate::node_status::{Condition, NodeMonitor};
+use crate::operations::{Operations, Subject};
 use crate::orphans::Orphans;
-use crate::peers::Peers;
 use crate::report::Reporter;
-use crate::resources::Resources;
+use crate::shared_namespaces::NamespaceHosts;
 use crate::task::{Phase, Task};
-use crate::{Effect, EngineEvent, Host, Input, Settings, brake, sweep};
+use crate::{Effect, EngineEvent, Host, Input, Settings, garbage_collect, restart_budget};
 use jaco_kit_core::{Core, Mono, Now, OpId};
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::NodeStatus;
@@ -22,59 +24,58 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Rounds in which tasks may wait for each other within one step; the rest follows in the next.
-const ROUNDS: usize = 16;
+/// Maximum number of passes over all tasks in one step. Remaining work waits for the next step.
+const MAX_PASSES: usize = 16;
 
-/// Largest packet of bridges, in bytes, until something else is said: what is left of Ethernet's
-/// 1500 in a tunnel.
-const MTU: u16 = 1420;
+/// MTU of bridges until [`Input::Mtu`] arrives: Ethernet's 1500 bytes minus WireGuard's overhead.
+const DEFAULT_MTU: u16 = 1420;
 
 /// Decides what the engine of one node must do so that its containers match the state.
 ///
-/// It compares three things after every input: what the replicated state wants of this node, what
-/// the engine was last seen to have, and what was already ordered. It keeps nothing that cannot be
-/// derived again from the first two, so a restart of the daemon or of the engine costs no
-/// container. The first [`Input::StateChanged`] must hold every entry of the local log: a
-/// container that an older state does not know would be taken for an orphan. Where that cannot be
-/// had, [`Input::Doubted`] says so.
+/// After every input it compares the replicated state, the last observation of the engine, and the
+/// operations in flight. Everything it stores can be derived again from the first two, so no
+/// container is lost when the daemon or the engine restarts.
+///
+/// The first [`Input::StateChanged`] must include every entry of the local log, because a container
+/// that is missing from the state is removed as an orphan. If that cannot be guaranteed, send
+/// [`Input::StateMayBeStale`] first.
 #[derive(Debug)]
 pub struct RuntimeCore {
     host: Host,
     settings: Settings,
     seed: u64,
     state: Option<Arc<State>>,
-    engine: Engine,
+    node: NodeMonitor,
     tasks: BTreeMap<InstanceId, Task>,
     orphans: Orphans,
     resources: Resources,
     reporter: Reporter,
-    orders: Orders,
-    /// Inputs so far.
-    count: u64,
-    /// Up to when every timer was served.
-    served: Option<Mono>,
-    /// Whether networks and volumes may have become useless.
-    sweep: bool,
-    /// The state may be old.
-    is_doubted: bool,
-    addresses: Addresses,
-    /// Whether the packet filter stands; `None` before anything was heard of it.
+    ops: Operations,
+    /// Number of inputs so far. A logical clock that orders observations against task changes.
+    input_count: u64,
+    /// Timers up to this time have been handled.
+    timers_handled_at: Option<Mono>,
+    /// Networks or volumes may have become unused.
+    needs_gc: bool,
+    may_be_stale: bool,
+    addresses: AddressAllocator,
+    /// Status of the firewall, or `None` before its first report.
     isolation: Option<Result<(), Fault>>,
     mtu: u16,
-    /// Volumes that the state does not show as they are.
+    /// Volumes whose creation or removal is not in the replicated state yet.
     volumes: BTreeMap<String, VolumeReport>,
-    /// The addresses of containers that were told last.
-    seats: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    /// The container addresses that were last published.
+    local_addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
     lease: Lease,
     /// The watchdog's list as it was set last.
     kill_list: Option<BTreeMap<String, Mono>>,
 }
 
 impl RuntimeCore {
-    /// A core that knows nothing yet of the state or the engine. Equal seeds wait equally.
+    /// Creates a core without a state or an engine. `seed` determines the jitter of back-offs.
     pub fn new(host: Host, settings: Settings, seed: u64) -> RuntimeCore {
         RuntimeCore {
-            engine: Engine::new(seed),
+            node: NodeMonitor::new(seed),
             reporter: Reporter::new(seed),
             host,
             settings,
@@ -83,76 +84,79 @@ impl RuntimeCore {
             tasks: BTreeMap::new(),
             orphans: Orphans::default(),
             resources: Resources::default(),
-            orders: Orders::default(),
-            count: 0,
-            served: None,
-            sweep: false,
-            is_doubted: false,
-            addresses: Addresses::default(),
+            ops: Operations::default(),
+            input_count: 0,
+            timers_handled_at: None,
+            needs_gc: false,
+            may_be_stale: false,
+            addresses: AddressAllocator::default(),
             isolation: None,
-            mtu: MTU,
+            mtu: DEFAULT_MTU,
             volumes: BTreeMap::new(),
-            seats: BTreeMap::new(),
+            local_addresses: BTreeMap::new(),
             lease: Lease::default(),
             kill_list: None,
         }
     }
 
-    fn take(&mut self, now: Now, input: Input) {
+    fn handle_input(&mut self, now: Now, input: Input) {
         match input {
             Input::StateChanged(state) => self.state_changed(now, state),
-            Input::Doubted(is_doubted) => self.is_doubted = is_doubted,
+            Input::Doubted(may_be_stale) => self.may_be_stale = may_be_stale,
             Input::Isolation(result) => {
-                self.engine.set_condition(Condition::IsolationUnavailable, result.is_err());
+                self.node.set_condition(Condition::IsolationUnavailable, result.is_err());
                 self.isolation = Some(result);
             }
-            Input::Located(endpoints, others) => self.engine.location = Some((endpoints, others)),
-            Input::Mesh(mesh) => self.engine.meshed(mesh),
-            Input::Condition(condition, holds) => self.engine.set_condition(condition, holds),
-            Input::DiskSampled { used, available } => self.engine.disk_sampled(used, available),
+            Input::Located(endpoints, others) => self.node.location = Some((endpoints, others)),
+            Input::Mesh(mesh) => self.node.set_mesh(mesh),
+            Input::Condition(condition, is_set) => self.node.set_condition(condition, is_set),
+            Input::DiskSampled { used, available } => self.node.disk_sampled(used, available),
             Input::Mtu(mtu) => self.mtu = mtu,
             Input::EngineUp(facts) => {
-                self.lose_engine();
-                self.engine.up(now.mono, facts);
+                // Events may have been missed before this connection.
+                self.forget_engine_state();
+                self.node.up(now.mono, facts);
             }
             Input::EngineDown { reason: _ } => {
-                self.lose_engine();
-                self.engine.down(now.mono);
+                self.forget_engine_state();
+                self.node.down(now.mono);
             }
-            Input::Event { container, event } => self.happened(now, &container, &event),
-            Input::Proposed { op, result: _ } => match self.orders.settle(op) {
+            Input::Event { container, event } => self.handle_event(now, &container, &event),
+            Input::Proposed { op, result: _ } => match self.ops.complete(op) {
                 Some(Subject::Report) => self.reporter.proposed(now.mono, op),
-                Some(Subject::NodeReport) => self.engine.reported(now.mono, op),
+                Some(Subject::NodeReport) => self.node.reported(now.mono, op),
                 _ => {}
             },
             Input::LeaseRenewed { op, is_current } => self.lease_renewed(op, is_current),
             Input::Observed { op, result } => self.observed(now, op, result.ok()),
-            Input::Pulled { op, result } => self.settle(now, op, |t, cx| t.pulled(op, result, cx)),
+            Input::Pulled { op, result } => {
+                self.complete(now, op, |t, cx| t.pulled(op, result, cx))
+            }
             Input::Created { op, result } => {
-                self.settle(now, op, |task, cx| task.created(op, result, cx));
+                self.complete(now, op, |task, cx| task.created(op, result, cx));
             }
             Input::Inspected { op, result } => {
-                self.settle(now, op, |task, cx| task.inspected(op, result, cx));
+                self.complete(now, op, |task, cx| task.inspected(op, result, cx));
             }
             Input::Executed { op, result } => {
-                self.settle(now, op, |task, cx| task.executed(op, result, cx));
+                self.complete(now, op, |task, cx| task.executed(op, result, cx));
             }
             Input::Probed { op, result } => {
-                self.settle(now, op, |task, cx| task.probed(op, result, cx.now));
+                self.complete(now, op, |task, cx| task.probed(op, result, cx.now));
             }
             Input::PortsListed { op, result } => {
-                self.settle(now, op, |task, cx| task.ports_listed(op, result, cx));
+                self.complete(now, op, |task, cx| task.ports_listed(op, result, cx));
             }
             Input::Counted { op, result } => {
-                self.settle(now, op, |task, cx| task.counted(op, &result, cx));
+                self.complete(now, op, |task, cx| task.counted(op, &result, cx));
             }
-            Input::Finished { op, result } => match self.orders.settle(op) {
+            Input::Finished { op, result } => match self.ops.complete(op) {
                 Some(Subject::Network(name)) => {
                     self.resources.network_finished(&name, op, result);
                 }
                 Some(Subject::Volume(name)) => self.resources.volume_finished(&name, op, result),
                 Some(Subject::Orphan(id)) => {
-                    self.sweep |= self.orphans.finished(now.mono, &id, op, &result);
+                    self.needs_gc |= self.orphans.finished(now.mono, &id, op, &result);
                 }
                 Some(subject) => self.deliver(now, &subject, |t, cx| t.finished(op, result, cx)),
                 None => {}
@@ -161,70 +165,81 @@ impl RuntimeCore {
     }
 
     fn lease_renewed(&mut self, op: OpId, is_current: bool) {
-        let Some(Subject::Lease(asked)) = self.orders.settle(op) else { return };
+        let Some(Subject::Lease(requested_at)) = self.ops.complete(op) else { return };
         let node = self.state.as_ref().and_then(|state| state.nodes.get(&self.host.node));
+        // The replicas of a node that is declared down may already run elsewhere.
         if is_current && node.is_some_and(|node| node.status != NodeStatus::Down) {
-            self.lease.confirm(asked);
+            self.lease.confirm(requested_at);
         }
     }
 
-    /// Brings the outcome of an order to the instance it was for.
-    fn settle(&mut self, now: Now, op: OpId, take: impl FnOnce(&mut Task, &mut Cx<'_>)) {
-        if let Some(subject) = self.orders.settle(op) {
-            self.deliver(now, &subject, take);
+    /// Completes an operation and passes its result to the task that issued it.
+    fn complete(&mut self, now: Now, op: OpId, handle: impl FnOnce(&mut Task, &mut Context<'_>)) {
+        if let Some(subject) = self.ops.complete(op) {
+            self.deliver(now, &subject, handle);
         }
     }
 
-    fn deliver(&mut self, now: Now, subject: &Subject, take: impl FnOnce(&mut Task, &mut Cx<'_>)) {
+    fn deliver(
+        &mut self,
+        now: Now,
+        subject: &Subject,
+        handle: impl FnOnce(&mut Task, &mut Context<'_>),
+    ) {
         let (Subject::Pull(id) | Subject::Launch(id) | Subject::Task(id)) = subject else { return };
         let id = id.clone();
-        self.with_task(now, &id, take);
+        self.with_task(now, &id, handle);
     }
 
-    fn with_task(&mut self, now: Now, id: &InstanceId, take: impl FnOnce(&mut Task, &mut Cx<'_>)) {
+    fn with_task(
+        &mut self,
+        now: Now,
+        id: &InstanceId,
+        handle: impl FnOnce(&mut Task, &mut Context<'_>),
+    ) {
         let Some(state) = self.state.clone() else { return };
-        let peers = Peers::of(&self.tasks);
-        let (terms, closed) = (self.terms(), self.closed());
+        let namespaces = NamespaceHosts::of(&self.tasks);
+        let (bridge_config, isolation_fault) = (self.bridge_config(), self.isolation_fault());
         let Some(task) = self.tasks.get_mut(id) else { return };
-        task.touched = self.count;
-        let mut cx = Cx {
+        task.changed_at = self.input_count;
+        let mut cx = Context {
             now,
             host: &self.host,
             settings: &self.settings,
             state: &state,
-            peers: &peers,
-            orders: &mut self.orders,
+            namespaces: &namespaces,
+            ops: &mut self.ops,
             resources: &mut self.resources,
             addresses: &mut self.addresses,
-            terms: &terms,
+            bridge_config: &bridge_config,
             attached: &BTreeSet::new(),
-            closed: closed.as_ref(),
+            isolation_fault: isolation_fault.as_ref(),
             lease: self.lease,
             active: &BTreeSet::new(),
-            taken: &BTreeSet::new(),
-            brakes: &mut BTreeMap::new(),
+            orphan_names: &BTreeSet::new(),
+            restart_budgets: &mut BTreeMap::new(),
         };
-        take(task, &mut cx);
+        handle(task, &mut cx);
     }
 
-    fn happened(&mut self, now: Now, container: &str, event: &EngineEvent) {
+    fn handle_event(&mut self, now: Now, container: &str, event: &EngineEvent) {
         let has = |task: &&Task| task.container.as_ref().is_some_and(|c| c.id == container);
         let Some(id) = self.tasks.values().find(has).map(|task| task.id().clone()) else { return };
-        self.with_task(now, &id, |task, cx| task.happened(event, cx));
+        self.with_task(now, &id, |task, cx| task.handle_event(event, cx));
     }
 
-    /// The engine's answers are void, and nothing is known of its containers.
-    fn lose_engine(&mut self) {
-        self.orders.forget_engine();
+    /// Discards the pending engine operations and everything observed of the engine.
+    fn forget_engine_state(&mut self) {
+        self.ops.forget_engine();
         self.resources.forget();
         self.orphans.forget();
         for task in self.tasks.values_mut() {
-            task.lose_sight();
+            task.mark_unknown();
         }
     }
 
-    /// Whether the state is that of our cluster and knows this node: an empty one, before the log
-    /// was replayed or the cluster made, says nothing about anybody's containers.
+    /// Returns true if the state belongs to this cluster and contains this node. An empty state,
+    /// before log replay or `cluster init`, must not turn containers into orphans.
     fn is_member(&self) -> bool {
         self.state.as_ref().is_some_and(|state| {
             let ours = state.cluster.as_ref().is_some_and(|c| c.cluster_id == self.host.cluster);
@@ -232,161 +247,164 @@ impl RuntimeCore {
         })
     }
 
-    /// Lets everything take the steps that are possible now.
-    fn pump(&mut self, now: Now) -> Vec<Effect> {
+    /// Takes all steps that are currently possible and returns their effects.
+    fn advance(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
-        self.engine.begin(now.mono);
-        let held = self.tasks.values().flat_map(|task| task.holds.iter().copied());
+        self.node.begin(now.mono);
+        let held = self.tasks.values().flat_map(|task| task.reserved_addresses.iter().copied());
         self.addresses.settle(now.mono, held.collect());
         if let Some(state) = self.state.clone().filter(|_| self.is_member()) {
-            self.engine.observe(now.mono, self.count, &mut self.orders);
-            self.tasks.values_mut().for_each(|task| task.follow_lease(&state, self.lease));
+            self.node.observe(now.mono, self.input_count, &mut self.ops);
+            self.tasks.values_mut().for_each(|task| task.update_lease_policy(&state, self.lease));
             let needs_lease = self.tasks.values().any(|task| task.lease_term.is_some());
-            self.lease.renew(now.mono, needs_lease, &mut self.orders);
-            if self.engine.is_known() {
-                self.orphans.advance(now.mono, &mut self.orders);
-                for _ in 0..ROUNDS {
+            self.lease.renew(now.mono, needs_lease, &mut self.ops);
+            if self.node.is_engine_observed() {
+                self.orphans.advance(now.mono, &mut self.ops);
+                for _ in 0..MAX_PASSES {
                     if !self.advance_all(now, &state) {
                         break;
                     }
                 }
-                self.sweep(&state);
+                self.collect_garbage(&state);
             }
             let gone = |task: &Task| !task.listed && matches!(task.phase, Phase::Gone);
             self.tasks.retain(|_, task| !gone(task));
             self.report(now, &state);
-            effects.extend(self.seat(&state));
-            // Before the orders: the watchdog must know a container before it starts.
+            effects.extend(self.publish_addresses(&state));
+            // The watchdog must have a container on its list before the container starts.
             effects.extend(self.update_kill_list());
         }
-        self.served = Some(now.mono);
-        effects.append(&mut self.orders.take());
+        self.timers_handled_at = Some(now.mono);
+        effects.append(&mut self.ops.take());
         effects
     }
 
     fn update_kill_list(&mut self) -> Option<Effect> {
         let list = self.lease.kill_list(&self.tasks)?;
-        if self.is_doubted || self.kill_list.as_ref() == Some(&list) {
+        if self.may_be_stale || self.kill_list.as_ref() == Some(&list) {
             return None;
         }
         self.kill_list = Some(list.clone());
         Some(Effect::SetKillList(list))
     }
 
-    /// Tells the addresses of containers, when they have changed.
-    fn seat(&mut self, state: &State) -> Option<Effect> {
-        let seats = |task: &Task| {
-            Some((task.id().clone(), task.seats(state))).filter(|(_, seats)| !seats.is_empty())
+    /// Publishes the container addresses if they have changed.
+    fn publish_addresses(&mut self, state: &State) -> Option<Effect> {
+        let local_addresses = |task: &Task| {
+            Some((task.id().clone(), task.local_addresses(state)))
+                .filter(|(_, local_addresses)| !local_addresses.is_empty())
         };
-        let seats: BTreeMap<_, _> = self.tasks.values().filter_map(seats).collect();
-        if self.seats == seats {
+        let local_addresses: BTreeMap<_, _> =
+            self.tasks.values().filter_map(local_addresses).collect();
+        if self.local_addresses == local_addresses {
             return None;
         }
-        self.seats.clone_from(&seats);
-        Some(Effect::Seated(seats))
+        self.local_addresses.clone_from(&local_addresses);
+        Some(Effect::Seated(local_addresses))
     }
 
     fn advance_all(&mut self, now: Now, state: &State) -> bool {
-        let peers = Peers::of(&self.tasks);
-        let mut brakes = brake::allowances(&self.tasks, state, &self.host.node);
-        let taken = self.orphans.names();
-        let (terms, closed) = (self.terms(), self.closed());
-        // In which networks a container without an owner is, nobody noted.
-        let has_strays = !self.orphans.is_empty();
-        let attached = self.tasks.values().filter(|task| has_strays || task.is_attached());
+        let namespaces = NamespaceHosts::of(&self.tasks);
+        let mut restart_budgets = restart_budget::remaining(&self.tasks, state, &self.host.node);
+        let orphan_names = self.orphans.names();
+        let (bridge_config, isolation_fault) = (self.bridge_config(), self.isolation_fault());
+        // The networks of orphans are not tracked, so any network may be in use.
+        let has_orphans = !self.orphans.is_empty();
+        let attached = self.tasks.values().filter(|task| has_orphans || task.is_attached());
         let attached = attached.flat_map(Task::resource_names).collect();
         let active = self.tasks.values().filter(|task| task.is_wanted() || task.is_attached());
         let active = active.map(|task| task.id().clone()).collect();
         let mut moved = false;
         for task in self.tasks.values_mut() {
-            let mut cx = Cx {
+            let mut cx = Context {
                 now,
                 host: &self.host,
                 settings: &self.settings,
                 state,
-                peers: &peers,
-                orders: &mut self.orders,
+                namespaces: &namespaces,
+                ops: &mut self.ops,
                 resources: &mut self.resources,
                 addresses: &mut self.addresses,
-                terms: &terms,
+                bridge_config: &bridge_config,
                 attached: &attached,
-                closed: closed.as_ref(),
+                isolation_fault: isolation_fault.as_ref(),
                 lease: self.lease,
                 active: &active,
-                taken: &taken,
-                brakes: &mut brakes,
+                orphan_names: &orphan_names,
+                restart_budgets: &mut restart_budgets,
             };
             if task.advance(&mut cx) {
-                task.touched = self.count;
-                self.sweep |= matches!(task.phase, Phase::Gone);
+                task.changed_at = self.input_count;
+                self.needs_gc |= matches!(task.phase, Phase::Gone);
                 moved = true;
             }
         }
-        sweep::strand(&mut self.tasks, &self.resources.take_replaced());
+        garbage_collect::mark_stale_networks(&mut self.tasks, &self.resources.take_replaced());
         moved
     }
 
-    /// What networks made now have in common.
-    fn terms(&self) -> Terms {
-        Terms {
-            engine: self.engine.version().to_owned(),
+    fn bridge_config(&self) -> BridgeConfig {
+        BridgeConfig {
+            engine: self.node.version().to_owned(),
             mtu: self.mtu,
-            filtered: self.settings.needs_isolation,
+            has_firewall: self.settings.needs_isolation,
         }
     }
 
-    /// Why no container may be made or started.
-    fn closed(&self) -> Option<Fault> {
-        let told = match &self.isolation {
+    /// Returns a fault while the firewall is not ready, which blocks creates and starts.
+    fn isolation_fault(&self) -> Option<Fault> {
+        let cause = match &self.isolation {
             None if self.settings.needs_isolation => None,
             None | Some(Ok(())) => return None,
             Some(Err(fault)) => Some(fault),
         };
-        let message = "the packet filter of this node is not in place";
+        let message = "the firewall of this node is not in place";
         let fault = Fault::new(ErrorCode::IsolationUnavailable, message);
-        Some(match told {
+        Some(match cause {
             None => fault,
-            Some(told) if told.code == ErrorCode::IsolationUnavailable => told.clone(),
-            Some(told) => fault.with("reason", &told.message),
+            Some(cause) if cause.code == ErrorCode::IsolationUnavailable => cause.clone(),
+            Some(cause) => fault.with("reason", &cause.message),
         })
     }
 
-    /// Removes networks and volumes that nobody needs any more.
-    fn sweep(&mut self, state: &State) {
-        if self.is_doubted || !std::mem::take(&mut self.sweep) || !self.orphans.is_empty() {
+    /// Removes unused networks and volumes.
+    fn collect_garbage(&mut self, state: &State) {
+        if self.may_be_stale || !std::mem::take(&mut self.needs_gc) || !self.orphans.is_empty() {
             return;
         }
-        let needed = sweep::needed_networks(
+        let needed = garbage_collect::needed_networks(
             &self.tasks,
             state,
             &self.host.node,
             &self.resources.planned_networks(),
         );
-        self.resources.drop_networks(&needed, &mut self.orders);
-        if !self.is_doubted {
-            self.resources.drop_anonymous(state, &mut self.orders);
-        }
-        for name in sweep::unwanted_volumes(&self.tasks, state, &self.host.node) {
-            self.resources.drop_volume(&name, &mut self.orders);
+        self.resources.remove_unused_networks(&needed, &mut self.ops);
+        self.resources.remove_unused_anonymous(state, &mut self.ops);
+        for name in garbage_collect::unwanted_volumes(&self.tasks, state, &self.host.node) {
+            self.resources.remove_volume(&name, &mut self.ops);
         }
     }
 
     fn report(&mut self, now: Now, state: &State) {
-        self.reporter.notice(now, self.tasks.values());
-        if self.engine.is_known() {
-            self.volumes =
-                sweep::unreported_volumes(&self.tasks, state, &self.host.node, &self.resources);
+        self.reporter.track_instances(now, self.tasks.values());
+        if self.node.is_engine_observed() {
+            self.volumes = garbage_collect::unreported_volumes(
+                &self.tasks,
+                state,
+                &self.host.node,
+                &self.resources,
+            );
         }
-        self.reporter.notice_volumes(now, &self.volumes);
+        self.reporter.track_volumes(now, &self.volumes);
         self.reporter.flush(
             now,
             &self.host.node,
             &self.tasks,
             &self.volumes,
             &self.settings,
-            &mut self.orders,
+            &mut self.ops,
         );
-        self.engine.report(now.mono, state, &self.host, &self.settings, &mut self.orders);
+        self.node.report(now.mono, state, &self.host, &self.settings, &mut self.ops);
     }
 }
 
@@ -395,44 +413,49 @@ impl Core for RuntimeCore {
     type Effect = Effect;
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
-        self.count += 1;
-        self.take(now, input);
-        self.pump(now)
+        self.input_count += 1;
+        self.handle_input(now, input);
+        self.advance(now)
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
-        self.pump(now)
+        self.advance(now)
     }
 
-    /// Timers that have passed already were served, and wait for something else since.
+    /// Skips timers that were already handled: their owners are waiting for an input instead.
     fn deadline(&self) -> Option<Mono> {
         if !self.is_member() {
             return None;
         }
-        let tasks = self.tasks.values().filter(|_| self.engine.is_known());
+        let tasks = self.tasks.values().filter(|_| self.node.is_engine_observed());
         let tasks = tasks.filter_map(|task| task.deadline(&self.settings));
-        let orphans = self.orphans.deadline().filter(|_| self.engine.is_known());
-        self.engine
+        let orphans = self.orphans.deadline().filter(|_| self.node.is_engine_observed());
+        self.node
             .deadlines(&self.settings)
             .chain(tasks)
             .chain(orphans)
             .chain(self.lease.deadline())
             .chain(self.reporter.deadline(&self.settings))
-            .filter(|at| self.served.is_none_or(|served| *at > served))
+            .filter(|at| {
+                self.timers_handled_at.is_none_or(|timers_handled_at| *at > timers_handled_at)
+            })
             .min()
     }
 
     fn check_invariants(&self) {
         let mut owners: BTreeMap<&str, &InstanceId> = BTreeMap::new();
         for (id, task) in &self.tasks {
-            debug_assert_eq!(id, task.id(), "a task stands under its own id");
+            debug_assert_eq!(id, task.id(), "a task is stored under its own id");
             let Some(container) = &task.container else { continue };
             let other = owners.insert(&container.id, id);
             debug_assert!(other.is_none(), "{} belongs to {id} and {other:?}", container.id);
         }
-        if !self.engine.is_known() {
+        if !self.node.is_engine_observed() {
             let unseen = |task: &Task| matches!(task.phase, Phase::Unseen { .. } | Phase::Gone);
-            debug_assert!(self.tasks.values().all(unseen), "no belief about an unseen engine");
+            debug_assert!(
+                self.tasks.values().all(unseen),
+                "tasks are unseen until the engine is observed"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Everything the runtime core may ask of the outside.
+//! Effects of the runtime core, and the plans for containers, networks and volumes.
 
 use ipnet::Ipv4Net;
 use jaco_kit_core::{Mono, OpId};
@@ -10,130 +10,116 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Orders to the engine, to the probes and to raft. Each that has an `op` ends in exactly one input
-/// with it.
+/// A request to the engine, the prober or raft. An effect with an `op` is answered by exactly one
+/// input with the same `op`. `container` is always the engine's container id.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Write a report into the replicated state.
     Propose {
-        /// Returns as `Proposed`.
+        /// Answered by `Proposed`.
         op: OpId,
-        /// What to write.
         command: Command,
     },
-    /// The addresses of this node's containers have changed: by network key, complete. Names are
-    /// answered from the first moment of a container, before the state holds its address. Nothing
-    /// comes back.
+    /// Publish the addresses of all local containers, by network key. DNS uses them to serve a new
+    /// container before its address is in the replicated state. There is no response.
+    //~ LocalAddresses
     Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
     /// Catch up with the leader by a linearizable read.
     RenewLease {
-        /// Returns as `LeaseRenewed`.
+        /// Answered by `LeaseRenewed`.
         op: OpId,
     },
-    /// Have these containers killed at these times, even if the daemon and the engine are gone by
-    /// then. Replaces the list before. Nothing comes back.
+    /// Replace the watchdog's list of containers and the times to kill them, which holds even if
+    /// the daemon and the engine are down. There is no response.
     SetKillList(BTreeMap<String, Mono>),
-    /// List everything of this cluster that the engine has.
+    /// List this cluster's containers, networks and volumes.
     Observe {
-        /// Returns as `Observed`.
+        /// Answered by `Observed`.
         op: OpId,
     },
-    /// Make an image present.
+    /// Pull an image unless it is present.
     Pull {
-        /// Returns as `Pulled`.
+        /// Answered by `Pulled`.
         op: OpId,
-        /// For whom, so that progress can be shown.
+        /// The instance under which the progress is shown.
         instance: InstanceId,
-        /// Which image.
         image: ImagePin,
-        /// Whether a registry may be asked.
         policy: PullPolicy,
         /// `os/arch[/variant]` wanted by the user.
         platform: Option<String>,
     },
-    /// Make a network unless it is there. One of the same name that is not of this cluster, or
-    /// that has another bridge, is an error and stays as it is.
+    /// Create a network unless it exists. A network of the same name that belongs to another
+    /// cluster or has other bridge options is an error and is left unchanged.
     EnsureNetwork {
-        /// Returns as `Finished`.
+        /// Answered by `Finished`.
         op: OpId,
-        /// What to make.
         plan: NetworkPlan,
     },
-    /// Make a volume unless it is there; an external one must be there.
+    /// Create a volume unless it exists. An external volume must exist.
     EnsureVolume {
-        /// Returns as `Finished`.
+        /// Answered by `Finished`.
         op: OpId,
-        /// What to make.
         plan: VolumePlan,
     },
-    /// Make a container. One of the same name and labels that was never started counts as made.
+    /// Create a container. An existing one with the same name and labels is reused if it never
+    /// started.
     Create {
-        /// Returns as `Created`.
+        /// Answered by `Created`.
         op: OpId,
-        /// What to make.
         plan: Box<ContainerPlan>,
     },
     /// Start a container's process.
     Start {
-        /// Returns as `Finished`.
+        /// Answered by `Finished`.
         op: OpId,
-        /// The engine's id.
         container: String,
         /// The files that it mounts. Secrets are gone after a reboot and are unpacked again.
         files: Vec<(DeploymentName, FileMount)>,
     },
     /// Send the stop signal, wait, kill.
     Stop {
-        /// Returns as `Finished` once the process ended.
+        /// Answered by `Finished` once the process ended.
         op: OpId,
-        /// The engine's id.
         container: String,
         /// Time between the stop signal and the kill.
         grace: Millis,
     },
     /// Remove a stopped container and its anonymous volumes.
     Remove {
-        /// Returns as `Finished`.
+        /// Answered by `Finished`.
         op: OpId,
-        /// The engine's id.
         container: String,
     },
-    /// Ask about one container.
+    /// Inspect one container.
     Inspect {
-        /// Returns as `Inspected`.
+        /// Answered by `Inspected`.
         op: OpId,
-        /// The engine's id.
         container: String,
     },
     /// Run a command in a container.
     Exec {
-        /// Returns as `Executed`.
+        /// Answered by `Executed`.
         op: OpId,
-        /// The engine's id.
         container: String,
-        /// What to run.
         hook: Hook,
         /// Kill it and report failure after this long.
         timeout: Millis,
     },
-    /// Ask a replica how it is.
+    /// Run a health probe once.
     Probe {
-        /// Returns as `Probed`.
+        /// Answered by `Probed`.
         op: OpId,
         /// The replica's address; loopback in host mode.
         address: String,
-        /// What to ask.
         check: ProbeCheck,
-        /// Longest time.
         timeout: Millis,
         /// The engine's id, for `exec` probes.
         container: String,
     },
     /// Count the connections that a container still has from the ingress and by its slot address.
     CountConnections {
-        /// Returns as `Counted`.
+        /// Answered by `Counted`.
         op: OpId,
-        /// The engine's id.
         container: String,
         /// At these TCP ports of the container; without any, at those it listens on.
         ports: BTreeSet<u16>,
@@ -144,21 +130,20 @@ pub enum Effect {
     },
     /// List the TCP ports that a container listens on, without those on loopback.
     ListPorts {
-        /// Returns as `PortsListed`.
+        /// Answered by `PortsListed`.
         op: OpId,
-        /// The engine's id.
         container: String,
     },
     /// Remove a network that nothing uses.
     RemoveNetwork {
-        /// Returns as `Finished`.
+        /// Answered by `Finished`.
         op: OpId,
         /// The engine's name.
         name: String,
     },
     /// Remove a volume and its data.
     RemoveVolume {
-        /// Returns as `Finished`.
+        /// Answered by `Finished`.
         op: OpId,
         /// The engine's name.
         name: String,
@@ -166,7 +151,7 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// The number under which the outcome comes back; `None` for what has none.
+    /// The id that the response will carry, or `None` if there is no response.
     pub fn op(&self) -> Option<OpId> {
         match self {
             Effect::Seated(_) | Effect::SetKillList(_) => None,
@@ -196,47 +181,38 @@ impl Effect {
 pub struct NetworkPlan {
     /// The engine's name.
     pub name: String,
-    /// Labels, ours and the user's.
+    /// JACO's labels and the user's.
     pub labels: BTreeMap<String, String>,
-    /// The engine lets nothing out and nothing in.
+    /// The engine blocks all traffic into and out of the network.
     pub internal: bool,
-    /// What the address plan says of it; without that the engine chooses all by itself.
+    /// Without a plan, the engine chooses the subnet and the bridge.
     pub bridge: Option<BridgePlan>,
 }
 
-/// The linux bridge and the addresses of a network, and how the engine treats them.
+/// The Linux bridge, subnet and driver options of a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BridgePlan {
     /// All addresses of the network on this node.
     pub subnet: Ipv4Net,
     /// The address of the bridge.
     pub gateway: Ipv4Addr,
-    /// Options of the engine's driver, the name of the bridge among them.
+    /// Driver options, including the bridge name.
     pub options: BTreeMap<String, String>,
-    /// Digest of all that cannot be changed once the network is made; also the label
-    /// [`BridgePlan::REVISION_LABEL`].
+    /// Digest of the settings that cannot change after creation, stored in the label
+    /// [`crate::Label::BridgeRevision`].
     pub revision: String,
 }
 
-impl BridgePlan {
-    /// The label that holds the digest.
-    pub const REVISION_LABEL: &str = "jaco.bridge_rev";
-    /// The label that holds the subnet.
-    pub const SUBNET_LABEL: &str = "jaco.subnet";
-}
-
-/// A volume to make, or to find when external.
+/// A volume to create, or to look up if it is external.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumePlan {
     /// The engine's name.
     pub name: String,
-    /// Must exist.
+    /// The volume must already exist.
     pub external: bool,
-    /// Driver.
     pub driver: String,
-    /// Driver options.
     pub driver_opts: BTreeMap<String, String>,
-    /// Labels, ours and the user's.
+    /// JACO's labels and the user's.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -247,15 +223,14 @@ pub struct ContainerPlan {
     pub instance: InstanceId,
     /// The image to create from: an id or `name@digest`.
     pub image: String,
-    /// The deployment whose spec this is.
     pub spec: Arc<DeploymentSpec>,
-    /// Which service of it.
     pub service: ServiceName,
-    /// All labels, ours over the user's.
+    /// All labels. JACO's override the user's.
     pub labels: BTreeMap<String, String>,
     /// Mounts with engine names.
     pub mounts: Vec<PlannedMount>,
-    /// Anonymous volumes, those of the image too, are named after the replica and outlive the container.
+    /// Anonymous volumes, those of the image too, are named after the replica and outlive the
+    /// container.
     pub keeps_anonymous_volumes: bool,
     /// Networks in attach order.
     pub endpoints: Vec<Endpoint>,
@@ -267,7 +242,8 @@ pub struct ContainerPlan {
     pub pid_of: Option<String>,
     /// Text of the container's `/etc/resolv.conf`; the engine writes one without it.
     pub resolv_conf: Option<String>,
-    /// The server that the engine's resolver at 127.0.0.11 asks, which many nginx files name.
+    /// Upstream resolver of the engine's embedded DNS server at 127.0.0.11, an address that many
+    /// nginx configurations hard-code.
     pub name_server: Option<Ipv4Addr>,
     /// Ports that Docker publishes on this node.
     pub publish: Vec<PortSpec>,
@@ -276,7 +252,6 @@ pub struct ContainerPlan {
 /// A mount and the engine's name of the volume behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMount {
-    /// As the user wanted it.
     pub mount: Mount,
     /// The engine's volume name, for named volumes.
     pub volume: Option<String>,
@@ -289,12 +264,12 @@ pub struct Endpoint {
     pub network: String,
     /// Names in this network.
     pub aliases: Vec<String>,
-    /// Its address there; without one the engine chooses.
+    /// If `None`, the engine chooses the address.
     pub address: Option<Ipv4Addr>,
     /// Fixed MAC address.
     pub mac_address: Option<String>,
-    /// Highest decides the default gateway, on engines that know it.
+    /// The endpoint with the highest priority provides the default gateway. Needs engine API 1.48.
     pub gw_priority: i64,
-    /// Interface name, on engines that know it.
+    /// Needs engine API 1.49.
     pub interface_name: Option<String>,
 }

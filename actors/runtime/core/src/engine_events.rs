@@ -1,10 +1,10 @@
-//! What outcomes and engine events do to an instance.
+//! Applies operation results and container events to an instance.
 
-use crate::advance::{Cx, engine_fault};
-use crate::checks::Checks;
-use crate::halt::{Halt, Why};
-use crate::orders::Subject;
-use crate::restart::{Sequel, exit_fault};
+use crate::graceful_stop::{AfterStop, GracefulStop};
+use crate::health::Checks;
+use crate::lifecycle::{Context, engine_fault};
+use crate::operations::Subject;
+use crate::restart_policy::{RestartDecision, exit_fault};
 use crate::task::{Container, Phase, Task};
 use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
 use jaco_kit_core::{Now, OpId};
@@ -12,30 +12,28 @@ use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The code taken for a process whose end nobody saw.
-const UNSEEN_END: i64 = 137;
+/// Exit code assumed when the real one is unknown: 128 + SIGKILL.
+const UNKNOWN_EXIT_CODE: i64 = 137;
 
 impl Task {
-    /// Takes the outcome of a pull.
-    pub(crate) fn pulled(&mut self, op: OpId, result: Result<(), PullFault>, cx: &mut Cx<'_>) {
+    pub(crate) fn pulled(&mut self, op: OpId, result: Result<(), PullFault>, cx: &mut Context<'_>) {
         if !matches!(self.phase, Phase::Pulling { op: of, .. } if of == op) {
             return;
         }
         self.phase = match result {
             Ok(()) => {
-                self.absolve(&[ErrorCode::ImagePullFailed]);
+                self.clear_fault(&[ErrorCode::ImagePullFailed]);
                 Phase::Preparing
             }
             Err(fault) => self.pull_failed(&fault, cx.now),
         };
     }
 
-    /// Takes the outcome of a creation.
     pub(crate) fn created(
         &mut self,
         op: OpId,
         result: Result<(String, Vec<String>), EngineFault>,
-        cx: &mut Cx<'_>,
+        cx: &mut Context<'_>,
     ) {
         if !matches!(self.phase, Phase::Creating { op: of } if of == op) {
             return;
@@ -43,7 +41,7 @@ impl Task {
         self.phase = match result {
             Ok((id, volumes)) => {
                 self.has_anonymous_volumes = !volumes.is_empty();
-                cx.resources.note_anonymous(
+                cx.resources.add_anonymous(
                     &(self.instance.deployment.clone(), self.instance.service.clone()),
                     volumes,
                 );
@@ -55,8 +53,8 @@ impl Task {
                     started_at_ms: None,
                     addresses: BTreeMap::new(),
                 });
-                self.tries.refusals = 0;
-                self.absolve(&[
+                self.retries.start_failures = 0;
+                self.clear_fault(&[
                     ErrorCode::DockerError,
                     ErrorCode::SubnetPoolExhausted,
                     ErrorCode::NetworkBlockFull,
@@ -64,86 +62,98 @@ impl Task {
                 Phase::Created
             }
             Err(fault) if fault.is_address_conflict() => {
-                cx.addresses.rest(cx.now.mono, std::mem::take(&mut self.holds).into_iter());
+                // A foreign container has the address. Retry at once with another.
+                cx.addresses.quarantine(
+                    cx.now.mono,
+                    std::mem::take(&mut self.reserved_addresses).into_iter(),
+                );
                 Phase::Preparing
             }
             Err(fault) => {
                 // A network or volume may have been removed by hand.
-                cx.resources.doubt(self.resource_names().iter());
-                self.make_failed(&fault, cx.now)
+                cx.resources.invalidate(self.resource_names().iter());
+                self.create_failed(&fault, cx.now)
             }
         };
     }
 
-    /// Takes the outcome of an order without a result of its own.
-    pub(crate) fn finished(&mut self, op: OpId, result: Result<(), EngineFault>, cx: &mut Cx<'_>) {
+    /// Handles the result of a start, stop or removal.
+    pub(crate) fn finished(
+        &mut self,
+        op: OpId,
+        result: Result<(), EngineFault>,
+        cx: &mut Context<'_>,
+    ) {
         match self.phase.clone() {
             Phase::Starting { op: of } if of == op => {
                 self.phase = match result {
                     Ok(()) => self.started(cx),
-                    Err(fault) => self.start_refused(&fault, cx),
+                    Err(fault) => self.start_failed(&fault, cx),
                 };
             }
-            Phase::Halting(halt) => self.halt_finished(halt, op, result, cx),
+            Phase::Stopping(stop) => self.stop_finished(stop, op, result, cx),
             _ => {}
         }
     }
 
-    fn started(&mut self, cx: &mut Cx<'_>) -> Phase {
+    fn started(&mut self, cx: &mut Context<'_>) -> Phase {
         self.in_place_done = self.instance.in_place;
-        self.tries.makes.reset();
+        self.retries.engine_backoff.reset();
         self.is_signalled = false;
-        self.tries.refusals = 0;
-        self.absolve(&[ErrorCode::DockerError]);
+        self.retries.start_failures = 0;
+        self.clear_fault(&[ErrorCode::DockerError]);
         self.checks = Checks::start(&self.service, cx.now.mono, None);
         let Some(container) = self.container.as_mut() else { return Phase::Idle };
         container.running = true;
         container.oom_killed = false;
         container.started_at_ms = None;
+        // The `die` event can overtake the response to the start. Hooks cannot run in that case.
         if container.ended.is_some() { self.inspect(cx) } else { self.post_start(0, cx) }
     }
 
-    /// The hook at `index`, or the next phase when there is none.
-    pub(crate) fn post_start(&mut self, index: usize, cx: &mut Cx<'_>) -> Phase {
+    /// Runs the hook at `index`, or inspects the container if no hook is left.
+    pub(crate) fn post_start(&mut self, index: usize, cx: &mut Context<'_>) -> Phase {
         let hook = self.service.container.post_start.get(index).cloned();
         let (Some(hook), Some(container)) = (hook, self.container.as_ref()) else {
             return self.inspect(cx);
         };
         let container = container.id.clone();
-        let op = cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::Exec {
+        let op = cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Exec {
             op,
             container,
             hook,
             timeout: self.service.start_limit,
         });
-        Phase::Hooking { op, index }
+        Phase::PostStart { op, index }
     }
 
-    fn start_refused(&mut self, fault: &EngineFault, cx: &mut Cx<'_>) -> Phase {
-        if fault.is_address_conflict() && !self.holds.is_empty() {
-            // Its addresses are part of the container: the next one gets others.
-            cx.addresses.rest(cx.now.mono, std::mem::take(&mut self.holds).into_iter());
-            return Phase::Halting(Halt::new(Why::Recreate, cx.now.mono));
+    fn start_failed(&mut self, fault: &EngineFault, cx: &mut Context<'_>) -> Phase {
+        if fault.is_address_conflict() && !self.reserved_addresses.is_empty() {
+            // Addresses are fixed at creation, so changing them takes a new container.
+            cx.addresses
+                .quarantine(cx.now.mono, std::mem::take(&mut self.reserved_addresses).into_iter());
+            return Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono));
         }
-        self.tries.refusals += 1;
-        let told = engine_fault(fault);
-        match self.sequel(UNSEEN_END, Duration::ZERO, told, cx.now, cx.settings) {
-            Sequel::Again(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
-            Sequel::Completed | Sequel::Failed | Sequel::Exhausted(_) => {
-                Phase::Ended { completed: false }
-            }
+        self.retries.start_failures += 1;
+        let reported = engine_fault(fault);
+        match self.decide_restart(UNKNOWN_EXIT_CODE, Duration::ZERO, reported, cx.now, cx.settings)
+        {
+            RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
+            RestartDecision::Completed
+            | RestartDecision::Failed
+            | RestartDecision::Exhausted(_) => Phase::Ended { completed: false },
         }
     }
 
-    /// Takes the outcome of a hook.
+    /// Handles the result of a hook.
     pub(crate) fn executed(
         &mut self,
         op: OpId,
         result: Result<ExecOutcome, EngineFault>,
-        cx: &mut Cx<'_>,
+        cx: &mut Context<'_>,
     ) {
         match self.phase.clone() {
-            Phase::Hooking { op: of, index } if of == op => {
+            Phase::PostStart { op: of, index } if of == op => {
                 self.phase = match result {
                     Ok(outcome) if outcome.exit_code == 0 => self.post_start(index + 1, cx),
                     Ok(outcome) => {
@@ -159,28 +169,31 @@ impl Task {
                     }
                 };
             }
-            Phase::Halting(halt) => self.pre_stop_executed(halt, op, &result, cx),
+            Phase::Stopping(stop) => self.pre_stop_executed(stop, op, &result, cx),
             _ => {}
         }
     }
 
-    /// Takes what the engine says about the container.
     pub(crate) fn inspected(
         &mut self,
         op: OpId,
         result: Result<Option<ContainerFacts>, EngineFault>,
-        cx: &mut Cx<'_>,
+        cx: &mut Context<'_>,
     ) {
         match self.phase.clone() {
             Phase::Inspecting { op: Some(of), at } if of == op => match result {
                 Ok(Some(facts)) => {
-                    self.learn(&facts);
+                    self.update_container(&facts);
                     self.phase = Phase::Verifying { since: cx.now.mono };
                     if !facts.running {
-                        self.exited(facts.exit_code.unwrap_or(UNSEEN_END), cx.now, cx.settings);
+                        self.exited(
+                            facts.exit_code.unwrap_or(UNKNOWN_EXIT_CODE),
+                            cx.now,
+                            cx.settings,
+                        );
                     }
                 }
-                Ok(None) => self.vanished(cx),
+                Ok(None) => self.container_removed(cx),
                 Err(_) => self.phase = Phase::Inspecting { op: None, at },
             },
             Phase::Degraded { since, detail: Some(of) } if of == op => {
@@ -188,8 +201,10 @@ impl Task {
                 if let Ok(Some(facts)) = result
                     && facts.health == Health::Unhealthy
                 {
-                    self.checks
-                        .hear(facts.health, Some((&facts.health_output, facts.failing_streak)));
+                    self.checks.set_docker_health(
+                        facts.health,
+                        Some((&facts.health_output, facts.failing_streak)),
+                    );
                     self.fault = Some(self.checks.fault());
                 }
             }
@@ -197,16 +212,14 @@ impl Task {
         }
     }
 
-    /// Takes the outcome of a probe.
     pub(crate) fn probed(&mut self, op: OpId, result: Result<(), String>, now: Now) {
-        let well = result.is_ok();
-        if self.checks.probed(op, result) && well {
-            self.found_well(now);
+        let passed = result.is_ok();
+        if self.checks.probed(op, result) && passed {
+            self.mark_healthy(now);
         }
     }
 
-    /// Takes an event about its container.
-    pub(crate) fn happened(&mut self, event: &EngineEvent, cx: &mut Cx<'_>) {
+    pub(crate) fn handle_event(&mut self, event: &EngineEvent, cx: &mut Context<'_>) {
         match event {
             EngineEvent::Died { exit_code } => self.died(*exit_code, cx),
             EngineEvent::OutOfMemory => {
@@ -214,25 +227,25 @@ impl Task {
             }
             EngineEvent::Signalled => self.is_signalled = true,
             EngineEvent::Health(health) => {
-                self.checks.hear(*health, None);
+                self.checks.set_docker_health(*health, None);
                 if *health == Health::Healthy {
-                    self.found_well(cx.now);
+                    self.mark_healthy(cx.now);
                 }
             }
             EngineEvent::Started => {
-                // Somebody was faster than the back-off.
+                // The container was started externally, for example by `docker start`.
                 if matches!(self.phase, Phase::Backoff { .. } | Phase::Ended { .. }) {
                     self.checks = Checks::start(&self.service, cx.now.mono, None);
                     self.phase = self.inspect(cx);
                 }
             }
-            EngineEvent::Destroyed => self.vanished(cx),
+            EngineEvent::Destroyed => self.container_removed(cx),
         }
     }
 
-    fn died(&mut self, code: i64, cx: &mut Cx<'_>) {
+    fn died(&mut self, code: i64, cx: &mut Context<'_>) {
         match self.phase {
-            Phase::Hooking { .. }
+            Phase::PostStart { .. }
             | Phase::Inspecting { .. }
             | Phase::Verifying { .. }
             | Phase::Ready { .. }
@@ -240,7 +253,7 @@ impl Task {
             Phase::Starting { .. } => {
                 self.container.iter_mut().for_each(|container| container.ended = Some(code));
             }
-            Phase::Halting(_) => {
+            Phase::Stopping(_) => {
                 self.exit_code = Some(code);
                 self.container.iter_mut().for_each(|container| container.running = false);
             }
@@ -257,7 +270,7 @@ impl Task {
         }
     }
 
-    /// The process ended without an order of ours.
+    /// Handles an exit that this core did not request.
     pub(crate) fn exited(&mut self, code: i64, now: Now, settings: &crate::Settings) {
         let ready = match self.phase {
             Phase::Ready { since } => now.mono.since(since),
@@ -267,29 +280,31 @@ impl Task {
         self.container.iter_mut().for_each(|container| container.running = false);
         self.exit_code = Some(code);
         let fault = exit_fault(code, oom_killed, self.restarts);
-        self.phase = match self.sequel(code, ready, fault, now, settings) {
-            Sequel::Again(wait) => Phase::Backoff { until: now.mono.plus(wait) },
-            Sequel::Completed => Phase::Ended { completed: true },
-            Sequel::Failed | Sequel::Exhausted(_) => Phase::Ended { completed: false },
+        self.phase = match self.decide_restart(code, ready, fault, now, settings) {
+            RestartDecision::RestartAfter(wait) => Phase::Backoff { until: now.mono.plus(wait) },
+            RestartDecision::Completed => Phase::Ended { completed: true },
+            RestartDecision::Failed | RestartDecision::Exhausted(_) => {
+                Phase::Ended { completed: false }
+            }
         };
     }
 
-    /// The container was removed by somebody.
-    pub(crate) fn vanished(&mut self, cx: &mut Cx<'_>) {
+    /// Handles the removal of the container.
+    pub(crate) fn container_removed(&mut self, cx: &mut Context<'_>) {
         if matches!(self.phase, Phase::Unseen { .. }) {
             return;
         }
-        self.bury();
+        self.forget_container();
         match self.phase {
             Phase::Created
             | Phase::Starting { .. }
-            | Phase::Hooking { .. }
+            | Phase::PostStart { .. }
             | Phase::Inspecting { .. }
             | Phase::Verifying { .. }
             | Phase::Ready { .. }
             | Phase::Degraded { .. } => {
-                // With a back-off, so that a fight over a container stays a slow one.
-                self.exited(self.exit_code.unwrap_or(UNSEEN_END), cx.now, cx.settings);
+                // Back off, to avoid a tight loop with a tool that keeps removing the container.
+                self.exited(self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx.now, cx.settings);
             }
             Phase::Unseen { .. }
             | Phase::Idle
@@ -299,7 +314,7 @@ impl Task {
             | Phase::Creating { .. }
             | Phase::Backoff { .. }
             | Phase::Ended { .. }
-            | Phase::Halting(_)
+            | Phase::Stopping(_)
             | Phase::Gone => {}
         }
     }

@@ -1,7 +1,7 @@
-//! Which networks and volumes are needed, wanted away, or not yet known to the state.
+//! Finds the networks and volumes that can be removed, and volume changes that need a report.
 
+use crate::networks_volumes::Resources;
 use crate::plan;
-use crate::resources::Resources;
 use crate::task::{Phase, Task};
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::Scope;
@@ -9,8 +9,8 @@ use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Engine names of the networks that an instance here uses, or a deployment still declares. One
-/// with a subnet of the address plan stays only as long as this node has that block.
+/// Engine names of the networks that a local instance uses or a deployment declares. An unused
+/// network with a subnet from the pool is needed only while this node holds the block.
 pub(crate) fn needed_networks(
     tasks: &BTreeMap<InstanceId, Task>,
     state: &State,
@@ -30,15 +30,18 @@ pub(crate) fn needed_networks(
     used.chain(declared.filter(stays).map(|scope| scope.engine_name())).collect()
 }
 
-/// Notes which stopped containers are bound to networks that were replaced.
-pub(crate) fn strand(tasks: &mut BTreeMap<InstanceId, Task>, replaced: &BTreeSet<String>) {
+/// Marks the stopped containers that refer to replaced networks.
+pub(crate) fn mark_stale_networks(
+    tasks: &mut BTreeMap<InstanceId, Task>,
+    replaced: &BTreeSet<String>,
+) {
     for task in tasks.values_mut().filter(|_| !replaced.is_empty()) {
         let is_bound = task.resource_names().iter().any(|name| replaced.contains(name));
-        task.stranded |= is_bound && task.container.is_some();
+        task.has_stale_network |= is_bound && task.container.is_some();
     }
 }
 
-/// Volumes that the user wants removed and no container here uses any more.
+/// Volumes that are marked for removal and that no local container uses.
 pub(crate) fn unwanted_volumes(
     tasks: &BTreeMap<InstanceId, Task>,
     state: &State,
@@ -52,7 +55,7 @@ pub(crate) fn unwanted_volumes(
     removing.into_keys().filter(|name| !used.contains(name)).collect()
 }
 
-/// Volumes that were made or removed here and that the state does not show so.
+/// Volumes whose creation or removal on this node is not in the state yet.
 pub(crate) fn unreported_volumes(
     tasks: &BTreeMap<InstanceId, Task>,
     state: &State,

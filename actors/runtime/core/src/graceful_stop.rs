@@ -1,8 +1,7 @@
-//! Stopping a container on purpose: hooks, signal, grace, and what comes after.
+//! Graceful stop of a container: connection draining, `pre_stop` hooks, stop signal and removal.
 
-use crate::advance::Cx;
-use crate::orders::Subject;
-
+use crate::lifecycle::Context;
+use crate::operations::Subject;
 use crate::task::{Phase, Task};
 use crate::{Effect, EngineFault, ExecOutcome};
 use jaco_kit_core::{Mono, OpId};
@@ -12,98 +11,113 @@ use jaco_model::spec::{PortMode, PortSpec};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Between two looks at the connections of a container that is given up.
-const RECOUNT: Duration = Duration::from_millis(500);
+/// Interval between connection counts while draining.
+const COUNT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long the event of an end that we caused is awaited before the next start. One that came
-/// later would be taken for the end of the new process.
-const ECHO: Duration = Duration::from_millis(500);
+/// Time to wait for the `die` event after a stop before starting again. A later event would be
+/// mistaken for the exit of the new process.
+const EXIT_EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The shortest and the longest wait for HTTP requests in flight, while nothing else serves.
-const RECOUNT_SOON: Duration = Duration::from_millis(50);
-const LAST_REQUESTS: Duration = Duration::from_secs(5);
+const SHORT_DRAIN_MIN: Duration = Duration::from_millis(50);
+const SHORT_DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// The longest time that other containers may cache an address that is not a slot's.
 const DNS_TTL: Duration = Duration::from_secs(5);
 
 /// A container being stopped.
 #[derive(Clone, Debug)]
-pub(crate) struct Halt {
-    why: Why,
+pub(crate) struct GracefulStop {
+    after: AfterStop,
     step: Step,
-    /// When the grace period began.
+    /// Start of the grace period.
     began: Mono,
 }
 
-/// What follows the stop.
+/// The action that follows the stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum AfterStop {
     /// The same container starts again after this long.
     Restart(Duration),
     /// The container is replaced by a new one of the same generation.
     Recreate,
-    /// Nothing: it failed for good, and the container stays for inspection.
+    /// The instance failed permanently. The container is kept for inspection.
     End,
-    /// The container is removed for good.
+    /// The container is removed permanently.
     Retire,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Not begun, or to be begun again.
     Begin,
-    /// The front doors of all nodes turn away from it; what they sent is being answered.
-    Drain { until: Mono, limit: Mono },
-    /// Their connections are being counted.
-    Count { op: OpId, limit: Mono },
-    /// They have none.
+    /// The ingress on every node stops sending new requests, while those in flight finish.
+    Drain {
+        until: Mono,
+        limit: Mono,
+    },
+    /// The remaining connections are being counted.
+    Count {
+        op: OpId,
+        limit: Mono,
+    },
+    /// No connections are left, or the drain timed out.
     Drained,
     /// A `pre_stop` hook runs.
-    Hook { op: OpId, index: usize },
+    Hook {
+        op: OpId,
+        index: usize,
+    },
     /// The signal was sent.
-    Stop { op: OpId },
-    /// The process ended; the event that says so may still be on its way.
-    Echo { until: Mono },
-    /// No process runs any more.
+    Stop {
+        op: OpId,
+    },
+    /// The process exited, but its `die` event may not have arrived yet.
+    AwaitExitEvent {
+        until: Mono,
+    },
     Stopped,
     /// The container is being removed.
-    Remove { op: OpId },
-    /// The engine refused; the next attempt skips the hooks.
-    Retry { until: Mono },
+    Remove {
+        op: OpId,
+    },
+    /// The engine returned an error. The next attempt skips the hooks.
+    Retry {
+        until: Mono,
+    },
     /// The next attempt is due.
     Again,
 }
 
-impl Halt {
-    /// A halt that begins now.
-    pub(crate) fn new(why: Why, now: Mono) -> Halt {
-        Halt { why, step: Step::Begin, began: now }
+impl GracefulStop {
+    pub(crate) fn new(after: AfterStop, now: Mono) -> GracefulStop {
+        GracefulStop { after, step: Step::Begin, began: now }
     }
 
-    /// A halt whose hooks ran before the engine or this daemon went away.
-    pub(crate) fn resumed(why: Why, now: Mono) -> Halt {
-        Halt { why, step: Step::Again, began: now }
+    /// Resumes a stop that a restart of the engine or the daemon interrupted. Skips the hooks.
+    pub(crate) fn resumed(after: AfterStop, now: Mono) -> GracefulStop {
+        GracefulStop { after, step: Step::Again, began: now }
     }
 
-    /// The same halt for another end.
-    pub(crate) fn towards(self, why: Why) -> Halt {
-        Halt { why, ..self }
+    /// Changes what follows the stop, keeping its progress.
+    pub(crate) fn followed_by(self, after: AfterStop) -> GracefulStop {
+        GracefulStop { after, ..self }
     }
 
-    /// Whether the instance does not come back.
+    /// Returns true if the instance is being retired.
     pub(crate) fn is_final(&self) -> bool {
-        self.why == Why::Retire
+        self.after == AfterStop::Retire
     }
 
-    /// The grace period that follows is the process's own.
-    fn drained(self, now: Mono) -> Halt {
-        Halt { step: Step::Drained, began: now, ..self }
+    /// Ends the drain. The grace period starts here, so that draining does not shorten it.
+    fn drained(self, now: Mono) -> GracefulStop {
+        GracefulStop { step: Step::Drained, began: now, ..self }
     }
 
-    /// When it wants to be looked at again.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         match self.step {
-            Step::Retry { until } | Step::Echo { until } | Step::Drain { until, .. } => Some(until),
+            Step::Retry { until } | Step::AwaitExitEvent { until } | Step::Drain { until, .. } => {
+                Some(until)
+            }
             Step::Begin
             | Step::Count { .. }
             | Step::Drained
@@ -117,20 +131,24 @@ impl Halt {
 }
 
 impl Task {
-    /// Takes the next step of a halt.
-    pub(crate) fn advance_halt(&mut self, halt: Halt, cx: &mut Cx<'_>) -> Option<Phase> {
+    /// Takes the next step of a graceful stop.
+    pub(crate) fn advance_stop(
+        &mut self,
+        stop: GracefulStop,
+        cx: &mut Context<'_>,
+    ) -> Option<Phase> {
         let Some(container) = self.container.clone() else {
-            return Some(self.after_halt(halt, cx));
+            return Some(self.after_stop(stop, cx));
         };
-        let step = match halt.step {
-            Step::Begin if cx.peers.has_leaving_guests(&container.id) => return None,
+        let step = match stop.step {
+            Step::Begin if cx.namespaces.has_leaving_guests(&container.id) => return None,
             Step::Begin if !container.running => Step::Stopped,
-            Step::Begin if halt.is_final() => match self.drain_times(cx) {
+            Step::Begin if stop.is_final() => match self.drain_times(cx) {
                 Some((least, most)) => Step::Drain {
                     until: cx.now.mono.plus(least.min(most)),
                     limit: cx.now.mono.plus(most),
                 },
-                None => self.pre_stop(&halt, 0, &container.id, cx),
+                None => self.pre_stop(&stop, 0, &container.id, cx),
             },
             Step::Drain { .. } | Step::Count { .. } | Step::Drained if !container.running => {
                 Step::Stopped
@@ -139,20 +157,22 @@ impl Task {
             Step::Drain { limit, .. } if cx.now.mono < limit => {
                 self.count_connections(limit, &container.id, cx)
             }
-            Step::Drain { .. } => return Some(Phase::Halting(halt.drained(cx.now.mono))),
-            Step::Begin | Step::Drained => self.pre_stop(&halt, 0, &container.id, cx),
+            Step::Drain { .. } => return Some(Phase::Stopping(stop.drained(cx.now.mono))),
+            Step::Begin | Step::Drained => self.pre_stop(&stop, 0, &container.id, cx),
             Step::Again if !container.running => Step::Stopped,
-            Step::Again => self.order_stop(&halt, &container.id, cx),
-            Step::Echo { until } if container.running && cx.now.mono < until => return None,
-            Step::Echo { .. } => {
+            Step::Again => self.issue_stop(&stop, &container.id, cx),
+            Step::AwaitExitEvent { until } if container.running && cx.now.mono < until => {
+                return None;
+            }
+            Step::AwaitExitEvent { .. } => {
                 self.container.iter_mut().for_each(|container| container.running = false);
                 Step::Stopped
             }
-            Step::Stopped if matches!(halt.why, Why::Restart(_) | Why::End) => {
-                return Some(self.after_halt(halt, cx));
+            Step::Stopped if matches!(stop.after, AfterStop::Restart(_) | AfterStop::End) => {
+                return Some(self.after_stop(stop, cx));
             }
             Step::Stopped => Step::Remove {
-                op: cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::Remove {
+                op: cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Remove {
                     op,
                     container: container.id.clone(),
                 }),
@@ -164,24 +184,25 @@ impl Task {
             | Step::Remove { .. }
             | Step::Retry { .. } => return None,
         };
-        Some(Phase::Halting(Halt { step, ..halt }))
+        Some(Phase::Stopping(GracefulStop { step, ..stop }))
     }
 
-    /// The least and the most time between its retirement and its stop signal; `None` for none.
-    fn drain_times(&self, cx: &Cx<'_>) -> Option<(Duration, Duration)> {
+    /// The minimum and maximum time between retirement and the stop signal, or `None` to skip
+    /// draining.
+    fn drain_times(&self, cx: &Context<'_>) -> Option<(Duration, Duration)> {
         let most = self.service.drain_timeout.std();
         if self.has_moved(cx) && self.is_called_directly(cx) {
             Some((cx.settings.drain + DNS_TTL, most))
-        } else if self.keeps_service_off(cx) {
-            self.routed_ports().next().map(|_| (RECOUNT_SOON, most.min(LAST_REQUESTS)))
+        } else if self.drain_causes_downtime(cx) {
+            self.routed_ports().next().map(|_| (SHORT_DRAIN_MIN, most.min(SHORT_DRAIN_MAX)))
         } else {
-            (self.is_led_to() || self.serving_siblings(cx).next().is_some())
+            (self.is_exposed() || self.serving_siblings(cx).next().is_some())
                 .then_some((cx.settings.drain, most))
         }
     }
 
-    /// Returns whether nothing serves until it has stopped: every moment of draining is downtime.
-    fn keeps_service_off(&self, cx: &Cx<'_>) -> bool {
+    /// Returns true if nothing serves until it has stopped: every moment of draining is downtime.
+    fn drain_causes_downtime(&self, cx: &Context<'_>) -> bool {
         let mut slot = cx.state.instances_of(&self.id().replica);
         // A stop-first successor that is not staged is placed only after this one is gone.
         let is_followed = slot.any(|next| next.desired == Desired::Run)
@@ -190,22 +211,22 @@ impl Task {
         is_followed && self.serving_siblings(cx).next().is_none()
     }
 
-    /// Returns whether its service's name may have resolved to its container address.
-    fn is_called_directly(&self, cx: &Cx<'_>) -> bool {
+    /// Returns true if its service's name may have resolved to its container address.
+    fn is_called_directly(&self, cx: &Context<'_>) -> bool {
         let spec = &self.record.spec;
         let scopes = spec.scopes_of(&self.service);
         spec.services.values().any(|caller| spec.manages_routes(caller))
             || scopes.iter().all(|scope| cx.state.slot_address(&self.instance, scope).is_none())
     }
 
-    /// Returns whether its successor runs on another node.
-    fn has_moved(&self, cx: &Cx<'_>) -> bool {
+    /// Returns true if its successor runs on another node.
+    fn has_moved(&self, cx: &Context<'_>) -> bool {
         let mut slot = cx.state.instances_of(&self.id().replica);
         slot.any(|other| other.node != cx.host.node && other.status.state.is_ready())
     }
 
-    /// Whether requests come to it from outside its networks: by a route or a published port.
-    fn is_led_to(&self) -> bool {
+    /// Returns true if a route or a published port sends traffic to this instance.
+    fn is_exposed(&self) -> bool {
         self.routed_ports().next().is_some() || self.published_ports().next().is_some()
     }
 
@@ -219,15 +240,15 @@ impl Task {
         self.service.ports.iter().filter(is_open)
     }
 
-    fn count_connections(&self, limit: Mono, container: &str, cx: &mut Cx<'_>) -> Step {
+    fn count_connections(&self, limit: Mono, container: &str, cx: &mut Context<'_>) -> Step {
         let scopes = self.record.spec.scopes_of(&self.service);
         let gateways =
             scopes.iter().filter_map(|scope| Some(cx.state.block(scope, &cx.host.node)?.gateway()));
         let nodes = cx.state.nodes.values().filter_map(|node| node.mesh_address);
         let mut from: BTreeSet<_> = gateways.chain(nodes).collect();
         let (mut ports, mut outside) = (BTreeSet::new(), None);
-        if self.keeps_service_off(cx) {
-            // Clients of a database stay connected for ever, so only HTTP requests are waited for.
+        if self.drain_causes_downtime(cx) {
+            // Database clients stay connected indefinitely, so wait only for HTTP requests.
             ports.extend(self.routed_ports());
         } else {
             let slots =
@@ -235,7 +256,7 @@ impl Task {
             from.extend(slots.map(|slot| slot.address));
             outside = self.published_ports().next().map(|_| cx.state.ipam().pool);
         }
-        let op = cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::CountConnections {
+        let op = cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::CountConnections {
             op,
             container: container.to_owned(),
             ports,
@@ -245,28 +266,40 @@ impl Task {
         Step::Count { op, limit }
     }
 
-    /// Takes the number of connections that are left. What cannot be counted is not waited for.
-    pub(crate) fn counted(&mut self, op: OpId, result: &Result<u32, EngineFault>, cx: &mut Cx<'_>) {
-        let Phase::Halting(halt) = self.phase.clone() else { return };
-        let Step::Count { op: of, limit } = halt.step else { return };
+    /// Handles a connection count. A failed count ends the drain.
+    pub(crate) fn counted(
+        &mut self,
+        op: OpId,
+        result: &Result<u32, EngineFault>,
+        cx: &mut Context<'_>,
+    ) {
+        let Phase::Stopping(stop) = self.phase.clone() else { return };
+        let Step::Count { op: of, limit } = stop.step else { return };
         if of != op {
             return;
         }
         let now = cx.now.mono;
-        self.phase = Phase::Halting(match result {
-            Ok(0) | Err(_) => halt.drained(now),
-            Ok(_) => {
-                Halt { step: Step::Drain { until: now.plus(RECOUNT).min(limit), limit }, ..halt }
-            }
+        self.phase = Phase::Stopping(match result {
+            Ok(0) | Err(_) => stop.drained(now),
+            Ok(_) => GracefulStop {
+                step: Step::Drain { until: now.plus(COUNT_INTERVAL).min(limit), limit },
+                ..stop
+            },
         });
     }
 
-    /// The hook at `index`, or the stop when there is no such hook or no time left for it.
-    fn pre_stop(&self, halt: &Halt, index: usize, container: &str, cx: &mut Cx<'_>) -> Step {
-        let left = self.grace_left(halt, cx.now.mono);
+    /// Runs the hook at `index`. Stops the container if no hook or no grace time is left.
+    fn pre_stop(
+        &self,
+        stop: &GracefulStop,
+        index: usize,
+        container: &str,
+        cx: &mut Context<'_>,
+    ) -> Step {
+        let left = self.grace_left(stop, cx.now.mono);
         let hook = self.service.container.pre_stop.get(index).filter(|_| left.0 > 0);
-        let Some(hook) = hook else { return self.order_stop(halt, container, cx) };
-        let op = cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::Exec {
+        let Some(hook) = hook else { return self.issue_stop(stop, container, cx) };
+        let op = cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Exec {
             op,
             container: container.to_owned(),
             hook: hook.clone(),
@@ -275,9 +308,9 @@ impl Task {
         Step::Hook { op, index }
     }
 
-    fn order_stop(&self, halt: &Halt, container: &str, cx: &mut Cx<'_>) -> Step {
-        let grace = self.grace_left(halt, cx.now.mono);
-        let op = cx.orders.issue(Subject::Task(self.id().clone()), |op| Effect::Stop {
+    fn issue_stop(&self, stop: &GracefulStop, container: &str, cx: &mut Context<'_>) -> Step {
+        let grace = self.grace_left(stop, cx.now.mono);
+        let op = cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Stop {
             op,
             container: container.to_owned(),
             grace,
@@ -286,80 +319,82 @@ impl Task {
     }
 
     /// Hooks and the wait for the process share one grace period.
-    fn grace_left(&self, halt: &Halt, now: Mono) -> Millis {
+    fn grace_left(&self, stop: &GracefulStop, now: Mono) -> Millis {
         let grace = self.service.container.stop_grace_period.std();
-        let left = grace.saturating_sub(now.since(halt.began));
+        let left = grace.saturating_sub(now.since(stop.began));
         Millis(u64::try_from(left.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Takes the outcome of a `pre_stop` hook. One that fails does not keep the container.
+    /// Handles the result of a `pre_stop` hook. A failed hook does not prevent the stop.
     pub(crate) fn pre_stop_executed(
         &mut self,
-        halt: Halt,
+        stop: GracefulStop,
         op: OpId,
         _result: &Result<ExecOutcome, EngineFault>,
-        cx: &mut Cx<'_>,
+        cx: &mut Context<'_>,
     ) {
-        let Step::Hook { op: of, index } = halt.step else { return };
+        let Step::Hook { op: of, index } = stop.step else { return };
         if of != op {
             return;
         }
         let step = match &self.container {
             Some(container) if container.running => {
                 let id = container.id.clone();
-                self.pre_stop(&halt, index + 1, &id, cx)
+                self.pre_stop(&stop, index + 1, &id, cx)
             }
             _ => Step::Stopped,
         };
-        self.phase = Phase::Halting(Halt { step, ..halt });
+        self.phase = Phase::Stopping(GracefulStop { step, ..stop });
     }
 
-    /// Takes the outcome of a stop or a removal.
-    pub(crate) fn halt_finished(
+    /// Handles the result of a stop or a removal.
+    pub(crate) fn stop_finished(
         &mut self,
-        halt: Halt,
+        stop: GracefulStop,
         op: OpId,
         result: Result<(), EngineFault>,
-        cx: &mut Cx<'_>,
+        cx: &mut Context<'_>,
     ) {
-        let step = match (halt.step, result) {
+        let step = match (stop.step, result) {
             (Step::Stop { op: of }, Ok(())) if of == op => {
-                self.tries.makes.reset();
-                match halt.why {
-                    Why::Restart(_) => Step::Echo { until: cx.now.mono.plus(ECHO) },
-                    Why::Recreate | Why::End | Why::Retire => {
+                self.retries.engine_backoff.reset();
+                match stop.after {
+                    AfterStop::Restart(_) => {
+                        Step::AwaitExitEvent { until: cx.now.mono.plus(EXIT_EVENT_TIMEOUT) }
+                    }
+                    AfterStop::Recreate | AfterStop::End | AfterStop::Retire => {
                         self.container.iter_mut().for_each(|container| container.running = false);
                         Step::Stopped
                     }
                 }
             }
             (Step::Remove { op: of }, Ok(())) if of == op => {
-                self.bury();
-                self.tries.makes.reset();
+                self.forget_container();
+                self.retries.engine_backoff.reset();
                 Step::Stopped
             }
             (Step::Stop { op: of } | Step::Remove { op: of }, Err(_)) if of == op => {
-                // A refused removal may mean that the process runs after all.
-                if matches!(halt.step, Step::Remove { .. }) {
+                // A failed removal may mean that the process is still running.
+                if matches!(stop.step, Step::Remove { .. }) {
                     self.container.iter_mut().for_each(|container| container.running = true);
                 }
-                Step::Retry { until: self.tries.retry_at(cx.now.mono, None) }
+                Step::Retry { until: self.retries.retry_at(cx.now.mono, None) }
             }
             _ => return,
         };
-        self.phase = Phase::Halting(Halt { step, ..halt });
+        self.phase = Phase::Stopping(GracefulStop { step, ..stop });
     }
 
-    /// Where a finished halt leads.
-    fn after_halt(&mut self, halt: Halt, cx: &mut Cx<'_>) -> Phase {
-        match halt.why {
-            Why::Retire => Phase::Gone,
-            Why::End => Phase::Ended { completed: false },
-            Why::Recreate => Phase::Idle,
-            Why::Restart(wait) if wait.is_zero() => self.again(),
-            Why::Restart(wait) => {
-                let until = halt.began.plus(wait);
-                if until <= cx.now.mono { self.again() } else { Phase::Backoff { until } }
+    /// Returns the phase that follows a completed stop.
+    fn after_stop(&mut self, stop: GracefulStop, cx: &mut Context<'_>) -> Phase {
+        match stop.after {
+            AfterStop::Retire => Phase::Gone,
+            AfterStop::End => Phase::Ended { completed: false },
+            AfterStop::Recreate => Phase::Idle,
+            AfterStop::Restart(wait) if wait.is_zero() => self.start_again(),
+            AfterStop::Restart(wait) => {
+                let until = stop.began.plus(wait);
+                if until <= cx.now.mono { self.start_again() } else { Phase::Backoff { until } }
             }
         }
     }

@@ -1,14 +1,14 @@
-//! Whether a running container is ready and well: Docker's healthcheck and native probes.
+//! Readiness and liveness of a running container, from Docker's healthcheck and native probes.
 
-use crate::listening::Listening;
-use crate::orders::{Orders, Subject};
+use crate::operations::{Operations, Subject};
+use crate::port_readiness::Listening;
 use crate::{Effect, Health};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec, default_start_limit};
 use jaco_model::{ErrorCode, Fault, InstanceId, Millis};
 use std::time::Duration;
 
-/// Docker's own values where a healthcheck does not say.
+/// Docker's healthcheck defaults.
 const DOCKER_INTERVAL: Millis = Millis::secs(30);
 const DOCKER_RETRIES: u32 = 3;
 
@@ -18,49 +18,50 @@ pub(crate) struct Checks {
     health: Health,
     output: String,
     streak: u32,
-    probes: Vec<Run>,
+    probes: Vec<ProbeState>,
     pub(crate) listening: Listening,
-    /// Docker's healthcheck, if its first result is a long way off.
+    /// Docker's healthcheck as a probe, if the engine would take long to run it for the first time.
     pub(crate) healthcheck: Option<Probe>,
-    /// The time that Docker's healthcheck needs, the image's part included.
+    /// Time that Docker's healthcheck needs to pass, including settings from the image.
     pub(crate) limit: Millis,
     /// The start limit has passed, and the process was left running.
     pub(crate) is_overdue: bool,
-    /// The node's own runs of it, until the first one passes.
-    early: Option<Run>,
-    /// The healthcheck is known to pass, although the engine has not said so yet.
+    /// Runs `healthcheck` ahead of the engine until it passes once.
+    early: Option<ProbeState>,
+    /// The healthcheck has passed, although the engine has not reported that yet.
     passed_early: bool,
 }
 
-/// What all checks say together.
+/// The combined result of all checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// There is no check; open ports and time tell.
+pub(crate) enum HealthStatus {
+    /// There is no check. Readiness depends on open ports and elapsed time.
     Unchecked,
     /// Some check has not decided yet.
     Undecided,
     /// All pass.
-    Well,
+    Healthy,
     /// At least one fails.
-    Sick,
+    Unhealthy,
 }
 
-/// One probe under way.
+/// Schedule and results of one probe.
 #[derive(Clone, Debug)]
-struct Run {
+struct ProbeState {
     probe: Probe,
+    /// True for a liveness probe, whose failure restarts the container.
     restarts: bool,
     op: Option<OpId>,
     next_at: Mono,
     passes: u32,
     failures: u32,
     verdict: Option<bool>,
-    said: String,
+    last_error: String,
 }
 
-impl Run {
-    fn new(probe: Probe, next_at: Mono) -> Run {
-        Run {
+impl ProbeState {
+    fn new(probe: Probe, next_at: Mono) -> ProbeState {
+        ProbeState {
             probe,
             restarts: false,
             op: None,
@@ -68,23 +69,24 @@ impl Run {
             passes: 0,
             failures: 0,
             verdict: None,
-            said: String::new(),
+            last_error: String::new(),
         }
     }
 }
 
 impl Checks {
-    /// The checks of a process that started at `started`. `known` is what is known of it from
-    /// before: the probes then only look for a change.
+    /// Creates the checks for a process that started at `started`. `known` is the last reported
+    /// health of an adopted container, which the probes start from.
     pub(crate) fn start(service: &ServiceSpec, started: Mono, known: Option<bool>) -> Checks {
-        let run = |probe: &Probe, restarts| Run {
+        let run = |probe: &Probe, restarts| ProbeState {
             restarts,
             failures: if known == Some(false) { probe.failure_threshold } else { 0 },
             verdict: known,
-            ..Run::new(probe.clone(), started.plus(probe.start_interval.std()))
+            ..ProbeState::new(probe.clone(), started.plus(probe.start_interval.std()))
         };
         let mut probes = Vec::new();
         if let Some(spec) = &service.probe {
+            // Identical probes run once and serve both purposes.
             let same = spec.readiness == spec.liveness;
             probes.extend(spec.readiness.iter().map(|probe| run(probe, same)));
             probes.extend(spec.liveness.iter().filter(|_| !same).map(|probe| run(probe, true)));
@@ -97,78 +99,84 @@ impl Checks {
         }
     }
 
-    /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends it.
+    /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends
+    /// it.
     pub(crate) fn start_limit(&self, service: &ServiceSpec) -> Millis {
         let default =
             default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
         if service.start_limit == default { default.max(self.limit) } else { service.start_limit }
     }
 
-    /// Returns whether readiness depends on the container's open ports.
+    /// Returns true if readiness depends on the container's open ports.
     pub(crate) fn needs_ports(&self) -> bool {
-        self.verdict() == Verdict::Unchecked || (self.awaits_engine() && self.healthcheck.is_some())
+        self.verdict() == HealthStatus::Unchecked
+            || (self.awaits_engine() && self.healthcheck.is_some())
     }
 
-    /// Begins to run the healthcheck ahead of the engine, once the container listens. Not before: while
-    /// PostgreSQL and MySQL initialise, a temporary server on a unix socket passes the usual checks.
+    /// Begins to run the healthcheck ahead of the engine, once the container listens. Not before:
+    /// while PostgreSQL and MySQL initialise, a temporary server on a unix socket passes the usual
+    /// checks.
     pub(crate) fn begin_early_check(&mut self, now: Mono) {
         if self.awaits_engine() && self.early.is_none() {
-            self.early = self.healthcheck.clone().map(|probe| Run::new(probe, now));
+            self.early = self.healthcheck.clone().map(|probe| ProbeState::new(probe, now));
         }
     }
 
-    /// Returns whether Docker's healthcheck has no result yet.
+    /// Returns true if Docker's healthcheck has no result yet.
     pub(crate) fn awaits_engine(&self) -> bool {
         self.health == Health::Starting && !(self.passed_early && self.healthcheck.is_some())
     }
 
-    /// Takes what Docker's healthcheck says, with its last words if they are known.
-    pub(crate) fn hear(&mut self, health: Health, words: Option<(&str, u32)>) {
+    /// Records Docker's health status and, if available, the check's output and failing streak.
+    pub(crate) fn set_docker_health(&mut self, health: Health, details: Option<(&str, u32)>) {
         self.health = health;
         self.early.take_if(|_| health != Health::Starting);
-        if let Some((output, streak)) = words {
+        if let Some((output, streak)) = details {
             self.output = output.to_owned();
             self.streak = streak;
         }
     }
 
-    /// What all checks say together.
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> HealthStatus {
         if self.health == Health::Unhealthy || self.probes.iter().any(|p| p.verdict == Some(false))
         {
-            return Verdict::Sick;
+            return HealthStatus::Unhealthy;
         }
         if self.health == Health::None && self.probes.is_empty() {
-            return Verdict::Unchecked;
+            return HealthStatus::Unchecked;
         }
         let decided = self.probes.iter().all(|p| p.verdict == Some(true));
-        if decided && !self.awaits_engine() { Verdict::Well } else { Verdict::Undecided }
+        if decided && !self.awaits_engine() {
+            HealthStatus::Healthy
+        } else {
+            HealthStatus::Undecided
+        }
     }
 
-    /// When a replica that is sick since `since` is to be restarted, as far as can be said now:
-    /// after `patience`, and not before as many further failures as made it sick. `None` while
-    /// only readiness fails, which closes the door but restarts nothing.
+    /// Returns when to restart a replica that became unhealthy at `since`: after `unhealthy_grace`,
+    /// and only once it has failed twice as often as its threshold. Returns `None` if only the
+    /// readiness probe fails, which stops traffic but causes no restart.
     pub(crate) fn restart_at(
         &self,
         service: &ServiceSpec,
         since: Mono,
-        patience: Duration,
+        unhealthy_grace: Duration,
     ) -> Option<Mono> {
         if self.health == Health::Unhealthy {
-            return Some(since.plus(patience.max(docker_span(service))));
+            return Some(since.plus(unhealthy_grace.max(docker_failure_time(service))));
         }
-        let failing = |run: &&Run| run.restarts && run.verdict == Some(false);
+        let failing = |run: &&ProbeState| run.restarts && run.verdict == Some(false);
         let run = self.probes.iter().find(failing)?;
         let enough = run.failures >= run.probe.failure_threshold.saturating_mul(2);
-        enough.then(|| since.plus(patience))
+        enough.then(|| since.plus(unhealthy_grace))
     }
 
-    /// Asks every probe that is due.
+    /// Starts every probe that is due.
     pub(crate) fn drive(
         &mut self,
         now: Mono,
         ready: bool,
-        orders: &mut Orders,
+        ops: &mut Operations,
         at: (&InstanceId, &str, &str),
     ) {
         let (id, container, address) = at;
@@ -178,7 +186,7 @@ impl Checks {
             }
             let wait = if ready { run.probe.interval } else { run.probe.start_interval };
             run.next_at = now.plus(wait.std().max(Duration::from_millis(100)));
-            run.op = Some(orders.issue(Subject::Task(id.clone()), |op| Effect::Probe {
+            run.op = Some(ops.issue(Subject::Task(id.clone()), |op| Effect::Probe {
                 op,
                 address: address.to_owned(),
                 check: run.probe.check.clone(),
@@ -188,7 +196,7 @@ impl Checks {
         }
     }
 
-    /// When the next probe is due.
+    /// The time of the next probe or port poll.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let runs = self.probes.iter().chain(&self.early).filter(|run| run.op.is_none());
         runs.map(|run| run.next_at)
@@ -196,7 +204,7 @@ impl Checks {
             .min()
     }
 
-    /// Takes the outcome of a probe. `false` when it belongs to none of these.
+    /// Records a probe result. Returns false if `op` is not one of these probes.
     pub(crate) fn probed(&mut self, op: OpId, result: Result<(), String>) -> bool {
         if self.early.take_if(|run| run.op == Some(op) && result.is_ok()).is_some() {
             self.passed_early = true;
@@ -216,8 +224,8 @@ impl Checks {
                     run.verdict = Some(true);
                 }
             }
-            Err(said) => {
-                run.said = said;
+            Err(last_error) => {
+                run.last_error = last_error;
                 run.passes = 0;
                 // Before the first success only the start limit ends the wait.
                 run.failures = run.failures.saturating_add(1);
@@ -229,22 +237,22 @@ impl Checks {
         true
     }
 
-    /// Whether it is Docker's own healthcheck that fails.
-    pub(crate) fn is_dockers(&self) -> bool {
+    /// Returns true if Docker's healthcheck fails.
+    pub(crate) fn is_docker_unhealthy(&self) -> bool {
         self.health == Health::Unhealthy
     }
 
-    /// The last words of a check that does not pass.
+    /// The last output of a check that does not pass.
     pub(crate) fn output(&self) -> &str {
         let failing = self.probes.iter().find(|run| run.verdict != Some(true));
         match failing {
-            Some(run) if self.health != Health::Unhealthy => &run.said,
+            Some(run) if self.health != Health::Unhealthy => &run.last_error,
             _ => &self.output,
         }
     }
 
-    /// Why a replica is degraded. The count is that of the moment, so that a replica which goes
-    /// on failing is not reported again and again.
+    /// The fault of a degraded replica. The failing streak is the one at the transition, so that
+    /// further failures cause no further reports.
     pub(crate) fn fault(&self) -> Fault {
         let failing = self.probes.iter().find(|run| run.verdict == Some(false));
         let streak = match failing {
@@ -257,8 +265,8 @@ impl Checks {
     }
 }
 
-/// How long Docker's healthcheck takes to fail as often as made it unhealthy.
-fn docker_span(service: &ServiceSpec) -> Duration {
+/// Time that Docker's healthcheck takes to fail `retries` times.
+fn docker_failure_time(service: &ServiceSpec) -> Duration {
     let check = service.container.healthcheck.as_ref();
     let check = check.filter(|check| check.test != HealthcheckTest::Disabled);
     let interval = check.and_then(|check| check.interval).unwrap_or(DOCKER_INTERVAL);

@@ -1,4 +1,4 @@
-//! Everything that can happen to the runtime core.
+//! Inputs of the runtime core, and the data that the engine reports.
 
 use crate::{Condition, ContainerPlan};
 use jaco_kit_core::OpId;
@@ -10,20 +10,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// Facts and outcomes from outside.
+/// An external event, or the result of the operation `op`.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The replicated state has moved on.
     StateChanged(Arc<State>),
-    /// Whether the states that follow may be older than what was acknowledged. Then nothing is
-    /// removed for being unknown to them.
+    /// True if the following states may lack acknowledged writes. While it is set, nothing is
+    /// removed for being absent from the state.
+    //~ StateMayBeStale
     Doubted(bool),
-    /// Whether the node's packet filter stands between deployments. While it does not, no
-    /// container is made or started; those that run stay.
+    /// Status of the firewall that isolates deployments. On an error no container is created or
+    /// started, but running containers are kept.
     Isolation(Result<(), Fault>),
-    /// Largest packet, in bytes, of the bridges that are made from now on.
+    /// MTU of new bridges, in bytes.
     Mtu(u16),
-    /// A condition of the node holds, or is over.
+    /// Sets or clears a condition of the node.
     Condition(Condition, bool),
     /// The file system of the engine's images and containers was measured.
     DiskSampled {
@@ -32,104 +32,89 @@ pub enum Input {
         /// Bytes that can still be written.
         available: u64,
     },
-    /// This node's part of the mesh, for what it says about itself.
+    /// This node's mesh configuration, for the node report.
     Mesh(MeshFacts),
-    /// The endpoints of this node's tunnel and the other addresses of its host, likewise.
+    /// This node's WireGuard endpoints and its other host addresses, for the node report.
+    //~ HostAddresses
     Located(Vec<SocketAddr>, Vec<Ipv4Addr>),
-    /// A proposal of this core was applied, refused, or its fate is unknown.
+    /// A proposal was applied or rejected, or its result is unknown.
     Proposed {
-        /// Which one.
         op: OpId,
-        /// Whether it was applied.
         result: Result<(), Fault>,
     },
     /// Outcome of [`crate::Effect::RenewLease`].
     LeaseRenewed {
-        /// The order.
         op: OpId,
-        /// The last `StateChanged` holds everything that was committed before the order.
+        /// The last `StateChanged` includes everything committed before the renewal began.
         is_current: bool,
     },
-    /// The engine answers (again): everything known of its containers is stale.
+    /// The engine is connected. All earlier observations are stale.
     EngineUp(EngineFacts),
-    /// The engine does not answer, or its event stream broke.
+    /// The engine does not respond, or its event stream broke.
     EngineDown {
-        /// Why, for people.
         reason: String,
     },
-    /// The engine says that something happened to a container of ours.
+    /// An engine event about one of this cluster's containers.
     Event {
         /// The engine's id of the container.
         container: String,
-        /// What happened.
         event: EngineEvent,
     },
     /// Outcome of [`crate::Effect::Observe`].
     Observed {
-        /// Which order.
         op: OpId,
         /// All containers, networks and volumes of this cluster.
         result: Result<Observation, EngineFault>,
     },
     /// Outcome of [`crate::Effect::Pull`].
     Pulled {
-        /// Which order.
         op: OpId,
-        /// Whether the image is present now.
         result: Result<(), PullFault>,
     },
     /// Outcome of [`crate::Effect::Create`].
     Created {
-        /// Which order.
         op: OpId,
         /// The engine's id of the container, and the names of its replica's anonymous volumes.
         result: Result<(String, Vec<String>), EngineFault>,
     },
     /// Outcome of [`crate::Effect::Inspect`].
     Inspected {
-        /// Which order.
         op: OpId,
-        /// What the engine says; `None` when the container is gone.
+        /// `None` if the container does not exist.
         result: Result<Option<ContainerFacts>, EngineFault>,
     },
     /// Outcome of [`crate::Effect::Exec`].
     Executed {
-        /// Which order.
         op: OpId,
-        /// How the command ended.
         result: Result<ExecOutcome, EngineFault>,
     },
     /// Outcome of [`crate::Effect::CountConnections`].
     Counted {
-        /// Which order.
         op: OpId,
         /// Established connections.
         result: Result<u32, EngineFault>,
     },
     /// Outcome of [`crate::Effect::ListPorts`].
     PortsListed {
-        /// The order.
         op: OpId,
         /// The open ports.
         result: Result<BTreeSet<u16>, EngineFault>,
     },
     /// Outcome of [`crate::Effect::Probe`].
     Probed {
-        /// Which order.
         op: OpId,
-        /// `Err` says what was wrong, for people.
+        /// The error is a message for users.
         result: Result<(), String>,
     },
-    /// Outcome of every other order.
+    /// Outcome of any other operation.
     Finished {
-        /// Which order.
         op: OpId,
-        /// Whether it was carried out. Removing or stopping what is gone already is `Ok`.
+        /// Stopping or removing something that no longer exists is `Ok`.
         result: Result<(), EngineFault>,
     },
 }
 
-/// What happened to a container.
+/// A container event from the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EngineEvent {
     /// Its process started.
@@ -139,17 +124,17 @@ pub enum EngineEvent {
         /// Exit code; 128 + n for signal n.
         exit_code: i64,
     },
-    /// The kernel killed a process of it for want of memory.
+    /// The OOM killer killed one of its processes.
     OutOfMemory,
     /// The engine sent its process a signal, as it does when it shuts down.
     Signalled,
-    /// Its healthcheck changed its mind.
+    /// Its health status changed.
     Health(Health),
     /// It was removed.
     Destroyed,
 }
 
-/// What Docker's healthcheck says.
+/// The status of Docker's healthcheck.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Health {
     /// No healthcheck is configured.
@@ -163,7 +148,7 @@ pub enum Health {
     Unhealthy,
 }
 
-/// What the engine says about itself and its host.
+/// The engine's version and the capabilities of its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineFacts {
     /// Engine version, such as `20.10.24`.
@@ -172,82 +157,70 @@ pub struct EngineFacts {
     pub api: String,
     /// Operating system and architecture.
     pub platform: Platform,
-    /// What the host has.
     pub capacity: Capacity,
-    /// Volume drivers.
     pub volume_drivers: Vec<String>,
     /// OCI runtimes.
     pub runtimes: Vec<String>,
 }
 
-/// Everything of this cluster that the engine has.
+/// A listing of this cluster's containers, networks and volumes in the engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observation {
     /// Containers, running or not.
     pub containers: Vec<ContainerFacts>,
-    /// Networks.
     pub networks: Vec<ObservedNetwork>,
-    /// Volumes.
     pub volumes: Vec<ObservedVolume>,
 }
 
-/// A network with our labels.
+/// A network with this cluster's label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedNetwork {
     /// The engine's name.
     pub name: String,
-    /// Labels.
     pub labels: BTreeMap<String, String>,
     /// Its subnet, as the engine writes it; empty when it has none or several.
     pub subnet: String,
 }
 
-/// A volume with our labels.
+/// A volume with this cluster's label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedVolume {
     /// The engine's name.
     pub name: String,
-    /// Driver.
     pub driver: String,
-    /// Labels.
     pub labels: BTreeMap<String, String>,
 }
 
-/// What the engine says about one container.
+/// The result of inspecting a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerFacts {
     /// The engine's id.
     pub id: String,
     /// Replica and generation from its labels; `None` when they do not parse.
     pub instance: Option<InstanceId>,
-    /// The hash of what it runs, from its label.
+    /// The value of [`crate::Label::SpecHash`].
     pub spec_hash: String,
-    /// Whether its process runs.
     pub running: bool,
-    /// Whether it mounts anonymous volumes of its replica.
+    /// The container mounts anonymous volumes of its replica.
     pub has_anonymous_volumes: bool,
-    /// Whether it was created but never started.
     pub never_started: bool,
-    /// Code of the last end.
+    /// Exit code of the last run.
     pub exit_code: Option<i64>,
-    /// Whether the kernel killed it for want of memory.
     pub oom_killed: bool,
-    /// What its healthcheck says.
     pub health: Health,
     /// Its healthcheck as a probe, if the engine runs it less often than once a second.
     pub slow_healthcheck: Option<Probe>,
-
     /// The time in which its healthcheck must pass once; zero without one.
     pub healthcheck_limit: jaco_model::Millis,
     /// The last output of its healthcheck, at most 512 bytes.
     pub health_output: String,
     /// Failures of its healthcheck in a row.
     pub failing_streak: u32,
-    /// When its process started, milliseconds since the Unix epoch.
+    /// Start of the process, in milliseconds since the Unix epoch.
     pub started_at_ms: Option<u64>,
     /// Address by the engine's network name, while it runs.
     pub addresses: BTreeMap<String, String>,
-    /// Address that it was made with, by the engine's network name: it has it in every run.
+    /// Static address by the engine's network name, set at creation and kept across restarts.
     pub fixed_addresses: BTreeMap<String, String>,
 }
 
@@ -258,8 +231,8 @@ impl ContainerFacts {
         all.filter_map(|address| address.parse().ok()).collect()
     }
 
-    /// Whether no network has it at another address than the plan's: one that was not made for this
-    /// plan may have the same name and labels.
+    /// Returns true if no static address differs from the plan. A container created for an earlier
+    /// plan can have the same name and labels but other addresses.
     pub fn has_addresses_of(&self, plan: &ContainerPlan) -> bool {
         plan.endpoints.iter().all(|endpoint| {
             let fixed = self.fixed_addresses.get(&endpoint.network);
@@ -268,20 +241,21 @@ impl ContainerFacts {
     }
 }
 
-/// The engine refused or did not answer.
+/// An engine request failed or timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineFault {
-    /// What was asked, such as `create`.
+    /// The failed operation, such as `create`.
     pub op: &'static str,
-    /// The engine's words, without secrets.
+    /// The engine's error message, without secrets.
     pub reason: String,
-    /// Whether trying again may help: `false` for a request the engine will always refuse.
+    /// False if the engine will always reject this request.
     pub retry: bool,
 }
 
 impl EngineFault {
-    /// Whether somebody else has an address that was asked for (moby: `ipamapi.ErrIPAlreadyAllocated`).
+    /// Returns true if a requested IP address is taken (moby: `ipamapi.ErrIPAlreadyAllocated`).
     pub(crate) fn is_address_conflict(&self) -> bool {
+        // A port conflict has the same text, but also mentions `bind`.
         self.reason.to_ascii_lowercase().contains("address already in use")
             && !self.reason.contains("bind")
     }
@@ -290,22 +264,20 @@ impl EngineFault {
 /// A pull failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullFault {
-    /// Which kind of failure.
     pub reason: PullReason,
-    /// The registry's or engine's words.
+    /// The error message of the registry or the engine.
     pub message: String,
-    /// How long the registry asked to wait, in milliseconds.
+    /// The registry's `Retry-After`, in milliseconds.
     pub retry_after_ms: Option<u64>,
 }
 
 impl PullFault {
-    /// A fault without a wait that the registry asked for.
     pub fn new(reason: PullReason, message: impl Into<String>) -> PullFault {
         PullFault { reason, message: message.into(), retry_after_ms: None }
     }
 }
 
-/// Why a pull failed; the words of `image_pull_failed`.
+/// The cause of an `image_pull_failed` error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullReason {
     /// Credentials are missing or wrong.
@@ -323,7 +295,7 @@ pub enum PullReason {
 }
 
 impl PullReason {
-    /// The word in `details.reason`.
+    /// The value of `details.reason`.
     pub const fn as_str(self) -> &'static str {
         match self {
             PullReason::Auth => "auth",
@@ -335,16 +307,15 @@ impl PullReason {
         }
     }
 
-    /// Whether the same pull may work later without anybody changing anything.
+    /// Returns true if retrying the same pull is not expected to help.
     pub const fn is_final(self) -> bool {
         matches!(self, PullReason::Auth | PullReason::NotFound | PullReason::NoPlatform)
     }
 }
 
-/// How a command inside a container ended.
+/// The result of a command run inside a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecOutcome {
-    /// Exit code.
     pub exit_code: i64,
     /// The last output, at most 512 bytes.
     pub output: String,

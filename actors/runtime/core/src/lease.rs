@@ -4,7 +4,7 @@
 //! expires. A node without such replicas renews nothing.
 
 use crate::Effect;
-use crate::orders::{Orders, Subject};
+use crate::operations::{Operations, Subject};
 use crate::task::Task;
 use jaco_kit_core::Mono;
 use jaco_model::{InstanceId, lease};
@@ -24,9 +24,9 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Orders a renewal when one is due. It does not wait for the last one, which may hang on a
-    /// leader that is gone.
-    pub(crate) fn renew(&mut self, now: Mono, is_needed: bool, orders: &mut Orders) {
+    /// Starts a renewal when one is due. It does not wait for the previous renewal, which may hang
+    /// on a leader that is gone.
+    pub(crate) fn renew(&mut self, now: Mono, is_needed: bool, ops: &mut Operations) {
         if !is_needed {
             *self = Lease::default();
             return;
@@ -34,22 +34,22 @@ impl Lease {
         self.needed_since.get_or_insert(now);
         if now >= self.renew_at {
             self.renew_at = now.plus(RENEW_EVERY);
-            orders.issue(Subject::Lease(now), |op| Effect::RenewLease { op });
+            ops.issue(Subject::Lease(now), |op| Effect::RenewLease { op });
         }
     }
 
-    /// Notes the success of the renewal that began at `asked`.
-    pub(crate) fn confirm(&mut self, asked: Mono) {
-        self.renewed = self.renewed.max(Some(asked));
+    /// Records a successful renewal. The lease counts from `requested_at`, not from the response.
+    pub(crate) fn confirm(&mut self, requested_at: Mono) {
+        self.renewed = self.renewed.max(Some(requested_at));
     }
 
-    /// Returns whether a replica with this term may start.
+    /// Returns true if a replica with this term may start.
     pub(crate) fn is_valid(self, now: Mono, term: Duration) -> bool {
         self.renewed.is_some_and(|renewed| now < renewed.plus(term))
     }
 
-    /// Returns whether a replica with this term must stop. A restarted daemon has one term for its
-    /// first renewal; meanwhile the watchdog keeps the deadlines of the daemon before.
+    /// Returns true if a replica with this term must stop. A restarted daemon has one term for its
+    /// first renewal; meanwhile the watchdog enforces the previous daemon's deadlines.
     pub(crate) fn has_expired(self, now: Mono, term: Duration) -> bool {
         self.renewed.or(self.needed_since).is_some_and(|since| now >= since.plus(term))
     }
@@ -59,8 +59,8 @@ impl Lease {
         self.needed_since.map(|_| self.renew_at)
     }
 
-    /// The containers that the watchdog kills, each with its deadline. `None` before the first
-    /// renewal: the list of the daemon before stays in force.
+    /// The containers that the watchdog kills, each with its deadline. Returns `None` before the
+    /// first renewal, so that the previous daemon's list stays in force.
     pub(crate) fn kill_list(
         self,
         tasks: &BTreeMap<InstanceId, Task>,
@@ -75,11 +75,12 @@ impl Lease {
 }
 
 impl Task {
-    /// Takes over the policies of the current revision: they change without a new container.
-    pub(crate) fn follow_lease(&mut self, state: &State, lease: Lease) {
+    /// Applies the lease policies of the current revision, which change without a new container.
+    pub(crate) fn update_lease_policy(&mut self, state: &State, lease: Lease) {
         let (is_needed, is_reported) =
             (state.needs_lease(&self.instance), self.instance.status.leased);
-        // The leader relies on the report, so the watchdog comes first and goes last.
+        // The leader relies on `leased`, so the watchdog is armed before it is reported and
+        // disarmed only after it is withdrawn.
         self.leased = is_needed && (is_reported || lease.renewed.is_some());
         let specs = state.current_specs_of(&self.instance);
         let partition =

@@ -1,39 +1,41 @@
 //! Replica state machines of one node.
 //!
-//! Decides what the node's engine must do so that its containers match the replicated state:
-//! when to pull, create, start, probe, restart, stop and remove, how long to wait between
-//! attempts, and what to report. It deliberately speaks no Docker: orders leave as [`Effect`]s
-//! and come back as [`Input`]s.
+//! Decides what the node's engine must do so that its containers match the replicated state: when
+//! to pull, create, start, probe, restart, stop and remove, how long to back off, and what to
+//! report. It does not call Docker: operations leave as [`Effect`]s, and their results return as
+//! [`Input`]s.
+//!
+//! The phases of an instance are documented in `task.rs`. The tests are in `tests/runtime`.
 
 #![forbid(unsafe_code)]
 
-mod address;
+mod address_allocator;
 mod adopt;
-mod advance;
-mod brake;
 mod bridge;
-mod checks;
 mod core;
 mod effect;
-mod halt;
+mod engine_events;
+mod garbage_collect;
+mod graceful_stop;
+mod health;
 mod input;
+mod labels;
 mod launch;
 mod lease;
-mod listening;
-mod node;
-mod orders;
+mod lifecycle;
+mod networks_volumes;
+mod node_status;
+mod operations;
 mod orphans;
-mod outcome;
-mod peers;
 mod plan;
+mod port_readiness;
 mod report;
-mod resolver;
-mod resources;
-mod restart;
+mod resolv_conf;
+mod restart_budget;
+mod restart_policy;
 mod settings;
-mod sweep;
+mod shared_namespaces;
 mod task;
-
 mod template;
 
 pub use crate::core::RuntimeCore;
@@ -44,6 +46,7 @@ pub use input::{
     ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input, Observation,
     ObservedNetwork, ObservedVolume, PullFault, PullReason,
 };
-pub use node::Condition;
-pub use resolver::inherit_search;
+pub use labels::Label;
+pub use node_status::Condition;
+pub use resolv_conf::inherit_search;
 pub use settings::{Host, Settings};

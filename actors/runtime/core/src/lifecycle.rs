@@ -1,14 +1,14 @@
-//! What an instance does next by itself: one small function for each phase.
+//! Advances an instance through its lifecycle, with one function per [`Phase`].
 
-use crate::address::Addresses;
-use crate::bridge::Terms;
-use crate::checks::Verdict;
-use crate::halt::{Halt, Why};
+use crate::address_allocator::AddressAllocator;
+use crate::bridge::BridgeConfig;
+use crate::graceful_stop::{AfterStop, GracefulStop};
+use crate::health::HealthStatus;
 use crate::lease::Lease;
-use crate::orders::{Orders, Subject};
-use crate::peers::{Lodging, Peers};
-use crate::resources::Resources;
-use crate::restart::Sequel;
+use crate::networks_volumes::Resources;
+use crate::operations::{Operations, Subject};
+use crate::restart_policy::RestartDecision;
+use crate::shared_namespaces::{HostStatus, NamespaceHosts};
 use crate::task::{Phase, Task};
 use crate::{Effect, EngineFault, Host, PullFault, PullReason, Settings};
 use jaco_kit_core::{Mono, Now, OpId};
@@ -18,39 +18,39 @@ use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Wait before a container is asked about again after the engine refused.
-const INSPECT_AGAIN: Duration = Duration::from_secs(1);
+/// Delay before a failed inspection is retried.
+const INSPECT_RETRY: Duration = Duration::from_secs(1);
 
-/// What a task may see and use while it takes a step.
+/// The parts of the core that a task can use during a step.
 #[derive(Debug)]
-pub(crate) struct Cx<'a> {
+pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) host: &'a Host,
     pub(crate) settings: &'a Settings,
     pub(crate) state: &'a State,
-    pub(crate) peers: &'a Peers,
-    pub(crate) orders: &'a mut Orders,
+    pub(crate) namespaces: &'a NamespaceHosts,
+    pub(crate) ops: &'a mut Operations,
     pub(crate) resources: &'a mut Resources,
-    pub(crate) addresses: &'a mut Addresses,
-    /// What new networks have in common.
-    pub(crate) terms: &'a Terms,
-    /// Engine names of networks in which processes run, or may.
+    pub(crate) addresses: &'a mut AddressAllocator,
+    pub(crate) bridge_config: &'a BridgeConfig,
+    /// Engine names of the networks that may have running containers.
     pub(crate) attached: &'a BTreeSet<String>,
-    /// Why no container may be made or started.
-    pub(crate) closed: Option<&'a Fault>,
+    /// Set while the firewall is not ready. No container is created or started until it is.
+    pub(crate) isolation_fault: Option<&'a Fault>,
     pub(crate) lease: Lease,
     /// The instances of this node that run, or are meant to.
     pub(crate) active: &'a BTreeSet<InstanceId>,
-    /// Names that containers without an owner still hold.
-    pub(crate) taken: &'a BTreeSet<InstanceId>,
-    /// How many replicas of a service may still be restarted for bad health; no entry, no limit.
-    pub(crate) brakes: &'a mut BTreeMap<ServiceKey, usize>,
+    /// Container names that orphans still hold.
+    pub(crate) orphan_names: &'a BTreeSet<InstanceId>,
+    /// Remaining health restarts per service. A service without an entry has no limit.
+    pub(crate) restart_budgets: &'a mut BTreeMap<ServiceKey, usize>,
 }
 
 impl Task {
-    /// Takes at most one step. `true` when it is in another phase now.
-    pub(crate) fn advance(&mut self, cx: &mut Cx<'_>) -> bool {
-        let next = if self.is_wanted() { self.pursue(cx) } else { self.withdraw(cx) };
+    /// Takes at most one step. Returns true if the phase changed.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
+        let next =
+            if self.is_wanted() { self.advance_wanted(cx) } else { self.advance_retired(cx) };
         match next {
             Some(phase) => {
                 self.phase = phase;
@@ -60,8 +60,8 @@ impl Task {
         }
     }
 
-    /// The next step of an instance that is to run.
-    fn pursue(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
+    /// Returns the next phase of an instance that should run.
+    fn advance_wanted(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
         match self.phase.clone() {
             Phase::Idle => self.while_idle(cx),
             Phase::Pulling { op, since } => self.while_pulling(op, since, cx),
@@ -73,48 +73,49 @@ impl Task {
             Phase::Ready { .. } => self.while_ready(cx),
             Phase::Degraded { since, .. } => self.while_degraded(since, cx),
             Phase::Backoff { until } => self.while_backoff(until, cx),
-            Phase::Ended { .. } => self.restart_asked().then(|| self.restart_at_once(cx)),
-            Phase::Halting(halt) => self.advance_halt(halt, cx),
+            Phase::Ended { .. } => self.is_restart_requested().then(|| self.restart_at_once(cx)),
+            Phase::Stopping(stop) => self.advance_stop(stop, cx),
             Phase::Unseen { .. }
             | Phase::Creating { .. }
             | Phase::Starting { .. }
-            | Phase::Hooking { .. }
+            | Phase::PostStart { .. }
             | Phase::Inspecting { .. }
             | Phase::Gone => None,
         }
     }
 
-    /// The next step of an instance that is to go.
-    fn withdraw(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
+    /// Returns the next phase of an instance that should be removed.
+    fn advance_retired(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
         match self.phase.clone() {
-            // What is under way at the engine is awaited: it decides what there is to remove.
+            // Wait for the engine: the result determines what has to be removed.
             Phase::Unseen { .. } | Phase::Creating { .. } | Phase::Starting { .. } => None,
             Phase::Gone => None,
-            Phase::Halting(halt) if halt.is_final() => self.advance_halt(halt, cx),
-            Phase::Halting(halt) => Some(Phase::Halting(halt.towards(Why::Retire))),
+            Phase::Stopping(stop) if stop.is_final() => self.advance_stop(stop, cx),
+            Phase::Stopping(stop) => Some(Phase::Stopping(stop.followed_by(AfterStop::Retire))),
             Phase::Idle
             | Phase::Pulling { .. }
             | Phase::Waiting { .. }
             | Phase::Preparing
             | Phase::Created
-            | Phase::Hooking { .. }
+            | Phase::PostStart { .. }
             | Phase::Inspecting { .. }
             | Phase::Verifying { .. }
             | Phase::Ready { .. }
             | Phase::Degraded { .. }
             | Phase::Backoff { .. }
             | Phase::Ended { .. } => Some(match self.container {
-                Some(_) => Phase::Halting(Halt::new(Why::Retire, cx.now.mono)),
+                Some(_) => Phase::Stopping(GracefulStop::new(AfterStop::Retire, cx.now.mono)),
                 None => Phase::Gone,
             }),
         }
     }
 
-    fn while_idle(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
-        if cx.taken.contains(self.id()) {
+    fn while_idle(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
+        if cx.orphan_names.contains(self.id()) {
+            // An orphan has this container name, so a create would conflict.
             return None;
         }
-        if let Err(host) = cx.peers.hosts(self) {
+        if let Err(host) = cx.namespaces.hosts(self) {
             self.fault = Some(
                 Fault::new(
                     ErrorCode::DependsOnUnmet,
@@ -124,12 +125,12 @@ impl Task {
             );
             return None;
         }
-        self.absolve(&[ErrorCode::DependsOnUnmet]);
-        if cx.orders.pulls() >= cx.settings.pulls {
+        self.clear_fault(&[ErrorCode::DependsOnUnmet]);
+        if cx.ops.pulls() >= cx.settings.pulls {
             return None;
         }
         let container = &self.service.container;
-        let op = cx.orders.issue(Subject::Pull(self.id().clone()), |op| Effect::Pull {
+        let op = cx.ops.issue(Subject::Pull(self.id().clone()), |op| Effect::Pull {
             op,
             instance: self.id().clone(),
             image: self.instance.image.clone(),
@@ -139,37 +140,36 @@ impl Task {
         Some(Phase::Pulling { op, since: cx.now.mono })
     }
 
-    fn while_pulling(&mut self, op: OpId, since: Mono, cx: &mut Cx<'_>) -> Option<Phase> {
+    fn while_pulling(&mut self, op: OpId, since: Mono, cx: &mut Context<'_>) -> Option<Phase> {
         if cx.now.mono < since.plus(cx.settings.pull_limit) {
             return None;
         }
-        cx.orders.forget(op);
-        let message = "the registry did not deliver in time".to_owned();
+        cx.ops.forget(op);
+        let message = "the pull timed out".to_owned();
         let fault = PullFault { reason: PullReason::Network, message, retry_after_ms: None };
         Some(self.pull_failed(&fault, cx.now))
     }
 
-    /// Asks what came of a start.
-    pub(crate) fn inspect(&mut self, cx: &mut Cx<'_>) -> Phase {
+    /// Inspects the container after a start.
+    pub(crate) fn inspect(&mut self, cx: &mut Context<'_>) -> Phase {
         let Some(container) = self.container.as_ref().map(|c| c.id.clone()) else {
             return Phase::Idle;
         };
-        let op = cx
-            .orders
-            .issue(Subject::Task(self.id().clone()), |op| Effect::Inspect { op, container });
-        Phase::Inspecting { op: Some(op), at: cx.now.mono.plus(INSPECT_AGAIN) }
+        let op =
+            cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Inspect { op, container });
+        Phase::Inspecting { op: Some(op), at: cx.now.mono.plus(INSPECT_RETRY) }
     }
 
-    fn while_verifying(&mut self, since: Mono, cx: &mut Cx<'_>) -> Option<Phase> {
-        if let Some(phase) = self.disturbed(cx) {
+    fn while_verifying(&mut self, since: Mono, cx: &mut Context<'_>) -> Option<Phase> {
+        if let Some(phase) = self.stop_if_required(cx) {
             return Some(phase);
         }
         self.drive_checks(false, cx);
 
         let limit = self.checks.start_limit(&self.service);
         match self.checks.verdict() {
-            Verdict::Unchecked if self.seems_ready(cx) => Some(self.becomes_ready(cx.now)),
-            Verdict::Well => Some(self.becomes_ready(cx.now)),
+            HealthStatus::Unchecked if self.seems_ready(cx) => Some(self.mark_ready(cx.now)),
+            HealthStatus::Healthy => Some(self.mark_ready(cx.now)),
             _ if cx.now.mono >= since.plus(limit.std()) && !self.checks.is_overdue => {
                 let fault = Fault::new(ErrorCode::StartTimeout, "not ready within the start limit")
                     .with("limit", limit)
@@ -186,112 +186,118 @@ impl Task {
         }
     }
 
-    fn while_ready(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
-        if let Some(phase) = self.disturbed(cx) {
+    fn while_ready(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
+        if let Some(phase) = self.stop_if_required(cx) {
             return Some(phase);
         }
         self.drive_checks(true, cx);
-        if self.checks.verdict() != Verdict::Sick {
+        if self.checks.verdict() != HealthStatus::Unhealthy {
             return None;
         }
         let container = self.container.as_ref()?.id.clone();
-        let detail = self.checks.is_dockers().then(|| {
-            cx.orders
-                .issue(Subject::Task(self.id().clone()), |op| Effect::Inspect { op, container })
+        // Docker's health event does not include the output of the check.
+        let detail = self.checks.is_docker_unhealthy().then(|| {
+            cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Inspect { op, container })
         });
-        // Taken once: words and counts that change with every check are no transitions.
+        // Set only once: output and counts change with every check, and each change would be
+        // reported.
         self.fault = Some(self.checks.fault());
         Some(Phase::Degraded { since: cx.now.mono, detail })
     }
 
-    fn while_degraded(&mut self, since: Mono, cx: &mut Cx<'_>) -> Option<Phase> {
-        if let Some(phase) = self.disturbed(cx) {
+    fn while_degraded(&mut self, since: Mono, cx: &mut Context<'_>) -> Option<Phase> {
+        if let Some(phase) = self.stop_if_required(cx) {
             return Some(phase);
         }
         self.drive_checks(true, cx);
-        if self.checks.verdict() != Verdict::Sick {
-            return Some(self.becomes_ready(cx.now));
+        if self.checks.verdict() != HealthStatus::Unhealthy {
+            return Some(self.mark_ready(cx.now));
         }
-        let due = self.checks.restart_at(&self.service, since, cx.settings.patience)?;
+        let due = self.checks.restart_at(&self.service, since, cx.settings.unhealthy_grace)?;
         let forbidden = self.service.restart.condition == RestartCondition::None;
         if forbidden || cx.now.mono < due {
             return None;
         }
         let key = (self.instance.deployment.clone(), self.instance.service.clone());
-        if let Some(left) = cx.brakes.get_mut(&key) {
+        if let Some(left) = cx.restart_budgets.get_mut(&key) {
             *left = left.checked_sub(1)?;
         }
-        self.mending = true;
+        self.is_health_restart = true;
         let fault = self.checks.fault();
         Some(self.fail(fault, cx))
     }
 
-    fn while_backoff(&mut self, until: Mono, cx: &mut Cx<'_>) -> Option<Phase> {
-        if self.restart_asked() {
+    fn while_backoff(&mut self, until: Mono, cx: &mut Context<'_>) -> Option<Phase> {
+        if self.is_restart_requested() {
             return Some(self.restart_at_once(cx));
         }
         if cx.now.mono < until {
             return None;
         }
-        // A container that the engine refuses to start twice is made anew: what it was made with
+        // Recreate a container that failed to start twice: a network or volume that it refers to
         // may be gone.
-        if self.tries.refusals >= 2 && self.container.is_some() {
+        if self.retries.start_failures >= 2 && self.container.is_some() {
             self.restarts += 1;
-            return Some(Phase::Halting(Halt::new(Why::Recreate, cx.now.mono)));
+            return Some(Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono)));
         }
-        Some(self.again())
+        Some(self.start_again())
     }
 
-    /// Stops a running container for an operator, an expired lease or the host of its namespaces.
-    fn disturbed(&mut self, cx: &mut Cx<'_>) -> Option<Phase> {
-        if self.restart_asked() {
+    /// Stops a running container if an operator requested a restart, the lease expired, or its
+    /// namespace host changed.
+    fn stop_if_required(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
+        if self.is_restart_requested() {
             return Some(self.restart_at_once(cx));
         }
-        let why = match cx.peers.lodging(self) {
+        let after = match cx.namespaces.host_status(self) {
             // The restart waits for a new lease.
-            Lodging::Settled if self.lease_has_expired(cx) => Why::Restart(Duration::ZERO),
-            Lodging::Settled => return None,
-            Lodging::HostRestarted => Why::Restart(Duration::ZERO),
-            Lodging::HostReplaced => Why::Recreate,
+            HostStatus::Unchanged if self.lease_has_expired(cx) => {
+                AfterStop::Restart(Duration::ZERO)
+            }
+            HostStatus::Unchanged => return None,
+            HostStatus::Restarted => AfterStop::Restart(Duration::ZERO),
+            HostStatus::Replaced => AfterStop::Recreate,
         };
         self.fault = None;
-        Some(Phase::Halting(Halt::new(why, cx.now.mono)))
+        Some(Phase::Stopping(GracefulStop::new(after, cx.now.mono)))
     }
 
-    pub(crate) fn lease_has_expired(&self, cx: &Cx<'_>) -> bool {
+    pub(crate) fn lease_has_expired(&self, cx: &Context<'_>) -> bool {
         self.lease_term.is_some_and(|term| cx.lease.has_expired(cx.now.mono, term))
     }
 
-    fn restart_at_once(&mut self, cx: &mut Cx<'_>) -> Phase {
-        // Taken up once: should the start fail, the usual back-off follows.
+    fn restart_at_once(&mut self, cx: &mut Context<'_>) -> Phase {
+        // Mark the request as done first, so that a failed start gets the usual back-off.
         self.in_place_done = self.instance.in_place;
-        self.tries.forgive();
+        self.retries.forgive();
         self.fault = None;
-        self.mending = false;
+        self.is_health_restart = false;
         match self.running() {
-            Some(_) => Phase::Halting(Halt::new(Why::Restart(Duration::ZERO), cx.now.mono)),
-            None => self.again(),
+            Some(_) => {
+                Phase::Stopping(GracefulStop::new(AfterStop::Restart(Duration::ZERO), cx.now.mono))
+            }
+            None => self.start_again(),
         }
     }
 
-    /// Starts the container again, or makes one.
-    pub(crate) fn again(&mut self) -> Phase {
+    /// Restarts the container, or creates one if it is gone.
+    pub(crate) fn start_again(&mut self) -> Phase {
         self.restarts = self.restarts.saturating_add(1);
         if self.container.is_some() { Phase::Created } else { Phase::Idle }
     }
 
-    pub(crate) fn becomes_ready(&mut self, now: Now) -> Phase {
+    pub(crate) fn mark_ready(&mut self, now: Now) -> Phase {
         self.fault = None;
-        self.mending = false;
-        self.found_well(now);
+        self.is_health_restart = false;
+        self.mark_healthy(now);
         Phase::Ready { since: now.mono }
     }
 
-    fn drive_checks(&mut self, ready: bool, cx: &mut Cx<'_>) {
+    fn drive_checks(&mut self, ready: bool, cx: &mut Context<'_>) {
         let Some(container) = self.container.as_ref() else { return };
         let address = self.probe_address(container);
         let at = (&self.instance.id, container.id.as_str(), address.as_str());
-        self.checks.drive(cx.now.mono, ready, cx.orders, at);
+        self.checks.drive(cx.now.mono, ready, cx.ops, at);
         if self.checks.needs_ports() {
             self.poll_ports(container.id.clone(), cx);
         }
@@ -309,36 +315,41 @@ impl Task {
         own.cloned().unwrap_or_else(|| "127.0.0.1".to_owned())
     }
 
-    /// Stops a container that runs but is no good; the restart policy says what comes then.
-    pub(crate) fn fail(&mut self, fault: Fault, cx: &mut Cx<'_>) -> Phase {
-        let why = match self.sequel(1, Duration::ZERO, fault, cx.now, cx.settings) {
-            Sequel::Again(wait) => Why::Restart(wait),
-            Sequel::Completed | Sequel::Failed | Sequel::Exhausted(_) => Why::End,
+    /// Stops a running container that has failed. The restart policy decides what follows.
+    pub(crate) fn fail(&mut self, fault: Fault, cx: &mut Context<'_>) -> Phase {
+        let after = match self.decide_restart(1, Duration::ZERO, fault, cx.now, cx.settings) {
+            RestartDecision::RestartAfter(wait) => AfterStop::Restart(wait),
+            RestartDecision::Completed
+            | RestartDecision::Failed
+            | RestartDecision::Exhausted(_) => AfterStop::End,
         };
-        Phase::Halting(Halt::new(why, cx.now.mono))
+        Phase::Stopping(GracefulStop::new(after, cx.now.mono))
     }
 
-    /// Asks the restart policy, and says why in `self.fault`.
-    pub(crate) fn sequel(
+    /// Applies the restart policy and records the reason in `self.fault`.
+    pub(crate) fn decide_restart(
         &mut self,
         code: i64,
         ready: Duration,
         fault: Fault,
         now: Now,
         settings: &Settings,
-    ) -> Sequel {
-        // A server returns 0 when it is told to stop, also by a host that shuts down behind the engine's back.
+    ) -> RestartDecision {
+        // A server exits with 0 when it is signalled, even by a host shutdown that the engine does
+        // not see. That must not count as completion.
         let was_stopped = self.is_signalled || !self.listening.is_empty();
         let mut policy = self.service.restart.clone();
         if policy.condition == RestartCondition::UnlessCompleted && was_stopped {
             policy.condition = RestartCondition::Any;
         }
-        let sequel = self.tries.after_exit(&policy, code, ready, settings);
-        self.fault = match sequel {
-            Sequel::Again(wait) => Some(fault.with("next_attempt_at", moment(now, wait))),
-            Sequel::Completed => None,
-            Sequel::Failed => Some(fault),
-            Sequel::Exhausted(most) => {
+        let decision = self.retries.after_exit(&policy, code, ready, settings);
+        self.fault = match decision {
+            RestartDecision::RestartAfter(wait) => {
+                Some(fault.with("next_attempt_at", wall_time_after(now, wait)))
+            }
+            RestartDecision::Completed => None,
+            RestartDecision::Failed => Some(fault),
+            RestartDecision::Exhausted(most) => {
                 let message = format!("gave up after {most} restarts: {}", fault.message);
                 Some(
                     Fault { code: ErrorCode::RestartExhausted, message, ..fault }
@@ -346,37 +357,39 @@ impl Task {
                 )
             }
         };
-        sequel
+        decision
     }
 
-    /// Waits after a failed pull.
+    /// Backs off after a failed pull.
     pub(crate) fn pull_failed(&mut self, fault: &PullFault, now: Now) -> Phase {
-        let until = self.tries.retry_at(now.mono, fault.retry_after_ms);
+        let until = self.retries.retry_at(now.mono, fault.retry_after_ms);
         let message = format!("cannot pull: {}", fault.message);
         self.fault = Some(
             Fault::new(ErrorCode::ImagePullFailed, message)
                 .with("image", &self.instance.image.reference)
                 .with("reason", fault.reason.as_str())
-                .with("attempt", self.tries.makes.failures())
-                .with("next_attempt_at", moment(now, until.since(now.mono))),
+                .with("attempt", self.retries.engine_backoff.failures())
+                .with("next_attempt_at", wall_time_after(now, until.since(now.mono))),
         );
         Phase::Waiting { until }
     }
 
-    /// Waits after a refusal on the way to a container, or gives up when it is for good.
-    pub(crate) fn make_failed(&mut self, fault: &EngineFault, now: Now) -> Phase {
-        let told = engine_fault(fault);
+    /// Backs off after a failure to create a network, volume or container. Gives up if the error is
+    /// permanent.
+    pub(crate) fn create_failed(&mut self, fault: &EngineFault, now: Now) -> Phase {
+        let reported = engine_fault(fault);
         if !fault.retry {
-            self.fault = Some(told);
+            self.fault = Some(reported);
             return Phase::Ended { completed: false };
         }
-        let until = self.tries.retry_at(now.mono, None);
-        self.fault = Some(told.with("next_attempt_at", moment(now, until.since(now.mono))));
+        let until = self.retries.retry_at(now.mono, None);
+        self.fault =
+            Some(reported.with("next_attempt_at", wall_time_after(now, until.since(now.mono))));
         Phase::Waiting { until }
     }
 }
 
-/// What the engine refused, in the words of the closed table.
+/// Converts an engine error into a fault with an error code.
 pub(crate) fn engine_fault(fault: &EngineFault) -> Fault {
     let code = if fault.reason.contains("address pool") {
         ErrorCode::SubnetPoolExhausted
@@ -388,8 +401,7 @@ pub(crate) fn engine_fault(fault: &EngineFault) -> Fault {
         .with("reason", &fault.reason)
 }
 
-/// A moment to come, as people read it.
-fn moment(now: Now, wait: Duration) -> WallMs {
+fn wall_time_after(now: Now, wait: Duration) -> WallMs {
     let wait = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     WallMs(now.wall.0.saturating_add(wait))
 }

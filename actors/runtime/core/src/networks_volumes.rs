@@ -1,198 +1,210 @@
-//! Networks and volumes of this node: made before the first container that needs them, once.
+//! Tracks this node's networks and volumes: creates them on first use, and replaces outdated
+//! networks.
 
-use crate::orders::{Orders, Subject};
-use crate::{
-    BridgePlan, Effect, EngineFault, NetworkPlan, ObservedNetwork, ObservedVolume, VolumePlan,
-};
+use crate::operations::{Operations, Subject};
+use crate::{Effect, EngineFault, Label, NetworkPlan, ObservedNetwork, ObservedVolume, VolumePlan};
 use ipnet::Ipv4Net;
 use jaco_kit_core::OpId;
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the engine is known to have, by engine name.
+/// The networks and volumes in the engine, by engine name.
 #[derive(Debug, Default)]
 pub(crate) struct Resources {
-    networks: BTreeMap<String, Standing<Shape>>,
-    volumes: BTreeMap<String, Standing<()>>,
+    networks: BTreeMap<String, ResourceState<NetworkConfig>>,
+    volumes: BTreeMap<String, ResourceState<()>>,
     /// The service that each anonymous volume belongs to.
     anonymous: BTreeMap<String, ServiceKey>,
-    /// Networks that were given up for others of the same name since somebody asked.
+    /// Networks replaced since the last call to `take_replaced`.
     replaced: BTreeSet<String>,
 }
 
-/// What of a network cannot be changed, as far as it matters here.
+/// The settings of a network that cannot change after creation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Shape {
+struct NetworkConfig {
     subnet: Option<Ipv4Net>,
     revision: Option<String>,
 }
 
-impl Shape {
-    fn planned(plan: &NetworkPlan) -> Shape {
+impl NetworkConfig {
+    fn planned(plan: &NetworkPlan) -> NetworkConfig {
         let bridge = plan.bridge.as_ref();
         let revision = bridge.map(|bridge| bridge.revision.clone());
-        Shape { subnet: bridge.map(|bridge| bridge.subnet), revision }
+        NetworkConfig { subnet: bridge.map(|bridge| bridge.subnet), revision }
     }
 
-    fn observed(seen: &ObservedNetwork) -> Shape {
-        let revision = seen.labels.get(BridgePlan::REVISION_LABEL).cloned();
-        Shape { subnet: seen.subnet.parse().ok(), revision }
+    fn observed(seen: &ObservedNetwork) -> NetworkConfig {
+        let revision = seen.labels.get(Label::BridgeRevision.key()).cloned();
+        NetworkConfig { subnet: seen.subnet.parse().ok(), revision }
     }
 }
 
-/// Where one network or volume stands. One that is not listed does not exist as far as we know.
+/// The state of a network or volume. One without an entry is assumed not to exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Standing<S> {
-    Making(OpId, S),
+enum ResourceState<S> {
+    Creating(OpId, S),
     Present(S),
     Failed(EngineFault),
     Removing(OpId, S),
-    /// It could not be removed, and nobody tries before the next look at the engine.
-    Stuck(S),
+    /// Removal failed. It is retried after the next observation.
+    RemoveFailed(S),
 }
 
-/// Whether something may be used.
+/// The result of ensuring a network or volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Availability {
-    /// It exists.
     Ready,
-    /// It is being made or removed.
+    /// It is being created or removed.
     Pending,
-    /// The last attempt failed. The next question starts another one.
+    /// The last attempt failed. The next call starts another.
     Failed(EngineFault),
 }
 
 impl Resources {
-    /// Forgets everything but the names: the engine may have changed its mind.
+    /// Forgets which networks and volumes exist, but keeps the owners of anonymous volumes.
     pub(crate) fn forget(&mut self) {
         self.networks.clear();
         self.volumes.clear();
     }
 
-    /// Takes what the engine has; what is being made or removed at the moment stays so.
+    /// Replaces the entries with an observation, except those with an operation in flight.
     pub(crate) fn observe(&mut self, networks: &[ObservedNetwork], volumes: &[ObservedVolume]) {
-        self.networks.retain(|_, standing| standing.is_changing());
-        self.volumes.retain(|_, standing| standing.is_changing());
+        self.networks.retain(|_, state| state.is_changing());
+        self.volumes.retain(|_, state| state.is_changing());
         for seen in networks {
-            let present = Standing::Present(Shape::observed(seen));
+            let present = ResourceState::Present(NetworkConfig::observed(seen));
             self.networks.entry(seen.name.clone()).or_insert(present);
         }
         for volume in volumes {
-            let label = |key| volume.labels.get(key).map(String::as_str);
+            let label = |label: Label| volume.labels.get(label.key()).map(String::as_str);
+            // Anonymous volumes are labelled with a service instead of a compose key.
             if let (Some(deployment), Some(service), None) =
-                (label("jaco.deployment"), label("jaco.service"), label("jaco.volume"))
+                (label(Label::Deployment), label(Label::Service), label(Label::Volume))
             {
                 self.anonymous.insert(volume.name.clone(), (deployment.into(), service.into()));
             }
-            self.volumes.entry(volume.name.clone()).or_insert(Standing::Present(()));
+            self.volumes.entry(volume.name.clone()).or_insert(ResourceState::Present(()));
         }
     }
 
-    /// Forgets that these exist: a container could not be made with them.
-    pub(crate) fn doubt<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
+    /// Forgets that these resources exist, so that they are ensured again after a failed create.
+    pub(crate) fn invalidate<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
         for name in names {
-            if matches!(self.networks.get(name), Some(Standing::Present(_))) {
+            if matches!(self.networks.get(name), Some(ResourceState::Present(_))) {
                 self.networks.remove(name);
             }
-            if matches!(self.volumes.get(name), Some(Standing::Present(()))) {
+            if matches!(self.volumes.get(name), Some(ResourceState::Present(()))) {
                 self.volumes.remove(name);
             }
         }
     }
 
-    /// Sees to a network. One with other options is made anew once nobody is in it; until then it
-    /// serves, unless its addresses are not those of the plan and `strict` forbids that.
+    /// Ensures that a network exists. An outdated network is recreated once no container runs in
+    /// it. Until then it is used, unless `strict` is set and its subnet differs from the plan.
+    //~ ensure_network
     pub(crate) fn network(
         &mut self,
         plan: &NetworkPlan,
         attached: &BTreeSet<String>,
         strict: bool,
-        orders: &mut Orders,
+        ops: &mut Operations,
     ) -> Availability {
-        let wanted = Shape::planned(plan);
+        let wanted = NetworkConfig::planned(plan);
         let present = match self.networks.get(&plan.name) {
-            Some(Standing::Present(shape)) => Some((shape.clone(), true)),
-            Some(Standing::Stuck(shape)) => Some((shape.clone(), false)),
+            Some(ResourceState::Present(config)) => Some((config.clone(), true)),
+            Some(ResourceState::RemoveFailed(config)) => Some((config.clone(), false)),
             _ => None,
         };
         let subject = Subject::Network(plan.name.clone());
-        if let Some((shape, removable)) = present {
-            if wanted.revision.is_none() || shape.revision == wanted.revision {
+        if let Some((config, removable)) = present {
+            if wanted.revision.is_none() || config.revision == wanted.revision {
                 return Availability::Ready;
             }
             if removable && !attached.contains(&plan.name) {
                 let name = plan.name.clone();
-                let op = orders.issue(subject, |op| Effect::RemoveNetwork { op, name });
-                self.networks.insert(plan.name.clone(), Standing::Removing(op, shape));
+                let op = ops.issue(subject, |op| Effect::RemoveNetwork { op, name });
+                self.networks.insert(plan.name.clone(), ResourceState::Removing(op, config));
                 self.replaced.insert(plan.name.clone());
                 return Availability::Pending;
             }
-            if strict && shape.subnet != wanted.subnet {
+            if strict && config.subnet != wanted.subnet {
                 return Availability::Failed(outdated(&plan.name));
             }
             return Availability::Ready;
         }
         ensure(&mut self.networks, &plan.name, wanted, || {
-            orders.issue(subject, |op| Effect::EnsureNetwork { op, plan: plan.clone() })
+            ops.issue(subject, |op| Effect::EnsureNetwork { op, plan: plan.clone() })
         })
     }
 
-    /// Whether a network is being removed, or has other options and can be now.
-    pub(crate) fn goes(&self, plan: &NetworkPlan, attached: &BTreeSet<String>) -> bool {
+    /// Returns true if the network is being removed, or is outdated and unused.
+    pub(crate) fn will_be_replaced(&self, plan: &NetworkPlan, attached: &BTreeSet<String>) -> bool {
         match self.networks.get(&plan.name) {
-            Some(Standing::Removing(..)) => true,
-            Some(Standing::Present(shape)) => {
-                let wanted = Shape::planned(plan).revision;
-                let outdated = wanted.is_some() && shape.revision != wanted;
+            Some(ResourceState::Removing(..)) => true,
+            Some(ResourceState::Present(config)) => {
+                let wanted = NetworkConfig::planned(plan).revision;
+                let outdated = wanted.is_some() && config.revision != wanted;
                 outdated && !attached.contains(&plan.name)
             }
-            Some(Standing::Making(..) | Standing::Failed(_) | Standing::Stuck(_)) | None => false,
+            Some(
+                ResourceState::Creating(..)
+                | ResourceState::Failed(_)
+                | ResourceState::RemoveFailed(_),
+            )
+            | None => false,
         }
     }
 
-    /// The networks that were given up since the last time, to which stopped containers are bound.
+    /// Returns the networks replaced since the last call. Stopped containers may still refer to
+    /// them.
     pub(crate) fn take_replaced(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.replaced)
     }
 
-    /// The addresses of a network that exists and whose addresses are known.
+    /// The subnet of an existing network, if known.
     pub(crate) fn subnet(&self, name: &str) -> Option<Ipv4Net> {
         match self.networks.get(name)? {
-            Standing::Present(shape) | Standing::Stuck(shape) => shape.subnet,
-            Standing::Making(..) | Standing::Failed(_) | Standing::Removing(..) => None,
+            ResourceState::Present(config) | ResourceState::RemoveFailed(config) => config.subnet,
+            ResourceState::Creating(..)
+            | ResourceState::Failed(_)
+            | ResourceState::Removing(..) => None,
         }
     }
 
-    /// Engine names of the networks that were made with a subnet of the address plan.
+    /// Engine names of the networks whose subnet is a block of the pool.
     pub(crate) fn planned_networks(&self) -> BTreeSet<String> {
-        let is_planned = |standing: &Standing<Shape>| match standing {
-            Standing::Present(shape) | Standing::Stuck(shape) => shape.revision.is_some(),
-            Standing::Making(..) | Standing::Failed(_) | Standing::Removing(..) => false,
+        let is_planned = |state: &ResourceState<NetworkConfig>| match state {
+            ResourceState::Present(config) | ResourceState::RemoveFailed(config) => {
+                config.revision.is_some()
+            }
+            ResourceState::Creating(..)
+            | ResourceState::Failed(_)
+            | ResourceState::Removing(..) => false,
         };
-        let planned = self.networks.iter().filter(|(_, standing)| is_planned(standing));
+        let planned = self.networks.iter().filter(|(_, state)| is_planned(state));
         planned.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Sees to a volume.
-    pub(crate) fn volume(&mut self, plan: &VolumePlan, orders: &mut Orders) -> Availability {
+    //~ ensure_volume
+    pub(crate) fn volume(&mut self, plan: &VolumePlan, ops: &mut Operations) -> Availability {
         ensure(&mut self.volumes, &plan.name, (), || {
-            orders.issue(Subject::Volume(plan.name.clone()), |op| Effect::EnsureVolume {
+            ops.issue(Subject::Volume(plan.name.clone()), |op| Effect::EnsureVolume {
                 op,
                 plan: plan.clone(),
             })
         })
     }
 
-    /// Takes the anonymous volumes that came with a new container.
-    pub(crate) fn note_anonymous(&mut self, service: &ServiceKey, names: Vec<String>) {
+    /// Records the anonymous volumes of a new container.
+    pub(crate) fn add_anonymous(&mut self, service: &ServiceKey, names: Vec<String>) {
         for name in names {
-            self.volumes.entry(name.clone()).or_insert(Standing::Present(()));
+            self.volumes.entry(name.clone()).or_insert(ResourceState::Present(()));
             self.anonymous.insert(name, service.clone());
         }
     }
 
     /// Removes the anonymous volumes of services that no longer exist. Scaling down keeps them.
-    pub(crate) fn drop_anonymous(&mut self, state: &State, orders: &mut Orders) {
+    pub(crate) fn remove_unused_anonymous(&mut self, state: &State, ops: &mut Operations) {
         let is_declared = |(name, service): &ServiceKey| {
             state.current(name).is_some_and(|it| it.spec.services.contains_key(service))
         };
@@ -200,51 +212,54 @@ impl Resources {
             .anonymous
             .extract_if(.., |_, key| !is_declared(key) && state.replicas_of(key).next().is_none())
             .collect();
-        gone.iter().for_each(|(name, _)| self.drop_volume(name, orders));
+        gone.iter().for_each(|(name, _)| self.remove_volume(name, ops));
     }
 
-    /// Whether a volume exists.
     pub(crate) fn has_volume(&self, name: &str) -> bool {
-        matches!(self.volumes.get(name), Some(Standing::Present(()) | Standing::Stuck(())))
+        matches!(
+            self.volumes.get(name),
+            Some(ResourceState::Present(()) | ResourceState::RemoveFailed(()))
+        )
     }
 
-    /// Removes every network that is not needed any more. One that cannot be removed is tried
-    /// again after the next look at the engine.
-    pub(crate) fn drop_networks(&mut self, needed: &BTreeSet<String>, orders: &mut Orders) {
-        for (name, standing) in &mut self.networks {
-            let Standing::Present(shape) = standing else { continue };
+    /// Removes the networks that are not in `needed`. A failed removal is retried after the next
+    /// observation.
+    pub(crate) fn remove_unused_networks(
+        &mut self,
+        needed: &BTreeSet<String>,
+        ops: &mut Operations,
+    ) {
+        for (name, state) in &mut self.networks {
+            let ResourceState::Present(config) = state else { continue };
             if !needed.contains(name) {
-                let shape = std::mem::take(shape);
+                let config = std::mem::take(config);
                 let subject = Subject::Network(name.clone());
-                let op =
-                    orders.issue(subject, |op| Effect::RemoveNetwork { op, name: name.clone() });
-                *standing = Standing::Removing(op, shape);
+                let op = ops.issue(subject, |op| Effect::RemoveNetwork { op, name: name.clone() });
+                *state = ResourceState::Removing(op, config);
             }
         }
     }
 
-    /// Removes a volume unless that is under way or was tried just now.
-    pub(crate) fn drop_volume(&mut self, name: &str, orders: &mut Orders) {
-        if self.volumes.get(name) == Some(&Standing::Present(())) {
-            let op = orders.issue(Subject::Volume(name.to_owned()), |op| Effect::RemoveVolume {
+    /// Removes a volume, unless its removal is in flight or has just failed.
+    pub(crate) fn remove_volume(&mut self, name: &str, ops: &mut Operations) {
+        if self.volumes.get(name) == Some(&ResourceState::Present(())) {
+            let op = ops.issue(Subject::Volume(name.to_owned()), |op| Effect::RemoveVolume {
                 op,
                 name: name.to_owned(),
             });
-            self.volumes.insert(name.to_owned(), Standing::Removing(op, ()));
+            self.volumes.insert(name.to_owned(), ResourceState::Removing(op, ()));
         }
     }
 
-    /// Whether a volume is known to be gone: not there, and not about to be either.
+    /// Returns true if the volume neither exists nor is being created.
     pub(crate) fn lacks_volume(&self, name: &str) -> bool {
         !self.volumes.contains_key(name)
     }
 
-    /// Takes the outcome for a network.
     pub(crate) fn network_finished(&mut self, name: &str, op: OpId, result: Outcome) {
         finished(&mut self.networks, name, op, result);
     }
 
-    /// Takes the outcome for a volume.
     pub(crate) fn volume_finished(&mut self, name: &str, op: OpId, result: Outcome) {
         finished(&mut self.volumes, name, op, result);
     }
@@ -252,38 +267,38 @@ impl Resources {
 
 type Outcome = Result<(), EngineFault>;
 
-/// Why a container waits for a network that has to be replaced.
+/// The error for a container that waits for an outdated network to be replaced.
 fn outdated(name: &str) -> EngineFault {
     EngineFault {
         op: "create network",
         reason: format!(
-            "network {name} was made with other addresses and is replaced once no container is \
+            "network {name} was created with another subnet and is replaced once no container is \
              in it"
         ),
         retry: true,
     }
 }
 
-impl<S> Standing<S> {
+impl<S> ResourceState<S> {
     fn is_changing(&self) -> bool {
-        matches!(self, Standing::Making(..) | Standing::Removing(..))
+        matches!(self, ResourceState::Creating(..) | ResourceState::Removing(..))
     }
 }
 
 fn ensure<S>(
-    map: &mut BTreeMap<String, Standing<S>>,
+    map: &mut BTreeMap<String, ResourceState<S>>,
     name: &str,
-    shape: S,
+    config: S,
     make: impl FnOnce() -> OpId,
 ) -> Availability {
     match map.get(name) {
         None => {
-            map.insert(name.to_owned(), Standing::Making(make(), shape));
+            map.insert(name.to_owned(), ResourceState::Creating(make(), config));
             Availability::Pending
         }
-        Some(Standing::Present(_) | Standing::Stuck(_)) => Availability::Ready,
-        Some(Standing::Making(..) | Standing::Removing(..)) => Availability::Pending,
-        Some(Standing::Failed(fault)) => {
+        Some(ResourceState::Present(_) | ResourceState::RemoveFailed(_)) => Availability::Ready,
+        Some(ResourceState::Creating(..) | ResourceState::Removing(..)) => Availability::Pending,
+        Some(ResourceState::Failed(fault)) => {
             let fault = fault.clone();
             map.remove(name);
             Availability::Failed(fault)
@@ -292,24 +307,26 @@ fn ensure<S>(
 }
 
 fn finished<S: Clone>(
-    map: &mut BTreeMap<String, Standing<S>>,
+    map: &mut BTreeMap<String, ResourceState<S>>,
     name: &str,
     op: OpId,
     result: Outcome,
 ) {
     let next = match (map.get(name), result) {
-        (Some(Standing::Making(of, shape)), Ok(())) if *of == op => {
-            Some(Standing::Present(shape.clone()))
+        (Some(ResourceState::Creating(of, config)), Ok(())) if *of == op => {
+            Some(ResourceState::Present(config.clone()))
         }
-        (Some(Standing::Making(of, _)), Err(fault)) if *of == op => Some(Standing::Failed(fault)),
-        (Some(Standing::Removing(of, _)), Ok(())) if *of == op => None,
-        (Some(Standing::Removing(of, shape)), Err(_)) if *of == op => {
-            Some(Standing::Stuck(shape.clone()))
+        (Some(ResourceState::Creating(of, _)), Err(fault)) if *of == op => {
+            Some(ResourceState::Failed(fault))
+        }
+        (Some(ResourceState::Removing(of, _)), Ok(())) if *of == op => None,
+        (Some(ResourceState::Removing(of, config)), Err(_)) if *of == op => {
+            Some(ResourceState::RemoveFailed(config.clone()))
         }
         _ => return,
     };
     match next {
-        Some(standing) => map.insert(name.to_owned(), standing),
+        Some(state) => map.insert(name.to_owned(), state),
         None => map.remove(name),
     };
 }
@@ -317,6 +334,7 @@ fn finished<S: Clone>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::BridgePlan;
 
     const NAME: &str = "jaco_shop_front";
 
@@ -329,9 +347,9 @@ mod tests {
         NetworkPlan { name, labels, internal: false, bridge }
     }
 
-    /// What the engine has.
+    /// Resources after observing one network.
     fn seen(subnet: &str, revision: Option<&str>) -> Resources {
-        let label = |text: &str| (BridgePlan::REVISION_LABEL.to_owned(), text.to_owned());
+        let label = |text: &str| (Label::BridgeRevision.key().to_owned(), text.to_owned());
         let labels = revision.map(label).into_iter().collect();
         let (name, subnet) = (NAME.to_owned(), subnet.to_owned());
         let mut resources = Resources::default();
@@ -339,76 +357,84 @@ mod tests {
         resources
     }
 
-    /// The answer, and the order if one was given.
-    fn ask(
+    /// Ensures the network, and returns the result with the issued effect.
+    fn ensure_network(
         resources: &mut Resources,
         plan: &NetworkPlan,
         is_attached: bool,
         strict: bool,
     ) -> (Availability, Option<Effect>) {
         let attached = is_attached.then(|| NAME.to_owned()).into_iter().collect();
-        let mut orders = Orders::default();
-        let answer = resources.network(plan, &attached, strict, &mut orders);
-        (answer, orders.take().pop())
+        let mut ops = Operations::default();
+        let result = resources.network(plan, &attached, strict, &mut ops);
+        (result, ops.take().pop())
     }
 
-    fn is_refused(answer: &(Availability, Option<Effect>)) -> bool {
-        matches!(answer, (Availability::Failed(fault), None) if fault.reason.contains(NAME))
+    fn has_failed(result: &(Availability, Option<Effect>)) -> bool {
+        matches!(result, (Availability::Failed(fault), None) if fault.reason.contains(NAME))
     }
 
     #[test]
     fn a_network_as_planned_or_without_a_plan_is_used() {
         let planned = plan("10.80.32.0/26", "r1");
         let mut resources = seen("10.80.32.0/26", Some("r1"));
-        let answer = ask(&mut resources, &planned, false, true);
-        assert!(matches!(answer, (Availability::Ready, None)), "{answer:?}");
+        let result = ensure_network(&mut resources, &planned, false, true);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
         let unplanned = NetworkPlan { bridge: None, ..planned };
-        let answer = ask(&mut seen("172.18.0.0/16", None), &unplanned, false, true);
-        assert!(matches!(answer, (Availability::Ready, None)), "{answer:?}");
+        let result = ensure_network(&mut seen("172.18.0.0/16", None), &unplanned, false, true);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
     }
 
     #[test]
-    fn an_old_network_is_replaced_when_nobody_is_in_it() {
+    fn an_unused_outdated_network_is_replaced() {
         for (subnet, revision) in [("10.80.32.0/26", Some("r0")), ("172.18.0.0/16", None)] {
             let planned = plan("10.80.32.0/26", "r1");
             let mut resources = seen(subnet, revision);
-            let answer = ask(&mut resources, &planned, false, true);
-            let (Availability::Pending, Some(Effect::RemoveNetwork { op, .. })) = answer else {
-                panic!("{answer:?}")
+            let result = ensure_network(&mut resources, &planned, false, true);
+            let (Availability::Pending, Some(Effect::RemoveNetwork { op, .. })) = result else {
+                panic!("{result:?}")
             };
             resources.network_finished(NAME, op, Ok(()));
-            let answer = ask(&mut resources, &planned, false, true);
-            let (Availability::Pending, Some(Effect::EnsureNetwork { op, .. })) = answer else {
-                panic!("{answer:?}")
+            let result = ensure_network(&mut resources, &planned, false, true);
+            let (Availability::Pending, Some(Effect::EnsureNetwork { op, .. })) = result else {
+                panic!("{result:?}")
             };
             assert_eq!(resources.subnet(NAME), None);
             resources.network_finished(NAME, op, Ok(()));
             assert_eq!(resources.subnet(NAME), planned.bridge.as_ref().map(|b| b.subnet));
-            let answer = ask(&mut resources, &planned, false, true);
-            assert!(matches!(answer, (Availability::Ready, None)), "{answer:?}");
+            let result = ensure_network(&mut resources, &planned, false, true);
+            assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
         }
     }
 
     #[test]
-    fn an_old_network_with_somebody_in_it_serves_unless_its_addresses_are_wrong() {
+    fn an_outdated_network_in_use_is_kept_unless_its_subnet_differs() {
         let planned = plan("10.80.32.0/26", "r1");
-        let answer = ask(&mut seen("10.80.32.0/26", Some("r0")), &planned, true, true);
-        assert!(matches!(answer, (Availability::Ready, None)), "{answer:?}");
-        let answer = ask(&mut seen("172.18.0.0/16", None), &planned, true, false);
-        assert!(matches!(answer, (Availability::Ready, None)), "{answer:?}");
-        assert!(is_refused(&ask(&mut seen("172.18.0.0/16", None), &planned, true, true)));
+        let result = ensure_network(&mut seen("10.80.32.0/26", Some("r0")), &planned, true, true);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        let result = ensure_network(&mut seen("172.18.0.0/16", None), &planned, true, false);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        assert!(has_failed(&ensure_network(
+            &mut seen("172.18.0.0/16", None),
+            &planned,
+            true,
+            true
+        )));
     }
 
     #[test]
-    fn one_that_somebody_else_is_in_is_left_until_the_next_look() {
+    fn a_failed_removal_is_not_retried_before_the_next_observation() {
         let planned = plan("10.80.32.0/26", "r1");
         let mut resources = seen("172.18.0.0/16", None);
-        let answer = ask(&mut resources, &planned, false, true);
-        let (_, Some(Effect::RemoveNetwork { op, .. })) = answer else { panic!("{answer:?}") };
+        let result = ensure_network(&mut resources, &planned, false, true);
+        let (_, Some(Effect::RemoveNetwork { op, .. })) = result else { panic!("{result:?}") };
         let (op_name, reason) = ("remove network", "active endpoints".to_owned());
         let fault = EngineFault { op: op_name, reason, retry: true };
         resources.network_finished(NAME, op, Err(fault));
-        assert!(is_refused(&ask(&mut resources, &planned, false, true)));
-        assert!(matches!(ask(&mut resources, &planned, false, false), (Availability::Ready, None)));
+        assert!(has_failed(&ensure_network(&mut resources, &planned, false, true)));
+        assert!(matches!(
+            ensure_network(&mut resources, &planned, false, false),
+            (Availability::Ready, None)
+        ));
     }
 }

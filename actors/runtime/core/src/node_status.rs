@@ -1,6 +1,6 @@
-//! The engine's connection, and what the node says about itself.
+//! Tracks the engine's availability, and reports the node's status, facts and conditions.
 
-use crate::orders::{Orders, Subject};
+use crate::operations::{Operations, Subject};
 use crate::{Effect, EngineFacts, Host, Settings};
 use jaco_kit_core::{Backoff, Mono, OpId};
 use jaco_model::command::Command;
@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// The condition of a node whose engine does not answer.
+/// The condition of a node whose engine does not respond.
 const UNAVAILABLE: &str = "engine_unavailable";
 
 /// A problem of the node that is reported beside its status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
-    /// The packet filter cannot be put in place.
+    /// The firewall cannot be installed.
     IsolationUnavailable,
     /// Something else on the host uses addresses of the cluster's pool.
     PoolConflict,
@@ -25,9 +25,9 @@ pub enum Condition {
     PortInUse,
     /// The engine's disk is nearly full.
     DiskPressure,
-    /// It leads a cluster of two, and no witness answers.
+    /// The node leads a cluster of two, and no witness responds.
     WitnessMissing,
-    /// iptables refuses the rules that let containers and the mesh through.
+    /// iptables rejects the rules that let containers and the mesh through.
     IptablesFailed,
     /// Another name server has port 53 on the bridges.
     DnsPortInUse,
@@ -47,29 +47,29 @@ impl Condition {
     }
 }
 
-/// The free percent and bytes below which, both, disk pressure begins, and those at which it ends.
-/// A tenth of a large disk is room enough for any image.
+/// Free space as (percent, bytes). Disk pressure begins below both values of `DISK_LOW` and ends at
+/// either value of `DISK_RECOVERED`. The byte limit exists because less than a tenth of a large
+/// disk is enough for any image.
 const DISK_LOW: (u64, u64) = (10, 10 << 30);
 const DISK_RECOVERED: (u64, u64) = (15, 15 << 30);
 
-/// First and longest wait before a failed observation or report is repeated.
-const REPEAT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// Initial and maximum back-off after a failed observation or report.
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
-/// Whether the engine is there, and whether we know what it has.
+/// Schedules observations of the engine and reports about the node.
 #[derive(Debug)]
-pub(crate) struct Engine {
+pub(crate) struct NodeMonitor {
     facts: Option<EngineFacts>,
-    /// Its part of the mesh, once that is known.
     mesh: Option<MeshFacts>,
-    /// The endpoints of its tunnel and its other addresses, once they are known.
+    /// The node's WireGuard endpoints and its other host addresses.
     pub(crate) location: Option<(Vec<SocketAddr>, Vec<Ipv4Addr>)>,
-    /// Whether everything was observed since it came up.
+    /// An observation has succeeded since the engine came up.
     seen: bool,
-    /// The observation under way: its order, when it was asked for, and the count of inputs then.
-    asked: Option<(OpId, Mono, u64)>,
+    /// The observation in flight: its id, its start time, and the input count at that time.
+    observation: Option<(OpId, Mono, u64)>,
     observe_at: Mono,
-    /// Since when there was no sign of life; `None` while it answers.
-    silent_since: Option<Mono>,
+    /// Start of the current engine outage.
+    down_since: Option<Mono>,
     retry: Backoff,
     conditions: BTreeSet<Condition>,
     report: Option<OpId>,
@@ -77,50 +77,49 @@ pub(crate) struct Engine {
     report_retry: Backoff,
 }
 
-impl Engine {
-    /// An engine that has not answered yet.
-    pub(crate) fn new(seed: u64) -> Engine {
-        Engine {
+impl NodeMonitor {
+    pub(crate) fn new(seed: u64) -> NodeMonitor {
+        NodeMonitor {
             facts: None,
             mesh: None,
             location: None,
             seen: false,
-            asked: None,
+            observation: None,
             observe_at: Mono(0),
-            silent_since: Some(Mono(0)),
-            retry: Backoff::new(REPEAT.0, REPEAT.1, seed),
+            down_since: Some(Mono(0)),
+            retry: Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1, seed),
             conditions: BTreeSet::new(),
             report: None,
             report_at: Mono(0),
-            report_retry: Backoff::new(REPEAT.0, REPEAT.1, seed),
+            report_retry: Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1, seed),
         }
     }
 
-    /// The engine answers: everything has to be looked at anew.
+    /// Records a new engine connection and schedules an observation.
+    //~ engine_up
     pub(crate) fn up(&mut self, now: Mono, facts: EngineFacts) {
         self.facts = Some(facts);
         self.seen = false;
-        self.asked = None;
+        self.observation = None;
         self.observe_at = now;
-        self.silent_since = None;
+        self.down_since = None;
         self.retry.reset();
     }
 
-    /// The mesh told of itself.
-    pub(crate) fn meshed(&mut self, mesh: MeshFacts) {
+    pub(crate) fn set_mesh(&mut self, mesh: MeshFacts) {
         self.mesh = Some(mesh);
     }
 
-    /// The engine went away.
+    //~ engine_down
     pub(crate) fn down(&mut self, now: Mono) {
         self.facts = None;
         self.seen = false;
-        self.asked = None;
-        self.silent_since.get_or_insert(now);
+        self.observation = None;
+        self.down_since.get_or_insert(now);
     }
 
-    pub(crate) fn set_condition(&mut self, condition: Condition, holds: bool) {
-        if holds {
+    pub(crate) fn set_condition(&mut self, condition: Condition, is_set: bool) {
+        if is_set {
             self.conditions.insert(condition);
         } else {
             self.conditions.remove(&condition);
@@ -134,43 +133,45 @@ impl Engine {
         self.set_condition(Condition::DiskPressure, available < least);
     }
 
-    /// The engine's version; empty while it does not answer.
+    /// The engine's version, or an empty string while it is down.
+    //~ engine_version
     pub(crate) fn version(&self) -> &str {
         self.facts.as_ref().map_or("", |facts| facts.version.as_str())
     }
 
-    /// Whether orders make sense: it answers, and we know what it has.
-    pub(crate) fn is_known(&self) -> bool {
+    /// Returns true if the engine is up and has been observed, so that operations can be issued.
+    pub(crate) fn is_engine_observed(&self) -> bool {
         self.facts.is_some() && self.seen
     }
 
-    /// Starts the silence of a node that has just started.
+    /// Starts the outage timer on the first step, since `new` has no clock.
+    //~ start_outage_timer
     pub(crate) fn begin(&mut self, now: Mono) {
-        if self.silent_since == Some(Mono(0)) {
-            self.silent_since = Some(now);
+        if self.down_since == Some(Mono(0)) {
+            self.down_since = Some(now);
         }
     }
 
-    /// Looks at everything the engine has, when that is due.
-    pub(crate) fn observe(&mut self, now: Mono, count: u64, orders: &mut Orders) {
-        if self.facts.is_some() && self.asked.is_none() && now >= self.observe_at {
-            let op = orders.issue(Subject::Observe, |op| Effect::Observe { op });
-            self.asked = Some((op, now, count));
+    /// Starts an observation if one is due.
+    pub(crate) fn observe(&mut self, now: Mono, count: u64, ops: &mut Operations) {
+        if self.facts.is_some() && self.observation.is_none() && now >= self.observe_at {
+            let op = ops.issue(Subject::Observe, |op| Effect::Observe { op });
+            self.observation = Some((op, now, count));
         }
     }
 
-    /// Takes the end of an observation, and returns the count of inputs when it was asked for.
+    /// Completes an observation. On success, returns the input count at its start.
     pub(crate) fn observed(
         &mut self,
         now: Mono,
         op: OpId,
-        worked: bool,
+        succeeded: bool,
         settings: &Settings,
     ) -> Option<u64> {
-        let (_, _, count) = self.asked.take_if(|(of, _, _)| *of == op)?;
-        if worked {
+        let (_, _, count) = self.observation.take_if(|(of, _, _)| *of == op)?;
+        if succeeded {
             self.seen = true;
-            self.silent_since = None;
+            self.down_since = None;
             self.retry.reset();
             self.observe_at = now.plus(settings.observe_every);
             return Some(count);
@@ -179,20 +180,22 @@ impl Engine {
         None
     }
 
-    /// Says what the node is, unless the state holds that already.
+    /// Reports the node's status and facts, unless the state already has them.
     pub(crate) fn report(
         &mut self,
         now: Mono,
         state: &State,
         host: &Host,
         settings: &Settings,
-        orders: &mut Orders,
+        ops: &mut Operations,
     ) {
         if self.report.is_some() || now < self.report_at {
             return;
         }
         let Some(node) = state.nodes.get(&host.node) else { return };
-        let Some((status, mut facts)) = self.wanted(now, node, host, settings) else { return };
+        let Some((status, mut facts)) = self.current_status(now, node, host, settings) else {
+            return;
+        };
         if let Some(location) = &self.location
             && state.feature_level() >= level::COMPOSE
         {
@@ -203,42 +206,45 @@ impl Engine {
             return;
         }
         let node = host.node.clone();
-        self.report = Some(orders.issue(Subject::NodeReport, |op| Effect::Propose {
+        self.report = Some(ops.issue(Subject::NodeReport, |op| Effect::Propose {
             op,
             command: Command::ReportNode { node, status, facts: Box::new(facts) },
         }));
     }
 
-    /// Takes the outcome of a report. Whatever it was, the state tells whether another is needed.
+    /// Completes a report. Its result is ignored, because the state shows whether another is
+    /// needed.
     pub(crate) fn reported(&mut self, now: Mono, op: OpId) {
         if self.report.take_if(|of| *of == op).is_some() {
             self.report_at = now.plus(self.report_retry.next_delay());
         }
     }
 
-    /// When something is to be done by itself.
     pub(crate) fn deadlines(&self, settings: &Settings) -> impl Iterator<Item = Mono> {
         let observe = self.observe_at;
-        let observe = (self.facts.is_some() && self.asked.is_none()).then_some(observe);
-        let silence = self.silence().map(|since| since.plus(settings.engine_silence));
+        let observe = (self.facts.is_some() && self.observation.is_none()).then_some(observe);
+        let unresponsive_since =
+            self.unresponsive_since().map(|since| since.plus(settings.engine_silence));
         let report = self.report.is_none().then_some(self.report_at);
-        [observe, silence, report].into_iter().flatten()
+        [observe, unresponsive_since, report].into_iter().flatten()
     }
 
-    /// Since when the engine has owed a sign of life.
-    fn silence(&self) -> Option<Mono> {
-        self.silent_since.or(self.asked.map(|(_, asked, _)| asked))
+    /// Start of the outage, or of the observation that the engine has not answered yet.
+    fn unresponsive_since(&self) -> Option<Mono> {
+        self.down_since.or(self.observation.map(|(_, observation, _)| observation))
     }
 
-    /// What the state should hold; `None` while it is too early to tell.
-    fn wanted(
+    /// The status and facts to report, or `None` while an engine outage is too short to report.
+    fn current_status(
         &self,
         now: Mono,
         node: &Node,
         host: &Host,
         settings: &Settings,
     ) -> Option<(NodeStatus, NodeFacts)> {
-        let silent = self.silence().is_some_and(|since| now >= since.plus(settings.engine_silence));
+        let is_unavailable = self
+            .unresponsive_since()
+            .is_some_and(|since| now >= since.plus(settings.engine_silence));
         let mut facts = node.facts.clone();
         facts.address.clone_from(&host.address);
         facts.api_address.clone_from(&host.api_address);
@@ -250,7 +256,7 @@ impl Engine {
         }
         facts.conditions = self.conditions.iter().map(|it| it.as_str().to_owned()).collect();
         match &self.facts {
-            _ if silent => {
+            _ if is_unavailable => {
                 facts.engine_version.clear();
                 facts.engine_api.clear();
                 facts.conditions.push(UNAVAILABLE.to_owned());
@@ -266,7 +272,7 @@ impl Engine {
                 facts.runtimes.clone_from(&engine.runtimes);
             }
         }
-        // Who was confirmed down is declared up again by the leader, not by itself.
+        // Only the leader can declare a node up after it was confirmed down.
         let status = if node.status == NodeStatus::Down { node.status } else { NodeStatus::Ready };
         Some((status, facts))
     }

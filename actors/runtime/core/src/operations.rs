@@ -1,24 +1,24 @@
-//! Orders under way: which effect belongs to whom, and what was said in this step.
+//! Tracks the operations in flight and collects the effects of the current step.
 
 use crate::Effect;
 use jaco_kit_core::{Mono, OpId, OpIds};
 use jaco_model::InstanceId;
 use std::collections::BTreeMap;
 
-/// Whom the outcome of an order concerns.
+/// The recipient of an operation's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
-    /// The list of everything.
+    /// An observation of the engine.
     Observe,
-    /// An image for an instance; takes one of the places for pulls.
+    /// An image pull. Counts against the limit of concurrent pulls.
     Pull(InstanceId),
-    /// Creation or start for an instance; takes one of the places for starts.
+    /// A create or start. Counts against the limit of concurrent starts.
     Launch(InstanceId),
     /// Anything else for an instance.
     Task(InstanceId),
-    /// A network that is made or removed.
+    /// Creation or removal of a network.
     Network(String),
-    /// A volume that is made or removed.
+    /// Creation or removal of a volume.
     Volume(String),
     /// A container that no instance owns.
     Orphan(String),
@@ -31,22 +31,20 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// Whether the engine owes the answer, so that it is void once the engine is gone.
-    fn is_engines(&self) -> bool {
+    fn is_engine_op(&self) -> bool {
         !matches!(self, Subject::Report | Subject::NodeReport | Subject::Lease(_))
     }
 }
 
-/// Hands out operation ids and remembers who waits for which.
+/// Allocates operation ids and records the subject of each.
 #[derive(Debug, Default)]
-pub(crate) struct Orders {
+pub(crate) struct Operations {
     ids: OpIds,
     pending: BTreeMap<OpId, Subject>,
     effects: Vec<Effect>,
 }
 
-impl Orders {
-    /// Issues one order.
+impl Operations {
     pub(crate) fn issue(&mut self, subject: Subject, effect: impl FnOnce(OpId) -> Effect) -> OpId {
         let op = self.ids.next_id();
         self.pending.insert(op, subject);
@@ -54,33 +52,33 @@ impl Orders {
         op
     }
 
-    /// The subject of an order that just ended; `None` for one that is unknown or forgotten.
-    pub(crate) fn settle(&mut self, op: OpId) -> Option<Subject> {
+    /// Completes an operation and returns its subject, or `None` if it was forgotten.
+    pub(crate) fn complete(&mut self, op: OpId) -> Option<Subject> {
         self.pending.remove(&op)
     }
 
-    /// Forgets one order: its outcome no longer matters.
+    /// Forgets an operation, so that its result is ignored.
     pub(crate) fn forget(&mut self, op: OpId) {
         self.pending.remove(&op);
     }
 
-    /// Forgets everything the engine was asked: it went away, and its answers are void.
+    /// Forgets all engine operations after the connection was lost.
     pub(crate) fn forget_engine(&mut self) {
-        self.pending.retain(|_, subject| !subject.is_engines());
+        self.pending.retain(|_, subject| !subject.is_engine_op());
     }
 
-    /// Pulls under way.
+    /// Number of pulls in flight.
     pub(crate) fn pulls(&self) -> usize {
         self.pending.values().filter(|s| matches!(s, Subject::Pull(_))).count()
     }
 
-    /// Creations and starts under way.
+    /// Number of creates and starts in flight.
     pub(crate) fn launches(&self) -> usize {
         self.pending.values().filter(|s| matches!(s, Subject::Launch(_))).count()
     }
 
-    /// Whether an instance has an order of its own under way.
-    pub(crate) fn concerns(&self, id: &InstanceId) -> bool {
+    /// Returns true if the instance has an operation in flight.
+    pub(crate) fn has_pending(&self, id: &InstanceId) -> bool {
         self.pending.values().any(|subject| match subject {
             Subject::Pull(of) | Subject::Launch(of) | Subject::Task(of) => of == id,
             Subject::Observe
@@ -93,7 +91,7 @@ impl Orders {
         })
     }
 
-    /// Everything ordered since the last call, in order.
+    /// Returns the effects issued since the last call, in order.
     pub(crate) fn take(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }

@@ -1,7 +1,6 @@
-//! Containers of this cluster that no instance of this node owns: stopped and removed, volumes
-//! stay.
+//! Stops and removes this cluster's containers that no local instance owns. Their volumes are kept.
 
-use crate::orders::{Orders, Subject};
+use crate::operations::{Operations, Subject};
 use crate::{ContainerFacts, Effect, EngineFault, Settings};
 use jaco_kit_core::{Backoff, Mono, OpId};
 use jaco_model::{InstanceId, Millis};
@@ -10,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Time between the stop signal and the kill, for a container whose spec is gone.
 const GRACE: Millis = Millis::secs(10);
 
-/// Containers on their way out.
+/// Orphans that are being removed, by container id.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans(BTreeMap<String, Orphan>);
 
@@ -31,12 +30,13 @@ enum Step {
 }
 
 impl Orphans {
-    /// Forgets all: the next look at the engine finds those that are left.
+    /// Forgets all orphans. The next observation finds the remaining ones again.
     pub(crate) fn forget(&mut self) {
         self.0.clear();
     }
 
-    /// Takes in those found now, and forgets those that are gone without our doing.
+    /// Adds the orphans from an observation, keeping the progress of those already tracked.
+    //~ add
     pub(crate) fn found<'a>(
         &mut self,
         containers: impl Iterator<Item = &'a ContainerFacts>,
@@ -57,38 +57,35 @@ impl Orphans {
         self.0.values().filter_map(|orphan| orphan.instance.clone()).collect()
     }
 
-    /// Whether there is none.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Takes the next step with each.
-    pub(crate) fn advance(&mut self, now: Mono, orders: &mut Orders) {
+    /// Issues the next operation for each orphan.
+    pub(crate) fn advance(&mut self, now: Mono, ops: &mut Operations) {
         for (id, orphan) in &mut self.0 {
             let container = id.clone();
             let subject = Subject::Orphan(id.clone());
             orphan.step = match orphan.step {
-                Step::Begin => Step::Stop(orders.issue(subject, |op| Effect::Stop {
+                Step::Begin => Step::Stop(ops.issue(subject, |op| Effect::Stop {
                     op,
                     container,
                     grace: GRACE,
                 })),
                 Step::Stopped => {
-                    Step::Remove(orders.issue(subject, |op| Effect::Remove { op, container }))
+                    Step::Remove(ops.issue(subject, |op| Effect::Remove { op, container }))
                 }
-                Step::Retry(at) if now >= at => {
-                    Step::Stop(orders.issue(subject, |op| Effect::Stop {
-                        op,
-                        container,
-                        grace: GRACE,
-                    }))
-                }
+                Step::Retry(at) if now >= at => Step::Stop(ops.issue(subject, |op| Effect::Stop {
+                    op,
+                    container,
+                    grace: GRACE,
+                })),
                 step => step,
             };
         }
     }
 
-    /// Takes the outcome of a step. `true` when the container is gone.
+    /// Handles the result of a stop or removal. Returns true if the container is gone.
     pub(crate) fn finished(
         &mut self,
         now: Mono,
@@ -111,7 +108,7 @@ impl Orphans {
         false
     }
 
-    /// When the next attempt is due.
+    /// The time of the next retry.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let retry = |orphan: &Orphan| match orphan.step {
             Step::Retry(at) => Some(at),

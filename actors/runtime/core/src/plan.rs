@@ -1,8 +1,8 @@
-//! From an instance and its revision to plans with every engine name resolved.
+//! Builds the container, network and volume plans of an instance, with all engine names resolved.
 
-use crate::bridge::Terms;
-use crate::resolver::resolv_conf;
-use crate::{BridgePlan, ContainerPlan, Endpoint, NetworkPlan, PlannedMount, VolumePlan};
+use crate::bridge::BridgeConfig;
+use crate::resolv_conf::resolv_conf;
+use crate::{ContainerPlan, Endpoint, Label, NetworkPlan, PlannedMount, VolumePlan};
 use jaco_model::entity::{Instance, RevisionRecord, Slot};
 use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
@@ -16,37 +16,33 @@ use std::net::Ipv4Addr;
 
 /// Containers whose namespaces a container shares, by engine id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shared {
-    /// Network namespace.
+pub(crate) struct SharedNamespaces {
     pub(crate) network: Option<String>,
-    /// IPC namespace.
     pub(crate) ipc: Option<String>,
-    /// PID namespace.
     pub(crate) pid: Option<String>,
 }
 
-/// What a container is made with besides its spec.
+/// Node-local settings of a container that are not in its spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fittings {
-    /// Namespaces of others.
-    pub(crate) shared: Shared,
+pub(crate) struct ContainerExtras {
+    pub(crate) shared: SharedNamespaces,
     /// Its address by the engine's network name.
     pub(crate) addresses: BTreeMap<String, Ipv4Addr>,
-    /// The address of this node's responder, unless names are left to the engine.
+    /// Address of this node's DNS responder, or `None` to leave DNS to the engine.
     pub(crate) name_server: Option<Ipv4Addr>,
 }
 
-/// The container of an instance.
+/// Plans the container of an instance.
 pub(crate) fn container(
     cluster: &ClusterId,
     state: &State,
     instance: &Instance,
     record: &RevisionRecord,
     service: &ServiceSpec,
-    fittings: Fittings,
+    extras: ContainerExtras,
 ) -> ContainerPlan {
     let spec = &service.container;
-    let Fittings { shared, name_server, addresses } = fittings;
+    let ContainerExtras { shared, name_server, addresses } = extras;
     let endpoints = endpoints(instance, &record.spec, spec, &addresses);
     ContainerPlan {
         instance: instance.id.clone(),
@@ -67,33 +63,36 @@ pub(crate) fn container(
     }
 }
 
-/// The networks of an instance. One whose scope has no block here is left to the engine: it was
-/// placed before there was an address plan.
+/// Plans the networks of an instance. If a scope has no block on this node, the instance was placed
+/// before the cluster had a pool, and the engine chooses the subnet.
 pub(crate) fn networks(
     cluster: &ClusterId,
     state: &State,
     instance: &Instance,
     spec: &DeploymentSpec,
     container: &ContainerSpec,
-    terms: &Terms,
+    bridge_config: &BridgeConfig,
 ) -> Vec<NetworkPlan> {
     let plan = |key: &String| {
         let scope = spec.scope_of(key);
         let owner = &scope.deployment;
-        // An external network is made as its owner wants it, whoever comes first.
+        // An external network uses its owner's spec, whichever deployment creates it first.
         let wanted = state
             .network_spec(&scope)
             .or_else(|| spec.networks.get(scope.key()).cloned())
             .unwrap_or_default();
         let mut labels = wanted.labels;
-        labels.extend(own_labels(cluster, owner, "jaco.network", scope.key()));
+        labels.extend(own_labels(cluster, owner, Label::Network, scope.key()));
         let settled = state.scope(&scope).zip(state.block(&scope, &instance.node));
-        let bridge = settled.map(|(record, block)| terms.bridge(record, block, wanted.internal));
+        let bridge =
+            settled.map(|(record, block)| bridge_config.bridge(record, block, wanted.internal));
         if let Some(bridge) = &bridge {
-            labels.insert(BridgePlan::SUBNET_LABEL.to_owned(), bridge.subnet.to_string());
-            labels.insert(BridgePlan::REVISION_LABEL.to_owned(), bridge.revision.clone());
+            labels.extend([
+                Label::Subnet.entry(bridge.subnet),
+                Label::BridgeRevision.entry(&bridge.revision),
+            ]);
         }
-        let internal = terms.closed_by_engine(wanted.internal);
+        let internal = bridge_config.needs_internal_flag(wanted.internal);
         NetworkPlan { name: scope.engine_name(), labels, internal, bridge }
     };
     attached(container).map(plan).collect()
@@ -111,7 +110,7 @@ pub(crate) fn volumes(
         let MountKind::Volume { volume: key, .. } = &mount.kind else { continue };
         let wanted = spec.volumes.get(key).cloned().unwrap_or_default();
         let mut labels = wanted.labels.clone();
-        labels.extend(own_labels(cluster, &instance.deployment, "jaco.volume", key));
+        labels.extend(own_labels(cluster, &instance.deployment, Label::Volume, key));
         let plan = VolumePlan {
             name: volume_name(instance, spec, key),
             external: wanted.external,
@@ -155,16 +154,10 @@ fn slot_text(slot: &Slot) -> String {
 fn own_labels(
     cluster: &ClusterId,
     deployment: &DeploymentName,
-    kind: &str,
+    kind: Label,
     key: &str,
 ) -> BTreeMap<String, String> {
-    [
-        ("jaco.cluster_id", cluster.to_string()),
-        ("jaco.deployment", deployment.to_string()),
-        (kind, key.to_owned()),
-    ]
-    .map(|(key, value)| (key.to_owned(), value))
-    .into()
+    [Label::ClusterId.entry(cluster), Label::Deployment.entry(deployment), kind.entry(key)].into()
 }
 
 fn container_labels(
@@ -174,18 +167,17 @@ fn container_labels(
     spec: &ContainerSpec,
 ) -> BTreeMap<String, String> {
     let mut labels = spec.labels.clone();
-    let ours = [
-        ("jaco.cluster_id", cluster.to_string()),
-        ("jaco.deployment", instance.deployment.to_string()),
-        ("jaco.service", instance.service.to_string()),
-        ("jaco.replica_id", instance.id.replica.to_string()),
-        ("jaco.replica_index", slot_text(&instance.slot)),
-        ("jaco.generation", instance.id.generation.0.to_string()),
-        ("jaco.revision", instance.revision.to_string()),
-        ("jaco.raft_index", state.applied_index.to_string()),
-        ("jaco.spec_hash", instance.spec_hash.clone()),
-    ];
-    labels.extend(ours.map(|(key, value)| (key.to_owned(), value)));
+    labels.extend([
+        Label::ClusterId.entry(cluster),
+        Label::Deployment.entry(&instance.deployment),
+        Label::Service.entry(&instance.service),
+        Label::ReplicaId.entry(&instance.id.replica),
+        Label::ReplicaIndex.entry(slot_text(&instance.slot)),
+        Label::Generation.entry(instance.id.generation.0),
+        Label::Revision.entry(instance.revision),
+        Label::RaftIndex.entry(state.applied_index),
+        Label::SpecHash.entry(&instance.spec_hash),
+    ]);
     labels
 }
 

@@ -5,12 +5,12 @@
 //! | some | all of them; one, while no other replica serves | 5 s |
 //! | none | any port | 1 s |
 //!
-//! While the serving replicas have a port open that this one lacks, the wait is three quarters of the
-//! start limit: they can take the traffic meanwhile. It never fails for that, because a standby
+//! While the serving replicas have a port open that this one lacks, the wait is three quarters of
+//! the start limit: they can take the traffic meanwhile. It never fails for that, because a standby
 //! opens its port only when the active replica is gone.
 
-use crate::advance::Cx;
-use crate::orders::Subject;
+use crate::lifecycle::Context;
+use crate::operations::Subject;
 use crate::task::Task;
 use crate::{Effect, EngineFault};
 use jaco_kit_core::{Mono, OpId};
@@ -24,10 +24,10 @@ use std::time::Duration;
 /// The shortest and the longest pause between two polls.
 const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// The time after which a program that nobody expects to listen counts as started.
+/// Time after which a container without declared ports counts as ready.
 const WORKER_SETTLE: Duration = Duration::from_secs(1);
 
-/// Ports that are reported; a range of thousands says no more than its first few.
+/// Maximum number of reported ports. The first few of a large range are enough.
 const REPORTED_MAX: usize = 16;
 
 /// The polls of one run of a container's process.
@@ -35,7 +35,7 @@ const REPORTED_MAX: usize = 16;
 pub(crate) struct Listening {
     started: Mono,
     op: Option<OpId>,
-    /// The next poll; `None` while one is under way and after the last.
+    /// Time of the next poll; `None` while one is in flight and after the last.
     pub(crate) poll_at: Option<Mono>,
     /// The open ports that count; `None` while they cannot be read.
     open: Option<BTreeSet<u16>>,
@@ -48,29 +48,29 @@ impl Listening {
 }
 
 impl Task {
-    /// Asks for the open ports when that is due.
-    pub(crate) fn poll_ports(&mut self, container: String, cx: &mut Cx<'_>) {
+    /// Lists the open ports if a poll is due.
+    pub(crate) fn poll_ports(&mut self, container: String, cx: &mut Context<'_>) {
         if self.checks.listening.poll_at.take_if(|at| *at <= cx.now.mono).is_some() {
             let op = cx
-                .orders
+                .ops
                 .issue(Subject::Task(self.id().clone()), |op| Effect::ListPorts { op, container });
             self.checks.listening.op = Some(op);
         }
     }
 
-    /// Takes the open ports. Polls go on after a replica became ready by the clock, so that the
-    /// ports of a slow starter are known to its successor.
+    /// Records the open ports. Polling continues after a replica became ready by timeout, so that
+    /// the ports of a slow starter are reported for its successor.
     pub(crate) fn ports_listed(
         &mut self,
         op: OpId,
         result: Result<BTreeSet<u16>, EngineFault>,
-        cx: &Cx<'_>,
+        cx: &Context<'_>,
     ) {
         if self.checks.listening.op.take_if(|of| *of == op).is_none() {
             return;
         }
         let declared = self.declared_ports();
-        // In a shared namespace an undeclared port may be anybody's.
+        // In a shared namespace, an undeclared port may belong to another container or the host.
         let any_counts =
             declared.is_empty() && self.service.container.network_mode == NetworkMode::Networks;
         let open = result.ok().map(|open| if any_counts { open } else { &open & &declared });
@@ -85,6 +85,7 @@ impl Task {
         self.checks.listening.open = open;
         let age = cx.now.mono.since(self.checks.listening.started);
         if !self.listens() && age < self.service.start_limit.std() {
+            // Poll less often over time, but exactly when a readiness timeout expires.
             let pause = (age / 4).clamp(POLL.0, POLL.1);
             let marks = [WORKER_SETTLE, cx.settings.settle].map(|mark| mark.saturating_sub(age));
             let pause = marks.into_iter().filter(|left| !left.is_zero()).fold(pause, Duration::min);
@@ -92,8 +93,8 @@ impl Task {
         }
     }
 
-    /// Returns whether a container without a health check is ready.
-    pub(crate) fn seems_ready(&self, cx: &Cx<'_>) -> bool {
+    /// Returns true if a container without a health check is ready.
+    pub(crate) fn seems_ready(&self, cx: &Context<'_>) -> bool {
         let (declared, limit) = (self.declared_ports(), self.service.start_limit.std());
         let age = cx.now.mono.since(self.checks.listening.started);
         let Some(open) = &self.checks.listening.open else {
@@ -102,7 +103,7 @@ impl Task {
         let least = if declared.is_empty() { WORKER_SETTLE } else { cx.settings.settle.min(limit) };
         let is_behind = || {
             let counts = |port: &u16| declared.is_empty() || declared.contains(port);
-            // A port that a sidecar opens comes only after this one is ready.
+            // A sidecar opens its ports only after this container is ready.
             let sidecar = NetworkMode::Service(self.service.name.clone());
             age < limit * 3 / 4
                 && self.record.spec.services.values().all(|it| it.container.network_mode != sidecar)
@@ -125,7 +126,7 @@ impl Task {
     /// The other instances of its service that take traffic, on any node.
     pub(crate) fn serving_siblings<'a>(
         &'a self,
-        cx: &'a Cx<'_>,
+        cx: &'a Context<'_>,
     ) -> impl Iterator<Item = &'a Arc<Instance>> {
         let key = (self.instance.deployment.clone(), self.instance.service.clone());
         cx.state.instances_of_service(&key).filter(|other| {
@@ -136,7 +137,7 @@ impl Task {
     }
 
     /// The ports that all serving replicas have open.
-    fn ports_of_siblings(&self, cx: &Cx<'_>) -> BTreeSet<u16> {
+    fn ports_of_siblings(&self, cx: &Context<'_>) -> BTreeSet<u16> {
         let ports = self
             .serving_siblings(cx)
             .map(|other| other.status.listening.iter().copied().collect::<BTreeSet<_>>());

@@ -1,9 +1,9 @@
-//! What is written into the replicated state, and when: transitions only, together, not too often.
+//! Reports changes of instances and volumes to the replicated state, batched and rate-limited.
 
 use crate::Effect;
 use crate::Settings;
-use crate::orders::{Orders, Subject};
-use crate::task::{Task, View};
+use crate::operations::{Operations, Subject};
+use crate::task::{Status, Task};
 use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::{Instance, InstanceState};
@@ -11,13 +11,13 @@ use jaco_model::{InstanceId, NodeId, WallMs};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// First and longest wait before the same thing is reported again.
-const REPEAT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// Initial and maximum back-off before an identical report is repeated.
+const REPEAT_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
-/// Compares what instances look like with what the state holds, and reports the difference.
+/// Compares the local status of instances with the replicated state, and reports the difference.
 ///
-/// A report that fails, whose fate is unknown, or that the state dropped leaves a difference, so
-/// it is repeated by the same rule that made it: nothing has to be remembered for that.
+/// A report that fails, times out or is dropped leaves the difference in place, so it is repeated
+/// without a retry queue.
 #[derive(Debug, Default)]
 pub(crate) struct Reporter {
     entries: BTreeMap<InstanceId, Entry>,
@@ -32,35 +32,34 @@ enum Key {
     Volume(String),
 }
 
-/// What is remembered of one subject while it differs from the state.
+/// Reporting state of one instance or volume.
 #[derive(Clone, Debug)]
 struct Entry {
-    /// The view and when it was taken on.
-    shown: Option<(InstanceState, WallMs)>,
-    /// Since when it differs from what the state holds.
+    /// The instance's local state and the time it was entered.
+    current: Option<(InstanceState, WallMs)>,
+    /// Start of the unreported difference.
     differs_since: Option<Mono>,
-    sent: Option<Shown>,
-    /// Until when reports are paid for: each costs one gap.
-    paid_until: Mono,
-    flying: bool,
+    sent: Option<Payload>,
+    /// Theoretical arrival time of the rate limiter. Each report advances it by `report_gap`.
+    arrival_time: Mono,
+    is_in_flight: bool,
     repeat: Backoff,
     repeat_at: Mono,
 }
 
-/// What a report said.
+/// The content of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Shown {
-    Instance(View),
+enum Payload {
+    Instance(Status),
     Volume(bool),
 }
 
 impl Reporter {
-    /// A reporter that has said nothing yet.
     pub(crate) fn new(seed: u64) -> Reporter {
         Reporter { seed, ..Reporter::default() }
     }
 
-    /// Takes the outcome of a report. A failed one is due again after a wait.
+    /// Completes a report and starts the back-off before it may be repeated.
     pub(crate) fn proposed(&mut self, now: Mono, op: OpId) {
         for key in self.in_flight.remove(&op).unwrap_or_default() {
             let entry = match &key {
@@ -68,14 +67,14 @@ impl Reporter {
                 Key::Volume(name) => self.volumes.get_mut(name),
             };
             let Some(entry) = entry else { continue };
-            entry.flying = false;
-            // Even one that was applied may have to be repeated, should the state not show it.
+            entry.is_in_flight = false;
+            // Even an applied report is repeated if the state does not reflect it.
             entry.repeat_at = now.plus(entry.repeat.next_delay());
         }
     }
 
-    /// Takes notice of what instances look like now.
-    pub(crate) fn notice<'a>(&mut self, now: Now, tasks: impl Iterator<Item = &'a Task>) {
+    /// Compares each task with its status in the replicated state.
+    pub(crate) fn track_instances<'a>(&mut self, now: Now, tasks: impl Iterator<Item = &'a Task>) {
         let mut listed = BTreeMap::new();
         for task in tasks.filter(|task| task.listed) {
             let view = task.view();
@@ -83,15 +82,16 @@ impl Reporter {
                 Some(entry) => entry,
                 None => Entry::new(self.seed),
             };
-            if entry.shown.is_none_or(|(state, _)| state != view.state) {
+            if entry.current.is_none_or(|(state, _)| state != view.state) {
                 let status = &task.instance.status;
-                let held = entry.shown.is_none() && status.state == view.state;
-                let since = if held { status.since } else { WallMs(now.wall.0) };
-                entry.shown = Some((view.state, since));
+                // Keep the stored transition time across a restart of the daemon.
+                let stored = entry.current.is_none() && status.state == view.state;
+                let since = if stored { status.since } else { WallMs(now.wall.0) };
+                entry.current = Some((view.state, since));
             }
-            let held = View::of(&task.instance);
-            entry.weigh(now.mono, &Shown::Instance(view.clone()), held == view);
-            if !reachable(&held, &view) {
+            let stored = Status::of(&task.instance);
+            entry.compare(now.mono, &Payload::Instance(view.clone()), stored == view);
+            if !reachable(&stored, &view) {
                 entry.differs_since = None;
             }
             listed.insert(task.id().clone(), entry);
@@ -99,23 +99,23 @@ impl Reporter {
         self.entries = listed;
     }
 
-    /// Takes notice of volumes that the state does not show as they are.
-    pub(crate) fn notice_volumes(&mut self, now: Now, wrong: &BTreeMap<String, VolumeReport>) {
-        self.volumes.retain(|name, entry| wrong.contains_key(name) || entry.flying);
-        for (name, report) in wrong {
+    /// Records the volumes whose creation or removal is not in the state yet.
+    pub(crate) fn track_volumes(&mut self, now: Now, unreported: &BTreeMap<String, VolumeReport>) {
+        self.volumes.retain(|name, entry| unreported.contains_key(name) || entry.is_in_flight);
+        for (name, report) in unreported {
             let seed = self.seed;
             let entry = self.volumes.entry(name.clone()).or_insert_with(|| Entry::new(seed));
-            entry.weigh(now.mono, &Shown::Volume(report.present), false);
+            entry.compare(now.mono, &Payload::Volume(report.present), false);
         }
     }
 
-    /// When the next report is due.
+    /// The time at which the next report is due.
     pub(crate) fn deadline(&self, settings: &Settings) -> Option<Mono> {
         let entries = self.entries.values().chain(self.volumes.values());
         entries.filter_map(|entry| entry.due(settings)).min()
     }
 
-    /// Reports together what differs, once something has waited long enough.
+    /// Proposes one report with all sendable differences, once any of them is due.
     pub(crate) fn flush(
         &mut self,
         now: Now,
@@ -123,7 +123,7 @@ impl Reporter {
         tasks: &BTreeMap<InstanceId, Task>,
         volumes: &BTreeMap<String, VolumeReport>,
         settings: &Settings,
-        orders: &mut Orders,
+        ops: &mut Operations,
     ) {
         if self.deadline(settings).is_none_or(|due| due > now.mono) {
             return;
@@ -131,21 +131,21 @@ impl Reporter {
         let mut keys = Vec::new();
         let mut instances = Vec::new();
         for (id, entry) in &mut self.entries {
-            let Some(task) = tasks.get(id).filter(|_| entry.may_go(now.mono, settings)) else {
+            let Some(task) = tasks.get(id).filter(|_| entry.can_send(now.mono, settings)) else {
                 continue;
             };
-            let since = entry.shown.map_or(WallMs(now.wall.0), |(_, since)| since);
+            let since = entry.current.map_or(WallMs(now.wall.0), |(_, since)| since);
             instances.extend(reports(task, since));
-            entry.send(now.mono, Shown::Instance(task.view()), settings);
+            entry.send(now.mono, Payload::Instance(task.view()), settings);
             keys.push(Key::Instance(id.clone()));
         }
         let mut changed = Vec::new();
         for (name, entry) in &mut self.volumes {
-            let Some(report) = volumes.get(name).filter(|_| entry.may_go(now.mono, settings))
+            let Some(report) = volumes.get(name).filter(|_| entry.can_send(now.mono, settings))
             else {
                 continue;
             };
-            entry.send(now.mono, Shown::Volume(report.present), settings);
+            entry.send(now.mono, Payload::Volume(report.present), settings);
             changed.push(report.clone());
             keys.push(Key::Volume(name.clone()));
         }
@@ -153,7 +153,7 @@ impl Reporter {
             return;
         }
         let node = node.clone();
-        let op = orders.issue(Subject::Report, |op| Effect::Propose {
+        let op = ops.issue(Subject::Report, |op| Effect::Propose {
             op,
             command: Command::Report { node, instances, volumes: changed },
         });
@@ -164,83 +164,84 @@ impl Reporter {
 impl Entry {
     fn new(seed: u64) -> Entry {
         Entry {
-            shown: None,
+            current: None,
             differs_since: None,
             sent: None,
-            paid_until: Mono(0),
-            flying: false,
-            repeat: Backoff::new(REPEAT.0, REPEAT.1, seed),
+            arrival_time: Mono(0),
+            is_in_flight: false,
+            repeat: Backoff::new(REPEAT_BACKOFF.0, REPEAT_BACKOFF.1, seed),
             repeat_at: Mono(0),
         }
     }
 
-    /// Starts and stops the clock of a difference.
-    fn weigh(&mut self, now: Mono, shown: &Shown, held: bool) {
-        if held {
+    /// Starts or clears the timer of a difference.
+    fn compare(&mut self, now: Mono, current: &Payload, stored: bool) {
+        if stored {
             self.differs_since = None;
             self.repeat.reset();
-            if !self.flying {
-                self.sent = self.sent.take().map(|_| shown.clone());
+            if !self.is_in_flight {
+                self.sent = self.sent.take().map(|_| current.clone());
             }
             return;
         }
-        let news = self.sent.as_ref().is_none_or(|sent| sent != shown);
-        if news {
+        let has_changed = self.sent.as_ref().is_none_or(|sent| sent != current);
+        if has_changed {
+            // The back-off applies only to repeats of the same report.
             self.repeat_at = Mono(0);
         }
         self.differs_since.get_or_insert(now);
     }
 
     fn due(&self, settings: &Settings) -> Option<Mono> {
-        let since = self.differs_since.filter(|_| !self.flying)?;
-        // Traffic and the next step of a rollout wait for this one.
-        let is_urgent = self.shown.is_some_and(|(state, _)| state.is_ready());
+        let since = self.differs_since.filter(|_| !self.is_in_flight)?;
+        // Traffic and the next rollout step wait for a report of readiness.
+        let is_urgent = self.current.is_some_and(|(state, _)| state.is_ready());
         let window = if is_urgent { settings.report_window / 10 } else { settings.report_window };
-        Some(since.plus(window).max(self.gap_over(settings)))
+        Some(since.plus(window).max(self.next_allowed_at(settings)))
     }
 
-    /// Whether it may go along with a report that is due now.
-    fn may_go(&self, now: Mono, settings: &Settings) -> bool {
-        self.differs_since.is_some() && !self.flying && self.gap_over(settings) <= now
+    /// Returns true if the entry can be included in a report that is sent at `now`.
+    fn can_send(&self, now: Mono, settings: &Settings) -> bool {
+        self.differs_since.is_some() && !self.is_in_flight && self.next_allowed_at(settings) <= now
     }
 
-    /// A quiet instance may take a few steps at once, a flapping one only one per gap (the
-    /// generic cell rate algorithm, ITU-T I.371).
-    fn gap_over(&self, settings: &Settings) -> Mono {
+    /// The earliest time for the next report, by GCRA (ITU-T I.371): a quiet instance can send a
+    /// burst, a flapping one only one report per gap.
+    fn next_allowed_at(&self, settings: &Settings) -> Mono {
         let credit = settings.report_gap * settings.report_burst.saturating_sub(1);
         let credit = u64::try_from(credit.as_millis()).unwrap_or(u64::MAX);
-        Mono(self.paid_until.0.saturating_sub(credit)).max(self.repeat_at)
+        Mono(self.arrival_time.0.saturating_sub(credit)).max(self.repeat_at)
     }
 
-    fn send(&mut self, now: Mono, shown: Shown, settings: &Settings) {
-        self.sent = Some(shown);
-        self.paid_until = self.paid_until.max(now).plus(settings.report_gap);
-        self.flying = true;
+    fn send(&mut self, now: Mono, current: Payload, settings: &Settings) {
+        self.sent = Some(current);
+        self.arrival_time = self.arrival_time.max(now).plus(settings.report_gap);
+        self.is_in_flight = true;
         self.differs_since = None;
     }
 }
 
-/// Whether the state takes a report that leads from `held` to `view`, if need be by a detour.
-fn reachable(held: &View, view: &View) -> bool {
-    held.state == view.state
-        || held.state.may_become(view.state)
-        || held.state.may_become(InstanceState::Pending)
+/// Returns true if the state machine accepts the transition, directly or through `pending`.
+fn reachable(stored: &Status, view: &Status) -> bool {
+    stored.state == view.state
+        || stored.state.may_become(view.state)
+        || stored.state.may_become(InstanceState::Pending)
 }
 
-/// The report of an instance; two when the state has to be led there by way of `pending`.
+/// Builds the report of an instance, or two if the transition has to go through `pending`.
 fn reports(task: &Task, since: WallMs) -> Vec<InstanceReport> {
     let view = task.view();
-    let held = task.instance.status.state;
+    let stored = task.instance.status.state;
     let mut reports = Vec::new();
-    if held != view.state && !held.may_become(view.state) {
-        let between = View { state: InstanceState::Pending, fault: None, ..view.clone() };
+    if stored != view.state && !stored.may_become(view.state) {
+        let between = Status { state: InstanceState::Pending, fault: None, ..view.clone() };
         reports.push(report(&task.instance, task, between, since));
     }
     reports.push(report(&task.instance, task, view, since));
     reports
 }
 
-fn report(instance: &Instance, task: &Task, view: View, at: WallMs) -> InstanceReport {
+fn report(instance: &Instance, task: &Task, view: Status, at: WallMs) -> InstanceReport {
     InstanceReport {
         id: instance.id.clone(),
         state: view.state,

@@ -1,23 +1,21 @@
-//! The `/etc/resolv.conf` of a container: it asks the gateway of its first network.
+//! Generates a container's `/etc/resolv.conf`, which points at the gateway of its first network.
 
 use jaco_model::NodeId;
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_state::State;
-
 use std::net::Ipv4Addr;
 
-/// Where the file is in a container.
 const PATH: &str = "/etc/resolv.conf";
 
-/// A name is tried as it is before any search domain. For musl the timeout covers all attempts, so it
-/// outlasts the two seconds that the responder waits for its first upstream.
+/// A name is tried as it is before any search domain. For musl the timeout covers all attempts, so
+/// it outlasts the two seconds that the responder waits for its first upstream.
 const OPTIONS: [&str; 3] = ["ndots:0", "timeout:3", "attempts:3"];
 
-/// Namespaces that are followed from guest to host.
+/// Maximum length of a `network_mode: service:` chain.
 const HOPS: usize = 8;
 
-/// The gateway of a container's first network; `None` without a network of the address plan. Servers
-/// that the user chose are asked by the responder there, for names that are not its own.
+/// The gateway of a container's first network, or `None` if that network has no block. The
+/// responder at this address forwards external names to the user's `dns` servers.
 pub(crate) fn name_server(
     state: &State,
     node: &NodeId,
@@ -53,7 +51,7 @@ fn host_of<'a>(spec: &'a DeploymentSpec, service: &'a ServiceSpec) -> Option<&'a
 }
 
 fn text(server: &str, container: &ContainerSpec) -> String {
-    // Of two values of one option glibc takes the last, and musl the first.
+    // Avoid duplicate options: glibc uses the last value and musl the first.
     let is_set = |own: &str| {
         container.dns_opt.iter().any(|set| set.split(':').next() == own.split(':').next())
     };

@@ -1,5 +1,7 @@
-//! The common-cause brake: when most of a service is sick at once, the cause is likely elsewhere,
-//! and restarting everything would only make it worse.
+//! Limits health restarts when more than half of a service's replicas are unhealthy.
+//!
+//! The cause is then likely elsewhere, and restarting all replicas would make it worse. This node
+//! restarts at most a quarter of the replicas at a time, but at least one.
 
 use crate::task::{Phase, Task};
 use jaco_model::entity::InstanceState;
@@ -7,9 +9,8 @@ use jaco_model::{InstanceId, NodeId};
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many replicas of each braked service may be restarted for bad health now. A service that
-/// is not listed has no limit.
-pub(crate) fn allowances(
+/// Returns the number of health restarts left for each limited service. Others are not listed.
+pub(crate) fn remaining(
     tasks: &BTreeMap<InstanceId, Task>,
     state: &State,
     node: &NodeId,
@@ -17,10 +18,10 @@ pub(crate) fn allowances(
     let key = |task: &Task| (task.instance.deployment.clone(), task.instance.service.clone());
     let degraded = |task: &&Task| matches!(task.phase, Phase::Degraded { .. });
     let services: BTreeSet<ServiceKey> = tasks.values().filter(degraded).map(key).collect();
-    let allowance = |service: ServiceKey| {
+    let budget = |service: ServiceKey| {
         let own = || tasks.values().filter(|task| key(task) == service);
-        let mending = own().filter(|task| task.mending).count();
-        let sick = own().filter(|task| degraded(task) || task.mending).count();
+        let restarting = own().filter(|task| task.is_health_restart).count();
+        let unhealthy = own().filter(|task| degraded(task) || task.is_health_restart).count();
         let replicas: Vec<_> = state.replicas_of(&service).collect();
         let elsewhere = replicas
             .iter()
@@ -29,8 +30,8 @@ pub(crate) fn allowances(
             .filter(|other| other.status.state == InstanceState::Degraded)
             .count();
         let total = replicas.len().max(1);
-        let braked = (sick + elsewhere) * 2 > total;
-        braked.then(|| (service, (total / 4).max(1).saturating_sub(mending)))
+        let is_limited = (unhealthy + elsewhere) * 2 > total;
+        is_limited.then(|| (service, (total / 4).max(1).saturating_sub(restarting)))
     };
-    services.into_iter().filter_map(allowance).collect()
+    services.into_iter().filter_map(budget).collect()
 }

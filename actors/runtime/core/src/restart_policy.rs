@@ -1,4 +1,4 @@
-//! What follows when a process ends or an attempt fails: again, when, or never.
+//! Restart policy: restart at once, restart after a back-off, or give up.
 
 use crate::Settings;
 use jaco_kit_core::{Backoff, Mono};
@@ -7,117 +7,120 @@ use jaco_model::spec::{RestartCondition, RestartPolicy};
 use jaco_model::{ErrorCode, Fault, InstanceId};
 use std::time::Duration;
 
-/// Least time between the end of a process and its next start, whatever the policy says.
+/// Lower bound for the restart policy's delay.
 const DELAY_MIN: Duration = Duration::from_millis(100);
 
-/// The failures of one instance so far.
+/// Failure counters and back-offs of one instance.
 #[derive(Clone, Debug)]
-pub(crate) struct Tries {
-    /// Between starts.
+pub(crate) struct RestartState {
+    /// Back-off between restarts.
     starts: Backoff,
-    /// Between attempts to get a container.
-    pub(crate) makes: Backoff,
+    /// Back-off after a failed pull, create, stop or removal.
+    pub(crate) engine_backoff: Backoff,
     /// Restarts since it was last ready for the policy's window.
     attempts: u32,
-    /// Refused starts of the present container.
-    pub(crate) refusals: u32,
+    /// Failed starts of the current container.
+    pub(crate) start_failures: u32,
 }
 
-/// The time after which Docker, too, takes a start for a success.
-const STEADY: Duration = Duration::from_secs(10);
+/// Uptime after which a start counts as successful, as in Docker.
+const STABLE_UPTIME: Duration = Duration::from_secs(10);
 
-/// What follows the end of a process.
+/// The restart policy's decision after an exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sequel {
+pub(crate) enum RestartDecision {
     /// Start it again after this long.
-    Again(Duration),
-    /// It did what it should.
+    RestartAfter(Duration),
+    /// The process completed successfully and is not restarted.
     Completed,
-    /// It is not started again.
+    /// The process failed, and the policy forbids a restart.
     Failed,
-    /// It was started as often as the policy allows.
+    /// The policy's `max_attempts` was reached.
     Exhausted(u32),
 }
 
-impl Tries {
-    /// No failure yet, or as many as the replicated state tells of a replica in back-off.
+impl RestartState {
+    /// Starts without failures, or with the restart count from the replicated state if the replica
+    /// was in back-off.
     pub(crate) fn new(
         id: &InstanceId,
         policy: &RestartPolicy,
         status: &InstanceStatus,
         settings: &Settings,
         seed: u64,
-    ) -> Tries {
-        let seed = spread(seed, id);
+    ) -> RestartState {
+        let seed = instance_seed(seed, id);
         let (first, limit) = settings.retry;
         let delay = policy.delay.std().max(DELAY_MIN);
-        let mut tries = Tries {
+        let mut retries = RestartState {
             starts: Backoff::new(delay, limit.max(delay), seed),
-            makes: Backoff::new(first, limit, seed.rotate_left(32)),
+            engine_backoff: Backoff::new(first, limit, seed.rotate_left(32)),
             attempts: 0,
-            refusals: 0,
+            start_failures: 0,
         };
         let looping = status.fault.as_ref().is_some_and(|f| f.code == ErrorCode::ContainerExited);
         if looping {
-            tries.attempts = status.restarts;
+            retries.attempts = status.restarts;
             // Nine doublings reach the limit from the usual first delay.
             for _ in 0..status.restarts.min(9) {
-                tries.starts.next_delay();
+                retries.starts.next_delay();
             }
         }
-        tries
+        retries
     }
 
-    /// Decides what follows an end with `code` of a process that was ready for `ready`.
+    /// Decides what follows an exit with `code`. `ready` is how long the process was ready.
     pub(crate) fn after_exit(
         &mut self,
         policy: &RestartPolicy,
         code: i64,
         ready: Duration,
         settings: &Settings,
-    ) -> Sequel {
+    ) -> RestartDecision {
         if ready >= policy.window.std() && !ready.is_zero() {
             self.attempts = 0;
         }
         if ready >= settings.forgive {
             self.starts.reset();
         }
-        let again = match policy.condition {
+        let should_restart = match policy.condition {
             RestartCondition::Any => true,
             RestartCondition::OnFailure | RestartCondition::UnlessCompleted => code != 0,
             RestartCondition::None => false,
         };
-        if !again {
-            return if code == 0 { Sequel::Completed } else { Sequel::Failed };
+        if !should_restart {
+            return if code == 0 { RestartDecision::Completed } else { RestartDecision::Failed };
         }
         if let Some(most) = policy.max_attempts.filter(|most| self.attempts >= *most) {
-            return Sequel::Exhausted(most);
+            return RestartDecision::Exhausted(most);
         }
         self.attempts += 1;
-        // A single crash is no loop: there is nothing to back off from.
+        // A first crash after a stable run is not a crash loop, so restart at once.
         let is_single = self.starts.failures() == 0
-            && ready >= STEADY
+            && ready >= STABLE_UPTIME
             && policy.delay.std() <= settings.retry.0;
         let delay = self.starts.next_delay();
-        Sequel::Again(if is_single { Duration::ZERO } else { delay })
+        RestartDecision::RestartAfter(if is_single { Duration::ZERO } else { delay })
     }
 
-    /// When a failed attempt to get a container is repeated.
+    /// Returns the time to retry a failed engine operation, no sooner than `at_least` milliseconds
+    /// from `now`.
     pub(crate) fn retry_at(&mut self, now: Mono, at_least: Option<u64>) -> Mono {
-        let asked = Duration::from_millis(at_least.unwrap_or(0));
-        now.plus(self.makes.next_delay().max(asked))
+        let requested = Duration::from_millis(at_least.unwrap_or(0));
+        now.plus(self.engine_backoff.next_delay().max(requested))
     }
 
-    /// An operator's restart starts a new count.
+    /// Resets all counters, for a restart by an operator.
+    //~ reset
     pub(crate) fn forgive(&mut self) {
         self.starts.reset();
-        self.makes.reset();
+        self.engine_backoff.reset();
         self.attempts = 0;
-        self.refusals = 0;
+        self.start_failures = 0;
     }
 }
 
-/// Why a process is not running.
+/// The fault for an exited process. Exit code 128 + n means signal n.
 pub(crate) fn exit_fault(code: i64, oom_killed: bool, restarts: u32) -> Fault {
     let fault = Fault::new(ErrorCode::ContainerExited, format!("process ended with code {code}"))
         .with("exit_code", code)
@@ -129,8 +132,8 @@ pub(crate) fn exit_fault(code: i64, oom_killed: bool, restarts: u32) -> Fault {
     }
 }
 
-/// A seed of its own for each instance, so that replicas do not retry in step (FNV-1a).
-fn spread(seed: u64, id: &InstanceId) -> u64 {
+/// Derives a seed per instance with FNV-1a, so that replicas do not retry in lockstep.
+fn instance_seed(seed: u64, id: &InstanceId) -> u64 {
     let start = seed ^ 0xcbf2_9ce4_8422_2325;
     let text = id.to_string();
     text.bytes().fold(start, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))

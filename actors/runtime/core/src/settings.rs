@@ -1,65 +1,69 @@
-//! Who this node is and how patient it is.
+//! Configuration of the runtime core: the node's identity, limits and timeouts.
 
 use jaco_model::entity::Capacity;
 use jaco_model::{ClusterId, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What the node knows about itself without asking anybody.
+/// Static facts about this node.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// Its id.
     pub node: NodeId,
     /// The cluster whose containers it owns.
     pub cluster: ClusterId,
-    /// Address that peers and people see; empty while there is no peer port.
+    /// Advertised peer address; empty if there is no peer port.
     pub address: String,
     /// Host and port of its API; empty while there is none.
     pub api_address: String,
     /// Version of the daemon.
     pub version: String,
-    /// Kept back from placement.
+    /// Capacity that is excluded from placement.
     pub reserved: Capacity,
     /// Labels from the node's configuration.
     pub labels: BTreeMap<String, String>,
 }
 
-/// Limits and waits; the defaults are those of the product.
+/// Limits and timeouts. The defaults are the production values.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Most pulls at once.
+    //~ max_concurrent_pulls
     pub pulls: usize,
-    /// Most creations and starts at once.
+    /// Counts both creates and starts.
+    //~ max_concurrent_starts
     pub starts: usize,
-    /// Time between two looks at everything the engine has.
+    /// Interval between full observations of the engine.
     pub observe_every: Duration,
-    /// How long the engine may be silent before the node says so.
+    /// Time without a response before the node reports `engine_unavailable`.
+    //~ engine_timeout
     pub engine_silence: Duration,
-    /// How long a pull may take before its place is given to another.
+    /// Time after which a pull counts as failed and releases its permit.
+    //~ pull_timeout
     pub pull_limit: Duration,
-    /// How long transitions are collected before they are reported together.
+    /// Time during which transitions are batched into one report.
     pub report_window: Duration,
     /// Mean time between two reports of one instance.
     pub report_gap: Duration,
     /// Reports that an instance may make without that gap after it was quiet.
     pub report_burst: u32,
-    /// The time after which a container without a check is ready although a declared port is closed.
+    /// The time after which a container without a check is ready although a declared port is
+    /// closed.
+    //~ port_wait
     pub settle: Duration,
-    /// How long a replica may be degraded before it is restarted.
-    pub patience: Duration,
-    /// First and longest wait after failures.
+    /// Time that a replica may stay degraded before it is restarted.
+    pub unhealthy_grace: Duration,
+    /// Initial and maximum back-off after failures.
     pub retry: (Duration, Duration),
-    /// How long a replica must be ready to be trusted again after failures.
+    /// Time that a replica must stay ready before its restart back-off is reset.
+    //~ backoff_reset_after
     pub forgive: Duration,
-    /// How long a replica that routes or published ports lead to is left alone once it is given
-    /// up: by then the front doors of all nodes send it nothing new. Its process gets the signal
-    /// when they have no connection to it any more, or after the service's `drain_timeout`.
+    /// Minimum drain time of a retired replica, in which the ingress on every node stops sending it
+    /// new traffic. The stop signal follows once its connections have closed, or after the
+    /// service's `drain_timeout`.
     pub drain: Duration,
-    /// Whether a packet filter of ours stands between deployments: containers wait for
-    /// [`crate::Input::Isolation`], and the engine need not keep anything apart. Without it the
-    /// engine does what it can.
+    /// JACO's firewall isolates deployments, and containers wait for [`crate::Input::Isolation`].
+    /// If false, only the engine's own isolation applies.
     pub needs_isolation: bool,
-    /// Whether gateways of networks answer questions for names: containers ask them.
+    /// The gateway of each network runs a DNS responder, which containers use.
     pub has_dns: bool,
 }
 
@@ -75,7 +79,7 @@ impl Default for Settings {
             report_gap: Duration::from_secs(1),
             report_burst: 6,
             settle: Duration::from_secs(5),
-            patience: Duration::from_secs(30),
+            unhealthy_grace: Duration::from_secs(30),
             retry: (Duration::from_secs(1), Duration::from_secs(300)),
             forgive: Duration::from_secs(600),
             drain: Duration::from_secs(1),

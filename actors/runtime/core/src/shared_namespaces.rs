@@ -1,17 +1,19 @@
-//! Containers that live in the namespaces of others: who hosts whom on this node.
+//! Containers that share namespaces, as with `network_mode: service:x`.
+//!
+//! A guest is a container that joins the network, IPC or PID namespace of another, its host.
 
-use crate::plan::Shared;
+use crate::plan::SharedNamespaces;
 use crate::task::{Phase, Task};
 use jaco_model::entity::Slot;
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
 use std::collections::BTreeMap;
 
-/// What tasks must know of each other; empty on a node where nobody shares a namespace.
+/// A snapshot of all tasks for matching guests with hosts. Empty if no task shares a namespace.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Peers(Vec<Peer>);
+pub(crate) struct NamespaceHosts(Vec<TaskSnapshot>);
 
 #[derive(Clone, Debug)]
-struct Peer {
+struct TaskSnapshot {
     id: InstanceId,
     deployment: DeploymentName,
     service: ServiceName,
@@ -19,7 +21,7 @@ struct Peer {
     wanted: bool,
     /// Engine id and start of a running process.
     run: Option<Run>,
-    /// Whose namespaces its container is in.
+    /// The hosts whose namespaces the container has joined.
     joined: Vec<Run>,
     has_container: bool,
 }
@@ -27,24 +29,23 @@ struct Peer {
 /// One run of a container: the engine's id and when its process started.
 pub(crate) type Run = (String, Option<u64>);
 
-/// Whether a container still lives in the namespaces it should.
+/// The state of a guest's hosts, compared with when the guest joined them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lodging {
-    /// It does, or its host is away and it has to wait.
-    Settled,
-    /// Its host was started again: it must be as well.
-    HostRestarted,
-    /// Its host has a new container: so must it.
-    HostReplaced,
+pub(crate) enum HostStatus {
+    /// The hosts are unchanged, or one is down and the guest has to wait.
+    Unchanged,
+    /// A host was restarted, so the guest must restart.
+    Restarted,
+    /// A host has a new container, so the guest must be recreated.
+    Replaced,
 }
 
-impl Peers {
-    /// Looks at all tasks of the node.
-    pub(crate) fn of(tasks: &BTreeMap<InstanceId, Task>) -> Peers {
+impl NamespaceHosts {
+    pub(crate) fn of(tasks: &BTreeMap<InstanceId, Task>) -> NamespaceHosts {
         if !tasks.values().any(Task::is_guest) {
-            return Peers::default();
+            return NamespaceHosts::default();
         }
-        let peer = |task: &Task| Peer {
+        let other = |task: &Task| TaskSnapshot {
             id: task.id().clone(),
             deployment: task.instance.deployment.clone(),
             service: task.instance.service.clone(),
@@ -54,11 +55,12 @@ impl Peers {
             joined: task.joined.clone(),
             has_container: task.container.is_some() && !matches!(task.phase, Phase::Gone),
         };
-        Peers(tasks.values().map(peer).collect())
+        NamespaceHosts(tasks.values().map(other).collect())
     }
 
-    /// The containers whose namespaces a task is to join, or the service that has none running.
-    pub(crate) fn hosts(&self, task: &Task) -> Result<(Shared, Vec<Run>), ServiceName> {
+    /// Returns the containers whose namespaces `task` must join, or the service that has none
+    /// running.
+    pub(crate) fn hosts(&self, task: &Task) -> Result<(SharedNamespaces, Vec<Run>), ServiceName> {
         let [network, ipc, pid] = task.shares();
         let mut runs: Vec<Run> = Vec::new();
         let mut join = |service: Option<&ServiceName>| -> Result<Option<String>, ServiceName> {
@@ -69,53 +71,54 @@ impl Peers {
             }
             Ok(Some(run.0))
         };
-        let shared = Shared { network: join(network)?, ipc: join(ipc)?, pid: join(pid)? };
+        let shared = SharedNamespaces { network: join(network)?, ipc: join(ipc)?, pid: join(pid)? };
         Ok((shared, runs))
     }
 
-    /// The present host first, then the one of the same slot, then the lowest id.
+    /// Picks a host: the current one first, then the one in the same slot, then the lowest id.
     fn host(&self, task: &Task, service: &ServiceName) -> Option<Run> {
-        let fits = |peer: &&Peer| {
-            peer.deployment == task.instance.deployment && peer.service == *service && peer.wanted
+        let fits = |other: &&TaskSnapshot| {
+            other.deployment == task.instance.deployment
+                && other.service == *service
+                && other.wanted
         };
         let mut runs: Vec<_> = self.0.iter().filter(fits).filter(|p| p.run.is_some()).collect();
-        runs.sort_by_key(|peer| {
-            let present = peer
+        runs.sort_by_key(|other| {
+            let present = other
                 .run
                 .as_ref()
                 .is_some_and(|(id, _)| task.joined.iter().any(|(joined, _)| joined == id));
-            (!present, peer.slot != task.instance.slot, peer.id.clone())
+            (!present, other.slot != task.instance.slot, other.id.clone())
         });
-        runs.first().and_then(|peer| peer.run.clone())
+        runs.first().and_then(|other| other.run.clone())
     }
 
-    /// Whether a task's container still lives where it should.
-    pub(crate) fn lodging(&self, task: &Task) -> Lodging {
+    pub(crate) fn host_status(&self, task: &Task) -> HostStatus {
         if !task.is_guest() || task.joined.is_empty() {
-            return Lodging::Settled;
+            return HostStatus::Unchanged;
         }
-        let Ok((_, runs)) = self.hosts(task) else { return Lodging::Settled };
+        let Ok((_, runs)) = self.hosts(task) else { return HostStatus::Unchanged };
         if runs == task.joined {
-            return Lodging::Settled;
+            return HostStatus::Unchanged;
         }
         let same = runs.iter().map(|run| &run.0).eq(task.joined.iter().map(|run| &run.0));
-        if same { Lodging::HostRestarted } else { Lodging::HostReplaced }
+        if same { HostStatus::Restarted } else { HostStatus::Replaced }
     }
 
-    /// Whether guests of a container that are to go as well have not gone yet: they go first.
+    /// Returns true while retired guests of `container` still exist. Guests stop before their host.
     pub(crate) fn has_leaving_guests(&self, container: &str) -> bool {
-        let lives_here = |peer: &Peer| peer.joined.iter().any(|(id, _)| id == container);
-        self.0.iter().any(|peer| !peer.wanted && peer.has_container && lives_here(peer))
+        let has_joined = |other: &TaskSnapshot| other.joined.iter().any(|(id, _)| id == container);
+        self.0.iter().any(|other| !other.wanted && other.has_container && has_joined(other))
     }
 }
 
 impl Task {
-    /// Whether its container lives in a namespace of another.
+    /// Returns true if the container joins a namespace of another.
     pub(crate) fn is_guest(&self) -> bool {
         self.shares().iter().any(Option::is_some)
     }
 
-    /// The present run of its container, once its start is known.
+    /// The container's current run, once its start time is known.
     pub(crate) fn run(&self) -> Option<Run> {
         let container = self.running()?;
         container.started_at_ms.map(|start| (container.id.clone(), Some(start)))

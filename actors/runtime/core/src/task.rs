@@ -1,8 +1,8 @@
-//! One instance: what is known of its container and where it stands.
+//! [`Task`]: the node-local state of one instance, and its lifecycle phases.
 
-use crate::checks::Checks;
-use crate::halt::Halt;
-use crate::restart::Tries;
+use crate::graceful_stop::GracefulStop;
+use crate::health::Checks;
+use crate::restart_policy::RestartState;
 use crate::{ContainerFacts, plan};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
@@ -13,84 +13,101 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where an instance stands on its node.
+/// The lifecycle phase of an instance on its node.
 ///
-/// | phase | reported | goes on when |
+/// | phase | reported | transitions |
 /// |---|---|---|
-/// | `Unseen` | as before | the engine was observed: adopted, or found missing |
-/// | `Idle` | pending | namespace and a place for a pull are there → `Pulling` |
-/// | `Pulling` | pulling | image there → `Preparing`; failed or too long → `Waiting` |
+/// | `Unseen` | as before | engine observed: container adopted or found missing |
+/// | `Idle` | pending | namespace hosts run, pull permit free → `Pulling` |
+/// | `Pulling` | pulling | image present → `Preparing`; error or timeout → `Waiting` |
 /// | `Waiting` | pending | back-off over → `Idle` |
-/// | `Preparing` | pulling | networks, volumes and a place for a start are there → `Creating` |
-/// | `Creating` | starting | made → `Created`; refused → `Waiting`, for good → `Ended` |
+/// | `Preparing` | pulling | networks and volumes exist, start permit free → `Creating` |
+/// | `Creating` | starting | created → `Created`; error → `Waiting`, if permanent → `Ended` |
 /// | `Created` | starting | a stop-first predecessor has ended, the lease is valid → `Starting` |
-/// | `Starting` | starting | started → `Hooking`, `Inspecting`; refused → `Backoff`, `Halting` |
-/// | `Hooking` | starting | last `post_start` ended with 0 → `Inspecting`; else → `Halting` |
-/// | `Inspecting` | starting | facts are there → `Verifying`; gone → `Idle` |
-/// | `Verifying` | starting | checks pass → `Ready`; start limit → `Halting`; exit → `Backoff` |
+/// | `Starting` | starting | started → `PostStart`, `Inspecting`; error → `Backoff`, `Stopping` |
+/// | `PostStart` | starting | last `post_start` exited with 0 → `Inspecting`; else → `Stopping` |
+/// | `Inspecting` | starting | running → `Verifying`; exited or gone → `Backoff` or `Ended` |
+/// | `Verifying` | starting | checks pass → `Ready`; start limit → `Stopping`; exit → `Backoff` |
 /// | `Ready` | running | a check fails → `Degraded`; exit → `Backoff` or `Ended` |
-/// | `Degraded` | degraded | checks pass → `Ready`; too long → `Halting`; exit → `Backoff` |
+/// | `Degraded` | degraded | checks pass → `Ready`; too long → `Stopping`; exit → `Backoff` |
 /// | `Backoff` | pending | back-off over → `Created`, or `Idle` without a container |
 /// | `Ended` | completed, failed | restarted by an operator → `Created` or `Idle` |
-/// | `Halting` | pending, draining | stopped → `Created`, `Backoff`, `Ended`, `Idle` or `Gone` |
+/// | `Stopping` | pending, draining | stopped → `Created`, `Backoff`, `Ended`, `Idle` or `Gone` |
 /// | `Gone` | stopped | never |
 ///
-/// From every phase but `Creating` and `Starting`, whose outcome is awaited, the leader's wish to
-/// stop leads to `Halting`, and to `Gone` when there is no container.
+/// A retired instance moves to `Stopping`, or to `Gone` if it has no container. In `Unseen`,
+/// `Creating` and `Starting` it first waits for the engine's response.
 #[derive(Clone, Debug)]
 pub(crate) enum Phase {
-    /// Nothing is known of its container since the engine came up.
+    /// The engine has not been observed since it came up.
     Unseen {
-        /// What was reported last.
-        last: Box<View>,
-        /// Whether this core saw it before the engine went away.
-        gap: bool,
+        /// The status to report meanwhile.
+        last: Box<Status>,
+        /// This core tracked the instance before the engine went down.
+        after_outage: bool,
     },
-    /// It has no container.
+    /// There is no container.
     Idle,
-    /// Its image is being fetched.
-    Pulling { op: OpId, since: Mono },
-    /// An attempt to get it a container failed.
-    Waiting { until: Mono },
-    /// Its networks and volumes are being made.
+    Pulling {
+        op: OpId,
+        since: Mono,
+    },
+    /// Back-off after a failed pull or create.
+    Waiting {
+        until: Mono,
+    },
+    /// Networks and volumes are being created.
     Preparing,
-    /// Its container is being made.
-    Creating { op: OpId },
-    /// Its container is to be started.
+    Creating {
+        op: OpId,
+    },
+    /// The container is waiting to be started.
     Created,
-    /// Its container is being started.
-    Starting { op: OpId },
+    Starting {
+        op: OpId,
+    },
     /// A `post_start` hook runs.
-    Hooking { op: OpId, index: usize },
-    /// It was started; what came of it is being asked.
+    PostStart {
+        op: OpId,
+        index: usize,
+    },
+    /// The container was started and is being inspected.
     Inspecting {
         op: Option<OpId>,
-        /// When to ask if nobody is being asked.
+        /// Time of the retry if the inspection fails.
         at: Mono,
     },
-    /// It runs and has to prove itself.
-    Verifying { since: Mono },
-    /// It serves.
-    Ready { since: Mono },
-    /// It runs and fails its checks.
+    /// Running, but not ready yet.
+    Verifying {
+        since: Mono,
+    },
+    /// Serving traffic.
+    Ready {
+        since: Mono,
+    },
+    /// Running, but failing its checks.
     Degraded {
         since: Mono,
-        /// The question for the last words of its healthcheck.
+        /// The inspection that fetches the healthcheck's output.
         detail: Option<OpId>,
     },
-    /// Its process ended and is to be started again.
-    Backoff { until: Mono },
-    /// Its process ended and is not started again.
-    Ended { completed: bool },
-    /// Its container is being stopped on purpose.
-    Halting(Halt),
-    /// Its container is gone for good.
+    /// The process exited and will be restarted.
+    Backoff {
+        until: Mono,
+    },
+    /// The process exited and will not be restarted.
+    Ended {
+        completed: bool,
+    },
+    /// A graceful stop is in progress.
+    Stopping(GracefulStop),
+    /// The instance is retired and its container removed.
     Gone,
 }
 
-/// What an instance looks like from outside; what is reported when it changes.
+/// The part of an instance's status whose changes trigger a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct View {
+pub(crate) struct Status {
     pub(crate) state: InstanceState,
     pub(crate) fault: Option<Fault>,
     pub(crate) container_id: Option<String>,
@@ -102,11 +119,11 @@ pub(crate) struct View {
     pub(crate) listening: Vec<u16>,
 }
 
-impl View {
-    /// What the replicated state holds.
-    pub(crate) fn of(instance: &Instance) -> View {
+impl Status {
+    /// The status stored in the replicated state.
+    pub(crate) fn of(instance: &Instance) -> Status {
         let status = &instance.status;
-        View {
+        Status {
             state: status.state,
             fault: status.fault.clone(),
             container_id: status.container_id.clone(),
@@ -125,13 +142,12 @@ impl View {
 pub(crate) struct Container {
     /// The engine's id.
     pub(crate) id: String,
-    /// Whether its process runs.
     pub(crate) running: bool,
-    /// Whether a process of this run was killed for want of memory.
+    /// The OOM killer killed a process during this run.
     pub(crate) oom_killed: bool,
-    /// Code of an end that was seen before its start was confirmed.
+    /// Code of an exit that was reported before the start was confirmed.
     pub(crate) ended: Option<i64>,
-    /// When its process started, by the engine's clock.
+    /// Start of the process, by the engine's clock.
     pub(crate) started_at_ms: Option<u64>,
     /// Address by compose key of the network.
     pub(crate) addresses: BTreeMap<String, String>,
@@ -143,33 +159,33 @@ pub(crate) struct Task {
     pub(crate) instance: Arc<Instance>,
     pub(crate) record: Arc<RevisionRecord>,
     pub(crate) service: Arc<ServiceSpec>,
-    /// Whether the replicated state still has it.
+    /// The instance is still in the replicated state.
     pub(crate) listed: bool,
     pub(crate) phase: Phase,
     pub(crate) container: Option<Container>,
-    /// The container it had last: an observation from before its end may still show it.
-    pub(crate) buried: Option<String>,
-    /// The addresses of its container, also of one that is being made, could not be made, or has
-    /// stopped.
-    pub(crate) holds: BTreeSet<Ipv4Addr>,
-    /// A network was replaced that its stopped container is bound to.
-    pub(crate) stranded: bool,
-    /// At the last look its container ran without one of its networks.
-    pub(crate) is_unplugged: bool,
+    /// Id of the last removed container, which a stale observation may still list.
+    pub(crate) removed_container: Option<String>,
+    /// The container's addresses. They stay reserved while it is being created or is stopped, and
+    /// after a failed create.
+    pub(crate) reserved_addresses: BTreeSet<Ipv4Addr>,
+    /// The stopped container refers to a network that was replaced.
+    pub(crate) has_stale_network: bool,
+    /// In the last observation, the container ran without one of its networks.
+    pub(crate) is_disconnected: bool,
     /// Its container has anonymous volumes that it shares with the other instances of its replica.
     pub(crate) has_anonymous_volumes: bool,
-    /// Somebody has sent its process a signal through the engine.
+    /// The process received a signal through the engine.
     pub(crate) is_signalled: bool,
-    /// Its container waits for the end of its predecessor's.
+    /// The container is created, and waits for its predecessor to stop.
     pub(crate) is_staged: bool,
-    /// The run of the container whose namespaces it joined: engine id and start.
+    /// Container id and start time of each host whose namespaces were joined.
     pub(crate) joined: Vec<(String, Option<u64>)>,
     pub(crate) checks: Checks,
-    pub(crate) tries: Tries,
-    /// Why it is not running, or did not the last time.
+    pub(crate) retries: RestartState,
+    /// The current or most recent reason for not running.
     pub(crate) fault: Option<Fault>,
-    /// Whether it is being restarted because its checks failed.
-    pub(crate) mending: bool,
+    /// A restart for failed checks is in progress, which counts against the restart budget.
+    pub(crate) is_health_restart: bool,
     pub(crate) restarts: u32,
     pub(crate) exit_code: Option<i64>,
     pub(crate) in_place_done: u64,
@@ -177,40 +193,40 @@ pub(crate) struct Task {
     pub(crate) last_health_at: Option<WallMs>,
     /// It is reported as a singleton under the lease.
     pub(crate) leased: bool,
-    /// The time it may run after the last renewal of the lease; `None` is for ever.
+    /// Time that the instance may run after the last lease renewal; `None` is unlimited.
     pub(crate) lease_term: Option<Duration>,
     /// The open ports that are reported.
     pub(crate) listening: Vec<u16>,
-    /// The count of inputs when something last happened to it: an older observation is stale.
-    pub(crate) touched: u64,
+    /// The input count at the last change. Observations requested earlier are stale.
+    pub(crate) changed_at: u64,
 }
 
 impl Task {
-    /// An instance of which only the replicated state tells. `None` without its revision.
+    /// Creates a task from the replicated state. Returns `None` if `record` lacks the service.
     pub(crate) fn new(
         instance: Arc<Instance>,
         record: Arc<RevisionRecord>,
-        tries: Tries,
+        retries: RestartState,
     ) -> Option<Task> {
         let service = Arc::new(record.spec.services.get(&instance.service)?.clone());
         let status = &instance.status;
         Some(Task {
-            phase: Phase::Unseen { last: Box::new(View::of(&instance)), gap: false },
+            phase: Phase::Unseen { last: Box::new(Status::of(&instance)), after_outage: false },
             service,
             listed: true,
             container: None,
-            buried: None,
-            holds: BTreeSet::new(),
-            stranded: false,
-            is_unplugged: false,
+            removed_container: None,
+            reserved_addresses: BTreeSet::new(),
+            has_stale_network: false,
+            is_disconnected: false,
             has_anonymous_volumes: false,
             is_signalled: false,
             is_staged: false,
             joined: Vec::new(),
             checks: Checks::default(),
-            tries,
+            retries,
             fault: status.fault.clone(),
-            mending: false,
+            is_health_restart: false,
             restarts: status.restarts,
             exit_code: status.exit_code,
             in_place_done: status.in_place_done,
@@ -219,46 +235,45 @@ impl Task {
             leased: status.leased,
             lease_term: None,
             listening: status.listening.clone(),
-            touched: 0,
+            changed_at: 0,
             record,
             instance,
         })
     }
 
-    /// Its id.
     pub(crate) fn id(&self) -> &InstanceId {
         &self.instance.id
     }
 
-    /// Whether it is to be there and serve.
+    /// Returns true if the instance should be running.
     pub(crate) fn is_wanted(&self) -> bool {
         self.listed && self.instance.desired == Desired::Run
     }
 
-    /// The container's id while its process runs.
+    /// Returns the container if it is running.
     pub(crate) fn running(&self) -> Option<&Container> {
         self.container.as_ref().filter(|container| container.running)
     }
 
-    /// Forgets its container, which does not exist any more.
-    pub(crate) fn bury(&mut self) {
-        self.holds.clear();
-        self.stranded = false;
+    /// Forgets a container that no longer exists, and releases its addresses.
+    pub(crate) fn forget_container(&mut self) {
+        self.reserved_addresses.clear();
+        self.has_stale_network = false;
         if let Some(container) = self.container.take() {
-            self.buried = Some(container.id);
+            self.removed_container = Some(container.id);
         }
     }
 
-    /// Whether it is on the way to a first container.
-    pub(crate) fn is_bare(&self) -> bool {
+    /// Returns true in the phases before the container is created.
+    pub(crate) fn is_before_create(&self) -> bool {
         matches!(
             self.phase,
             Phase::Idle | Phase::Pulling { .. } | Phase::Waiting { .. } | Phase::Preparing
         )
     }
 
-    /// Whether an operator asked for a restart that has not happened yet.
-    pub(crate) fn restart_asked(&self) -> bool {
+    /// Returns true if an operator's in-place restart is pending.
+    pub(crate) fn is_restart_requested(&self) -> bool {
         self.instance.in_place > self.in_place_done
     }
 
@@ -283,18 +298,18 @@ impl Task {
         [network, service_of(&security.ipc), service_of(&security.pid)]
     }
 
-    /// Takes what the engine says about its container.
-    pub(crate) fn learn(&mut self, facts: &ContainerFacts) {
+    /// Updates the task from an inspection of its container.
+    pub(crate) fn update_container(&mut self, facts: &ContainerFacts) {
         let container = &self.service.container;
         let names = plan::network_names(&self.record.spec, container);
         let address =
             |(key, name): (String, String)| Some((key, facts.addresses.get(&name)?.clone()));
-        self.holds = facts.all_addresses();
+        self.reserved_addresses = facts.all_addresses();
         self.has_anonymous_volumes = facts.has_anonymous_volumes;
         let old = self.container.take();
         let mut addresses: BTreeMap<_, _> = names.into_iter().filter_map(address).collect();
         if !facts.running {
-            // A stopped container has none; it keeps those of its last run until the next.
+            // The engine lists no addresses for a stopped container, so keep the previous ones.
             addresses = old.as_ref().map(|c| c.addresses.clone()).unwrap_or_default();
             if old.is_none() {
                 addresses.clone_from(&self.instance.status.addresses);
@@ -312,24 +327,24 @@ impl Task {
             self.started_at = self.started_at.or(facts.started_at_ms.map(WallMs));
         }
         self.checks.healthcheck.clone_from(&facts.slow_healthcheck);
-
         self.checks.limit = facts.healthcheck_limit;
-        self.checks.hear(facts.health, Some((&facts.health_output, facts.failing_streak)));
+        self.checks
+            .set_docker_health(facts.health, Some((&facts.health_output, facts.failing_streak)));
     }
 
-    /// What it looks like from outside.
-    pub(crate) fn view(&self) -> View {
+    /// The status to report.
+    pub(crate) fn view(&self) -> Status {
         if let Phase::Unseen { last, .. } = &self.phase {
             return (**last).clone();
         }
         let mut fault = self.fault.clone();
         match &self.phase {
             Phase::Ready { .. } | Phase::Gone => fault = None,
-            Phase::Waiting { .. } | Phase::Backoff { .. } | Phase::Halting(_) => {}
-            // The next attempt is under way, or there is none.
+            Phase::Waiting { .. } | Phase::Backoff { .. } | Phase::Stopping(_) => {}
+            // No retry is scheduled in these phases.
             _ => fault.iter_mut().for_each(|fault| _ = fault.details.remove("next_attempt_at")),
         }
-        View {
+        Status {
             state: self.state(),
             fault,
             container_id: self.container.as_ref().map(|container| container.id.clone()),
@@ -351,20 +366,20 @@ impl Task {
             Phase::Creating { .. }
             | Phase::Created
             | Phase::Starting { .. }
-            | Phase::Hooking { .. }
+            | Phase::PostStart { .. }
             | Phase::Inspecting { .. }
             | Phase::Verifying { .. } => InstanceState::Starting,
             Phase::Ready { .. } => InstanceState::Running,
             Phase::Degraded { .. } => InstanceState::Degraded,
             Phase::Ended { completed: true } => InstanceState::Completed,
             Phase::Ended { completed: false } => InstanceState::Failed,
-            Phase::Halting(halt) if halt.is_final() => InstanceState::Draining,
-            Phase::Halting(_) => InstanceState::Pending,
+            Phase::Stopping(stop) if stop.is_final() => InstanceState::Draining,
+            Phase::Stopping(_) => InstanceState::Pending,
             Phase::Gone => InstanceState::Stopped,
         }
     }
 
-    /// When it wants to be looked at again by itself.
+    /// The next time at which the task can advance without an input.
     pub(crate) fn deadline(&self, settings: &crate::Settings) -> Option<Mono> {
         match &self.phase {
             Phase::Pulling { since, .. } => Some(since.plus(settings.pull_limit)),
@@ -376,34 +391,36 @@ impl Task {
             }
             Phase::Ready { .. } => self.checks.deadline(),
             Phase::Degraded { since, .. } => {
-                let restart = self.checks.restart_at(&self.service, *since, settings.patience);
+                let restart =
+                    self.checks.restart_at(&self.service, *since, settings.unhealthy_grace);
                 restart.into_iter().chain(self.checks.deadline()).min()
             }
             Phase::Inspecting { op: None, at } => Some(*at),
-            Phase::Halting(halt) => halt.deadline(),
+            Phase::Stopping(stop) => stop.deadline(),
             Phase::Unseen { .. }
             | Phase::Idle
             | Phase::Preparing
             | Phase::Creating { .. }
             | Phase::Created
             | Phase::Starting { .. }
-            | Phase::Hooking { .. }
+            | Phase::PostStart { .. }
             | Phase::Inspecting { op: Some(_), .. }
             | Phase::Ended { .. }
             | Phase::Gone => None,
         }
     }
 
-    /// The engine went away: nothing is known of the container any more.
-    pub(crate) fn lose_sight(&mut self) {
+    /// Marks the container's state as unknown after the engine connection was lost.
+    pub(crate) fn mark_unknown(&mut self) {
         if matches!(self.phase, Phase::Unseen { .. } | Phase::Gone) {
             return;
         }
-        self.phase = Phase::Unseen { last: Box::new(self.view()), gap: true };
+        self.phase = Phase::Unseen { last: Box::new(self.view()), after_outage: true };
     }
 
-    /// An instance placed while the engine is known: there is no container of it yet, unless it
-    /// was there before under another owner.
+    /// Skips `Unseen` for an instance placed after the engine was observed. An existing container
+    /// with its name is handled as an orphan.
+    //~ skip_adoption
     pub(crate) fn begin(&mut self) {
         self.phase = match self.instance.status.state {
             InstanceState::Completed => Phase::Ended { completed: true },
@@ -412,15 +429,14 @@ impl Task {
         };
     }
 
-    /// Forgets why it had no container or process, once that is overcome.
-    pub(crate) fn absolve(&mut self, codes: &[ErrorCode]) {
+    /// Clears the fault if it has one of these codes.
+    pub(crate) fn clear_fault(&mut self, codes: &[ErrorCode]) {
         if self.fault.as_ref().is_some_and(|fault| codes.contains(&fault.code)) {
             self.fault = None;
         }
     }
 
-    /// Stamps a moment at which it was found well.
-    pub(crate) fn found_well(&mut self, now: Now) {
+    pub(crate) fn mark_healthy(&mut self, now: Now) {
         self.last_health_at = Some(WallMs(now.wall.0));
     }
 }

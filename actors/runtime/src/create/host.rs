@@ -1,4 +1,4 @@
-//! The host side of a container: resources, security, namespaces, logs.
+//! Builds a container's `HostConfig`: resources, security, namespaces and logging.
 
 use super::network::NetworkRequest;
 use super::{Translation, Unsupported, hash_map, mounts, unless_empty};
@@ -12,7 +12,7 @@ use jaco_model::spec::{
 };
 use jaco_runtime_core::ContainerPlan;
 
-/// The engine refuses smaller soft limits.
+/// The engine rejects smaller soft limits.
 const SMALLEST_RESERVATION: u64 = 6 * 1024 * 1024;
 
 pub(super) fn host_config(
@@ -23,7 +23,7 @@ pub(super) fn host_config(
 ) -> Result<HostConfig, Unsupported> {
     let mounts = mounts::mounts(t, &plan.mounts)?;
     let mut host = HostConfig {
-        annotations: (!spec.annotations.is_empty() && t.has(43, "annotations"))
+        annotations: (!spec.annotations.is_empty() && t.supports(43, "annotations"))
             .then(|| hash_map(&spec.annotations)),
         init: spec.init,
         readonly_rootfs: Some(spec.read_only),
@@ -37,7 +37,7 @@ pub(super) fn host_config(
             typ: Some(spec.logging.driver.clone()),
             config: Some(hash_map(&spec.logging.options)),
         }),
-        // Restarts are the core's business: it counts, waits and reports them.
+        // The core handles restarts, so that it can count, delay and report them.
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
@@ -59,8 +59,8 @@ pub(super) fn host_config(
     set_security(&mut host, &spec.security);
     set_namespaces(&mut host, plan, &spec.security)?;
     if plan.endpoints.len() > 1 {
-        // What comes in by one network is answered by the default route, which may be another's; a
-        // strict host passes its own value on to its containers.
+        // Replies follow the default route, which may use another network than the request.
+        // Containers inherit the host's `rp_filter`, and strict mode would drop such traffic.
         let loose = ("net.ipv4.conf.all.rp_filter".to_owned(), "2".to_owned());
         host.sysctls.get_or_insert_default().entry(loose.0).or_insert(loose.1);
     }
@@ -100,7 +100,7 @@ fn set_resources(host: &mut HostConfig, resources: &Resources) {
         driver: request.driver.clone(),
         count: request.count,
         device_ids: unless_empty(&request.device_ids),
-        // The engine takes alternatives of sets; the spec has the one set of compose.
+        // The engine accepts alternative sets of capabilities; compose has a single set.
         capabilities: Some(vec![request.capabilities.clone()]),
         options: (!request.options.is_empty()).then(|| hash_map(&request.options)),
     });
@@ -133,7 +133,7 @@ fn set_blkio(host: &mut HostConfig, blkio: &BlkioLimits) {
 fn set_security(host: &mut HostConfig, security: &Security) {
     host.privileged = Some(security.privileged);
     host.cap_add = unless_empty(&security.cap_add);
-    host.cap_drop = unless_empty(&dropped(security));
+    host.cap_drop = unless_empty(&dropped_capabilities(security));
     // The engine does not know this option; Docker's own clients translate it.
     let (unconfined, options): (Vec<_>, Vec<_>) = security
         .security_opt
@@ -148,19 +148,19 @@ fn set_security(host: &mut HostConfig, security: &Security) {
     host.cgroup_parent = security.cgroup_parent.clone();
 }
 
-/// What the user drops, and raw sockets: with them a container could speak in the name of its
-/// neighbours. Who asks for them, or for everything, gets them.
-fn dropped(security: &Security) -> Vec<String> {
+/// The user's `cap_drop` plus `NET_RAW`, with which a container could spoof its neighbours'
+/// addresses. `cap_add` or `privileged` keeps the capability.
+fn dropped_capabilities(security: &Security) -> Vec<String> {
     let is_raw = |name: &String| {
         let name = name.to_ascii_uppercase();
         ["NET_RAW", "ALL"].contains(&name.strip_prefix("CAP_").unwrap_or(&name))
     };
-    let mut dropped = security.cap_drop.clone();
-    let settled = security.cap_add.iter().chain(&dropped).any(is_raw);
+    let mut dropped_capabilities = security.cap_drop.clone();
+    let settled = security.cap_add.iter().chain(&dropped_capabilities).any(is_raw);
     if !settled && !security.privileged {
-        dropped.push("NET_RAW".to_owned());
+        dropped_capabilities.push("NET_RAW".to_owned());
     }
-    dropped
+    dropped_capabilities
 }
 
 fn set_namespaces(
@@ -174,13 +174,13 @@ fn set_namespaces(
         Isolation::Shareable => Some("shareable".to_owned()),
         Isolation::None => Some("none".to_owned()),
         Isolation::Host => Some("host".to_owned()),
-        Isolation::Service(_) => Some(joined(plan.ipc_of.as_ref(), "ipc: service")?),
+        Isolation::Service(_) => Some(container_mode(plan.ipc_of.as_ref(), "ipc: service")?),
     };
-    // The engine knows only "host" and "of that container"; everything else is one of its own.
+    // The engine supports only `host` and `container:<id>`. The default is a private namespace.
     host.pid_mode = match &security.pid {
         Isolation::Default | Isolation::Private | Isolation::Shareable | Isolation::None => None,
         Isolation::Host => Some("host".to_owned()),
-        Isolation::Service(_) => Some(joined(plan.pid_of.as_ref(), "pid: service")?),
+        Isolation::Service(_) => Some(container_mode(plan.pid_of.as_ref(), "pid: service")?),
     };
     host.uts_mode = security.uts_host.then(|| "host".to_owned());
     host.userns_mode = security.userns_host.then(|| "host".to_owned());
@@ -189,7 +189,7 @@ fn set_namespaces(
 }
 
 /// `container:<id>`.
-pub(super) fn joined(
+pub(super) fn container_mode(
     container: Option<&String>,
     field: &'static str,
 ) -> Result<String, Unsupported> {

@@ -1,7 +1,7 @@
 //! Translates a container plan into the engine's create request: a pure function.
 //!
-//! What an older engine cannot do is left out with a warning when the container works without it,
-//! and refused when leaving it out would change what the container sees or may touch.
+//! A setting that an older engine does not support is omitted with a warning if the container works
+//! without it. It is an error if omitting it would change what the container can access.
 
 mod host;
 mod mounts;
@@ -11,13 +11,10 @@ use crate::engine::ApiVersion;
 use bollard::models::{ContainerCreateBody, EndpointSettings, HealthConfig, Mount, MountType};
 use jaco_model::Millis;
 use jaco_model::spec::{Healthcheck, HealthcheckTest};
-use jaco_runtime_core::ContainerPlan;
+use jaco_runtime_core::{ContainerPlan, Label};
 use std::collections::{BTreeMap, HashMap};
 
-/// The label of a container that mounts anonymous volumes of its replica.
-pub(crate) const ANONYMOUS_LABEL: &str = "jaco.anonymous_volumes";
-
-/// The engine cannot make this container.
+/// The engine cannot create this container.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {
     /// A field needs a newer engine and may not be left out.
@@ -35,31 +32,31 @@ pub enum Unsupported {
     Service(String),
     /// The plan needs a container to share a namespace with, and names none.
     #[error("{0} needs a container to join, and there is none")]
+    //~ MissingNamespaceHost
     Peer(&'static str),
 }
 
-/// What must be known of the image.
+/// The parts of an image's configuration that affect the create request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageDefaults {
     /// The paths of its `VOLUME` lines.
     pub volumes: Vec<String>,
 }
 
-/// Everything the engine is told to make one container.
+/// The engine requests that create one container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateRequest {
-    /// The container's name.
     pub name: String,
     /// `os/arch[/variant]` of the image.
     pub platform: Option<String>,
-    /// The body of the request.
     pub body: ContainerCreateBody,
     /// MAC address of the whole container, for API versions before 1.44; not part of `body`
     /// because the client library has dropped the field.
     pub mac_address: Option<String>,
-    /// Networks to connect after the creation, in order, on engines that take only one with it.
+    /// Networks to connect after the create, in order, on engines that accept only one in the
+    /// request.
     pub connect: Vec<(String, EndpointSettings)>,
-    /// What the engine cannot honour, for people.
+    /// Messages about settings that were omitted.
     pub warnings: Vec<String>,
     /// The names of the replica's anonymous volumes.
     pub anonymous_volumes: Vec<String>,
@@ -80,15 +77,15 @@ impl CreateRequest {
     }
 }
 
-/// Collects warnings and knows the version.
+/// The target API version and the warnings collected so far.
 struct Translation {
     api: ApiVersion,
     warnings: Vec<String>,
 }
 
 impl Translation {
-    /// Whether the engine knows fields of API version 1.`minor`; warns when it does not.
-    fn has(&mut self, minor: u16, field: &str) -> bool {
+    /// Returns true if the engine supports API 1.`minor`. Otherwise adds a warning about `field`.
+    fn supports(&mut self, minor: u16, field: &str) -> bool {
         let needed = ApiVersion::v1(minor);
         let known = self.api >= needed;
         if !known {
@@ -101,7 +98,7 @@ impl Translation {
         known
     }
 
-    /// Refuses the container unless the engine knows fields of API version 1.`minor`.
+    /// Fails unless the engine supports API 1.`minor`.
     fn require(&self, minor: u16, field: &'static str) -> Result<(), Unsupported> {
         let needed = ApiVersion::v1(minor);
         if self.api >= needed {
@@ -111,10 +108,10 @@ impl Translation {
     }
 }
 
-/// The create request of `plan` for an engine that speaks `api`.
+/// Builds the create request of `plan` for engine API version `api`.
 ///
 /// # Errors
-/// When the container would differ from the plan in a way that may do harm.
+/// Fails if the container would differ from the plan in a way that may be harmful.
 pub fn create_request(
     plan: &ContainerPlan,
     api: ApiVersion,
@@ -130,10 +127,10 @@ pub fn create_request(
     let anonymous_volumes = mounts::name_anonymous(&mut host_config, plan, spec, image);
     let mut labels = hash_map(&plan.labels);
     if !anonymous_volumes.is_empty() {
-        labels.insert(ANONYMOUS_LABEL.to_owned(), anonymous_volumes.join(","));
+        labels.extend([Label::AnonymousVolumes.entry(anonymous_volumes.join(","))]);
     }
     let name = plan.instance.to_string();
-    let hostname = network::own_names(t, spec).then(|| {
+    let hostname = network::has_own_hostname(t, spec).then(|| {
         spec.hostname.clone().unwrap_or_else(|| hostname_of(plan.instance.replica.as_str()))
     });
     let body = ContainerCreateBody {
@@ -170,7 +167,8 @@ pub fn create_request(
     })
 }
 
-/// The kernel takes at most 64 bytes, and resolvers take what follows a dot for a search domain.
+/// Derives a hostname. The kernel allows 64 bytes, and resolvers treat the part after a dot as a
+/// search domain.
 fn hostname_of(name: &str) -> String {
     name.chars().take(63).collect::<String>().trim_end_matches(['-', '.', '_']).replace('.', "-")
 }
@@ -191,7 +189,7 @@ fn healthcheck(t: &mut Translation, check: &Healthcheck) -> Option<HealthConfig>
     };
     let start_interval = check
         .start_interval
-        .filter(|_| t.has(44, "healthcheck.start_interval"))
+        .filter(|_| t.supports(44, "healthcheck.start_interval"))
         .and_then(nanoseconds);
     let config = HealthConfig {
         test,
@@ -212,17 +210,17 @@ fn nanoseconds(time: Millis) -> Option<i64> {
     i64::try_from(time.0).ok()?.checked_mul(1_000_000)
 }
 
-/// The engine counts whole seconds; a process gets at least the time that was asked for.
+/// Rounds up to the engine's resolution, so that a process gets at least the requested time.
 pub(crate) fn whole_seconds(time: Millis) -> i64 {
     i64::try_from(time.0.div_ceil(1_000)).unwrap_or(i64::MAX)
 }
 
-/// The client library wants hash maps.
+/// Converts to the map type that bollard uses.
 pub(crate) fn hash_map(map: &BTreeMap<String, String>) -> HashMap<String, String> {
     map.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-/// Nothing for nothing, so that the engine's default holds.
+/// Returns `None` for an empty list, so that the engine's default applies.
 fn unless_empty<T: Clone>(list: &[T]) -> Option<Vec<T>> {
     (!list.is_empty()).then(|| list.to_vec())
 }

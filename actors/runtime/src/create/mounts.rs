@@ -7,16 +7,16 @@ use bollard::models::{
     MountType, MountVolumeOptions,
 };
 use jaco_model::spec::{ContainerSpec, Mount, MountKind};
-use jaco_runtime_core::{ContainerPlan, PlannedMount};
+use jaco_runtime_core::{ContainerPlan, Label, PlannedMount};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The engine's ways to say it.
+/// Mounts, split over the three `HostConfig` fields that can express them.
 #[derive(Default)]
 pub(super) struct Mounts {
     pub(super) mounts: Vec<EngineMount>,
-    /// `source:target:options`, for what the other way lacks.
+    /// The short form `source:target:options`, for options that `mounts` lacks.
     pub(super) binds: Vec<String>,
-    /// Options by target; only this way takes `uid` and `gid`.
+    /// Options by target. Only this form accepts `uid` and `gid`.
     pub(super) tmpfs: BTreeMap<String, String>,
 }
 
@@ -111,7 +111,7 @@ pub(super) fn name_anonymous(
     }
     let mut labels = super::hash_map(&plan.labels);
     labels.retain(|key, _| {
-        [crate::facts::CLUSTER_ID, "jaco.deployment", "jaco.service"].contains(&key.as_str())
+        [Label::ClusterId, Label::Deployment, Label::Service].iter().any(|it| it.key() == key)
     });
     let anonymous = host
         .mounts
@@ -126,8 +126,8 @@ pub(super) fn name_anonymous(
     anonymous.map(name).collect()
 }
 
-/// SELinux labels exist only in the short form, and before API 1.42 only that form makes missing
-/// directories.
+/// Adds a bind mount. Only the short form supports SELinux labels and, before API 1.42, creates
+/// missing directories.
 fn bind(t: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMount) {
     let MountKind::Bind { source, create_host_path, propagation, recursive, selinux } = &mount.kind
     else {
@@ -149,7 +149,7 @@ fn bind(t: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMo
         return;
     }
     let recursive = match recursive.as_deref() {
-        Some("writable" | "readonly") if !t.has(44, "volumes.bind.recursive") => None,
+        Some("writable" | "readonly") if !t.supports(44, "volumes.bind.recursive") => None,
         other => other,
     };
     let options = MountBindOptions {

@@ -1,6 +1,6 @@
-//! How a container gets its network, and which ports Docker publishes.
+//! Builds a container's network mode, endpoints and port bindings.
 
-use super::host::joined;
+use super::host::container_mode;
 use super::{Translation, Unsupported};
 use crate::engine::ApiVersion;
 use bollard::models::{
@@ -9,8 +9,7 @@ use bollard::models::{
 use jaco_model::spec::{ContainerSpec, NetworkMode, PortSpec, Protocol};
 use jaco_runtime_core::{ContainerPlan, Endpoint};
 
-/// From this version on the engine takes several networks, and a MAC address for each, with the
-/// creation.
+/// The first version that accepts several networks, each with a MAC address, in a create request.
 const MANY_ENDPOINTS: ApiVersion = ApiVersion::v1(44);
 /// The engine's name for the option that names an interface.
 const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
@@ -43,15 +42,15 @@ pub(super) fn network(
                         .to_owned(),
                 );
             }
-            Ok(mode(&joined(plan.network_of.as_ref(), "network_mode: service")?))
+            Ok(mode(&container_mode(plan.network_of.as_ref(), "network_mode: service")?))
         }
         NetworkMode::Networks => Ok(attached(t, plan, spec)),
     }
 }
 
-/// Whether the container has a hostname of its own: the engine refuses one in a shared network or
-/// UTS namespace.
-pub(super) fn own_names(t: &mut Translation, spec: &ContainerSpec) -> bool {
+/// Returns true if the container can have its own hostname. The engine rejects one in a shared
+/// network or UTS namespace.
+pub(super) fn has_own_hostname(t: &mut Translation, spec: &ContainerSpec) -> bool {
     let shared = matches!(spec.network_mode, NetworkMode::Service(_)) || spec.security.uts_host;
     if shared && (spec.hostname.is_some() || spec.domainname.is_some()) {
         t.warnings.push(
@@ -64,7 +63,7 @@ pub(super) fn own_names(t: &mut Translation, spec: &ContainerSpec) -> bool {
 }
 
 fn attached(t: &mut Translation, plan: &ContainerPlan, spec: &ContainerSpec) -> NetworkRequest {
-    // No network at all is not Docker's default bridge, which would join foreign containers.
+    // Without a mode, Docker would use its default bridge, which foreign containers share.
     let Some(first) = plan.endpoints.first() else {
         return NetworkRequest { mode: "none".to_owned(), ..NetworkRequest::default() };
     };
@@ -74,7 +73,7 @@ fn attached(t: &mut Translation, plan: &ContainerPlan, spec: &ContainerSpec) -> 
         let mac = endpoint.mac_address.clone();
         let mac = mac.or_else(|| spec.mac_address.clone().filter(|_| index == 0));
         if mac.is_some() && index > 0 {
-            t.has(44, "mac_address on a further network");
+            t.supports(44, "mac_address on a further network");
         }
         let settings = settings(t, endpoint, mac.filter(|_| many));
         endpoints.push((endpoint.network.clone(), settings));
@@ -98,9 +97,9 @@ fn settings(
     mac_address: Option<String>,
 ) -> EndpointSettings {
     let gw_priority =
-        Some(endpoint.gw_priority).filter(|p| *p != 0 && t.has(48, "networks.gw_priority"));
+        Some(endpoint.gw_priority).filter(|p| *p != 0 && t.supports(48, "networks.gw_priority"));
     let name = endpoint.interface_name.as_ref();
-    let name = name.filter(|_| t.has(49, "networks.interface_name"));
+    let name = name.filter(|_| t.supports(49, "networks.interface_name"));
     let ipam_config = endpoint.address.map(|address| EndpointIpamConfig {
         ipv4_address: Some(address.to_string()),
         ..EndpointIpamConfig::default()

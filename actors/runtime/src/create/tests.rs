@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 #[test]
-fn raw_sockets_are_for_those_who_ask() {
-    let asked = |add: &[&str], drop: &[&str], privileged| {
+fn net_raw_is_dropped_unless_requested() {
+    let cap_drop_for = |add: &[&str], drop: &[&str], privileged| {
         let security = Security {
             cap_add: texts(add),
             cap_drop: texts(drop),
@@ -24,14 +24,14 @@ fn raw_sockets_are_for_those_who_ask() {
         let request = create_request(&plan(spec), ApiVersion::OLDEST, &ImageDefaults::default());
         request.unwrap().body.host_config.unwrap().cap_drop.unwrap_or_default()
     };
-    assert_eq!(asked(&[], &[], false), ["NET_RAW"]);
-    assert_eq!(asked(&["NET_ADMIN"], &["CHOWN"], false), ["CHOWN", "NET_RAW"]);
-    assert_eq!(asked(&[], &["cap_net_raw"], false), ["cap_net_raw"]);
-    assert_eq!(asked(&[], &["ALL"], false), ["ALL"]);
+    assert_eq!(cap_drop_for(&[], &[], false), ["NET_RAW"]);
+    assert_eq!(cap_drop_for(&["NET_ADMIN"], &["CHOWN"], false), ["CHOWN", "NET_RAW"]);
+    assert_eq!(cap_drop_for(&[], &["cap_net_raw"], false), ["cap_net_raw"]);
+    assert_eq!(cap_drop_for(&[], &["ALL"], false), ["ALL"]);
     for add in ["NET_RAW", "CAP_NET_RAW", "net_raw", "ALL"] {
-        assert!(asked(&[add], &[], false).is_empty(), "{add}");
+        assert!(cap_drop_for(&[add], &[], false).is_empty(), "{add}");
     }
-    assert!(asked(&[], &[], true).is_empty());
+    assert!(cap_drop_for(&[], &[], true).is_empty());
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn requests_match_their_goldens() {
 }
 
 #[test]
-fn what_may_not_be_left_out_is_refused() {
+fn required_fields_are_rejected_on_old_engines() {
     let subpath = MountKind::Volume {
         volume: "data".to_owned(),
         no_copy: false,
@@ -59,8 +59,8 @@ fn what_may_not_be_left_out_is_refused() {
         plan.mounts = vec![mount(kind)];
         let api = ApiVersion::v1(minor);
         let needed = ApiVersion::v1(minor + 1);
-        let refused = create_request(&plan, api, &ImageDefaults::default()).unwrap_err();
-        assert_eq!(refused, Unsupported::Api { field, needed, api });
+        let rejected = create_request(&plan, api, &ImageDefaults::default()).unwrap_err();
+        assert_eq!(rejected, Unsupported::Api { field, needed, api });
         assert!(create_request(&plan, needed, &ImageDefaults::default()).is_ok());
     }
 }
@@ -95,7 +95,7 @@ fn healthchecks_replace_adjust_or_disable() {
         start_interval: None,
     };
     let list = |items: &[&str]| Some(items.iter().map(|i| (*i).to_owned()).collect::<Vec<_>>());
-    for (test, words) in [
+    for (test, expected) in [
         (HealthcheckTest::Inherit, None),
         (HealthcheckTest::Disabled, list(&["NONE"])),
         (HealthcheckTest::Shell("true".to_owned()), list(&["CMD-SHELL", "true"])),
@@ -106,13 +106,13 @@ fn healthchecks_replace_adjust_or_disable() {
         let request =
             create_request(&plan(spec), ApiVersion::OLDEST, &ImageDefaults::default()).unwrap();
         let config = request.body.healthcheck.unwrap();
-        assert_eq!(config.test, words);
+        assert_eq!(config.test, expected);
         assert_eq!(config.interval, (!disabled).then_some(1_500_000_000));
     }
 }
 
 #[test]
-fn a_long_name_is_no_hostname() {
+fn hostnames_are_truncated_and_have_no_dots() {
     assert_eq!(hostname_of("shop-api.v2-0"), "shop-api-v2-0");
     let long = format!("{}.g3", "x".repeat(62));
     assert_eq!(hostname_of(&long), "x".repeat(62));
@@ -203,7 +203,7 @@ fn texts(items: &[&str]) -> Vec<String> {
     items.iter().map(|item| (*item).to_owned()).collect()
 }
 
-/// Everything that joins: another service's network, IPC and PID namespaces.
+/// A container that joins another service's network, IPC and PID namespaces.
 fn shared() -> ContainerPlan {
     let other = Isolation::Service("db".into());
     let mut plan = plan(ContainerSpec {
@@ -218,7 +218,7 @@ fn shared() -> ContainerPlan {
     plan
 }
 
-/// Everything that is the host's.
+/// A privileged container in all of the host's namespaces.
 fn host() -> ContainerPlan {
     plan(ContainerSpec {
         network_mode: NetworkMode::Host,
@@ -235,7 +235,7 @@ fn host() -> ContainerPlan {
     })
 }
 
-/// Every field that this engine version takes.
+/// A container with every field that this API version accepts.
 fn full(minor: u16) -> ContainerPlan {
     let mut plan = plan(ContainerSpec {
         image: "web:1".to_owned(),

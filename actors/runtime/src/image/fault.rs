@@ -1,12 +1,12 @@
-//! What a failed pull or look-up means: the engine passes on the registry's words as free text.
+//! Classifies registry errors, which the engine passes on only as free text.
 
-use crate::error::{status, words};
+use crate::error::{error_message, status};
 use bollard::errors::Error as ClientError;
 use jaco_runtime_core::{PullFault, PullReason};
 
-/// The first line whose text occurs decides. Order matters: a network failure may quote a URL, and
-/// the words of a full disk or a rate limit come wrapped in others.
-const WORDS: [(&str, PullReason); 32] = [
+/// The first matching pattern wins. Order matters: a network error may quote a URL, and disk and
+/// rate limit errors are wrapped in other messages.
+const PATTERNS: [(&str, PullReason); 32] = [
     ("no space left on device", PullReason::DiskFull),
     ("disk quota exceeded", PullReason::DiskFull),
     ("toomanyrequests", PullReason::RateLimited),
@@ -41,9 +41,9 @@ const WORDS: [(&str, PullReason); 32] = [
     ("not found", PullReason::NotFound),
 ];
 
-/// A failure of the engine while it pulls or asks a registry.
+/// Converts the error of a pull or a registry lookup.
 pub(super) fn pull_fault(error: &ClientError) -> PullFault {
-    let message = words(error);
+    let message = error_message(error);
     let reason = reason_of(&message).unwrap_or(match status(error) {
         Some(401 | 403) => PullReason::Auth,
         Some(404) => PullReason::NotFound,
@@ -55,10 +55,10 @@ pub(super) fn pull_fault(error: &ClientError) -> PullFault {
 
 fn reason_of(message: &str) -> Option<PullReason> {
     let message = message.to_lowercase();
-    WORDS.iter().find(|(text, _)| message.contains(text)).map(|(_, reason)| *reason)
+    PATTERNS.iter().find(|(text, _)| message.contains(text)).map(|(_, reason)| *reason)
 }
 
-/// Registries put `retry-after: <Go duration>` into the text of a refusal.
+/// Parses the `retry-after: <Go duration>` that registries put into error messages.
 fn retry_after_ms(message: &str) -> Option<u64> {
     let message = message.to_lowercase();
     let (_, rest) = message.split_once("retry-after:")?;
@@ -74,7 +74,7 @@ fn retry_after_ms(message: &str) -> Option<u64> {
         "h" => value * 3_600_000.0,
         _ => return None,
     };
-    // A float's conversion saturates; a day is longer than any registry asks.
+    // Capped at one day, which is longer than any registry requests.
     Some(ms.ceil().clamp(1.0, 86_400_000.0) as u64)
 }
 
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_decides_when_the_words_do_not() {
+    fn the_status_decides_if_no_pattern_matches() {
         for (status_code, reason) in
             [(401, Auth), (404, NotFound), (429, RateLimited), (500, Network)]
         {

@@ -1,9 +1,9 @@
 //! The images in the engine: find, export, load and remove.
 
 use super::fault::pull_fault;
-use super::pull::STALL;
+use super::pull::STALL_TIMEOUT;
 use crate::engine::Engine;
-use crate::error::is_missing;
+use crate::error::is_not_found;
 use bollard::query_parameters::{
     ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
 };
@@ -15,10 +15,11 @@ use std::io;
 use std::time::Duration;
 
 /// The repository of images that came from another node, each tagged with the digest of its pin. An
-/// archive does not keep a registry's digest, and Docker's two image stores give one image different ids.
+/// archive does not keep a registry's digest, and Docker's two image stores give one image
+/// different ids.
 const CACHE: &str = "jaco-cache";
 /// The longest wait for a load. The engine answers only after it has read the whole archive.
-const LOAD: Duration = Duration::from_secs(6 * 3_600);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 
 /// The bytes of `docker save`.
 pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;
@@ -26,7 +27,7 @@ pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;
 impl Engine {
     /// The engine's own copy of an image, by reference, digest or id.
     pub async fn local_image(&self, name: &str) -> Result<Option<EngineImage>, PullFault> {
-        match self.asking().inspect_image(name).await {
+        match self.query_client().inspect_image(name).await {
             Ok(image) => Ok(Some(EngineImage {
                 id: image.id.unwrap_or_default(),
                 repo_digests: image.repo_digests.unwrap_or_default(),
@@ -36,12 +37,12 @@ impl Engine {
                     .metadata
                     .and_then(|it| jaco_model::WallMs::parse_rfc3339(&it.last_tag_time?)),
             })),
-            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(pull_fault(&error)),
         }
     }
 
-    /// A pinned image, however it came here, and the name that the engine has for it.
+    /// Finds a pinned image, whether pulled or loaded, and returns it with its name in the engine.
     pub async fn pinned_image(
         &self,
         exact: &str,
@@ -58,7 +59,7 @@ impl Engine {
 
     /// The archive of an image. It has no tags, so loading it renames nothing.
     pub fn export_image(&self, image: &EngineImage) -> Archive {
-        self.waiting(STALL)
+        self.client(STALL_TIMEOUT)
             .export_image(&image.id)
             .map_ok(Vec::from)
             .map_err(io::Error::other)
@@ -68,7 +69,7 @@ impl Engine {
     /// Loads an archive, and returns the reference or else the id of each image in it.
     pub async fn load_images(&self, archive: Archive) -> Result<Vec<String>, PullFault> {
         let options = ImportImageOptionsBuilder::new().quiet(true).build();
-        let lines = self.waiting(LOAD).import_image_stream(
+        let lines = self.client(LOAD_TIMEOUT).import_image_stream(
             options,
             archive.map_ok(bytes::Bytes::from),
             None,
@@ -97,7 +98,10 @@ impl Engine {
     ) -> Result<(), PullFault> {
         let names = self.load_images(archive).await?;
         let tag = TagImageOptionsBuilder::new().repo(CACHE).tag(&cache_tag(digest)).build();
-        self.ordering().tag_image(&names[0], Some(tag)).await.map_err(|error| pull_fault(&error))
+        self.command_client()
+            .tag_image(&names[0], Some(tag))
+            .await
+            .map_err(|error| pull_fault(&error))
     }
 
     /// Removes the images that came from other nodes, except those with a needed digest.
@@ -107,8 +111,11 @@ impl Engine {
                 .strip_prefix(&format!("{CACHE}:"))
                 .is_some_and(|tag| !is_needed(&tag.replace('-', ":")))
             {
-                // The engine refuses while a container has the image; the next prune tries again.
-                let _ = self.ordering().remove_image(&name, None::<RemoveImageOptions>, None).await;
+                // Removal fails while a container uses the image; the next prune tries again.
+                let _ = self
+                    .command_client()
+                    .remove_image(&name, None::<RemoveImageOptions>, None)
+                    .await;
             }
         }
     }
@@ -118,7 +125,7 @@ impl Engine {
         let options = ListImagesOptionsBuilder::new()
             .filters(&HashMap::from([("reference", vec![repository])]))
             .build();
-        let images = self.asking().list_images(Some(options)).await.unwrap_or_default();
+        let images = self.query_client().list_images(Some(options)).await.unwrap_or_default();
         images.into_iter().flat_map(|it| [it.repo_tags, it.repo_digests]).flatten().collect()
     }
 }

@@ -15,7 +15,7 @@ impl Engine {
     }
 }
 
-/// Tries each login and then none, until the registry admits one. Returns that one too.
+/// Tries each login, then anonymous access. Returns the response and the login that worked.
 pub(super) async fn with_logins<T, F: Future<Output = Result<T, PullFault>>>(
     logins: &[Login],
     request: impl Fn(Option<DockerCredentials>) -> F,
@@ -24,7 +24,7 @@ pub(super) async fn with_logins<T, F: Future<Output = Result<T, PullFault>>>(
     loop {
         let login = untried.next();
         let fault = match request(login.map(credentials)).await {
-            Ok(answer) => return Ok((answer, login.cloned())),
+            Ok(response) => return Ok((response, login.cloned())),
             Err(fault) => fault,
         };
         match (fault.reason, login) {
@@ -32,14 +32,14 @@ pub(super) async fn with_logins<T, F: Future<Output = Result<T, PullFault>>>(
             // Some registries hide an image from a user who may not read it.
             (PullReason::NotFound, Some(_)) => missing = Some(fault),
             (PullReason::Auth, None) => {
-                return Err(missing.unwrap_or_else(|| refused(logins, fault)));
+                return Err(missing.unwrap_or_else(|| auth_error(logins, fault)));
             }
             _ => return Err(fault),
         }
     }
 }
 
-fn refused(logins: &[Login], anonymous: PullFault) -> PullFault {
+fn auth_error(logins: &[Login], anonymous: PullFault) -> PullFault {
     let users: Vec<_> =
         logins.iter().map(|it| format!("{} for {}", it.username, it.registry)).collect();
     if users.is_empty() {

@@ -1,4 +1,4 @@
-//! Images: what a reference stands for, and making the image present.
+//! Images: resolving references, pulling, loading and exporting.
 
 mod fault;
 mod local;

@@ -1,9 +1,9 @@
-//! Pulls by digest, each image once however many replicas wait for it.
+//! Pulls images by digest. Replicas that need the same image share one pull.
 
 use super::fault::pull_fault;
 use super::local::Archive;
 use super::login::with_logins;
-use super::resolve::absent;
+use super::resolve::not_pullable;
 use crate::engine::Engine;
 use bollard::errors::Error as ClientError;
 use bollard::models::CreateImageInfo;
@@ -22,14 +22,13 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A pull that reports nothing for so long is given up. Engines report several times a second
-/// while they download or unpack, and their own network timeouts are shorter.
-pub(super) const STALL: Duration = Duration::from_secs(300);
+/// A pull fails after this long without progress. Engines report several times a second while they
+/// download or unpack, and their own network timeouts are shorter.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// An image that has to be in the engine.
 #[derive(Clone, Debug)]
 pub struct WantedImage {
-    /// Its digest.
     pub pin: ImagePin,
     /// With `Never`, no registry is asked.
     pub policy: PullPolicy,
@@ -44,7 +43,7 @@ impl WantedImage {
     }
 }
 
-/// The rest of the cluster, as far as pulls need it.
+/// The driver's interface to the cluster's credentials and image copies.
 pub trait ImageSources: fmt::Debug + Send + Sync {
     /// The credentials for the image of an instance, in the order to try them.
     fn logins<'a>(&'a self, instance: &'a InstanceId) -> BoxFuture<'a, Vec<Login>>;
@@ -57,7 +56,7 @@ pub trait ImageSources: fmt::Debug + Send + Sync {
     ) -> BoxFuture<'a, Result<Option<(Archive, u64)>, PullFault>>;
 }
 
-/// How far a pull has come.
+/// The progress of a pull.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PullProgress {
     /// Layers that are unpacked, or were there before.
@@ -84,7 +83,7 @@ impl fmt::Display for PullProgress {
     }
 }
 
-/// The pulls under way. Cloning shares the table.
+/// The pulls in progress. Cloning shares the table.
 #[derive(Clone)]
 pub struct PullTable {
     pulls: Arc<Mutex<Pulls>>,
@@ -108,12 +107,12 @@ impl PullTable {
         PullTable { pulls: Arc::default(), sources }
     }
 
-    /// How far the pull has come that this instance waits for.
+    /// The progress of the pull that `instance` is waiting for.
     pub fn progress(&self, instance: &InstanceId) -> Option<PullProgress> {
-        self.lock().waiting.get(instance).map(|progress| *held(progress))
+        self.lock().waiting.get(instance).map(|progress| *lock_unpoisoned(progress))
     }
 
-    /// Makes an image present.
+    /// Pulls an image unless it is present.
     pub(crate) async fn pull(
         &self,
         engine: &Engine,
@@ -131,7 +130,7 @@ impl PullTable {
         outcome
     }
 
-    /// The pull of an image that is under way, or a new one.
+    /// Joins the running pull of this image, or starts one.
     fn join(
         &self,
         engine: &Engine,
@@ -164,7 +163,7 @@ impl PullTable {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pulls> {
-        held(&self.pulls)
+        lock_unpoisoned(&self.pulls)
     }
 }
 
@@ -175,8 +174,8 @@ impl fmt::Debug for PullTable {
     }
 }
 
-/// A panic while a number was written cannot leave it half written.
-fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Ignores poisoning, because a panic cannot leave these values half written.
+fn lock_unpoisoned<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -195,7 +194,8 @@ struct Pull {
 
 impl Pull {
     async fn try_all(&self, sources: &dyn ImageSources, instance: &InstanceId) -> Outcome {
-        // A peer sends the whole image. With an older version here, the registry sends only new layers.
+        // A peer sends the whole image. With an older version here, the registry sends only new
+        // layers.
         let name = canonical_repository(&self.image.pin.reference);
         let peers_first =
             !self.has_registry() || self.engine.names_in(familiar(&name)).await.is_empty();
@@ -225,22 +225,22 @@ impl Pull {
             Err(fault) => return Some(Err(fault)),
         };
         let progress = self.progress.clone();
-        *held(&progress) = PullProgress { bytes_total, ..PullProgress::default() };
-        let archive =
-            archive.inspect_ok(move |bytes| held(&progress).bytes_done += bytes.len() as u64);
+        *lock_unpoisoned(&progress) = PullProgress { bytes_total, ..PullProgress::default() };
+        let archive = archive
+            .inspect_ok(move |bytes| lock_unpoisoned(&progress).bytes_done += bytes.len() as u64);
         Some(self.engine.load_pinned(&self.image.pin.digest, archive.boxed()).await)
     }
 
     async fn download(&self, logins: &[Login]) -> Outcome {
         let WantedImage { pin, platform, .. } = &self.image;
         if !self.has_registry() {
-            return Err(absent(&pin.reference));
+            return Err(not_pullable(&pin.reference));
         }
         let options = CreateImageOptionsBuilder::new()
             .from_image(repository(&pin.reference))
             .tag(&pin.digest);
         let options = options.platform(platform.as_deref().unwrap_or_default()).build();
-        let docker = self.engine.waiting(STALL);
+        let docker = self.engine.client(STALL_TIMEOUT);
         let pull = |credentials| {
             follow(
                 docker.create_image(Some(options.clone()), None, credentials).boxed(),
@@ -257,10 +257,10 @@ async fn follow(
 ) -> Outcome {
     let mut layers = Layers::default();
     loop {
-        match tokio::time::timeout(STALL, stream.next()).await {
+        match tokio::time::timeout(STALL_TIMEOUT, stream.next()).await {
             Ok(Some(Ok(line))) => {
                 layers.take(&line);
-                *held(progress) = layers.sum();
+                *lock_unpoisoned(progress) = layers.sum();
             }
             Ok(Some(Err(error))) => return Err(pull_fault(&error)),
             Ok(None) => return Ok(()),
@@ -269,7 +269,7 @@ async fn follow(
     }
 }
 
-/// What the engine has said of each layer.
+/// Progress by layer id.
 #[derive(Default)]
 struct Layers(BTreeMap<String, Layer>);
 

@@ -1,4 +1,4 @@
-//! From the reference a user wrote to the digest that a revision runs.
+//! Resolves an image reference to the digest that a revision runs.
 
 use super::fault::pull_fault;
 use super::login::with_logins;
@@ -12,8 +12,8 @@ use jaco_model::view::{EngineImage, Login};
 use jaco_runtime_core::{PullFault, PullReason};
 use std::time::Duration;
 
-/// Longest wait for a registry while a user waits for an apply.
-const REGISTRY: Duration = Duration::from_secs(5);
+/// Timeout of a registry lookup. It is short because a user is waiting for the apply.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A reference to resolve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,8 +31,8 @@ pub struct Lookup {
 }
 
 impl Lookup {
-    /// The current pin, if the registry is away or its allowance is spent.
-    fn keep(&self, fault: &PullFault) -> Option<ResolvedImage> {
+    /// Falls back to the current pin if the registry is unreachable or rate-limited.
+    fn keep_current(&self, fault: &PullFault) -> Option<ResolvedImage> {
         let pin = self
             .current
             .clone()
@@ -44,12 +44,12 @@ impl Lookup {
     }
 }
 
-/// The image that a reference stands for now.
+/// The result of resolving a reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedImage {
     /// The reference with its digest or image id.
     pub pin: ImagePin,
-    /// The reason for which a local copy was taken and not the registry's.
+    /// Explains why the registry's image was not used.
     pub warning: Option<String>,
     /// The credential that the registry accepted.
     pub login: Option<Login>,
@@ -66,7 +66,7 @@ impl Engine {
     /// under this name and never pushed.
     ///
     /// # Errors
-    /// When there is no copy and the registry does not have the image, or not for the platform.
+    /// Fails if there is no copy and the registry lacks the image or the platform.
     pub async fn resolve_image(
         &self,
         lookup: &Lookup,
@@ -75,28 +75,28 @@ impl Engine {
         let reference = lookup.reference.as_str();
         let own = copy.map(|image| pin_of(reference, image));
         if lookup.policy == PullPolicy::Never || is_image_id(reference) {
-            return own.map(Into::into).ok_or_else(|| absent(reference));
+            return own.map(Into::into).ok_or_else(|| not_pullable(reference));
         }
         if let Some((_, digest)) = reference.split_once('@') {
-            // Asked only to learn which credential is worth keeping.
-            let asked = if lookup.logins.is_empty() {
+            // The digest is given. The lookup only finds out which credential to store.
+            let queried = if lookup.logins.is_empty() {
                 None
             } else {
-                self.ask_registry(reference, lookup).await.ok()
+                self.query_registry(reference, lookup).await.ok()
             };
             let pin = ImagePin {
                 reference: reference.to_owned(),
                 digest: digest.to_owned(),
                 local: false,
             };
-            return Ok(ResolvedImage { login: asked.and_then(|it| it.login), ..pin.into() });
+            return Ok(ResolvedImage { login: queried.and_then(|it| it.login), ..pin.into() });
         }
         match own {
             None => self
-                .ask_registry(reference, lookup)
+                .query_registry(reference, lookup)
                 .await
-                .or_else(|fault| lookup.keep(&fault).ok_or(fault)),
-            // Never pushed anywhere: a registry can only know another image of the same name.
+                .or_else(|fault| lookup.keep_current(&fault).ok_or(fault)),
+            // The image was never pushed, so a registry could only have another of the same name.
             Some(own) if own.local => Ok(own.into()),
             Some(own) => {
                 // The containerd store gives every image a repository digest, equal to its id.
@@ -110,15 +110,17 @@ impl Engine {
     /// Chooses between the registry's image and a copy, which is marked local if it may be a build.
     async fn choose(&self, lookup: &Lookup, own: ImagePin) -> Result<ResolvedImage, PullFault> {
         let reference = lookup.reference.as_str();
-        // Docker Hub denies a name that it does not have, and one without a namespace cannot be private.
+        // Docker Hub denies a name that it does not have, and one without a namespace cannot be
+        // private.
         let is_unknown = |fault: &PullFault| {
             fault.reason == PullReason::NotFound
                 || fault.reason == PullReason::Auth && !reference.contains('/')
         };
-        let warning = match self.ask_registry(reference, lookup).await {
+        let warning = match self.query_registry(reference, lookup).await {
             Ok(found) if !own.local || found.pin.digest == own.digest => return Ok(found),
+            // The digests differ. If the registry has the local digest too, the copy is just old.
             Ok(found) => match self
-                .ask_registry(&format!("{}@{}", repository(reference), own.digest), lookup)
+                .query_registry(&format!("{}@{}", repository(reference), own.digest), lookup)
                 .await
             {
                 Err(fault) if fault.reason == PullReason::NotFound => {
@@ -133,8 +135,8 @@ impl Engine {
                 return Ok(own.into());
             }
             Err(fault) => {
-                // The copy may be from a pull by hand long ago; an outage must not bring it back.
-                if let Some(kept) = lookup.keep(&fault).filter(|it| {
+                // The copy may be from an old manual pull. An outage must not downgrade to it.
+                if let Some(kept) = lookup.keep_current(&fault).filter(|it| {
                     !own.local || !it.pin.local && fault.reason == PullReason::RateLimited
                 }) {
                     return Ok(kept);
@@ -149,36 +151,36 @@ impl Engine {
         Ok(ResolvedImage { warning: Some(warning), ..own.into() })
     }
 
-    async fn ask_registry(
+    async fn query_registry(
         &self,
         reference: &str,
         lookup: &Lookup,
     ) -> Result<ResolvedImage, PullFault> {
-        let (answer, login) = with_logins(&lookup.logins, |credentials| async {
+        let (response, login) = with_logins(&lookup.logins, |credentials| async {
             match tokio::time::timeout(
-                REGISTRY,
-                self.asking().inspect_registry_image(reference, credentials),
+                REGISTRY_TIMEOUT,
+                self.query_client().inspect_registry_image(reference, credentials),
             )
             .await
             {
-                Ok(answer) => answer.map_err(|error| pull_fault(&error)),
+                Ok(response) => response.map_err(|error| pull_fault(&error)),
                 Err(_) => Err(PullFault::new(
                     PullReason::Network,
-                    format!("no answer within {} s", REGISTRY.as_secs()),
+                    format!("no answer within {} s", REGISTRY_TIMEOUT.as_secs()),
                 )),
             }
         })
         .await?;
         if let Some(wanted) = &lookup.platform
-            && !answer.platforms.is_empty()
-            && !answer.platforms.iter().any(|offered| matches_platform(offered, wanted))
+            && !response.platforms.is_empty()
+            && !response.platforms.iter().any(|offered| matches_platform(offered, wanted))
         {
             return Err(PullFault::new(
                 PullReason::NoPlatform,
                 format!("{reference} is not offered for {wanted}"),
             ));
         }
-        let digest = answer
+        let digest = response
             .descriptor
             .digest
             .ok_or_else(|| PullFault::new(PullReason::Network, "the registry gave no digest"))?;
@@ -206,14 +208,14 @@ fn is_image_id(text: &str) -> bool {
     digits.len() == 64 && digits.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-pub(super) fn absent(reference: &str) -> PullFault {
+pub(super) fn not_pullable(reference: &str) -> PullFault {
     PullFault::new(
         PullReason::NotFound,
         format!("{reference} is not on this node and may not be pulled"),
     )
 }
 
-/// Whether an offered platform serves `os/arch[/variant]`. A wish without a variant takes any.
+/// Returns true if `offered` matches `os/arch[/variant]`. An omitted part matches anything.
 fn matches_platform(offered: &OciPlatform, wanted: &str) -> bool {
     let mut wanted = wanted.split('/');
     let fits = |offered: &Option<String>, wanted: Option<&str>| {

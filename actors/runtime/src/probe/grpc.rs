@@ -1,15 +1,15 @@
-//! The gRPC health protocol, `grpc.health.v1.Health/Check`, without a gRPC library: one request
-//! message with a text, one answer with a number.
+//! gRPC probes (`grpc.health.v1.Health/Check`). Request and response have one field each, so they
+//! are encoded by hand instead of with a gRPC library.
 
-use super::{beside, connect};
+use super::{connect, with_connection};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http2;
 use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
-/// No health answer is longer.
-const LONGEST: usize = 4096;
+/// Maximum size of a response, in bytes.
+const RESPONSE_MAX: usize = 4096;
 
 pub(super) async fn probe(address: &str, port: u16, service: &str) -> Result<(), String> {
     let stream = connect(address, port).await?;
@@ -20,15 +20,15 @@ pub(super) async fn probe(address: &str, port: u16, service: &str) -> Result<(),
         .header("te", "trailers")
         .body(Full::new(request_frame(service)))
         .map_err(|error| format!("bad request: {error}"))?;
-    beside(connection, async move {
-        let answer = sender.send_request(request).await;
-        let answer = answer.map_err(|error| format!("grpc: {error}"))?;
-        if !answer.status().is_success() {
-            return Err(format!("grpc: HTTP status {}", answer.status().as_u16()));
+    with_connection(connection, async move {
+        let response = sender.send_request(request).await;
+        let response = response.map_err(|error| format!("grpc: {error}"))?;
+        if !response.status().is_success() {
+            return Err(format!("grpc: HTTP status {}", response.status().as_u16()));
         }
-        // An error without a message has its status in the head.
-        check_status(answer.headers())?;
-        let body = Limited::new(answer.into_body(), LONGEST).collect().await;
+        // A Trailers-Only response has its status in the headers.
+        check_status(response.headers())?;
+        let body = Limited::new(response.into_body(), RESPONSE_MAX).collect().await;
         let body = body.map_err(|error| format!("grpc: {error}"))?;
         if let Some(trailers) = body.trailers() {
             check_status(trailers)?;
@@ -38,7 +38,7 @@ pub(super) async fn probe(address: &str, port: u16, service: &str) -> Result<(),
     .await
 }
 
-/// `HealthCheckRequest { service }` (field 1, text) behind the frame's flag and length.
+/// Encodes `HealthCheckRequest { service }` (field 1) after the compression flag and the length.
 fn request_frame(service: &str) -> Bytes {
     let mut message = BytesMut::new();
     if !service.is_empty() {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn only_serving_is_well() {
+    fn only_serving_is_healthy() {
         assert_eq!(serving(&[0, 0, 0, 0, 2, 8, 1]), Ok(()));
         for (frame, word) in [
             (&[0, 0, 0, 0, 2, 8, 2][..], "NOT_SERVING"),

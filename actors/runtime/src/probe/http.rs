@@ -1,6 +1,6 @@
 //! HTTP probes: one request on a fresh connection.
 
-use super::{beside, connect, tls};
+use super::{connect, tls, with_connection};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Request;
@@ -11,32 +11,32 @@ use hyper_util::rt::TokioIo;
 use jaco_model::spec::HttpProbe;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Of the body of a bad answer, for people.
-const SHOWN: usize = 400;
+/// Bytes of a failed response's body that are quoted in the error.
+const BODY_EXCERPT: usize = 400;
 
 pub(super) async fn probe(address: &str, probe: &HttpProbe) -> Result<(), String> {
     let stream = connect(address, probe.port).await?;
     if probe.https {
-        return ask(tls::unverified(stream, &probe.host).await?, probe).await;
+        return send(tls::unverified(stream, &probe.host).await?, probe).await;
     }
-    ask(stream, probe).await
+    send(stream, probe).await
 }
 
-async fn ask(
+async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     probe: &HttpProbe,
 ) -> Result<(), String> {
     let request = request(probe).map_err(|error| format!("bad request: {error}"))?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| format!("http: {error}"))?;
-    beside(connection, async move {
-        let answer = sender.send_request(request).await;
-        let answer = answer.map_err(|error| format!("http: {error}"))?;
-        let status = answer.status();
+    with_connection(connection, async move {
+        let response = sender.send_request(request).await;
+        let response = response.map_err(|error| format!("http: {error}"))?;
+        let status = response.status();
         if (probe.status_min..=probe.status_max).contains(&status.as_u16()) {
             return Ok(());
         }
-        let body = head(answer.into_body()).await;
+        let body = body_prefix(response.into_body()).await;
         Err(format!("{} {} {body}", probe.path, status.as_u16()).trim_end().to_owned())
     })
     .await
@@ -54,16 +54,16 @@ fn request(probe: &HttpProbe) -> Result<Request<Empty<Bytes>>, hyper::http::Erro
     request.body(Empty::new())
 }
 
-/// The begin of a body; a body that breaks off is shown as far as it came.
-async fn head(mut body: Incoming) -> String {
+/// Reads the start of a body. A read error truncates the result.
+async fn body_prefix(mut body: Incoming) -> String {
     let mut text = Vec::new();
-    while text.len() < SHOWN
+    while text.len() < BODY_EXCERPT
         && let Some(Ok(frame)) = body.frame().await
     {
         if let Some(data) = frame.data_ref() {
             text.extend_from_slice(data);
         }
     }
-    text.truncate(SHOWN);
+    text.truncate(BODY_EXCERPT);
     String::from_utf8_lossy(&text).trim().to_owned()
 }

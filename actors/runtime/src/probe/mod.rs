@@ -1,4 +1,4 @@
-//! Asks a replica how it is, from the node and without any tool in the image.
+//! HTTP, TCP and gRPC health probes. They run on the node and need no tool in the image.
 
 mod grpc;
 mod http;
@@ -9,15 +9,15 @@ use jaco_model::spec::ProbeCheck;
 use std::future::Future;
 use tokio::net::TcpStream;
 
-/// Runs one check over the network; `Err` says what was wrong, for people.
+/// Runs one network probe. The error is a message for users.
 ///
-/// Checks of kind `exec` need the engine and are not for this function.
+/// `exec` probes need the engine and are run by the driver.
 pub(crate) async fn probe(
     address: &str,
     check: &ProbeCheck,
     timeout: Millis,
 ) -> Result<(), String> {
-    let asked = async {
+    let run = async {
         match check {
             ProbeCheck::Http(http) => http::probe(address, http).await,
             ProbeCheck::Tcp { port } => connect(address, *port).await.map(drop),
@@ -25,9 +25,9 @@ pub(crate) async fn probe(
             ProbeCheck::Exec { .. } => Err("a command cannot be run over the network".to_owned()),
         }
     };
-    let answered = tokio::time::timeout(timeout.std(), asked).await;
-    let answered = answered.unwrap_or_else(|_| Err(format!("no answer within {timeout}")));
-    answered.map_err(|reason| crate::error::last_512(&reason))
+    let result = tokio::time::timeout(timeout.std(), run).await;
+    let result = result.unwrap_or_else(|_| Err(format!("no answer within {timeout}")));
+    result.map_err(|reason| crate::error::last_512(&reason))
 }
 
 async fn connect(address: &str, port: u16) -> Result<TcpStream, String> {
@@ -35,19 +35,19 @@ async fn connect(address: &str, port: u16) -> Result<TcpStream, String> {
     stream.map_err(|error| format!("connect to {address}:{port}: {error}"))
 }
 
-/// Drives a connection beside the request on it, and drops it with the request.
-async fn beside<T>(
+/// Polls a hyper connection until `request` completes, then drops the connection.
+async fn with_connection<T>(
     connection: impl Future<Output = Result<(), hyper::Error>>,
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     let idle = async {
-        // Its end is no answer: what matters is how the request ends.
+        // If the connection fails, the request reports the error.
         let _ended = connection.await;
         std::future::pending().await
     };
     tokio::select! {
         biased;
-        answer = request => answer,
+        response = request => response,
         never = idle => never,
     }
 }

@@ -1,7 +1,7 @@
-//! TLS for probes, without a check of the certificate.
+//! TLS for probes, without certificate verification.
 //!
-//! A probe asks whether the replica answers. Its certificate is made for the name that clients use,
-//! not for the container's address, and nothing secret is sent.
+//! A replica's certificate is issued for its public name, not for the container's address. A probe
+//! only tests that the replica responds, and sends nothing secret.
 
 use rustls::pki_types::ServerName;
 use std::sync::Arc;

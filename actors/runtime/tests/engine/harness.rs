@@ -1,4 +1,4 @@
-//! A driver against the engine of a lab host, and plans for the probe image.
+//! Test harness: a driver connected to the engine of a lab host, and plans for the probe image.
 
 use jaco_kit_core::{OpId, OpIds};
 use jaco_lab::{Host, Lab, LabOptions, probe_binary};
@@ -17,10 +17,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 pub(crate) const CLUSTER: &str = "6b1f6a3e-0000-4000-8000-000000000001";
 pub(crate) const IMAGE: &str = "jaco/probe:runtime";
 
-/// Longest wait for any input; a machine busy with builds is slow.
+/// Timeout for any input. It is generous because the machine may be busy with builds.
 const LIMIT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Bench {
+pub(crate) struct Harness {
     pub(crate) lab: Lab,
     pub(crate) driver: DriverHandle,
     pub(crate) facts: EngineFacts,
@@ -30,9 +30,9 @@ pub(crate) struct Bench {
     ops: OpIds,
 }
 
-impl Bench {
+impl Harness {
     /// A lab of one host with the probe image, and a driver whose engine is up.
-    pub(crate) async fn up(name: &str) -> Bench {
+    pub(crate) async fn up(name: &str) -> Harness {
         let lab = Lab::up(LabOptions::new(name, 1)).unwrap();
         let host = &lab.hosts()[0];
         host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
@@ -41,14 +41,14 @@ impl Bench {
         let config =
             EngineConfig { content: None, images: None, docker_host: host.docker_host(), files };
         let driver = Driver::spawn(config, &ClusterId::new(CLUSTER), move |input| {
-            // The receiver goes first when a test ends.
+            // The receiver is dropped first when a test ends.
             let _gone = sender.send(input);
         });
         let facts = EngineFacts::default();
-        let mut bench =
-            Bench { lab, driver, facts, inputs, early: Vec::new(), ops: OpIds::default() };
-        bench.facts = bench.engine_up().await;
-        bench
+        let mut harness =
+            Harness { lab, driver, facts, inputs, early: Vec::new(), ops: OpIds::default() };
+        harness.facts = harness.engine_up().await;
+        harness
     }
 
     pub(crate) fn host(&self) -> &Host {
@@ -85,7 +85,7 @@ impl Bench {
         .await;
     }
 
-    /// Runs an order and waits for the input with its number.
+    /// Runs an operation and waits for its result.
     pub(crate) async fn run(&mut self, effect: impl FnOnce(OpId) -> Effect) -> Input {
         let op = self.ops.next_id();
         self.driver.run(effect(op));

@@ -2,8 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
-mod bench;
+mod harness;
 mod image;
-mod life;
+mod lifecycle;
 mod network;
 mod probe;

@@ -1,8 +1,8 @@
-//! The driver against a real engine: networks of the address plan, chosen addresses, resolv.conf.
+//! The driver against a real engine: bridge networks, static addresses and resolv.conf.
 
-use crate::bench::{Bench, CLUSTER, probe_plan, texts};
+use crate::harness::{CLUSTER, Harness, probe_plan, texts};
 use jaco_model::spec::ContainerSpec;
-use jaco_runtime_core::{BridgePlan, ContainerPlan, Effect, Endpoint, Input, NetworkPlan};
+use jaco_runtime_core::{BridgePlan, ContainerPlan, Effect, Endpoint, Input, Label, NetworkPlan};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -14,7 +14,7 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// What the core plans for Docker Engine 20.10 behind a packet filter.
+/// The core's plan for Docker Engine 20.10 with the firewall enabled.
 fn network(revision: &str) -> NetworkPlan {
     let options = map(&[
         ("com.docker.network.bridge.name", BRIDGE),
@@ -26,8 +26,8 @@ fn network(revision: &str) -> NetworkPlan {
         ("jaco.cluster_id", CLUSTER),
         ("jaco.deployment", "shop"),
         ("jaco.network", "front"),
-        (BridgePlan::SUBNET_LABEL, "10.80.32.0/26"),
-        (BridgePlan::REVISION_LABEL, revision),
+        (Label::Subnet.key(), "10.80.32.0/26"),
+        (Label::BridgeRevision.key(), revision),
     ]);
     let bridge = BridgePlan {
         subnet: "10.80.32.0/26".parse().unwrap(),
@@ -54,11 +54,11 @@ fn at(instance: &str, last: u8) -> ContainerPlan {
 
 #[tokio::test]
 async fn a_network_is_made_as_planned_or_not_at_all() {
-    let mut bench = Bench::up("runtime-bridge").await;
+    let mut harness = Harness::up("runtime-bridge").await;
     for _ in 0..2 {
-        bench.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
+        harness.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
     }
-    let found = bench.host().engine().get(&format!("/networks/{NAME}")).unwrap();
+    let found = harness.host().engine().get(&format!("/networks/{NAME}")).unwrap();
     assert_eq!(found["Options"], json!(network("r1").bridge.unwrap().options), "{found}");
     assert_eq!(found["Labels"], json!(network("r1").labels));
     let addresses = json!([{"Subnet": "10.80.32.0/26", "Gateway": "10.80.32.1"}]);
@@ -66,65 +66,65 @@ async fn a_network_is_made_as_planned_or_not_at_all() {
     for off in ["Internal", "Attachable", "EnableIPv6"] {
         assert_eq!(found[off], false, "{off}");
     }
-    let link = bench.host().command("ip").args(["-brief", "addr", "show", BRIDGE]).output();
+    let link = harness.host().command("ip").args(["-brief", "addr", "show", BRIDGE]).output();
     let link = String::from_utf8(link.unwrap().stdout).unwrap();
     assert!(link.contains("10.80.32.1/26"), "{link}");
 
-    let asked = bench.run(|op| Effect::Observe { op }).await;
-    let Input::Observed { result: Ok(seen), .. } = asked else { panic!("{asked:?}") };
+    let input = harness.run(|op| Effect::Observe { op }).await;
+    let Input::Observed { result: Ok(seen), .. } = input else { panic!("{input:?}") };
     let [seen] = &seen.networks[..] else { panic!("{seen:?}") };
     assert_eq!((seen.name.as_str(), seen.subnet.as_str()), (NAME, "10.80.32.0/26"));
     assert_eq!(seen.labels, network("r1").labels);
 
-    let fault = bench.finish(|op| Effect::EnsureNetwork { op, plan: network("r2") }).await;
+    let fault = harness.finish(|op| Effect::EnsureNetwork { op, plan: network("r2") }).await;
     let fault = fault.unwrap_err();
     assert!(fault.retry && fault.reason.contains("other options"), "{fault:?}");
 
     let theirs = json!({"Name": "jaco_shop_back", "Driver": "bridge"});
-    bench.host().engine().post("/networks/create", &theirs).unwrap();
+    harness.host().engine().post("/networks/create", &theirs).unwrap();
     let plan = NetworkPlan { name: "jaco_shop_back".to_owned(), ..network("r1") };
-    let fault = bench.finish(|op| Effect::EnsureNetwork { op, plan }).await.unwrap_err();
+    let fault = harness.finish(|op| Effect::EnsureNetwork { op, plan }).await.unwrap_err();
     assert!(fault.retry && fault.reason.contains("network jaco_shop_back"), "{fault:?}");
-    bench.host().engine().get("/networks/jaco_shop_back").unwrap();
-    bench.lab.down().unwrap();
+    harness.host().engine().get("/networks/jaco_shop_back").unwrap();
+    harness.lab.down().unwrap();
 }
 
 #[tokio::test]
 async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
-    let mut bench = Bench::up("runtime-address").await;
-    bench.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
+    let mut harness = Harness::up("runtime-address").await;
+    harness.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
     let text = "nameserver 10.80.32.1\noptions ndots:0\nsearch .\n";
     let mut plan = at("shop-web-0.g1", 9);
     plan.resolv_conf = Some(text.to_owned());
-    let id = bench.create(plan).await.unwrap();
+    let id = harness.create(plan).await.unwrap();
     let expected = map(&[(NAME, "10.80.32.9")]);
-    let facts = bench.inspect(&id).await.unwrap();
+    let facts = harness.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, facts.addresses.len()), (&expected, 0));
-    bench
+    harness
         .finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
         .await
         .unwrap();
-    let facts = bench.inspect(&id).await.unwrap();
+    let facts = harness.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, &facts.addresses), (&expected, &expected));
 
-    let raw = bench.host().engine().inspect(&id).unwrap();
+    let raw = harness.host().engine().inspect(&id).unwrap();
     assert_eq!(raw["Mounts"][0]["Destination"], "/etc/resolv.conf");
     assert_eq!(raw["Mounts"][0]["RW"], true);
     assert_eq!(raw["HostConfig"]["CapDrop"], json!(["NET_RAW"]));
     let file = raw["Mounts"][0]["Source"].as_str().unwrap().to_owned();
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
 
-    // What a daemon before this one made for another address is made anew, and only that.
-    let second = bench.create(at("shop-web-1.g1", 10)).await.unwrap();
-    assert_eq!(bench.create(at("shop-web-1.g1", 10)).await.unwrap(), second);
-    let moved = bench.create(at("shop-web-1.g1", 9)).await.unwrap();
+    // A container that never started is recreated only if its address differs.
+    let second = harness.create(at("shop-web-1.g1", 10)).await.unwrap();
+    assert_eq!(harness.create(at("shop-web-1.g1", 10)).await.unwrap(), second);
+    let moved = harness.create(at("shop-web-1.g1", 9)).await.unwrap();
     assert_ne!(moved, second);
-    assert_eq!(bench.inspect(&second).await, None);
-    assert_eq!(bench.inspect(&moved).await.unwrap().fixed_addresses, expected);
+    assert_eq!(harness.inspect(&second).await, None);
+    assert_eq!(harness.inspect(&moved).await.unwrap().fixed_addresses, expected);
 
-    // The engine finds out when it starts it.
+    // The engine detects the address conflict only at start.
     let second = moved;
-    let fault = bench
+    let fault = harness
         .finish(|op| Effect::Start { op, container: second, files: Vec::new() })
         .await
         .unwrap_err();
@@ -142,73 +142,73 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     guest.spec = std::sync::Arc::new(spec);
     guest.network_of = Some(id.clone());
     guest.resolv_conf = Some(text.to_owned());
-    let guest = bench.start(guest).await;
-    let raw = bench.host().engine().inspect(&guest).unwrap();
+    let guest = harness.start(guest).await;
+    let raw = harness.host().engine().inspect(&guest).unwrap();
     assert_ne!(raw["Mounts"][0]["Source"], file.as_str());
 
     for container in [guest, id] {
         let (stopped, grace) = (container.clone(), jaco_model::Millis(500));
-        bench.finish(|op| Effect::Stop { op, container: stopped, grace }).await.unwrap();
-        bench.finish(|op| Effect::Remove { op, container }).await.unwrap();
+        harness.finish(|op| Effect::Stop { op, container: stopped, grace }).await.unwrap();
+        harness.finish(|op| Effect::Remove { op, container }).await.unwrap();
     }
     assert!(!std::fs::exists(&file).unwrap(), "the file goes with its container");
-    bench.lab.down().unwrap();
+    harness.lab.down().unwrap();
 }
 
 /// A connection that a shell on the host holds.
-struct Held(std::process::Child);
+struct OpenConnection(std::process::Child);
 
-impl Held {
-    fn open(bench: &Bench, to: &str, port: u16) -> Held {
+impl OpenConnection {
+    fn open(harness: &Harness, to: &str, port: u16) -> OpenConnection {
         let script = format!("exec 3<>/dev/tcp/{to}/{port} && read -r _ <&3");
-        Held(bench.host().command("bash").args(["-c", &script]).spawn().unwrap())
+        OpenConnection(harness.host().command("bash").args(["-c", &script]).spawn().unwrap())
     }
 }
 
-impl Drop for Held {
+impl Drop for OpenConnection {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-async fn count(bench: &mut Bench, container: &str, port: u16, from: Ipv4Addr) -> u32 {
+async fn count(harness: &mut Harness, container: &str, port: u16, from: Ipv4Addr) -> u32 {
     let (container, ports, from) = (container.to_owned(), [port].into(), [from].into());
-    let asked = bench
+    let input = harness
         .run(|op| Effect::CountConnections { op, container, ports, from, outside: None })
         .await;
-    let Input::Counted { result, .. } = asked else { panic!("{asked:?}") };
+    let Input::Counted { result, .. } = input else { panic!("{input:?}") };
     result.unwrap()
 }
 
 #[tokio::test]
 async fn connections_of_a_container_are_counted() {
-    let mut bench = Bench::up("runtime-count").await;
-    bench.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
+    let mut harness = Harness::up("runtime-count").await;
+    harness.finish(|op| Effect::EnsureNetwork { op, plan: network("r1") }).await.unwrap();
     let mut plan = probe_plan("shop-web-0.g1", &["serve"]);
     plan.endpoints = at("shop-web-0.g1", 9).endpoints;
-    let id = bench.start(plan).await;
+    let id = harness.start(plan).await;
     let gateway = Ipv4Addr::new(10, 80, 32, 1);
-    assert_eq!(count(&mut bench, &id, 8080, gateway).await, 0);
+    assert_eq!(count(&mut harness, &id, 8080, gateway).await, 0);
     // The server may not listen yet: then the shell ends at once and another one tries.
     let mut held = Vec::new();
     for _ in 0..100 {
-        held.push(Held::open(&bench, "10.80.32.9", 8080));
+        held.push(OpenConnection::open(&harness, "10.80.32.9", 8080));
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        if count(&mut bench, &id, 8080, gateway).await > 0 {
+        if count(&mut harness, &id, 8080, gateway).await > 0 {
             break;
         }
     }
-    assert_eq!(count(&mut bench, &id, 8080, gateway).await, 1);
-    assert_eq!(count(&mut bench, &id, 8081, gateway).await, 0);
-    assert_eq!(count(&mut bench, &id, 8080, Ipv4Addr::new(10, 80, 32, 2)).await, 0);
+    assert_eq!(count(&mut harness, &id, 8080, gateway).await, 1);
+    assert_eq!(count(&mut harness, &id, 8081, gateway).await, 0);
+    assert_eq!(count(&mut harness, &id, 8080, Ipv4Addr::new(10, 80, 32, 2)).await, 0);
     drop(held);
     for _ in 0..100 {
-        if count(&mut bench, &id, 8080, gateway).await == 0 {
+        if count(&mut harness, &id, 8080, gateway).await == 0 {
             break;
         }
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    assert_eq!(count(&mut bench, &id, 8080, gateway).await, 0);
-    bench.lab.down().unwrap();
+    assert_eq!(count(&mut harness, &id, 8080, gateway).await, 0);
+    harness.lab.down().unwrap();
 }

@@ -1,6 +1,6 @@
 //! Probes over the network: small servers on loopback, and a container's own address.
 
-use crate::bench::{Bench, CLUSTER, plan};
+use crate::harness::{CLUSTER, Harness, plan};
 use bytes::Bytes;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -43,7 +43,7 @@ impl Prober {
         Prober { driver, inputs }
     }
 
-    async fn ask(&mut self, address: &str, check: ProbeCheck) -> Result<(), String> {
+    async fn probe(&mut self, address: &str, check: ProbeCheck) -> Result<(), String> {
         self.driver.run(Effect::Probe {
             op: OpId(1),
             address: address.to_owned(),
@@ -86,33 +86,33 @@ async fn http_probes_judge_by_the_status() {
             let mut request = vec![0; 2048];
             let n = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..n]).to_lowercase();
-            let well = request.starts_with("get /well ")
+            let healthy = request.starts_with("get /well ")
                 && request.contains("\r\nhost: web\r\n")
                 && request.contains("\r\nx-test: yes\r\n");
-            let answer = match well {
+            let response = match healthy {
                 true => "HTTP/1.1 302 Found\r\ncontent-length: 0\r\n\r\n".to_owned(),
                 false => format!("HTTP/1.1 503 No\r\n\r\nnot yet {}", "x".repeat(9_000)),
             };
             // The prober may have seen enough before the end.
-            let _cut = stream.write_all(answer.as_bytes()).await;
+            let _cut = stream.write_all(response.as_bytes()).await;
         }
     });
     let mut prober = Prober::new();
-    assert_eq!(prober.ask("127.0.0.1", http(port, "/well", false)).await, Ok(()));
-    let error = prober.ask("127.0.0.1", http(port, "/ill", false)).await.unwrap_err();
+    assert_eq!(prober.probe("127.0.0.1", http(port, "/well", false)).await, Ok(()));
+    let error = prober.probe("127.0.0.1", http(port, "/ill", false)).await.unwrap_err();
     assert!(error.starts_with("/ill 503 not yet xxx") && error.len() <= 512, "{error}");
 }
 
 #[tokio::test]
-async fn silence_and_closed_ports_are_failures() {
+async fn timeouts_and_closed_ports_are_failures() {
     let (_silent, port) = listen().await;
     let mut prober = Prober::new();
-    assert_eq!(prober.ask("127.0.0.1", ProbeCheck::Tcp { port }).await, Ok(()));
-    let error = prober.ask("127.0.0.1", http(port, "/", false)).await.unwrap_err();
+    assert_eq!(prober.probe("127.0.0.1", ProbeCheck::Tcp { port }).await, Ok(()));
+    let error = prober.probe("127.0.0.1", http(port, "/", false)).await.unwrap_err();
     assert_eq!(error, "no answer within 1s");
     let (closed, port) = listen().await;
     drop(closed);
-    let error = prober.ask("127.0.0.1", ProbeCheck::Tcp { port }).await.unwrap_err();
+    let error = prober.probe("127.0.0.1", ProbeCheck::Tcp { port }).await.unwrap_err();
     assert!(error.contains("refused"), "{error}");
 }
 
@@ -138,7 +138,7 @@ async fn https_probes_take_any_certificate() {
         stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
         stream.flush().await.unwrap();
     });
-    assert_eq!(Prober::new().ask("127.0.0.1", http(port, "/", true)).await, Ok(()));
+    assert_eq!(Prober::new().probe("127.0.0.1", http(port, "/", true)).await, Ok(()));
 }
 
 #[tokio::test]
@@ -153,10 +153,10 @@ async fn grpc_probes_want_serving() {
     });
     let mut prober = Prober::new();
     let check = |service: &str| ProbeCheck::Grpc { port, service: service.to_owned() };
-    assert_eq!(prober.ask("127.0.0.1", check("")).await, Ok(()));
-    let error = prober.ask("127.0.0.1", check("ill")).await.unwrap_err();
+    assert_eq!(prober.probe("127.0.0.1", check("")).await, Ok(()));
+    let error = prober.probe("127.0.0.1", check("ill")).await.unwrap_err();
     assert_eq!(error, "grpc health: NOT_SERVING");
-    let error = prober.ask("127.0.0.1", check("unknown")).await.unwrap_err();
+    let error = prober.probe("127.0.0.1", check("unknown")).await.unwrap_err();
     assert_eq!(error, "grpc status 5 unknown service");
 }
 
@@ -164,7 +164,7 @@ type Frames = Vec<Result<Frame<Bytes>, Infallible>>;
 type Body =
     StreamBody<futures_util::stream::Iter<std::vec::IntoIter<Result<Frame<Bytes>, Infallible>>>>;
 
-/// The health service of gRPC as its specification has it.
+/// A minimal gRPC health service.
 async fn health(
     request: hyper::Request<hyper::body::Incoming>,
 ) -> Result<Response<Body>, hyper::Error> {
@@ -190,11 +190,11 @@ async fn health(
 
 #[tokio::test]
 async fn a_container_is_probed_at_its_address() {
-    let mut bench = Bench::up("runtime-probe").await;
+    let mut harness = Harness::up("runtime-probe").await;
     let name = "jaco_shop__default".to_owned();
     let labels = BTreeMap::from([("jaco.cluster_id".to_owned(), CLUSTER.to_owned())]);
     let network = NetworkPlan { name: name.clone(), labels, internal: false, bridge: None };
-    bench.finish(|op| Effect::EnsureNetwork { op, plan: network }).await.unwrap();
+    harness.finish(|op| Effect::EnsureNetwork { op, plan: network }).await.unwrap();
     let mut web = plan("shop-web-0.g1", ContainerSpec::default());
     web.endpoints = vec![Endpoint {
         address: None,
@@ -204,11 +204,11 @@ async fn a_container_is_probed_at_its_address() {
         gw_priority: 0,
         interface_name: None,
     }];
-    let id = bench.start(web).await;
-    let address = bench.inspect(&id).await.unwrap().addresses[&name].clone();
+    let id = harness.start(web).await;
+    let address = harness.inspect(&id).await.unwrap().addresses[&name].clone();
 
-    // Sockets belong to the network that their thread is in; a daemon runs inside the host.
-    let namespace = format!("/proc/{}/ns/net", bench.host().engine_pid().unwrap());
+    // A socket belongs to its thread's network namespace, so enter the host's, as a daemon would.
+    let namespace = format!("/proc/{}/ns/net", harness.host().engine_pid().unwrap());
     let namespace = std::fs::File::open(namespace).unwrap();
     let inside = std::thread::spawn(move || {
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
@@ -217,18 +217,18 @@ async fn a_container_is_probed_at_its_address() {
             let mut prober = Prober::new();
             let mut outcomes = Vec::new();
             for _ in 0..50 {
-                outcomes.push(prober.ask(&address, http(8080, "/health", false)).await);
+                outcomes.push(prober.probe(&address, http(8080, "/health", false)).await);
                 if outcomes.last().is_some_and(Result::is_ok) {
                     break;
                 }
                 tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             }
-            let ill = prober.ask(&address, http(8080, "/status/500", false)).await;
-            (outcomes.pop().unwrap(), ill)
+            let unhealthy = prober.probe(&address, http(8080, "/status/500", false)).await;
+            (outcomes.pop().unwrap(), unhealthy)
         })
     });
-    let (well, ill) = inside.join().unwrap();
-    assert_eq!(well, Ok(()));
-    assert!(ill.unwrap_err().starts_with("/status/500 500"));
-    bench.lab.down().unwrap();
+    let (healthy, unhealthy) = inside.join().unwrap();
+    assert_eq!(healthy, Ok(()));
+    assert!(unhealthy.unwrap_err().starts_with("/status/500 500"));
+    harness.lab.down().unwrap();
 }

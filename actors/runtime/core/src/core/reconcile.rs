@@ -1,7 +1,7 @@
-//! Matches the tasks with a new state, and with a new observation of the engine.
+//! Reconciles the tasks with a new state or a new observation of the engine.
 
 use super::RuntimeCore;
-use crate::restart::Tries;
+use crate::restart_policy::RestartState;
 use crate::task::{Phase, Task};
 use crate::{ContainerFacts, Observation};
 use jaco_kit_core::{Now, OpId};
@@ -12,10 +12,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 impl RuntimeCore {
-    /// Takes over what the state wants of this node.
+    /// Creates or updates a task for each instance that the state assigns to this node.
     pub(super) fn state_changed(&mut self, now: Now, state: Arc<State>) {
         if self.state.is_none() {
-            self.addresses.rest(now.mono, reported_addresses(&state, &self.host.node));
+            // The quarantine does not survive a restart, so rebuild it from the last reports.
+            self.addresses.quarantine(now.mono, reported_addresses(&state, &self.host.node));
         }
         for task in self.tasks.values_mut() {
             task.listed = false;
@@ -29,24 +30,24 @@ impl RuntimeCore {
             let record = state.revision(&instance.deployment, instance.revision);
             let Some(record) = record.cloned() else { continue };
             let Some(service) = record.spec.services.get(&instance.service) else { continue };
-            let tries = Tries::new(
+            let retries = RestartState::new(
                 &instance.id,
                 &service.restart,
                 &instance.status,
                 &self.settings,
                 self.seed,
             );
-            let known = self.engine.is_known();
-            if let Some(mut task) = Task::new(instance.clone(), record.clone(), tries) {
+            let known = self.node.is_engine_observed();
+            if let Some(mut task) = Task::new(instance.clone(), record.clone(), retries) {
                 // The last observation found no container of it that could be adopted.
                 if known {
                     task.begin();
                 }
-                task.touched = self.count;
+                task.changed_at = self.input_count;
                 self.tasks.insert(instance.id.clone(), task);
             }
         }
-        self.sweep |= self.state.as_ref().is_none_or(|before| {
+        self.needs_gc |= self.state.as_ref().is_none_or(|before| {
             !state.deployments.ptr_eq(&before.deployments)
                 || !state.volumes.ptr_eq(&before.volumes)
                 || state.replicas.len() < before.replicas.len()
@@ -55,11 +56,11 @@ impl RuntimeCore {
         self.state = Some(state);
     }
 
-    /// Compares everything the engine has with what should be there.
+    /// Matches the observed containers with the tasks, and marks the rest as orphans.
     pub(super) fn observed(&mut self, now: Now, op: OpId, seen: Option<Observation>) {
-        self.orders.settle(op);
-        let asked = self.engine.observed(now.mono, op, seen.is_some(), &self.settings);
-        let (Some(asked), Some(seen)) = (asked, seen) else { return };
+        self.ops.complete(op);
+        let requested_at = self.node.observed(now.mono, op, seen.is_some(), &self.settings);
+        let (Some(requested_at), Some(seen)) = (requested_at, seen) else { return };
         let Some(state) = self.state.clone().filter(|_| self.is_member()) else { return };
         self.resources.observe(&seen.networks, &seen.volumes);
         let owner = |facts: &ContainerFacts| {
@@ -67,24 +68,25 @@ impl RuntimeCore {
             task.owns(facts).then(|| task.id().clone())
         };
         let mut owned: BTreeMap<InstanceId, &ContainerFacts> = BTreeMap::new();
-        let mut strays = Vec::new();
+        let mut orphans = Vec::new();
         for facts in seen.containers.iter().filter(|facts| facts.instance.is_some()) {
             match owner(facts) {
                 Some(id) if !owned.contains_key(&id) => _ = owned.insert(id, facts),
-                Some(_) | None => strays.push(facts),
+                Some(_) | None => orphans.push(facts),
             }
         }
-        let strays_hold = strays.iter().flat_map(|facts| facts.all_addresses());
-        self.addresses.observe(strays_hold.collect());
-        // Only what nobody touched since the question was asked can be compared with the answer.
-        // For one that is unseen nothing was ordered yet, and a container that is there need not
-        // be made.
+        let orphan_addresses = orphans.iter().flat_map(|facts| facts.all_addresses());
+        self.addresses.observe(orphan_addresses.collect());
+        // The observation is stale for a task that changed after it was requested. There are two
+        // exceptions: an unseen task has issued no operation yet, and a task without a container
+        // can adopt one that it has not seen before.
         let comparable = |task: &&Task| {
             let found = owned.get(task.id());
-            let news = found.is_some_and(|facts| task.buried.as_ref() != Some(&facts.id));
-            let still = task.touched <= asked && !self.orders.concerns(task.id());
+            let is_new =
+                found.is_some_and(|facts| task.removed_container.as_ref() != Some(&facts.id));
+            let is_unchanged = task.changed_at <= requested_at && !self.ops.has_pending(task.id());
             let unseen = matches!(task.phase, Phase::Unseen { .. });
-            unseen || still || (task.is_bare() && news)
+            unseen || is_unchanged || (task.is_before_create() && is_new)
         };
         let fresh: Vec<InstanceId> =
             self.tasks.values().filter(comparable).map(|task| task.id().clone()).collect();
@@ -97,16 +99,16 @@ impl RuntimeCore {
             // An instance without a task has lost its revision; its container is not touched.
             instance.is_none_or(|of| of.node != self.host.node || self.tasks.contains_key(&of.id))
         };
-        if self.is_doubted {
+        if self.may_be_stale {
             return;
         }
-        let strays = strays.iter().filter(listed).copied();
-        self.orphans.found(strays, &self.settings, self.seed);
-        self.sweep = true;
+        let orphans = orphans.iter().filter(listed).copied();
+        self.orphans.found(orphans, &self.settings, self.seed);
+        self.needs_gc = true;
     }
 }
 
-/// The addresses that instances of a node were last said to have.
+/// The addresses that were last reported for the instances on `node`.
 fn reported_addresses(state: &State, node: &NodeId) -> impl Iterator<Item = Ipv4Addr> {
     let all = state.instances_on(node).flat_map(|instance| instance.status.addresses.values());
     let all: Vec<Ipv4Addr> = all.filter_map(|address| address.parse().ok()).collect();

@@ -1,26 +1,25 @@
-//! Which addresses were in use, as far as the present core was told: none is given out twice, or
-//! again within a minute.
+//! Checks that the core never allocates an address twice, or again within a minute.
 
 use crate::engine::FakeEngine;
 use jaco_runtime_core::ContainerPlan;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long an address rests, in milliseconds.
-const REST: u64 = 60_000;
+/// In milliseconds.
+const QUARANTINE: u64 = 60_000;
 
-/// Addresses of containers that the present core knows or knew.
+/// Addresses of the containers that were reported to the current core.
 #[derive(Debug, Default)]
-pub(crate) struct Record {
+pub(crate) struct AddressChecker {
     /// By container.
     held: BTreeMap<String, BTreeSet<String>>,
-    /// When a container that had it was missed first.
+    /// Release time of each address.
     left: BTreeMap<String, u64>,
 }
 
-impl Record {
-    /// Looks which containers are there.
-    pub(crate) fn update(&mut self, now: u64, engine: &FakeEngine, told: &BTreeSet<String>) {
-        for id in told {
+impl AddressChecker {
+    /// Records new and removed containers.
+    pub(crate) fn update(&mut self, now: u64, engine: &FakeEngine, reported: &BTreeSet<String>) {
+        for id in reported {
             if let Some(container) = engine.containers.get(id) {
                 let addresses = container.facts.fixed_addresses.values().cloned().collect();
                 self.held.insert(id.clone(), addresses);
@@ -34,8 +33,8 @@ impl Record {
         }
     }
 
-    /// What must hold for the addresses of a container that is to be made.
-    pub(crate) fn judge_addresses<'a>(
+    /// Asserts that the addresses in `plan` are neither in use nor quarantined.
+    pub(crate) fn check_plan<'a>(
         &self,
         now: u64,
         engine: &FakeEngine,
@@ -58,7 +57,10 @@ impl Record {
         }
         for address in mine {
             let left = self.left.get(&address);
-            assert!(left.is_none_or(|at| *at + REST <= now), "{address} has not rested: {left:?}");
+            assert!(
+                left.is_none_or(|at| *at + QUARANTINE <= now),
+                "{address} is quarantined: {left:?}"
+            );
         }
     }
 }

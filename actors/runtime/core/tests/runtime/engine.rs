@@ -1,35 +1,33 @@
-//! An engine in memory: containers, networks and volumes, and what orders do to them.
+//! An in-memory fake of the engine, with containers, networks and volumes.
 
 use crate::fixture::{CLUSTER, START};
 use jaco_model::InstanceId;
 use jaco_model::spec::ServiceSpec;
 use jaco_runtime_core::{
-    BridgePlan, ContainerFacts, ContainerPlan, Endpoint, EngineEvent, EngineFault, Health,
-    NetworkPlan, Observation, ObservedNetwork, ObservedVolume,
+    ContainerFacts, ContainerPlan, Endpoint, EngineEvent, EngineFault, Health, Label, NetworkPlan,
+    Observation, ObservedNetwork, ObservedVolume,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// One container.
 #[derive(Clone, Debug)]
 pub(crate) struct FakeContainer {
     pub(crate) facts: ContainerFacts,
-    /// Whether it carries our cluster's id.
+    /// The container has this cluster's label.
     pub(crate) ours: bool,
     has_check: bool,
     networks: Vec<(String, Option<Ipv4Addr>)>,
-    /// A network it was made with is gone, and one of the same name is another.
-    stranded: bool,
+    /// One of its networks was removed. A new network of the same name has another id.
+    has_stale_network: bool,
 }
 
 impl FakeContainer {
-    /// Whether it is in a network.
     pub(crate) fn is_in(&self, network: &str) -> bool {
         self.networks.iter().any(|(name, _)| name == network)
     }
 }
 
-/// The engine; it does what it is told at once, the world adds time and faults.
+/// Executes operations instantly. The world adds latency and faults.
 #[derive(Debug, Default)]
 pub(crate) struct FakeEngine {
     pub(crate) containers: BTreeMap<String, FakeContainer>,
@@ -42,8 +40,7 @@ pub(crate) struct FakeEngine {
 
 pub(crate) type Outcome<T> = Result<T, EngineFault>;
 
-/// A refusal that may pass.
-pub(crate) fn refusal(op: &'static str, reason: &str) -> EngineFault {
+pub(crate) fn retryable_error(op: &'static str, reason: &str) -> EngineFault {
     EngineFault { op, reason: reason.to_owned(), retry: true }
 }
 
@@ -74,7 +71,7 @@ impl FakeEngine {
         if let Some(held) = self.by_instance(&plan.instance) {
             let facts = &self.containers[&held].facts;
             if !facts.never_started || facts.spec_hash != hash {
-                return Err(refusal("create", "the name is in use"));
+                return Err(retryable_error("create", "the name is in use"));
             }
             if facts.has_addresses_of(plan) {
                 return Ok((held, Vec::new()));
@@ -85,17 +82,17 @@ impl FakeEngine {
         let networks: Vec<_> = plan.endpoints.iter().map(endpoint).collect();
         let missing = networks.iter().find(|(name, _)| !self.networks.contains_key(name));
         if let Some((missing, _)) = missing {
-            return Err(refusal("create", &format!("network {missing} not found")));
+            return Err(retryable_error("create", &format!("network {missing} not found")));
         }
         let host = plan.network_of.as_ref();
         if host.is_some_and(|host| !self.containers.contains_key(host)) {
-            return Err(refusal("create", "no such container"));
+            return Err(retryable_error("create", "no such container"));
         }
         let service: &ServiceSpec = &plan.spec.services[&plan.service];
         let id = self.add(&plan.instance, &hash, true);
         let container = self.containers.get_mut(&id).expect("just made");
-        let fixed = |(name, asked): &(String, Option<Ipv4Addr>)| {
-            Some((name.clone(), (*asked)?.to_string()))
+        let fixed = |(name, requested): &(String, Option<Ipv4Addr>)| {
+            Some((name.clone(), (*requested)?.to_string()))
         };
         container.facts.fixed_addresses = networks.iter().filter_map(fixed).collect();
         container.networks = networks;
@@ -109,7 +106,7 @@ impl FakeEngine {
         Ok((id, Vec::new()))
     }
 
-    /// Puts a container there that nobody ordered.
+    /// Adds a container without the core's involvement.
     pub(crate) fn add(&mut self, instance: &InstanceId, hash: &str, ours: bool) -> String {
         self.next += 1;
         let id = format!("ctr{}", self.next);
@@ -120,14 +117,19 @@ impl FakeEngine {
             never_started: true,
             ..ContainerFacts::default()
         };
-        let container =
-            FakeContainer { facts, ours, has_check: false, networks: Vec::new(), stranded: false };
+        let container = FakeContainer {
+            facts,
+            ours,
+            has_check: false,
+            networks: Vec::new(),
+            has_stale_network: false,
+        };
         self.containers.insert(id.clone(), container);
         id
     }
 
-    /// Puts a foreign container with an address there.
-    pub(crate) fn squat(&mut self, address: &str) {
+    /// Adds a foreign container that holds `address`.
+    pub(crate) fn occupy_address(&mut self, address: &str) {
         let instance = "other-web-0.g1".parse().expect("an instance");
         let id = self.add(&instance, "", false);
         let facts = &mut self.containers.get_mut(&id).expect("just made").facts;
@@ -141,17 +143,17 @@ impl FakeEngine {
         let others = others.flat_map(|(_, c)| c.facts.addresses.values().cloned());
         let others: BTreeSet<String> = others.collect();
         let Some(container) = self.containers.get_mut(id) else {
-            return Err(refusal("start", "no such container"));
+            return Err(retryable_error("start", "no such container"));
         };
         if container.facts.running {
             return Ok(None);
         }
-        if container.stranded {
-            return Err(refusal("start", "network not found"));
+        if container.has_stale_network {
+            return Err(retryable_error("start", "network not found"));
         }
         let facts = &mut container.facts;
         if facts.fixed_addresses.values().any(|address| others.contains(address)) {
-            return Err(refusal("start", "Address already in use"));
+            return Err(retryable_error("start", "Address already in use"));
         }
         facts.running = true;
         facts.never_started = false;
@@ -159,9 +161,9 @@ impl FakeEngine {
         facts.exit_code = None;
         facts.started_at_ms = Some(START + now);
         facts.health = if container.has_check { Health::Starting } else { Health::None };
-        let address = |(name, asked): &(String, Option<Ipv4Addr>)| {
+        let address = |(name, requested): &(String, Option<Ipv4Addr>)| {
             let chosen = || format!("10.0.0.{next}");
-            (name.clone(), asked.map_or_else(chosen, |asked| asked.to_string()))
+            (name.clone(), requested.map_or_else(chosen, |requested| requested.to_string()))
         };
         facts.addresses = container.networks.iter().map(address).collect();
         Ok(Some(EngineEvent::Started))
@@ -185,9 +187,9 @@ impl FakeEngine {
     pub(crate) fn set_health(&mut self, id: &str, health: Health) -> Option<EngineEvent> {
         let facts = &mut self.containers.get_mut(id)?.facts;
         facts.health = health;
-        let sick = health == Health::Unhealthy;
-        facts.failing_streak = if sick { 3 } else { 0 };
-        facts.health_output = if sick { "no answer".to_owned() } else { String::new() };
+        let is_unhealthy = health == Health::Unhealthy;
+        facts.failing_streak = if is_unhealthy { 3 } else { 0 };
+        facts.health_output = if is_unhealthy { "no answer".to_owned() } else { String::new() };
         Some(EngineEvent::Health(health))
     }
 
@@ -195,7 +197,7 @@ impl FakeEngine {
         match self.containers.get(id) {
             None => Ok(None),
             Some(container) if container.facts.running => {
-                Err(refusal("remove", "the container is running"))
+                Err(retryable_error("remove", "the container is running"))
             }
             Some(_) => {
                 self.containers.remove(id);
@@ -204,8 +206,7 @@ impl FakeEngine {
         }
     }
 
-    /// Puts a network there that nobody ordered: a foreign one, or one from before there was an
-    /// address plan.
+    /// Adds a foreign network or, with the word `ours`, one of this cluster that has no block.
     pub(crate) fn put_network(&mut self, name: &str, words: &[&str]) {
         let (name, mut labels) = (name.to_owned(), BTreeMap::new());
         if words.contains(&"ours") {
@@ -215,14 +216,14 @@ impl FakeEngine {
         self.networks.insert(name.clone(), ObservedNetwork { name, labels, subnet });
     }
 
-    /// Makes a network, or refuses as the driver does.
+    /// Creates a network, or fails as the driver does.
     pub(crate) fn ensure_network(&mut self, plan: &NetworkPlan) -> Outcome<()> {
-        let revision = plan.labels.get(BridgePlan::REVISION_LABEL);
+        let revision = plan.labels.get(Label::BridgeRevision.key());
         if let Some(found) = self.networks.get(&plan.name) {
-            let same = found.labels.get(BridgePlan::REVISION_LABEL) == revision;
+            let same = found.labels.get(Label::BridgeRevision.key()) == revision;
             let ours = found.labels.get("jaco.cluster_id").is_some_and(|id| id == CLUSTER);
             let fits = ours && (plan.bridge.is_none() || same);
-            return if fits { Ok(()) } else { Err(refusal("create network", "it exists")) };
+            return if fits { Ok(()) } else { Err(retryable_error("create network", "it exists")) };
         }
         let subnet = plan.bridge.as_ref().map(|bridge| bridge.subnet.to_string());
         let (name, labels) = (plan.name.clone(), plan.labels.clone());
@@ -238,10 +239,10 @@ impl FakeEngine {
 
     pub(crate) fn remove_network(&mut self, name: &str) -> Outcome<()> {
         if self.containers.values().any(|c| c.is_in(name) && c.facts.running) {
-            return Err(refusal("remove network", "it has active endpoints"));
+            return Err(retryable_error("remove network", "it has active endpoints"));
         }
         for container in self.containers.values_mut() {
-            container.stranded |= container.is_in(name);
+            container.has_stale_network |= container.is_in(name);
         }
         self.networks.remove(name);
         Ok(())

@@ -54,7 +54,7 @@ fn policy() -> UpdatePolicy {
     }
 }
 
-/// A service as `name key=value key…` describes it.
+/// Parses a service from `name key=value key…`.
 pub(crate) fn service(words: &str) -> ServiceSpec {
     let mut words = words.split_whitespace();
     let mut spec = plain(words.next().expect("a service has a name"));
@@ -229,14 +229,14 @@ pub(crate) fn apply(services: &[ServiceSpec]) -> Command {
     }))
 }
 
-/// Makes a slot.
+/// Adds a slot.
 pub(crate) fn add(service: &str, index: u32) -> Step {
     let (deployment, service) = (DeploymentName::from(DEPLOYMENT), ServiceName::from(service));
     let replica = name::replica_id(&deployment, &service, index);
     Step::AddReplica { replica, deployment, service, slot: Slot::Index(index) }
 }
 
-/// Makes the next generation of a slot here.
+/// Places a generation of a slot on the test node.
 pub(crate) fn place(replica: &ReplicaId, generation: Generation, revision: Revision) -> Step {
     Step::Place { replica: replica.clone(), generation, node: NodeId::from(NODE), revision }
 }

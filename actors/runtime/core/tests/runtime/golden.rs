@@ -1,5 +1,5 @@
-//! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and what the core ordered.
-//! `UPDATE_GOLDEN=1` rewrites the outputs. Every order takes 10 ms.
+//! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and the core's effects.
+//! `UPDATE_GOLDEN=1` rewrites the outputs. Every operation takes 10 ms.
 
 use crate::fixture;
 use crate::world::World;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 #[test]
-fn scripts_give_the_expected_orders() {
+fn scripts_give_the_expected_effects() {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder)
@@ -42,7 +42,7 @@ struct Script {
 }
 
 impl Script {
-    /// The script with the output of each block made anew.
+    /// Runs a script and returns it with regenerated outputs.
     fn play(script: &str) -> String {
         let world = World::new(Box::new(|| 10));
         let mut script_state = Script { world, services: Vec::new() };
@@ -53,22 +53,22 @@ impl Script {
             if !text.is_empty() {
                 text.push('\n');
             }
-            writeln!(text, "{input}").expect("a string takes text");
+            writeln!(text, "{input}").expect("writing to a String cannot fail");
             if input.lines().all(|line| line.starts_with('#')) {
                 continue;
             }
             text.push_str("----\n");
             for line in input.lines().filter(|line| !line.starts_with('#')) {
-                script_state.obey(line);
+                script_state.run_command(line);
             }
             for line in script_state.world.lines.drain(..) {
-                writeln!(text, "{line}").expect("a string takes text");
+                writeln!(text, "{line}").expect("writing to a String cannot fail");
             }
         }
         text
     }
 
-    fn obey(&mut self, line: &str) {
+    fn run_command(&mut self, line: &str) {
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         let words: Vec<&str> = rest.split_whitespace().collect();
         let world = &mut self.world;
@@ -101,13 +101,13 @@ impl Script {
         }
     }
 
-    /// Something happens to the host, its engine or its daemon.
+    /// Runs a command that affects the host, its engine or its daemon.
     fn change_host(&mut self, verb: &str, words: &[&str]) {
         let world = &mut self.world;
         match (verb, words) {
             ("engine", what) => self.engine(what),
             ("daemon", ["restart"]) => world.restart_core(),
-            ("doubt", [word]) => world.tell(Input::Doubted(*word == "on")),
+            ("doubt", [word]) => world.deliver(Input::Doubted(*word == "on")),
             ("settings", words) => {
                 world.settings.needs_isolation = words.contains(&"isolation");
                 world.settings.has_dns = words.contains(&"dns");
@@ -115,23 +115,23 @@ impl Script {
             }
             ("isolation", [word]) => {
                 let fault = Fault::new(ErrorCode::IsolationUnavailable, "no nf_tables");
-                world.tell(Input::Isolation((*word == "ok").then_some(()).ok_or(fault)));
+                world.deliver(Input::Isolation((*word == "ok").then_some(()).ok_or(fault)));
             }
             ("release", []) => self.release(),
             ("node", [word]) => self.change_node(word),
             ("pool", [word]) => {
-                world.tell(Input::Condition(Condition::PoolConflict, *word == "conflict"))
+                world.deliver(Input::Condition(Condition::PoolConflict, *word == "conflict"))
             }
             ("port", [word]) => {
-                world.tell(Input::Condition(Condition::PortInUse, *word == "taken"))
+                world.deliver(Input::Condition(Condition::PortInUse, *word == "taken"))
             }
             ("disk", [used, available]) => {
                 let [used, available] =
                     [used, available].map(|gib| gib.parse::<u64>().expect("GiB") << 30);
-                world.tell(Input::DiskSampled { used, available });
+                world.deliver(Input::DiskSampled { used, available });
             }
-            ("mtu", [mtu]) => world.tell(Input::Mtu(mtu.parse().expect("bytes"))),
-            ("squat", [address]) => world.engine.squat(address),
+            ("mtu", [mtu]) => world.deliver(Input::Mtu(mtu.parse().expect("bytes"))),
+            ("squat", [address]) => world.engine.occupy_address(address),
             ("network", [name, words @ ..]) => world.engine.put_network(name, words),
             ("networks", []) => self.print_networks(),
             ("listen", ports) => {
@@ -153,7 +153,7 @@ impl Script {
                 world.lines.push(format!("wakes in {at:?} ms"));
             }
             ("state", []) => self.print_state(),
-            (verb, [id, rest @ ..]) => self.strike(verb, id, rest),
+            (verb, [id, rest @ ..]) => self.change_container(verb, id, rest),
             (verb, []) => panic!("unknown command {verb}"),
         }
     }
@@ -171,10 +171,10 @@ impl Script {
         Arc::make_mut(state.cluster.as_mut().expect("a cluster")).feature_level =
             jaco_model::level::NEWEST;
         let state = Arc::new(state.clone());
-        self.world.tell(Input::StateChanged(state));
+        self.world.deliver(Input::StateChanged(state));
     }
 
-    /// The address plan takes a block back.
+    /// Returns a block to the pool.
     fn release(&mut self) {
         let node = NodeId::from(fixture::NODE);
         let (scope, block) = self.world.state.blocks_on(&node).next().expect("a block");
@@ -182,20 +182,20 @@ impl Script {
         self.world.write(fixture::schedule(vec![Step::ReleaseBlock { scope, node }]));
     }
 
-    /// Something happens to a container from outside.
-    fn strike(&mut self, verb: &str, id: &str, rest: &[&str]) {
+    /// Runs a command that changes a container externally.
+    fn change_container(&mut self, verb: &str, id: &str, rest: &[&str]) {
         let world = &mut self.world;
         let container = world.engine.by_instance(&instance(id));
         match (verb, rest, container) {
             ("exit", [code], _) => world.exit(&instance(id), code.parse().expect("a code")),
             ("oom", [], Some(container)) => {
-                world.announce(&container, EngineEvent::OutOfMemory);
+                world.emit_event(&container, EngineEvent::OutOfMemory);
                 world.exit(&instance(id), 137);
             }
             ("destroy", [], Some(container)) => {
                 world.exit(&instance(id), 137);
                 world.engine.containers.remove(&container);
-                world.announce(&container, EngineEvent::Destroyed);
+                world.emit_event(&container, EngineEvent::Destroyed);
             }
             ("unplug", [], Some(container)) => {
                 let found = world.engine.containers.get_mut(&container).expect("it is there");
@@ -205,7 +205,7 @@ impl Script {
             ("health", [word], Some(container)) => {
                 let health = if *word == "healthy" { Health::Healthy } else { Health::Unhealthy };
                 if let Some(event) = world.engine.set_health(&container, health) {
-                    world.announce(&container, event);
+                    world.emit_event(&container, event);
                 }
             }
             ("ours", [hash], _) => {

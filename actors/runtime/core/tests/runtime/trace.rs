@@ -1,9 +1,9 @@
-//! One line for each order, for people.
+//! Formats effects as lines of the golden scripts.
 
 use jaco_model::command::{Command, InstanceReport};
 use jaco_runtime_core::{ContainerPlan, Effect};
 
-/// Lines that say what was ordered and when; none for looks at the engine.
+/// Formats an effect with its time. Lease renewals and port polls are omitted.
 pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     let text = match effect {
         Effect::Observe { .. } => "observe".to_owned(),
@@ -14,11 +14,12 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
             };
             return list.iter().map(line).collect();
         }
-        Effect::Seated(seats) => {
-            let seat = |(id, seats): (_, &std::collections::BTreeMap<String, String>)| {
-                format!(" {id} {}", seats.values().cloned().collect::<Vec<_>>().join(","))
-            };
-            format!("seated{}", seats.iter().map(seat).collect::<String>())
+        Effect::Seated(addresses) => {
+            let format_entry =
+                |(id, addresses): (_, &std::collections::BTreeMap<String, String>)| {
+                    format!(" {id} {}", addresses.values().cloned().collect::<Vec<_>>().join(","))
+                };
+            format!("seated{}", addresses.iter().map(format_entry).collect::<String>())
         }
         Effect::Propose { command, .. } => return command_lines(now, command),
         Effect::Pull { instance, image, .. } => format!("pull {instance} {}", image.reference),
@@ -50,7 +51,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     vec![stamped(now, &text)]
 }
 
-/// Where a container is to be, as far as the core decides that.
+/// Formats the addresses and `resolv.conf` of a plan.
 fn placed(plan: &ContainerPlan) -> String {
     let addresses = plan.endpoints.iter().filter_map(|endpoint| endpoint.address);
     let mut text: String = addresses.map(|address| format!(" at {address}")).collect();

@@ -1,9 +1,8 @@
-//! One node in virtual time: the real core and the real state, a fake engine, and a queue of
-//! what is going to happen.
+//! One node in virtual time: the real core and state machine, a fake engine, and an event queue.
 
-use crate::engine::{FakeEngine, refusal};
+use crate::address_checker::AddressChecker;
+use crate::engine::{FakeEngine, retryable_error};
 use crate::fixture::{self, CLUSTER, NODE, START};
-use crate::record::Record;
 use crate::trace;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::{Command, Envelope};
@@ -18,31 +17,29 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What is going to happen.
 #[derive(Debug)]
-enum Coming {
-    /// An order takes effect at the engine.
-    Done(Effect),
-    /// A fact reaches the core.
-    Told(Input),
+enum Scheduled {
+    /// An operation executes in the engine.
+    Execute(Effect),
+    /// An input reaches the core.
+    Deliver(Input),
 }
 
-/// How long things take.
+/// Returns the duration of the next operation, in milliseconds.
 pub(crate) type Latency = Box<dyn FnMut() -> u64>;
 
-/// One node and its surroundings.
+/// One node and its environment.
 pub(crate) struct World {
     pub(crate) now: u64,
     pub(crate) core: RuntimeCore,
-    /// Of the next core.
+    /// Settings for the next restart of the core.
     pub(crate) settings: Settings,
-    record: Record,
+    address_checker: AddressChecker,
     pub(crate) state: State,
     pub(crate) engine: FakeEngine,
     pub(crate) engine_up: bool,
-    /// What the engine says of itself.
     pub(crate) engine_version: String,
-    /// How often the next orders of a kind fail.
+    /// Remaining injected failures per kind of operation.
     pub(crate) failing: BTreeMap<String, u32>,
     pub(crate) pull_reason: PullReason,
     pub(crate) probes_pass: bool,
@@ -51,16 +48,16 @@ pub(crate) struct World {
     pub(crate) lines: Vec<String>,
     pub(crate) proposals: u32,
     pub(crate) pulls_at_once: usize,
-    /// Whether containers of wanted instances may be stopped, as when checks fail.
+    /// Allows stopping containers of wanted instances, as happens when checks fail.
     pub(crate) may_stop: bool,
     latency: Latency,
-    queue: BTreeMap<(u64, u64), (u64, Coming)>,
+    queue: BTreeMap<(u64, u64), (u64, Scheduled)>,
     seq: u64,
-    /// The life of the core; what was meant for an earlier one is lost.
-    life: u64,
-    /// Containers that the present core was told of by the present engine connection.
-    told: BTreeSet<String>,
-    /// Creations ordered over the present connection.
+    /// Counts restarts of the core. Inputs for an earlier incarnation are dropped.
+    incarnation: u64,
+    /// Containers reported to the current core over the current engine connection.
+    reported: BTreeSet<String>,
+    /// Creates issued over the current connection.
     creations: BTreeSet<OpId>,
     requests: u128,
 }
@@ -95,7 +92,7 @@ impl World {
             now: 1_000,
             core: new_core(&Settings::default(), 7),
             settings: Settings::default(),
-            record: Record::default(),
+            address_checker: AddressChecker::default(),
             state: State::default(),
             engine: FakeEngine::default(),
             engine_up: false,
@@ -111,8 +108,8 @@ impl World {
             latency,
             queue: BTreeMap::new(),
             seq: 0,
-            life: 0,
-            told: BTreeSet::new(),
+            incarnation: 0,
+            reported: BTreeSet::new(),
             creations: BTreeSet::new(),
             requests: 0,
         };
@@ -120,7 +117,7 @@ impl World {
         world
     }
 
-    /// Applies a command and tells the core.
+    /// Applies a command and sends the new state to the core.
     pub(crate) fn write(&mut self, command: Command) {
         for fault in self.apply(command) {
             assert!(fault.code != ErrorCode::Internal, "illegal transition: {fault}");
@@ -128,7 +125,7 @@ impl World {
         }
     }
 
-    /// Applies a command, tells the core, and returns what no longer fitted.
+    /// Like `write`, but returns the faults of dropped steps.
     fn apply(&mut self, command: Command) -> Vec<Fault> {
         self.requests += 1;
         let envelope = Envelope {
@@ -142,7 +139,7 @@ impl World {
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
         applied.result.expect("commands of tests are valid");
         let state = Arc::new(self.state.clone());
-        self.tell(Input::StateChanged(state));
+        self.deliver(Input::StateChanged(state));
         let dropped = applied.events.into_iter().filter_map(|event| match event {
             Event::Dropped { fault } => Some(fault),
             _ => None,
@@ -151,24 +148,24 @@ impl World {
     }
 
     /// Gives the core an input at once.
-    pub(crate) fn tell(&mut self, input: Input) {
+    pub(crate) fn deliver(&mut self, input: Input) {
         match &input {
             Input::EngineUp(_) | Input::EngineDown { .. } => {
-                self.told.clear();
+                self.reported.clear();
                 self.creations.clear();
             }
             Input::Observed { result: Ok(seen), .. } => {
-                self.told.extend(seen.containers.iter().map(|facts| facts.id.clone()));
+                self.reported.extend(seen.containers.iter().map(|facts| facts.id.clone()));
             }
-            // The answer to a question of an earlier connection counts for nothing.
+            // The core ignores responses from an earlier connection.
             Input::Created { op, result: Ok((id, _)) } if self.creations.remove(op) => {
-                self.told.insert(id.clone());
+                self.reported.insert(id.clone());
             }
             _ => {}
         }
-        self.record.update(self.now, &self.engine, &self.told);
+        self.address_checker.update(self.now, &self.engine, &self.reported);
         let effects = self.core.step(self.clock(), input);
-        self.carry_out(effects);
+        self.schedule_effects(effects);
     }
 
     fn clock(&self) -> Now {
@@ -186,76 +183,83 @@ impl World {
                 break;
             };
             steps += 1;
-            assert!(steps < 200_000, "the core never comes to rest");
+            assert!(steps < 200_000, "the core never goes idle");
             self.now = self.now.max(at);
             if next.is_some_and(|next| next <= at) {
-                let (_, (life, coming)) = self.queue.pop_first().expect("just seen");
-                self.happen(life, coming);
+                let (_, (incarnation, scheduled)) = self.queue.pop_first().expect("just seen");
+                self.dispatch(incarnation, scheduled);
             } else {
                 let effects = self.core.wake(self.clock());
-                self.carry_out(effects);
+                self.schedule_effects(effects);
                 let again = self.core.deadline();
-                assert!(again.is_none_or(|again| again.0 > self.now), "the timer stands still");
+                assert!(
+                    again.is_none_or(|again| again.0 > self.now),
+                    "the deadline does not advance"
+                );
             }
         }
         self.now = end;
     }
 
-    fn happen(&mut self, life: u64, coming: Coming) {
-        let input = match coming {
-            Coming::Told(input) => Some(input),
-            // What a dead daemon ordered may still take effect; nobody hears of it.
-            Coming::Done(effect) => self.take_effect(effect, life == self.life),
+    fn dispatch(&mut self, incarnation: u64, scheduled: Scheduled) {
+        let input = match scheduled {
+            Scheduled::Deliver(input) => Some(input),
+            // Operations of a dead daemon still execute, but their results are dropped.
+            Scheduled::Execute(effect) => self.execute(effect, incarnation == self.incarnation),
         };
-        if let Some(input) = input.filter(|_| life == self.life) {
-            self.tell(input);
+        if let Some(input) = input.filter(|_| incarnation == self.incarnation) {
+            self.deliver(input);
         }
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn schedule_effects(&mut self, effects: Vec<Effect>) {
         self.core.check_invariants();
         for effect in effects {
-            self.judge(&effect);
+            self.check_effect(&effect);
             self.lines.extend(trace::effect(self.now, &effect));
             if effect.op().is_none() {
                 continue;
             }
             let wait = (self.latency)();
             let wait = match &effect {
-                Effect::Stop { grace, container, .. } if self.is_stubborn(container) => grace.0,
+                Effect::Stop { grace, container, .. } if self.ignores_stop_signal(container) => {
+                    grace.0
+                }
                 _ => wait,
             };
-            self.enqueue(wait, Coming::Done(effect));
+            self.enqueue(wait, Scheduled::Execute(effect));
         }
-        let pulls =
-            |(_, coming): &&(u64, Coming)| matches!(coming, Coming::Done(Effect::Pull { .. }));
+        let pulls = |(_, scheduled): &&(u64, Scheduled)| {
+            matches!(scheduled, Scheduled::Execute(Effect::Pull { .. }))
+        };
         self.pulls_at_once = self.pulls_at_once.max(self.queue.values().filter(pulls).count());
     }
 
-    fn is_stubborn(&self, container: &str) -> bool {
+    fn ignores_stop_signal(&self, container: &str) -> bool {
         self.failing.get("stubborn").is_some_and(|left| *left > 0)
             && self.engine.containers.get(container).is_some_and(|c| c.facts.running)
     }
 
-    fn enqueue(&mut self, wait: u64, coming: Coming) {
+    fn enqueue(&mut self, wait: u64, scheduled: Scheduled) {
         self.seq += 1;
-        self.queue.insert((self.now + wait, self.seq), (self.life, coming));
+        self.queue.insert((self.now + wait, self.seq), (self.incarnation, scheduled));
     }
 
-    /// What must hold for every single order.
-    fn judge(&mut self, effect: &Effect) {
+    /// Asserts the invariants that hold for every effect.
+    fn check_effect(&mut self, effect: &Effect) {
         match effect {
             Effect::Propose { .. } => self.proposals += 1,
             Effect::Create { op, plan } => {
                 self.creations.insert(*op);
-                let others = self.queue.values().filter(|(life, _)| *life == self.life);
-                let others = others.filter_map(|(_, coming)| match coming {
-                    Coming::Done(Effect::Create { plan, .. }) => Some(plan.as_ref()),
+                let others =
+                    self.queue.values().filter(|(incarnation, _)| *incarnation == self.incarnation);
+                let others = others.filter_map(|(_, scheduled)| match scheduled {
+                    Scheduled::Execute(Effect::Create { plan, .. }) => Some(plan.as_ref()),
                     _ => None,
                 });
-                self.record.judge_addresses(self.now, &self.engine, plan, others);
+                self.address_checker.check_plan(self.now, &self.engine, plan, others);
                 if let Some(id) = self.engine.by_instance(&plan.instance) {
-                    assert!(!self.told.contains(&id), "{} has {id} already", plan.instance);
+                    assert!(!self.reported.contains(&id), "{} has {id} already", plan.instance);
                 }
             }
             Effect::Stop { container, .. } | Effect::Remove { container, .. } => {
@@ -269,9 +273,10 @@ impl World {
                 assert!(!(run && stops) || self.may_stop, "{instance:?} is stopped for no reason");
             }
             Effect::RemoveNetwork { name, .. } => {
-                let mut told = self.told.iter().filter_map(|id| self.engine.containers.get(id));
-                let in_it = told.any(|c| c.is_in(name) && c.facts.running);
-                assert!(!in_it, "{name} is removed with somebody in it");
+                let mut reported =
+                    self.reported.iter().filter_map(|id| self.engine.containers.get(id));
+                let in_it = reported.any(|c| c.is_in(name) && c.facts.running);
+                assert!(!in_it, "{name} is removed while a container runs in it");
             }
             Effect::Start { container, .. } | Effect::Exec { container, .. } => {
                 let held = self.engine.containers.get(container);
@@ -291,7 +296,7 @@ impl World {
         }
     }
 
-    fn take_effect(&mut self, effect: Effect, alive: bool) -> Option<Input> {
+    fn execute(&mut self, effect: Effect, alive: bool) -> Option<Input> {
         if let Effect::Propose { op, command } = effect {
             return Some(self.propose(op, command, alive));
         }
@@ -304,8 +309,8 @@ impl World {
         match effect {
             Effect::Propose { .. } => None,
             Effect::Observe { op } => {
-                let refused = self.fails("observe").then(|| refusal("observe", "no answer"));
-                let result = refused.map_or_else(|| Ok(self.engine.observe()), Err);
+                let error = self.fails("observe").then(|| retryable_error("observe", "no answer"));
+                let result = error.map_or_else(|| Ok(self.engine.observe()), Err);
                 Some(Input::Observed { op, result })
             }
             Effect::Pull { op, .. } => {
@@ -316,8 +321,9 @@ impl World {
                 Some(Input::Pulled { op, result })
             }
             Effect::Create { op, plan } => {
-                let refused = self.fails("create").then(|| refusal("create", "no space left"));
-                let result = refused.map_or_else(|| self.engine.create(&plan), Err);
+                let error =
+                    self.fails("create").then(|| retryable_error("create", "no space left"));
+                let result = error.map_or_else(|| self.engine.create(&plan), Err);
                 Some(Input::Created { op, result })
             }
             Effect::Inspect { op, container } => {
@@ -334,8 +340,10 @@ impl World {
                 Some(Input::Counted { op, result })
             }
             Effect::ListPorts { op, .. } => {
-                let result =
-                    self.open_ports.clone().ok_or_else(|| refusal("read sockets", "hidepid"));
+                let result = self
+                    .open_ports
+                    .clone()
+                    .ok_or_else(|| retryable_error("read sockets", "hidepid"));
                 Some(Input::PortsListed { op, result })
             }
             Effect::Probe { op, .. } => {
@@ -350,8 +358,8 @@ impl World {
         let mut event = None;
         let (op, result) = match effect {
             Effect::Start { op, container, .. } => {
-                let refused = self.fails("start").then(|| refusal("start", "no such file"));
-                let started = match refused {
+                let error = self.fails("start").then(|| retryable_error("start", "no such file"));
+                let started = match error {
                     Some(fault) => Err(fault),
                     None => self.engine.start(&container, self.now),
                 };
@@ -366,9 +374,12 @@ impl World {
                 (op, removed.map(|e| event = e.map(|e| (container, e))))
             }
             Effect::EnsureNetwork { op, plan } => {
-                let refused = self.fails("network");
-                let result = if refused {
-                    Err(refusal("create network", "all predefined address pools are in use"))
+                let error = self.fails("network");
+                let result = if error {
+                    Err(retryable_error(
+                        "create network",
+                        "all predefined address pools are in use",
+                    ))
                 } else {
                     self.engine.ensure_network(&plan)
                 };
@@ -386,7 +397,7 @@ impl World {
             _ => return None,
         };
         if let Some((container, event)) = event {
-            self.announce(&container, event);
+            self.emit_event(&container, event);
         }
         Some(Input::Finished { op, result })
     }
@@ -399,21 +410,21 @@ impl World {
         if alive {
             self.write(command);
         } else {
-            // Words of a dead daemon may come too late to fit.
+            // Reports of a dead daemon may be stale and dropped.
             self.apply(command);
         }
-        // The fate of an applied proposal may stay unknown.
+        // A proposal can time out although it was applied.
         let unknown = self.fails("answer");
         let fault = Fault::new(ErrorCode::WaitTimeout, "no answer in time");
         Input::Proposed { op, result: if unknown { Err(fault) } else { Ok(()) } }
     }
 
-    /// Tells the core of an event after a while.
-    pub(crate) fn announce(&mut self, container: &str, event: EngineEvent) {
+    /// Delivers an engine event after a short delay.
+    pub(crate) fn emit_event(&mut self, container: &str, event: EngineEvent) {
         if self.engine_up {
             let wait = (self.latency)().min(20);
             let container = container.to_owned();
-            self.enqueue(wait, Coming::Told(Input::Event { container, event }));
+            self.enqueue(wait, Scheduled::Deliver(Input::Event { container, event }));
         }
     }
 
@@ -421,44 +432,45 @@ impl World {
     pub(crate) fn exit(&mut self, id: &InstanceId, code: i64) {
         let Some(container) = self.engine.by_instance(id) else { return };
         if let Some(event) = self.engine.end(&container, code) {
-            self.announce(&container, event);
+            self.emit_event(&container, event);
         }
     }
 
-    /// The connection to the engine breaks; orders under way are lost when the engine itself dies.
+    /// Breaks the engine connection. If the engine `dies`, operations in flight are lost.
     pub(crate) fn engine_down(&mut self, dies: bool) {
         self.engine_up = false;
         if dies {
-            self.queue.retain(|_, (_, coming)| {
-                matches!(coming, Coming::Done(Effect::Propose { .. }))
-                    || matches!(coming, Coming::Told(Input::Proposed { .. }))
+            self.queue.retain(|_, (_, scheduled)| {
+                matches!(scheduled, Scheduled::Execute(Effect::Propose { .. }))
+                    || matches!(scheduled, Scheduled::Deliver(Input::Proposed { .. }))
             });
         } else {
-            // The engine works on; only its words are lost.
-            self.queue
-                .retain(|_, (_, coming)| !matches!(coming, Coming::Told(Input::Event { .. })));
+            // The engine keeps working; only its events are lost.
+            self.queue.retain(|_, (_, scheduled)| {
+                !matches!(scheduled, Scheduled::Deliver(Input::Event { .. }))
+            });
         }
-        self.tell(Input::EngineDown { reason: "connection reset".to_owned() });
+        self.deliver(Input::EngineDown { reason: "connection reset".to_owned() });
     }
 
     pub(crate) fn connect(&mut self) {
         if !self.engine_up {
             self.engine_up = true;
-            self.tell(Input::EngineUp(facts(&self.engine_version)));
+            self.deliver(Input::EngineUp(facts(&self.engine_version)));
         }
     }
 
-    /// The daemon is killed and started again; what it had ordered goes on.
+    /// Kills and restarts the daemon. Its operations in flight continue.
     pub(crate) fn restart_core(&mut self) {
-        self.life += 1;
-        self.core = new_core(&self.settings, 7 + self.life);
-        self.record = Record::default();
-        self.told.clear();
+        self.incarnation += 1;
+        self.core = new_core(&self.settings, 7 + self.incarnation);
+        self.address_checker = AddressChecker::default();
+        self.reported.clear();
         self.creations.clear();
         let state = Arc::new(self.state.clone());
-        self.tell(Input::StateChanged(state));
+        self.deliver(Input::StateChanged(state));
         if self.engine_up {
-            self.tell(Input::EngineUp(facts(&self.engine_version)));
+            self.deliver(Input::EngineUp(facts(&self.engine_version)));
         }
     }
 }
