@@ -1,0 +1,275 @@
+//! Readiness and liveness of a running container, from Docker's healthcheck and native probes.
+
+use crate::operations::{Operations, Subject};
+use crate::port_readiness::Listening;
+use crate::{Effect, Health};
+use jaco_kit_core::{Mono, OpId};
+use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec, default_start_limit};
+use jaco_model::{ErrorCode, Fault, InstanceId, Millis};
+use std::time::Duration;
+
+/// Docker's healthcheck defaults.
+const DOCKER_INTERVAL: Millis = Millis::secs(30);
+const DOCKER_RETRIES: u32 = 3;
+
+/// The checks of one run of a container's process.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Checks {
+    health: Health,
+    output: String,
+    streak: u32,
+    probes: Vec<ProbeState>,
+    pub(crate) listening: Listening,
+    /// Docker's healthcheck as a probe, if the engine would take long to run it for the first time.
+    pub(crate) healthcheck: Option<Probe>,
+    /// Time that Docker's healthcheck needs to pass, including settings from the image.
+    pub(crate) limit: Millis,
+    /// The start limit has passed, and the process was left running.
+    pub(crate) is_overdue: bool,
+    /// Runs `healthcheck` ahead of the engine until it passes once.
+    early: Option<ProbeState>,
+    /// The healthcheck has passed, although the engine has not reported that yet.
+    passed_early: bool,
+}
+
+/// The combined result of all checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HealthStatus {
+    /// There is no check. Readiness depends on open ports and elapsed time.
+    Unchecked,
+    /// Some check has not decided yet.
+    Undecided,
+    /// All pass.
+    Healthy,
+    /// At least one fails.
+    Unhealthy,
+}
+
+/// Schedule and results of one probe.
+#[derive(Clone, Debug)]
+struct ProbeState {
+    probe: Probe,
+    /// True for a liveness probe, whose failure restarts the container.
+    restarts: bool,
+    op: Option<OpId>,
+    next_at: Mono,
+    passes: u32,
+    failures: u32,
+    verdict: Option<bool>,
+    last_error: String,
+}
+
+impl ProbeState {
+    fn new(probe: Probe, next_at: Mono) -> ProbeState {
+        ProbeState {
+            probe,
+            restarts: false,
+            op: None,
+            next_at,
+            passes: 0,
+            failures: 0,
+            verdict: None,
+            last_error: String::new(),
+        }
+    }
+}
+
+impl Checks {
+    /// Creates the checks for a process that started at `started`. `known` is the last reported
+    /// health of an adopted container, which the probes start from.
+    pub(crate) fn start(service: &ServiceSpec, started: Mono, known: Option<bool>) -> Checks {
+        let run = |probe: &Probe, restarts| ProbeState {
+            restarts,
+            failures: if known == Some(false) { probe.failure_threshold } else { 0 },
+            verdict: known,
+            ..ProbeState::new(probe.clone(), started.plus(probe.start_interval.std()))
+        };
+        let mut probes = Vec::new();
+        if let Some(spec) = &service.probe {
+            // Identical probes run once and serve both purposes.
+            let same = spec.readiness == spec.liveness;
+            probes.extend(spec.readiness.iter().map(|probe| run(probe, same)));
+            probes.extend(spec.liveness.iter().filter(|_| !same).map(|probe| run(probe, true)));
+        }
+        Checks {
+            probes,
+            listening: Listening::start(started),
+            passed_early: known == Some(true),
+            ..Checks::default()
+        }
+    }
+
+    /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends
+    /// it.
+    pub(crate) fn start_limit(&self, service: &ServiceSpec) -> Millis {
+        let default =
+            default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
+        if service.start_limit == default { default.max(self.limit) } else { service.start_limit }
+    }
+
+    /// Returns true if readiness depends on the container's open ports.
+    pub(crate) fn needs_ports(&self) -> bool {
+        self.verdict() == HealthStatus::Unchecked
+            || (self.awaits_engine() && self.healthcheck.is_some())
+    }
+
+    /// Begins to run the healthcheck ahead of the engine, once the container listens. Not before:
+    /// while PostgreSQL and MySQL initialise, a temporary server on a unix socket passes the usual
+    /// checks.
+    pub(crate) fn begin_early_check(&mut self, now: Mono) {
+        if self.awaits_engine() && self.early.is_none() {
+            self.early = self.healthcheck.clone().map(|probe| ProbeState::new(probe, now));
+        }
+    }
+
+    /// Returns true if Docker's healthcheck has no result yet.
+    pub(crate) fn awaits_engine(&self) -> bool {
+        self.health == Health::Starting && !(self.passed_early && self.healthcheck.is_some())
+    }
+
+    /// Records Docker's health status and, if available, the check's output and failing streak.
+    pub(crate) fn set_docker_health(&mut self, health: Health, details: Option<(&str, u32)>) {
+        self.health = health;
+        self.early.take_if(|_| health != Health::Starting);
+        if let Some((output, streak)) = details {
+            self.output = output.to_owned();
+            self.streak = streak;
+        }
+    }
+
+    pub(crate) fn verdict(&self) -> HealthStatus {
+        if self.health == Health::Unhealthy || self.probes.iter().any(|p| p.verdict == Some(false))
+        {
+            return HealthStatus::Unhealthy;
+        }
+        if self.health == Health::None && self.probes.is_empty() {
+            return HealthStatus::Unchecked;
+        }
+        let decided = self.probes.iter().all(|p| p.verdict == Some(true));
+        if decided && !self.awaits_engine() {
+            HealthStatus::Healthy
+        } else {
+            HealthStatus::Undecided
+        }
+    }
+
+    /// Returns when to restart a replica that became unhealthy at `since`: after `unhealthy_grace`,
+    /// and only once it has failed twice as often as its threshold. Returns `None` if only the
+    /// readiness probe fails, which stops traffic but causes no restart.
+    pub(crate) fn restart_at(
+        &self,
+        service: &ServiceSpec,
+        since: Mono,
+        unhealthy_grace: Duration,
+    ) -> Option<Mono> {
+        if self.health == Health::Unhealthy {
+            return Some(since.plus(unhealthy_grace.max(docker_failure_time(service))));
+        }
+        let failing = |run: &&ProbeState| run.restarts && run.verdict == Some(false);
+        let run = self.probes.iter().find(failing)?;
+        let enough = run.failures >= run.probe.failure_threshold.saturating_mul(2);
+        enough.then(|| since.plus(unhealthy_grace))
+    }
+
+    /// Starts every probe that is due.
+    pub(crate) fn drive(
+        &mut self,
+        now: Mono,
+        ready: bool,
+        ops: &mut Operations,
+        at: (&InstanceId, &str, &str),
+    ) {
+        let (id, container, address) = at;
+        for run in self.probes.iter_mut().chain(&mut self.early) {
+            if run.op.is_some() || now < run.next_at {
+                continue;
+            }
+            let wait = if ready { run.probe.interval } else { run.probe.start_interval };
+            run.next_at = now.plus(wait.std().max(Duration::from_millis(100)));
+            run.op = Some(ops.issue(Subject::Task(id.clone()), |op| Effect::Probe {
+                op,
+                address: address.to_owned(),
+                check: run.probe.check.clone(),
+                timeout: run.probe.timeout,
+                container: container.to_owned(),
+            }));
+        }
+    }
+
+    /// The time of the next probe or port poll.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let runs = self.probes.iter().chain(&self.early).filter(|run| run.op.is_none());
+        runs.map(|run| run.next_at)
+            .chain(self.listening.poll_at.filter(|_| self.needs_ports()))
+            .min()
+    }
+
+    /// Records a probe result. Returns false if `op` is not one of these probes.
+    pub(crate) fn probed(&mut self, op: OpId, result: Result<(), String>) -> bool {
+        if self.early.take_if(|run| run.op == Some(op) && result.is_ok()).is_some() {
+            self.passed_early = true;
+            return true;
+        }
+        let Some(run) =
+            self.probes.iter_mut().chain(&mut self.early).find(|run| run.op == Some(op))
+        else {
+            return false;
+        };
+        run.op = None;
+        match result {
+            Ok(()) => {
+                run.failures = 0;
+                run.passes = run.passes.saturating_add(1);
+                if run.passes >= run.probe.success_threshold {
+                    run.verdict = Some(true);
+                }
+            }
+            Err(last_error) => {
+                run.last_error = last_error;
+                run.passes = 0;
+                // Before the first success only the start limit ends the wait.
+                run.failures = run.failures.saturating_add(1);
+                if run.verdict.is_some() && run.failures >= run.probe.failure_threshold {
+                    run.verdict = Some(false);
+                }
+            }
+        }
+        true
+    }
+
+    /// Returns true if Docker's healthcheck fails.
+    pub(crate) fn is_docker_unhealthy(&self) -> bool {
+        self.health == Health::Unhealthy
+    }
+
+    /// The last output of a check that does not pass.
+    pub(crate) fn output(&self) -> &str {
+        let failing = self.probes.iter().find(|run| run.verdict != Some(true));
+        match failing {
+            Some(run) if self.health != Health::Unhealthy => &run.last_error,
+            _ => &self.output,
+        }
+    }
+
+    /// The fault of a degraded replica. The failing streak is the one at the transition, so that
+    /// further failures cause no further reports.
+    pub(crate) fn fault(&self) -> Fault {
+        let failing = self.probes.iter().find(|run| run.verdict == Some(false));
+        let streak = match failing {
+            Some(run) if self.health != Health::Unhealthy => run.probe.failure_threshold,
+            _ => self.streak,
+        };
+        Fault::new(ErrorCode::Unhealthy, "health check fails")
+            .with("output", self.output())
+            .with("failing_streak", streak)
+    }
+}
+
+/// Time that Docker's healthcheck takes to fail `retries` times.
+fn docker_failure_time(service: &ServiceSpec) -> Duration {
+    let check = service.container.healthcheck.as_ref();
+    let check = check.filter(|check| check.test != HealthcheckTest::Disabled);
+    let interval = check.and_then(|check| check.interval).unwrap_or(DOCKER_INTERVAL);
+    let retries = check.and_then(|check| check.retries).unwrap_or(DOCKER_RETRIES).max(1);
+    interval.std().saturating_mul(retries)
+}

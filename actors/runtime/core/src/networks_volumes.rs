@@ -1,0 +1,440 @@
+//! Tracks this node's networks and volumes: creates them on first use, and replaces outdated
+//! networks.
+
+use crate::operations::{Operations, Subject};
+use crate::{Effect, EngineFault, Label, NetworkPlan, ObservedNetwork, ObservedVolume, VolumePlan};
+use ipnet::Ipv4Net;
+use jaco_kit_core::OpId;
+use jaco_state::{ServiceKey, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The networks and volumes in the engine, by engine name.
+#[derive(Debug, Default)]
+pub(crate) struct Resources {
+    networks: BTreeMap<String, ResourceState<NetworkConfig>>,
+    volumes: BTreeMap<String, ResourceState<()>>,
+    /// The service that each anonymous volume belongs to.
+    anonymous: BTreeMap<String, ServiceKey>,
+    /// Networks replaced since the last call to `take_replaced`.
+    replaced: BTreeSet<String>,
+}
+
+/// The settings of a network that cannot change after creation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct NetworkConfig {
+    subnet: Option<Ipv4Net>,
+    revision: Option<String>,
+}
+
+impl NetworkConfig {
+    fn planned(plan: &NetworkPlan) -> NetworkConfig {
+        let bridge = plan.bridge.as_ref();
+        let revision = bridge.map(|bridge| bridge.revision.clone());
+        NetworkConfig { subnet: bridge.map(|bridge| bridge.subnet), revision }
+    }
+
+    fn observed(seen: &ObservedNetwork) -> NetworkConfig {
+        let revision = seen.labels.get(Label::BridgeRevision.key()).cloned();
+        NetworkConfig { subnet: seen.subnet.parse().ok(), revision }
+    }
+}
+
+/// The state of a network or volume. One without an entry is assumed not to exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum ResourceState<S> {
+    Creating(OpId, S),
+    Present(S),
+    Failed(EngineFault),
+    Removing(OpId, S),
+    /// Removal failed. It is retried after the next observation.
+    RemoveFailed(S),
+}
+
+/// The result of ensuring a network or volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Availability {
+    Ready,
+    /// It is being created or removed.
+    Pending,
+    /// The last attempt failed. The next call starts another.
+    Failed(EngineFault),
+}
+
+impl Resources {
+    /// Forgets which networks and volumes exist, but keeps the owners of anonymous volumes.
+    pub(crate) fn forget(&mut self) {
+        self.networks.clear();
+        self.volumes.clear();
+    }
+
+    /// Replaces the entries with an observation, except those with an operation in flight.
+    pub(crate) fn observe(&mut self, networks: &[ObservedNetwork], volumes: &[ObservedVolume]) {
+        self.networks.retain(|_, state| state.is_changing());
+        self.volumes.retain(|_, state| state.is_changing());
+        for seen in networks {
+            let present = ResourceState::Present(NetworkConfig::observed(seen));
+            self.networks.entry(seen.name.clone()).or_insert(present);
+        }
+        for volume in volumes {
+            let label = |label: Label| volume.labels.get(label.key()).map(String::as_str);
+            // Anonymous volumes are labelled with a service instead of a compose key.
+            if let (Some(deployment), Some(service), None) =
+                (label(Label::Deployment), label(Label::Service), label(Label::Volume))
+            {
+                self.anonymous.insert(volume.name.clone(), (deployment.into(), service.into()));
+            }
+            self.volumes.entry(volume.name.clone()).or_insert(ResourceState::Present(()));
+        }
+    }
+
+    /// Forgets that these resources exist, so that they are ensured again after a failed create.
+    pub(crate) fn invalidate<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
+        for name in names {
+            if matches!(self.networks.get(name), Some(ResourceState::Present(_))) {
+                self.networks.remove(name);
+            }
+            if matches!(self.volumes.get(name), Some(ResourceState::Present(()))) {
+                self.volumes.remove(name);
+            }
+        }
+    }
+
+    /// Ensures that a network exists. An outdated network is recreated once no container runs in
+    /// it. Until then it is used, unless `strict` is set and its subnet differs from the plan.
+    //~ ensure_network
+    pub(crate) fn network(
+        &mut self,
+        plan: &NetworkPlan,
+        attached: &BTreeSet<String>,
+        strict: bool,
+        ops: &mut Operations,
+    ) -> Availability {
+        let wanted = NetworkConfig::planned(plan);
+        let present = match self.networks.get(&plan.name) {
+            Some(ResourceState::Present(config)) => Some((config.clone(), true)),
+            Some(ResourceState::RemoveFailed(config)) => Some((config.clone(), false)),
+            _ => None,
+        };
+        let subject = Subject::Network(plan.name.clone());
+        if let Some((config, removable)) = present {
+            if wanted.revision.is_none() || config.revision == wanted.revision {
+                return Availability::Ready;
+            }
+            if removable && !attached.contains(&plan.name) {
+                let name = plan.name.clone();
+                let op = ops.issue(subject, |op| Effect::RemoveNetwork { op, name });
+                self.networks.insert(plan.name.clone(), ResourceState::Removing(op, config));
+                self.replaced.insert(plan.name.clone());
+                return Availability::Pending;
+            }
+            if strict && config.subnet != wanted.subnet {
+                return Availability::Failed(outdated(&plan.name));
+            }
+            return Availability::Ready;
+        }
+        ensure(&mut self.networks, &plan.name, wanted, || {
+            ops.issue(subject, |op| Effect::EnsureNetwork { op, plan: plan.clone() })
+        })
+    }
+
+    /// Returns true if the network is being removed, or is outdated and unused.
+    pub(crate) fn will_be_replaced(&self, plan: &NetworkPlan, attached: &BTreeSet<String>) -> bool {
+        match self.networks.get(&plan.name) {
+            Some(ResourceState::Removing(..)) => true,
+            Some(ResourceState::Present(config)) => {
+                let wanted = NetworkConfig::planned(plan).revision;
+                let outdated = wanted.is_some() && config.revision != wanted;
+                outdated && !attached.contains(&plan.name)
+            }
+            Some(
+                ResourceState::Creating(..)
+                | ResourceState::Failed(_)
+                | ResourceState::RemoveFailed(_),
+            )
+            | None => false,
+        }
+    }
+
+    /// Returns the networks replaced since the last call. Stopped containers may still refer to
+    /// them.
+    pub(crate) fn take_replaced(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.replaced)
+    }
+
+    /// The subnet of an existing network, if known.
+    pub(crate) fn subnet(&self, name: &str) -> Option<Ipv4Net> {
+        match self.networks.get(name)? {
+            ResourceState::Present(config) | ResourceState::RemoveFailed(config) => config.subnet,
+            ResourceState::Creating(..)
+            | ResourceState::Failed(_)
+            | ResourceState::Removing(..) => None,
+        }
+    }
+
+    /// Engine names of the networks whose subnet is a block of the pool.
+    pub(crate) fn planned_networks(&self) -> BTreeSet<String> {
+        let is_planned = |state: &ResourceState<NetworkConfig>| match state {
+            ResourceState::Present(config) | ResourceState::RemoveFailed(config) => {
+                config.revision.is_some()
+            }
+            ResourceState::Creating(..)
+            | ResourceState::Failed(_)
+            | ResourceState::Removing(..) => false,
+        };
+        let planned = self.networks.iter().filter(|(_, state)| is_planned(state));
+        planned.map(|(name, _)| name.clone()).collect()
+    }
+
+    //~ ensure_volume
+    pub(crate) fn volume(&mut self, plan: &VolumePlan, ops: &mut Operations) -> Availability {
+        ensure(&mut self.volumes, &plan.name, (), || {
+            ops.issue(Subject::Volume(plan.name.clone()), |op| Effect::EnsureVolume {
+                op,
+                plan: plan.clone(),
+            })
+        })
+    }
+
+    /// Records the anonymous volumes of a new container.
+    pub(crate) fn add_anonymous(&mut self, service: &ServiceKey, names: Vec<String>) {
+        for name in names {
+            self.volumes.entry(name.clone()).or_insert(ResourceState::Present(()));
+            self.anonymous.insert(name, service.clone());
+        }
+    }
+
+    /// Removes the anonymous volumes of services that no longer exist. Scaling down keeps them.
+    pub(crate) fn remove_unused_anonymous(&mut self, state: &State, ops: &mut Operations) {
+        let is_declared = |(name, service): &ServiceKey| {
+            state.current(name).is_some_and(|it| it.spec.services.contains_key(service))
+        };
+        let gone: Vec<_> = self
+            .anonymous
+            .extract_if(.., |_, key| !is_declared(key) && state.replicas_of(key).next().is_none())
+            .collect();
+        gone.iter().for_each(|(name, _)| self.remove_volume(name, ops));
+    }
+
+    pub(crate) fn has_volume(&self, name: &str) -> bool {
+        matches!(
+            self.volumes.get(name),
+            Some(ResourceState::Present(()) | ResourceState::RemoveFailed(()))
+        )
+    }
+
+    /// Removes the networks that are not in `needed`. A failed removal is retried after the next
+    /// observation.
+    pub(crate) fn remove_unused_networks(
+        &mut self,
+        needed: &BTreeSet<String>,
+        ops: &mut Operations,
+    ) {
+        for (name, state) in &mut self.networks {
+            let ResourceState::Present(config) = state else { continue };
+            if !needed.contains(name) {
+                let config = std::mem::take(config);
+                let subject = Subject::Network(name.clone());
+                let op = ops.issue(subject, |op| Effect::RemoveNetwork { op, name: name.clone() });
+                *state = ResourceState::Removing(op, config);
+            }
+        }
+    }
+
+    /// Removes a volume, unless its removal is in flight or has just failed.
+    pub(crate) fn remove_volume(&mut self, name: &str, ops: &mut Operations) {
+        if self.volumes.get(name) == Some(&ResourceState::Present(())) {
+            let op = ops.issue(Subject::Volume(name.to_owned()), |op| Effect::RemoveVolume {
+                op,
+                name: name.to_owned(),
+            });
+            self.volumes.insert(name.to_owned(), ResourceState::Removing(op, ()));
+        }
+    }
+
+    /// Returns true if the volume neither exists nor is being created.
+    pub(crate) fn lacks_volume(&self, name: &str) -> bool {
+        !self.volumes.contains_key(name)
+    }
+
+    pub(crate) fn network_finished(&mut self, name: &str, op: OpId, result: Outcome) {
+        finished(&mut self.networks, name, op, result);
+    }
+
+    pub(crate) fn volume_finished(&mut self, name: &str, op: OpId, result: Outcome) {
+        finished(&mut self.volumes, name, op, result);
+    }
+}
+
+type Outcome = Result<(), EngineFault>;
+
+/// The error for a container that waits for an outdated network to be replaced.
+fn outdated(name: &str) -> EngineFault {
+    EngineFault {
+        op: "create network",
+        reason: format!(
+            "network {name} was created with another subnet and is replaced once no container is \
+             in it"
+        ),
+        retry: true,
+    }
+}
+
+impl<S> ResourceState<S> {
+    fn is_changing(&self) -> bool {
+        matches!(self, ResourceState::Creating(..) | ResourceState::Removing(..))
+    }
+}
+
+fn ensure<S>(
+    map: &mut BTreeMap<String, ResourceState<S>>,
+    name: &str,
+    config: S,
+    make: impl FnOnce() -> OpId,
+) -> Availability {
+    match map.get(name) {
+        None => {
+            map.insert(name.to_owned(), ResourceState::Creating(make(), config));
+            Availability::Pending
+        }
+        Some(ResourceState::Present(_) | ResourceState::RemoveFailed(_)) => Availability::Ready,
+        Some(ResourceState::Creating(..) | ResourceState::Removing(..)) => Availability::Pending,
+        Some(ResourceState::Failed(fault)) => {
+            let fault = fault.clone();
+            map.remove(name);
+            Availability::Failed(fault)
+        }
+    }
+}
+
+fn finished<S: Clone>(
+    map: &mut BTreeMap<String, ResourceState<S>>,
+    name: &str,
+    op: OpId,
+    result: Outcome,
+) {
+    let next = match (map.get(name), result) {
+        (Some(ResourceState::Creating(of, config)), Ok(())) if *of == op => {
+            Some(ResourceState::Present(config.clone()))
+        }
+        (Some(ResourceState::Creating(of, _)), Err(fault)) if *of == op => {
+            Some(ResourceState::Failed(fault))
+        }
+        (Some(ResourceState::Removing(of, _)), Ok(())) if *of == op => None,
+        (Some(ResourceState::Removing(of, config)), Err(_)) if *of == op => {
+            Some(ResourceState::RemoveFailed(config.clone()))
+        }
+        _ => return,
+    };
+    match next {
+        Some(state) => map.insert(name.to_owned(), state),
+        None => map.remove(name),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::BridgePlan;
+
+    const NAME: &str = "jaco_shop_front";
+
+    fn plan(subnet: &str, revision: &str) -> NetworkPlan {
+        let subnet: Ipv4Net = subnet.parse().unwrap();
+        let (gateway, options) = (subnet.network(), BTreeMap::new());
+        let revision = revision.to_owned();
+        let bridge = Some(BridgePlan { subnet, gateway, options, revision });
+        let (name, labels) = (NAME.to_owned(), BTreeMap::new());
+        NetworkPlan { name, labels, internal: false, bridge }
+    }
+
+    /// Resources after observing one network.
+    fn seen(subnet: &str, revision: Option<&str>) -> Resources {
+        let label = |text: &str| (Label::BridgeRevision.key().to_owned(), text.to_owned());
+        let labels = revision.map(label).into_iter().collect();
+        let (name, subnet) = (NAME.to_owned(), subnet.to_owned());
+        let mut resources = Resources::default();
+        resources.observe(&[ObservedNetwork { name, labels, subnet }], &[]);
+        resources
+    }
+
+    /// Ensures the network, and returns the result with the issued effect.
+    fn ensure_network(
+        resources: &mut Resources,
+        plan: &NetworkPlan,
+        is_attached: bool,
+        strict: bool,
+    ) -> (Availability, Option<Effect>) {
+        let attached = is_attached.then(|| NAME.to_owned()).into_iter().collect();
+        let mut ops = Operations::default();
+        let result = resources.network(plan, &attached, strict, &mut ops);
+        (result, ops.take().pop())
+    }
+
+    fn has_failed(result: &(Availability, Option<Effect>)) -> bool {
+        matches!(result, (Availability::Failed(fault), None) if fault.reason.contains(NAME))
+    }
+
+    #[test]
+    fn a_network_as_planned_or_without_a_plan_is_used() {
+        let planned = plan("10.80.32.0/26", "r1");
+        let mut resources = seen("10.80.32.0/26", Some("r1"));
+        let result = ensure_network(&mut resources, &planned, false, true);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        let unplanned = NetworkPlan { bridge: None, ..planned };
+        let result = ensure_network(&mut seen("172.18.0.0/16", None), &unplanned, false, true);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+    }
+
+    #[test]
+    fn an_unused_outdated_network_is_replaced() {
+        for (subnet, revision) in [("10.80.32.0/26", Some("r0")), ("172.18.0.0/16", None)] {
+            let planned = plan("10.80.32.0/26", "r1");
+            let mut resources = seen(subnet, revision);
+            let result = ensure_network(&mut resources, &planned, false, true);
+            let (Availability::Pending, Some(Effect::RemoveNetwork { op, .. })) = result else {
+                panic!("{result:?}")
+            };
+            resources.network_finished(NAME, op, Ok(()));
+            let result = ensure_network(&mut resources, &planned, false, true);
+            let (Availability::Pending, Some(Effect::EnsureNetwork { op, .. })) = result else {
+                panic!("{result:?}")
+            };
+            assert_eq!(resources.subnet(NAME), None);
+            resources.network_finished(NAME, op, Ok(()));
+            assert_eq!(resources.subnet(NAME), planned.bridge.as_ref().map(|b| b.subnet));
+            let result = ensure_network(&mut resources, &planned, false, true);
+            assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        }
+    }
+
+    #[test]
+    fn an_outdated_network_in_use_is_kept_unless_its_subnet_differs() {
+        let planned = plan("10.80.32.0/26", "r1");
+        let result = ensure_network(&mut seen("10.80.32.0/26", Some("r0")), &planned, true, true);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        let result = ensure_network(&mut seen("172.18.0.0/16", None), &planned, true, false);
+        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        assert!(has_failed(&ensure_network(
+            &mut seen("172.18.0.0/16", None),
+            &planned,
+            true,
+            true
+        )));
+    }
+
+    #[test]
+    fn a_failed_removal_is_not_retried_before_the_next_observation() {
+        let planned = plan("10.80.32.0/26", "r1");
+        let mut resources = seen("172.18.0.0/16", None);
+        let result = ensure_network(&mut resources, &planned, false, true);
+        let (_, Some(Effect::RemoveNetwork { op, .. })) = result else { panic!("{result:?}") };
+        let (op_name, reason) = ("remove network", "active endpoints".to_owned());
+        let fault = EngineFault { op: op_name, reason, retry: true };
+        resources.network_finished(NAME, op, Err(fault));
+        assert!(has_failed(&ensure_network(&mut resources, &planned, false, true)));
+        assert!(matches!(
+            ensure_network(&mut resources, &planned, false, false),
+            (Availability::Ready, None)
+        ));
+    }
+}

@@ -1,0 +1,98 @@
+//! Tracks the operations in flight and collects the effects of the current step.
+
+use crate::Effect;
+use jaco_kit_core::{Mono, OpId, OpIds};
+use jaco_model::InstanceId;
+use std::collections::BTreeMap;
+
+/// The recipient of an operation's result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// An observation of the engine.
+    Observe,
+    /// An image pull. Counts against the limit of concurrent pulls.
+    Pull(InstanceId),
+    /// A create or start. Counts against the limit of concurrent starts.
+    Launch(InstanceId),
+    /// Anything else for an instance.
+    Task(InstanceId),
+    /// Creation or removal of a network.
+    Network(String),
+    /// Creation or removal of a volume.
+    Volume(String),
+    /// A container that no instance owns.
+    Orphan(String),
+    /// A report about instances and volumes.
+    Report,
+    /// A report about the node.
+    NodeReport,
+    /// A renewal of the lease, with the moment it began.
+    Lease(Mono),
+}
+
+impl Subject {
+    fn is_engine_op(&self) -> bool {
+        !matches!(self, Subject::Report | Subject::NodeReport | Subject::Lease(_))
+    }
+}
+
+/// Allocates operation ids and records the subject of each.
+#[derive(Debug, Default)]
+pub(crate) struct Operations {
+    ids: OpIds,
+    pending: BTreeMap<OpId, Subject>,
+    effects: Vec<Effect>,
+}
+
+impl Operations {
+    pub(crate) fn issue(&mut self, subject: Subject, effect: impl FnOnce(OpId) -> Effect) -> OpId {
+        let op = self.ids.next_id();
+        self.pending.insert(op, subject);
+        self.effects.push(effect(op));
+        op
+    }
+
+    /// Completes an operation and returns its subject, or `None` if it was forgotten.
+    pub(crate) fn complete(&mut self, op: OpId) -> Option<Subject> {
+        self.pending.remove(&op)
+    }
+
+    /// Forgets an operation, so that its result is ignored.
+    pub(crate) fn forget(&mut self, op: OpId) {
+        self.pending.remove(&op);
+    }
+
+    /// Forgets all engine operations after the connection was lost.
+    pub(crate) fn forget_engine(&mut self) {
+        self.pending.retain(|_, subject| !subject.is_engine_op());
+    }
+
+    /// Number of pulls in flight.
+    pub(crate) fn pulls(&self) -> usize {
+        self.pending.values().filter(|s| matches!(s, Subject::Pull(_))).count()
+    }
+
+    /// Number of creates and starts in flight.
+    pub(crate) fn launches(&self) -> usize {
+        self.pending.values().filter(|s| matches!(s, Subject::Launch(_))).count()
+    }
+
+    /// Returns true if the instance has an operation in flight.
+    pub(crate) fn has_pending(&self, id: &InstanceId) -> bool {
+        self.pending.values().any(|subject| match subject {
+            Subject::Pull(of) | Subject::Launch(of) | Subject::Task(of) => of == id,
+            Subject::Observe
+            | Subject::Network(_)
+            | Subject::Volume(_)
+            | Subject::Orphan(_)
+            | Subject::Report
+            | Subject::NodeReport
+            | Subject::Lease(_) => false,
+        })
+    }
+
+    /// Returns the effects issued since the last call, in order.
+    pub(crate) fn take(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+}

@@ -1,0 +1,186 @@
+//! Lists, creates and removes networks and volumes.
+
+use crate::create::hash_map;
+use crate::engine::{Engine, cluster_filter};
+use crate::error::{fault, ignore_not_found, is_not_found};
+use bollard::models::{
+    Ipam, IpamConfig, Network, NetworkCreateRequest, Volume, VolumeCreateRequest,
+};
+use bollard::query_parameters::{
+    ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
+    RemoveVolumeOptions,
+};
+use jaco_runtime_core::{
+    EngineFault, Label, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
+};
+use std::collections::{BTreeMap, HashMap};
+use tokio::sync::Mutex;
+
+/// Before API 1.44, concurrent requests can create two networks of the same name, which makes both
+/// unusable. A process-wide lock is enough, because only this daemon creates these networks.
+static NETWORKS: Mutex<()> = Mutex::const_new(());
+
+impl Engine {
+    /// All containers, networks and volumes with this cluster's label.
+    pub(crate) async fn observe(&self, cluster_id: &str) -> Result<Observation, EngineFault> {
+        let filters = cluster_filter(cluster_id);
+        let docker = self.query_client();
+        let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
+        let networks = docker.list_networks(Some(options)).await;
+        let networks = networks.map_err(|error| fault("list networks", &error))?;
+        let networks = networks.into_iter().filter_map(observed_network);
+        let mut networks: Vec<ObservedNetwork> = networks.collect();
+        networks.sort_by(|a, b| a.name.cmp(&b.name));
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let volumes = docker.list_volumes(Some(options)).await;
+        let volumes = volumes.map_err(|error| fault("list volumes", &error))?;
+        let volumes = volumes.volumes.unwrap_or_default().into_iter().map(observed_volume);
+        let mut volumes: Vec<ObservedVolume> = volumes.collect();
+        volumes.sort_by(|a, b| a.name.cmp(&b.name));
+        let containers = self.containers(cluster_id).await?;
+        Ok(Observation { containers, networks, volumes })
+    }
+
+    /// Returns true if a container of this cluster exists. Returns false if the engine fails.
+    //~ has_containers_of
+    pub async fn runs_any_of(&self, cluster_id: &str) -> bool {
+        self.containers(cluster_id).await.is_ok_and(|containers| !containers.is_empty())
+    }
+
+    /// Creates a bridge network. An existing network of that name must match the plan.
+    pub(crate) async fn ensure_network(&self, plan: &NetworkPlan) -> Result<(), EngineFault> {
+        let _one_at_a_time = NETWORKS.lock().await;
+        match self.query_client().inspect_network(&plan.name, None).await {
+            Ok(found) => return check_matches_plan(plan, &found.labels.unwrap_or_default()),
+            Err(error) if is_not_found(&error) => {}
+            Err(error) => return Err(fault("inspect network", &error)),
+        }
+        let created = self.command_client().create_network(network_request(plan)).await;
+        created.map(drop).map_err(|error| fault("create network", &error))
+    }
+
+    pub(crate) async fn remove_network(&self, name: &str) -> Result<(), EngineFault> {
+        ignore_not_found("remove network", self.command_client().remove_network(name).await)
+    }
+
+    /// Creates a volume. An existing volume of that name must have the same driver and options.
+    pub(crate) async fn ensure_volume(&self, plan: &VolumePlan) -> Result<(), EngineFault> {
+        let rejected =
+            |reason: String| Err(EngineFault { op: "create volume", reason, retry: false });
+        match self.query_client().inspect_volume(&plan.name).await {
+            Ok(_) if plan.external => return Ok(()),
+            Ok(found) if found.driver == plan.driver && options_of(&found) == plan.driver_opts => {
+                return Ok(());
+            }
+            Ok(found) => {
+                return rejected(format!(
+                    "volume {} exists with driver {} and other options; remove it or choose \
+                     another name",
+                    plan.name, found.driver
+                ));
+            }
+            Err(error) if is_not_found(&error) && plan.external => {
+                return Err(EngineFault {
+                    op: "inspect volume",
+                    reason: format!("external volume {} does not exist on this node", plan.name),
+                    retry: true,
+                });
+            }
+            Err(error) if is_not_found(&error) => {}
+            Err(error) => return Err(fault("inspect volume", &error)),
+        }
+        let request = VolumeCreateRequest {
+            name: Some(plan.name.clone()),
+            driver: Some(plan.driver.clone()),
+            driver_opts: Some(hash_map(&plan.driver_opts)),
+            labels: Some(hash_map(&plan.labels)),
+            cluster_volume_spec: None,
+        };
+        let created = self.command_client().create_volume(request).await;
+        created.map(drop).map_err(|error| fault("create volume", &error))
+    }
+
+    /// Returns whether a running container uses the volume, or `None` if the volume does not exist.
+    pub async fn is_volume_in_use(&self, name: &str) -> Result<Option<bool>, EngineFault> {
+        match self.query_client().inspect_volume(name).await {
+            Err(error) if is_not_found(&error) => return Ok(None),
+            found => found.map_err(|error| fault("inspect volume", &error))?,
+        };
+        let options = ListContainersOptionsBuilder::new()
+            .filters(&HashMap::from([("volume", vec![name])]))
+            .build();
+        let users = self.query_client().list_containers(Some(options)).await;
+        Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
+    }
+
+    /// Removes a volume and its data.
+    pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
+        let removed = self.command_client().remove_volume(name, None::<RemoveVolumeOptions>).await;
+        ignore_not_found("remove volume", removed)
+    }
+}
+
+fn options_of(volume: &Volume) -> BTreeMap<String, String> {
+    volume.options.clone().into_iter().collect()
+}
+
+fn observed_volume(volume: Volume) -> ObservedVolume {
+    ObservedVolume {
+        name: volume.name,
+        driver: volume.driver,
+        labels: volume.labels.into_iter().collect(),
+    }
+}
+
+fn network_request(plan: &NetworkPlan) -> NetworkCreateRequest {
+    let request = NetworkCreateRequest {
+        name: plan.name.clone(),
+        driver: Some("bridge".to_owned()),
+        internal: Some(plan.internal),
+        labels: Some(hash_map(&plan.labels)),
+        ..NetworkCreateRequest::default()
+    };
+    let Some(bridge) = &plan.bridge else { return request };
+    let addresses = IpamConfig {
+        subnet: Some(bridge.subnet.to_string()),
+        gateway: Some(bridge.gateway.to_string()),
+        ..IpamConfig::default()
+    };
+    NetworkCreateRequest {
+        attachable: Some(false),
+        enable_ipv6: Some(false),
+        ipam: Some(Ipam { config: Some(vec![addresses]), ..Ipam::default() }),
+        options: Some(hash_map(&bridge.options)),
+        ..request
+    }
+}
+
+/// Checks by its labels that an existing network matches the plan.
+fn check_matches_plan(
+    plan: &NetworkPlan,
+    found: &HashMap<String, String>,
+) -> Result<(), EngineFault> {
+    let rejected = |reason: String| Err(EngineFault { op: "create network", reason, retry: true });
+    if found.get(Label::ClusterId.key()) != plan.labels.get(Label::ClusterId.key()) {
+        return rejected(format!(
+            "network {} exists and does not belong to this cluster; remove or rename it",
+            plan.name
+        ));
+    }
+    match &plan.bridge {
+        Some(bridge) if found.get(Label::BridgeRevision.key()) != Some(&bridge.revision) => {
+            rejected(format!("network {} exists with other options", plan.name))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn observed_network(network: Network) -> Option<ObservedNetwork> {
+    let configs = network.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
+    let subnet = match configs.as_slice() {
+        [only] => only.subnet.clone().unwrap_or_default(),
+        _ => String::new(),
+    };
+    let labels = network.labels.unwrap_or_default().into_iter().collect();
+    Some(ObservedNetwork { name: network.name?, labels, subnet })
+}
