@@ -2,5 +2,5 @@
 
 fn main() -> std::io::Result<()> {
     let files = ["proto/log.proto", "proto/peer.proto", "proto/snapshot.proto"];
-    prost_build::compile_protos(&files, &["proto"])
+    prost_build::Config::new().compile_protos(&files, &["proto"])
 }
