@@ -5,54 +5,117 @@ use super::manifest::Checked;
 use super::output::notice;
 use super::{Failure, Globals};
 use jaco_manifest::{Build, Loaded};
-use jaco_model::spec::ContainerSpec;
-use jaco_model::view::NodesView;
+use super::docker::Docker;
+use jaco_model::entity::Node;
+use jaco_model::name::repository;
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::view::{NodeView, NodesView, ProjectFiles};
 use jaco_model::{ErrorCode, Fault};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 
-/// Builds the image of each service with `build`, for the platform of the nodes if they have only one.
-/// Returns the references.
-pub(crate) fn all(
-    globals: &Globals,
-    client: &Client,
-    checked: &Checked,
-) -> Result<Vec<String>, Failure> {
-    let nodes =
-        client.call_once::<NodesView>(&Call::get("/v1/nodes")).into_iter().flat_map(|it| it.nodes);
-    let platforms: BTreeSet<_> = nodes
-        .filter(|it| !it.platform.arch.is_empty())
-        .map(|it| format!("{}/{}", it.platform.os, it.platform.arch))
-        .collect();
-    let (common, mut built) = (platforms.first().filter(|_| platforms.len() == 1), Vec::new());
-    for service in checked.outcome.spec.iter().flat_map(|spec| spec.services.values()) {
+/// The references of the built images, each with those of its builds for other platforms.
+#[derive(Default)]
+pub(crate) struct Built(BTreeMap<String, Vec<String>>);
+
+impl Built {
+    pub(crate) fn add_to(self, client: &Client, project: &mut ProjectFiles) {
+        for (reference, variants) in self.0 {
+            // A fully cached build may keep its old tag time, but its image must still be used.
+            project.images.entry(reference.clone()).and_modify(|it| it.tagged_at = None);
+            if !variants.is_empty() {
+                let references = variants.iter().map(String::as_str).collect();
+                project.images.extend(Docker { client, host: None }.images(&references));
+                project.variants.insert(reference, variants);
+            }
+        }
+    }
+}
+
+/// One run of `docker build`.
+struct Target {
+    tag: String,
+    /// `None` is the builder's own platform.
+    platform: Option<String>,
+}
+
+/// Builds the image of each service with `build`, for each platform of the nodes that may run it.
+pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Result<Built, Failure> {
+    let mut built = Built::default();
+    let Some(spec) = &checked.outcome.spec else { return Ok(built) };
+    let nodes = client.call_once::<NodesView>(&Call::get("/v1/nodes"));
+    let nodes: Vec<_> = nodes.into_iter().flat_map(|it| it.nodes).map(node_of).collect();
+    for service in spec.services.values() {
         let Some(build) = checked.outcome.builds.get(&service.name) else { continue };
-        notice(globals, &format!("Building {}", service.container.image));
-        let container = ContainerSpec {
-            platform: service.container.platform.as_ref().or(common).cloned(),
-            ..service.container.clone()
-        };
-        run(globals, &checked.loaded, &container, build).map_err(|error| {
-            let message =
-                format!("docker build for service {}: {error}; nothing was applied", service.name);
-            Fault::new(ErrorCode::DockerError, message)
-                .with("op", "build")
-                .with("service", &service.name)
-        })?;
-        built.push(container.image);
+        let targets = targets(spec, service, &nodes);
+        for target in &targets {
+            notice(globals, &format!("Building {}", target.tag));
+            run(globals, &checked.loaded, target, build).map_err(|error| {
+                let fault = build_failed(service, &error);
+                match target.platform.as_ref().filter(|_| targets.len() > 1) {
+                    Some(platform) => fault.with("hint", cross_build_hint(platform)),
+                    None => fault,
+                }
+            })?;
+        }
+        let variants = targets.into_iter().skip(1).map(|it| it.tag).collect();
+        built.0.insert(service.container.image.clone(), variants);
     }
     Ok(built)
+}
+
+/// Returns a node with the fields that placement constraints read.
+fn node_of(view: NodeView) -> Node {
+    let mut node = Node::new("".into(), view.host.as_str().into(), 0);
+node.voter = view.suffrage == "voter";
+    node.labels = view.labels;
+    node.facts.platform = view.platform;
+    node
+}
+
+/// Returns the builds of a service. The first has the image's name, the others `<tag>-<arch>`.
+fn targets(spec: &DeploymentSpec, service: &ServiceSpec, nodes: &[Node]) -> Vec<Target> {
+    let image = &service.container.image;
+    // A worker often runs the image that another service builds.
+    let users = || spec.services.values().filter(|it| it.container.image == *image);
+    let is_admitted = |node: &Node| users().any(|it| it.placement.admits(node));
+// The API lists no node ids, so a constraint on one admits no node here.
+let admits_none = !nodes.iter().any(is_admitted);
+let architectures: BTreeSet<_> = nodes.iter().filter(|node| admits_none || is_admitted(node)).map(|node| &node.facts.platform.arch)
+        .filter(|arch| !arch.is_empty())
+        .collect();
+    if service.container.platform.is_some() || architectures.is_empty() {
+        return vec![Target { tag: image.clone(), platform: service.container.platform.clone() }];
+    }
+    let default_tag = if repository(image) == image { ":latest" } else { "" };
+    let target = |(index, arch)| Target {
+        tag: if index == 0 { image.clone() } else { format!("{image}{default_tag}-{arch}") },
+        platform: Some(format!("linux/{arch}")),
+    };
+    architectures.into_iter().enumerate().map(target).collect()
+}
+
+fn build_failed(service: &ServiceSpec, error: &io::Error) -> Fault {
+    let message = format!("docker build for service {}: {error}; nothing was applied", service.name);
+    Fault::new(ErrorCode::DockerError, message).with("op", "build").with("service", &service.name)
+}
+
+fn cross_build_hint(platform: &str) -> String {
+    format!(
+        "some nodes are {platform}; if this machine is not, install qemu-user-static, or set \
+         `platform` to keep the service off those nodes"
+    )
 }
 
 fn run(
     globals: &Globals,
     loaded: &Loaded,
-    container: &ContainerSpec,
+    target: &Target,
     build: &Build,
 ) -> io::Result<()> {
     let mut command = Command::new("docker");
-    command.current_dir(&loaded.compose_dir).args(["build", &format!("--tag={}", container.image)]);
+    command.current_dir(&loaded.compose_dir).args(["build", &format!("--tag={}", target.tag)]);
     // Attestations carry the time of the build, so every build would be another image.
     command
         .env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1")
@@ -65,7 +128,7 @@ fn run(
             .iter()
             .filter_map(|flag| loaded.variables.get_key_value(flag.strip_prefix("--build-arg=")?)),
     );
-    command.args(container.platform.iter().map(|platform| format!("--platform={platform}")));
+    command.args(target.platform.iter().map(|platform| format!("--platform={platform}")));
     let directory = Some(loaded.compose_dir.join(&build.context)).filter(|path| path.is_dir());
     if build.dockerfile_inline.is_some() {
         command.arg("--file=-");

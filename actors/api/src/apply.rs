@@ -10,6 +10,7 @@ use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
 use jaco_manifest::{Input, Outcome, PathKind, Problems, Site, parse_document_of};
+use jaco_model::client_address::ClientOption;
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::entity::{Documents, Origin};
 use jaco_model::spec::{DeploymentSpec, FailureAction, PortMode, ServiceSpec};
@@ -94,7 +95,7 @@ async fn prepare(
                 fault.detail("service").is_some_and(|name| built.contains(&ServiceName::new(name)));
             if is_built { fault.with("hint", "`jaco apply --build` builds it") } else { fault }
         })?;
-    warnings.extend(pins.warnings().chain(client_address_warnings(&spec)));
+    warnings.extend(pins.warnings().chain(client_address_warnings(&state, &spec)));
     let documents = Documents {
         compose: project::without_secrets(documents.compose, &spec),
         jaco: documents.jaco,
@@ -113,12 +114,25 @@ async fn prepare(
 
 /// Warns about services that see their clients under a private address, which defeats their IP
 /// allow lists.
-fn client_address_warnings(spec: &DeploymentSpec) -> impl Iterator<Item = Warning> {
-    spec.services.values().filter_map(|service| {
+fn client_address_warnings(state: &State, spec: &DeploymentSpec) -> impl Iterator<Item = Warning> {
+    let meshed = || state.nodes.values().filter(|it| it.facts.mesh.is_some());
+    spec.services.values().filter_map(move |service| {
+        let lossy_tunnel = || {
+            let mut targets = meshed().filter(|it| service.placement.admits(it));
+            let level = state.feature_level();
+            let node = targets.find(|to| meshed().any(|from| ClientOption::between(from, to, level).is_none()))?;
+            Some(format!("the kernel of {} has no WireGuard", node.name))
+        };
         let mut balanced = service.ports.iter().filter(|it| it.mode == PortMode::Ingress && it.options.proxy_protocol.is_none());
-        let (port, reason) = balanced.find_map(|port| port.published.zip(spec.hides_clients(service, port)))?;
+        let (port, reason) = balanced.find_map(|port| {
+            let reason = || spec.hides_clients(service, port).map(str::to_owned);
+            Some((port.published?, reason().or_else(lossy_tunnel)?))
+        })?;
         let name = &service.name;
-        let message = format!("services.{name}: clients of port {port} appear with a private address, because {reason}; `mode: host` keeps theirs");
+        let message = format!(
+            "services.{name}: clients of port {port} may appear with a private address, because \
+             {reason}; `mode: host` keeps theirs"
+        );
         Some(Fault::new(ErrorCode::Unsupported, message).with("service", name))
     })
 }

@@ -7,7 +7,7 @@ use jaco_images::{Lookup, ResolvedImage};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
-use jaco_model::view::{ProjectFiles, ResolveImage, Warning};
+use jaco_model::view::{EngineImage, ProjectFiles, ResolveImage, Warning};
 use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -38,14 +38,14 @@ impl Pins {
             let policy =
                 if when == ResolveImage::Never { PullPolicy::Never } else { container.pull_policy };
             let key = (&container.image, policy, &container.platform);
-            let image = match answers.get(&key) {
+            let mut image: ResolvedImage = match answers.get(&key) {
                 Some(pin) => ImagePin::clone(pin).into(),
                 None => {
                     let lookup = Lookup {
                         reference: container.image.clone(),
                         policy,
                         platform: container.platform.clone(),
-                        current: old,
+                        current: old.clone(),
                         ..Lookup::default()
                     };
                     api.backend
@@ -56,6 +56,13 @@ impl Pins {
                 }
             };
             answers.insert(key, image.pin.clone());
+if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
+    image.pin.variants = match caller.variants.get(&container.image) {
+        Some(_) => built_variants(&caller, &image.pin).map(|(_, it)| (it.arch.clone(), it.id.clone())).collect(),
+        // An apply without a build keeps the variants of an unchanged image.
+        None => old.filter(|it| it.digest == image.pin.digest).unwrap_or_default().variants,
+    };
+}
             found.insert(name.clone(), image);
         }
         Ok(Pins { found, caller })
@@ -79,7 +86,7 @@ impl Pins {
         spec: &DeploymentSpec,
     ) -> ApiResult<Vec<Warning>> {
         let (images, state, mut seen) = (api.backend.images()?, api.state()?, Vec::new());
-        let shared = self.found.iter().filter(|_| state.feature_level() >= level::COMPOSE);
+        let shared = self.with_variants().filter(|_| state.feature_level() >= level::COMPOSE);
         let mut warnings = Vec::new();
         for (name, found) in shared {
             // Services that share an image may need it on different nodes.
@@ -97,7 +104,7 @@ impl Pins {
                     api.change(&request.another()?, ResourceChange::StoreCredential(new)).await?;
                 }
             }
-            match images.keep_available(found, &spec.services[name], &self.caller).await {
+            match images.keep_available(&found, &spec.services[name], &self.caller).await {
                 Ok(Some(image)) => {
                     api.change(&request.another()?, ResourceChange::StoreImage(image)).await?
                 }
@@ -123,8 +130,23 @@ impl Pins {
                     .map(|text| warning(name, pin, &text)),
             );
         }
-        Ok(warnings)
-    }
+        Ok(warnings) }
+
+/// Returns each service's image, followed by the variants that the caller has just built.
+fn with_variants(&self) -> impl Iterator<Item = (&ServiceName, ResolvedImage)> {
+    self.found.iter().flat_map(|(name, found)| {
+        let variants = built_variants(&self.caller, &found.pin)
+            .filter(|(_, image)| found.pin.variants.contains_key(&image.arch))
+            .map(|(tag, image)| ImagePin { reference: tag.clone(), ..found.pin.for_arch(&image.arch) }.into());
+        std::iter::once(found.clone()).chain(variants).map(move |it| (name, it))
+    })
+}
+}
+
+/// Returns the caller's builds of an image for other architectures, each with its reference.
+fn built_variants<'a>(caller: &'a ProjectFiles, pin: &ImagePin) -> impl Iterator<Item = (&'a String, &'a EngineImage)> + use<'a> {
+    let references = caller.variants.get(&pin.reference).into_iter().flatten();
+    references.filter_map(|it| caller.images.get_key_value(it))
 }
 
 /// Returns a warning if some node cannot use the cluster's copy of an image.
@@ -140,7 +162,8 @@ fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) ->
     let node = state
         .nodes
         .values()
-        .find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
+        .filter(|it| !pin.variants.contains_key(&it.facts.platform.arch))
+.find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
     Some(format!(
         "the cluster's copy of {} is for {arch}, and {} is {}; `platform` or a constraint keeps the service away",
         pin.reference, node.name, node.facts.platform.arch

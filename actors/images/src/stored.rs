@@ -100,12 +100,9 @@ impl Images {
                 .instances_on(&node.id)
                 .any(|it| it.image.digest == pin.digest && it.status.container_id.is_some())
         };
-        let first_use = state
-            .revisions
-            .values()
-            .filter(|it| it.images.values().any(|other| other == pin))
-            .map(|it| it.applied_at)
-            .min();
+        let has_pin = |other: &ImagePin| other.digests().any(|it| *it == pin.digest);
+let users = state.revisions.values().filter(|it| it.images.values().any(has_pin));
+let first_use = users.map(|it| it.applied_at).min();
         // The nodes that were members at the image's first apply were checked then.
         let unchecked: Vec<_> = state
             .nodes

@@ -24,7 +24,7 @@ pub(crate) fn reasons(
     let (old, new) = (before.spec.services.get(service), after.spec.services.get(service));
     let (Some(old), Some(new)) = (old, new) else { return Vec::new() };
     compare_services(old, new, &mut found);
-    if digest(before, service) != digest(after, service) {
+    if digests(before, service) != digests(after, service) {
         found.insert("image".to_owned());
     }
     let volumes = |record: &RevisionRecord, key: &str| record.spec.volumes.get(key).cloned();
@@ -39,8 +39,8 @@ pub(crate) fn reasons(
     found.into_iter().collect()
 }
 
-fn digest<'a>(record: &'a RevisionRecord, service: &ServiceName) -> Option<&'a str> {
-    record.images.get(service).map(|pin| pin.digest.as_str())
+fn digests<'a>(record: &'a RevisionRecord, service: &ServiceName) -> Vec<&'a String> {
+    record.images.get(service).into_iter().flat_map(|pin| pin.digests()).collect()
 }
 
 fn compare_services(old: &ServiceSpec, new: &ServiceSpec, found: &mut BTreeSet<String>) {

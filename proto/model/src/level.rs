@@ -10,12 +10,13 @@
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; setting cluster time back; down times of nodes; reuse of replica indexes; node and volume management |
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
 //! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
+//! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels |
 
 use crate::command::{Command, Sight};
 use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
-pub const NEWEST: u32 = 4;
+pub const NEWEST: u32 = 5;
 
 /// Enables [`Command::SetClockBack`].
 pub const CLOCK_STEPS_BACK: u32 = 2;
@@ -47,9 +48,15 @@ pub const SLOT_ADDRESSES: u32 = 3;
 /// Enables the content store and full docker compose compatibility.
 pub const COMPOSE: u32 = 4;
 
+/// Enables [`crate::entity::ImagePin::variants`].
+pub const IMAGE_VARIANTS: u32 = 5;
+
+/// Every mesh helper restores [`crate::client_address::ClientOption::Masked`].
+pub const MASKED_CLIENT_OPTION: u32 = 5;
+
 /// The first version that supports each level.
-const SINCE: [((u32, u32, u32), u32); 4] =
-    [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3), ((0, 4, 0), 4)];
+const SINCE: [((u32, u32, u32), u32); 5] =
+    [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3), ((0, 4, 0), 4), ((0, 5, 0), 5)];
 
 /// Returns the highest level that a version such as `v0.2.0` supports. Future versions map to
 /// [`NEWEST`].
@@ -92,6 +99,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         _ => return None,
     };
     // The checks are ordered by descending level, so the first match is the strictest.
+if apply.images.values().any(|pin| !pin.variants.is_empty()) {
+    return Some(("an image for several architectures", IMAGE_VARIANTS));
+}
     if apply.spec.services.values().flat_map(|service| &service.ports).any(|port| port.is_shared())
     {
         return Some(("a service on port 80, 443 or 53", COMPOSE));
@@ -124,7 +134,7 @@ mod tests {
     #[test]
     fn versions_have_levels() {
         for (version, level) in
-            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", 4), ("", 1)]
+            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", NEWEST), ("", 1)]
         {
             assert_eq!(of_version(version), level, "{version}");
         }

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod client_address;
 pub mod command;
 pub mod entity;
 pub mod error;

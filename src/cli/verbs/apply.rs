@@ -89,11 +89,11 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let origin = origin::of(&checked.loaded.compose_dir);
     confirm(globals, &client, &checked, &origin)?;
     confirm_routes(globals, &client, &checked)?;
-    let built = if verb.build { build::all(globals, &client, &checked)? } else { Vec::new() };
+    let built = if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
     let mut documents = upload::project(&client, &checked, volumes)?;
-    // A fully cached build may keep its old tag time, but its image must still be used.
-    let images = documents.project.iter_mut().flat_map(|it| &mut it.images);
-    images.filter(|(name, _)| built.contains(name)).for_each(|(_, image)| image.tagged_at = None);
+    if let Some(project) = &mut documents.project {
+    built.add_to(&client, project);
+}
     let request = ApplyRequest {
         origin,
         documents,

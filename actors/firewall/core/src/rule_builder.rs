@@ -4,7 +4,7 @@ use crate::Prefix;
 use crate::expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict};
 use crate::types::{Rule, interface_key};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
-use jaco_model::spec::PortSpec;
+use jaco_model::client_address::{self, ClientOption};
 
 /// IANA protocol numbers.
 pub(crate) const ICMP: u8 = 1;
@@ -37,8 +37,6 @@ const DSCP: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 2);
 /// Unlike a firewall mark, it crosses the mesh.
 const SLOT_TAG: [u8; 2] = [0, 0xfc];
 
-/// First byte of an IPv4 header with eight bytes of options, which are `OPTION` and `CLIENT`.
-const WITH_OPTION: u8 = 0x47;
 const VERSION_AND_LENGTH: (HeaderBase, u32, u32) = (HeaderBase::Network, 0, 1);
 const OPTION: (HeaderBase, u32, u32) = (HeaderBase::Network, 20, 4);
 const CLIENT: (HeaderBase, u32, u32) = (HeaderBase::Network, 24, 4);
@@ -176,12 +174,12 @@ impl RuleBuilder {
     /// the pool are skipped: on the same bridge, replies would reach them directly and bypass the
     /// NAT.
     pub(crate) fn restore_client_address(self, pool: Prefix) -> Rule {
-        let long =
-            self.payload(VERSION_AND_LENGTH, FIRST).compare(Compare::Equal, vec![WITH_OPTION]);
-        let named =
-            long.payload(OPTION, FIRST).compare(Compare::Equal, PortSpec::CLIENT_OPTION.to_vec());
-        named
-            .address(CLIENT, pool, Compare::NotEqual)
+        self.payload(VERSION_AND_LENGTH, FIRST)
+    .compare(Compare::Equal, vec![client_address::VERSION_AND_LENGTH])
+    .payload(OPTION, FIRST)
+    .with(Expr::Mask { at: FIRST, mask: ClientOption::PREFIX_MASK.to_vec() })
+    .compare(Compare::Equal, ClientOption::Plain.prefix().to_vec())
+    .address(CLIENT, pool, Compare::NotEqual)
             .payload(CLIENT, MAPPED)
             .translate(AddressField::Source)
     }

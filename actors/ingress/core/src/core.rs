@@ -127,6 +127,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
         && have_same_node_status(before, now)
+&& before.feature_level() == now.feature_level()
         && cluster_ca(before) == cluster_ca(now);
     if !is_same {
         return None;
@@ -146,13 +147,13 @@ fn cluster_ca(state: &State) -> Option<&Trust> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
-/// Returns true if both states have the same nodes with the same status. Other node fields change
-/// often and do not affect routing.
+/// Returns true if both states have the same nodes with the same status and tunnel. Other node
+/// fields change often and do not affect routing.
 fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
         || (before.nodes.len() == now.nodes.len()
-            && pairs.all(|(a, b)| a.0 == b.0 && a.1.status == b.1.status))
+            && pairs.all(|(a, b)| a.0 == b.0 && a.1.status == b.1.status && a.1.facts.mesh == b.1.facts.mesh))
 }
 
 impl Core for IngressCore {

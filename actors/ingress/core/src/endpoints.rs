@@ -4,6 +4,7 @@ use crate::table::{Endpoint, Service};
 use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
+use jaco_model::client_address::ClientOption;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -71,12 +72,14 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
     if !is_up || !instance.status.state.is_ready() {
         return None;
     }
+let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));
     Some(Endpoint {
         instance: instance.id.clone(),
         address: address_of(state, local, instance)?,
         node: instance.node.clone(),
         is_local,
         ready_since: instance.status.since,
+client_option: nodes.and_then(|(from, to)| ClientOption::between(from, to, state.feature_level())),
     })
 }
 

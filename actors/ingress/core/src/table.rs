@@ -7,6 +7,7 @@ use crate::request::canonical_route_path;
 use crate::routes::HostRoutes;
 use jaco_model::spec::{PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
+use jaco_model::client_address::ClientOption;
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -214,6 +215,8 @@ pub struct Endpoint {
     pub is_local: bool,
     /// In cluster time.
     pub ready_since: WallMs,
+/// The form in which a client's address reaches the endpoint's node, if any does.
+pub client_option: Option<ClientOption>,
 }
 
 /// The service behind a published port.
@@ -229,13 +232,12 @@ pub struct PortTarget {
 }
 
 impl PortTarget {
-    /// Returns the client address to pass to replicas, or `None` if they see the node's address.
-    pub fn shown_client(&self, client: IpAddr) -> Option<Ipv4Addr> {
-        match client.to_canonical() {
-            IpAddr::V4(ip) if self.shows_client && !ip.is_loopback() && !ip.is_unspecified() => {
-                Some(ip)
-            }
-            IpAddr::V4(_) | IpAddr::V6(_) => None,
+    /// Returns the IPv4 option that passes a client's address to `endpoint`. It is empty if the
+/// replica is to see the node's address.
+pub fn client_option(&self, client: IpAddr, endpoint: &Endpoint) -> Vec<u8> {
+    match (client.to_canonical(), endpoint.client_option) {
+        (IpAddr::V4(ip), Some(option)) if self.shows_client && !ip.is_loopback() && !ip.is_unspecified() => option.encode(ip),
+        _ => Vec::new(),
         }
     }
 }

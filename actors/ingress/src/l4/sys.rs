@@ -3,18 +3,17 @@
 
 #![expect(unsafe_code, reason = "no library has a call for IP_OPTIONS")]
 
-use jaco_model::spec::PortSpec;
+
 use nix::libc::{IP_OPTIONS, IPPROTO_IP, setsockopt, socklen_t};
 use std::io;
-use std::net::Ipv4Addr;
+
 use std::os::fd::AsRawFd;
 use std::sync::Once;
 
 /// Sets or clears the client address option for the socket's outgoing packets.
-pub(super) fn set_client_option(socket: &impl AsRawFd, client: Option<Ipv4Addr>) {
+pub(super) fn set_client_option(socket: &impl AsRawFd, option: &[u8]) {
     static WARNED: Once = Once::new();
-    let option =
-        client.map(|it| [PortSpec::CLIENT_OPTION, it.octets()].concat()).unwrap_or_default();
+    
     let (bytes, length) = (option.as_ptr().cast(), option.len() as socklen_t);
     // SAFETY: the kernel only copies `length` bytes from `option`, which outlives the call.
     if unsafe { setsockopt(socket.as_raw_fd(), IPPROTO_IP, IP_OPTIONS, bytes, length) } != 0 {

@@ -10,7 +10,7 @@ use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
 use jaco_model::spec::Protocol;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -144,11 +144,8 @@ async fn connect(
         let endpoint = listener.choose(target, service, client, &tried)?;
         // Count the connection before connecting, so that a burst spreads over the replicas.
         let permit = listener.acquire(&endpoint.instance);
-        match timeout(
-            CONNECT_TIMEOUT,
-            dial((endpoint.address, target.port).into(), target.shown_client(client)),
-        )
-        .await
+        let (address, option) = ((endpoint.address, target.port).into(), target.client_option(client, &endpoint));
+match timeout(CONNECT_TIMEOUT, dial(address, &option)).await
         {
             Ok(Ok(stream)) => return Some((stream, permit)),
             Ok(Err(_)) | Err(_) => tried.push(endpoint.instance),
@@ -157,13 +154,13 @@ async fn connect(
     None
 }
 
-async fn dial(replica: SocketAddr, client: Option<Ipv4Addr>) -> io::Result<TcpStream> {
+async fn dial(replica: SocketAddr, client_option: &[u8]) -> io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
-    set_client_option(&socket, client);
+    set_client_option(&socket, client_option);
     let stream = socket.connect(replica).await?;
     // Connection tracking has recorded the client, and packets with options miss the kernel's fast
     // paths.
-    set_client_option(&stream, None);
+    set_client_option(&stream, &[]);
     Ok(stream)
 }
 

@@ -147,7 +147,7 @@ impl Port {
             return None;
         };
         // The option stays set, because connection tracking expires a session sooner than we do.
-        super::sys::set_client_option(&socket, target.shown_client(source));
+        super::sys::set_client_option(&socket, &target.client_option(source, &endpoint));
         let (socket, activity) = (Rc::new(socket), Rc::new(Cell::new(0)));
         let permit = self.listener.acquire(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);

@@ -5,6 +5,7 @@
 //! interrupts no container traffic. It exits on request, when its interface is deleted, or when
 //! another helper replaces it.
 
+mod client_option;
 pub(crate) mod device;
 mod offload;
 pub(crate) mod protocol;

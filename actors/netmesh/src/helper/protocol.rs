@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Must be incremented whenever the encoding or the meaning of these types changes.
-pub const VERSION: u32 = 1;
+/// Must be incremented whenever the encoding or the meaning of these types changes, and for a change
+/// of the tunnel that running helpers must get.
+pub const VERSION: u32 = 2;
 
 /// Maximum line length in bytes. 50 peers with 1,000 prefixes each need about a tenth of it.
 const MAX_LINE: u64 = 16 << 20;

@@ -1,5 +1,6 @@
 //! Packet I/O on the TUN interface, with TCP offloads.
 
+use super::client_option;
 use super::offload::{Coalescer, FRAME_MAX, segment};
 use super::sys;
 use gotatun::packet::{Ip, Packet, PacketBufPool};
@@ -121,7 +122,9 @@ impl IpSend for TunWriter {
     async fn send(&mut self, packet: Packet<Ip>) -> io::Result<()> {
         let mut coalescer = self.buffered.coalescer.lock().await;
         let is_first = coalescer.len() == 0;
-        if !coalescer.add(&packet.into_bytes()) || coalescer.len() >= MAX_BUFFERED {
+        let mut packet = packet.into_bytes();
+client_option::unmask(&mut packet);
+if !coalescer.add(&packet) || coalescer.len() >= MAX_BUFFERED {
             self.buffered.flush(&mut coalescer).await;
         } else if is_first {
             self.buffered.non_empty.notify_one();
@@ -143,6 +146,7 @@ impl IpRecv for TunReader {
             buffer.clear();
             parts.iter().for_each(|part| buffer.extend_from_slice(part));
             finish(buffer);
+client_option::mask(buffer);
             // Packets that are too short for an IP header are dropped.
             packets.extend(packet.try_into_ip().ok());
         });

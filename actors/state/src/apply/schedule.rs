@@ -143,7 +143,7 @@ fn place(
     };
     let spec = record.spec.services.get(service);
     let scopes = spec.map(|spec| record.spec.scopes_of(spec)).unwrap_or_default();
-    let (hash, image) = (hash.clone(), image.clone());
+    let (hash, image) = (hash.clone(), image.for_arch(&member.facts.platform.arch));
     let blocks = match address::reserve(tx, &scopes, node) {
         Ok(blocks) => blocks,
         Err(fault) => {

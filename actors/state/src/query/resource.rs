@@ -78,7 +78,7 @@ impl State {
     /// Returns the deployments with a retained revision that uses the image.
     pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
         let users =
-            self.revisions.values().filter(|it| it.images.values().any(|pin| pin.digest == digest));
+            self.revisions.values().filter(|it| it.images.values().flat_map(|pin| pin.digests()).any(|it| it == digest));
         users.map(|it| &it.spec.name).collect()
     }
 

@@ -85,7 +85,7 @@ pub enum Desired {
 }
 
 /// An image reference and the digest that it was resolved to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImagePin {
     /// As the user wrote it.
     pub reference: String,
@@ -93,9 +93,28 @@ pub struct ImagePin {
     pub digest: String,
     /// True if `digest` is an engine image id rather than a registry digest.
     pub local: bool,
+/// Image ids of the same build for other architectures, by architecture.
+#[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+pub variants: BTreeMap<String, String>,
 }
 
 impl ImagePin {
+/// Pins an image by its digest in a registry.
+pub fn registry(reference: impl Into<String>, digest: impl Into<String>) -> ImagePin {
+    ImagePin { reference: reference.into(), digest: digest.into(), ..ImagePin::default() }
+}
+
+/// Returns the pin that a node of this architecture runs.
+pub fn for_arch(&self, arch: &str) -> ImagePin {
+    let digest = self.variants.get(arch).unwrap_or(&self.digest);
+    ImagePin { local: self.local, ..ImagePin::registry(&self.reference, digest) }
+}
+
+/// Returns the digest, and then those of the variants.
+pub fn digests(&self) -> impl Iterator<Item = &String> {
+    std::iter::once(&self.digest).chain(self.variants.values())
+}
+
     /// Returns `name@digest`, or the image id for a local image.
     pub fn exact_name(&self) -> String {
         if self.local {

@@ -107,9 +107,7 @@ impl PortSpec {
     pub const HTTPS: u16 = 443;
     /// The DNS responder listens on this port on each bridge's gateway.
     pub const DNS: u16 = 53;
-    /// The IPv4 option bytes that precede a client's address (ADR 0031): two padding bytes, the
-    /// option type and its length.
-    pub const CLIENT_OPTION: [u8; 4] = [1, 1, 30, 6];
+    
 
     /// Returns true for TCP ports 80 and 443. They have no socket of their own: the ingress
     /// forwards the traffic that matches no route.
