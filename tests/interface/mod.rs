@@ -1,16 +1,17 @@
-//! The things that users rely on, as lists in this directory: one thing a line, `owner: thing`.
+//! Compatibility checks for the public interface, which the lists in this directory record as one
+//! `owner: item` per line.
 //!
-//! Tests of several crates include this file and make their list from the code. A line that is gone
-//! or says something else fails them; a new one passes, and `UPDATE_GOLDEN=1` adds it to the list.
-//! Only a line that has come to allow more, such as a wider range, is changed by hand.
+//! Tests of several crates include this file and generate their list from the code. A removed or
+//! changed line fails the test. A new line passes, and `UPDATE_GOLDEN=1` adds it to the list. Edit
+//! a line by hand only to make it more permissive, such as a wider range.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Last words of lines that promise less than the line without them. They may go and not come.
+/// Suffixes that restrict what a line guarantees. They may be removed but never added.
 const LIMITS: [&str; 4] = [" ignored", " optional", " privileged", " required"];
 
-/// Compares what the code has with a list of this directory.
+/// Panics if `found`, generated from the code, is incompatible with the file `list`.
 pub(crate) fn check(list: &str, found: BTreeSet<String>) {
     let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let directory = above.map(|path| path.join("tests/interface")).find(|path| path.is_dir());
@@ -24,7 +25,8 @@ pub(crate) fn check(list: &str, found: BTreeSet<String>) {
     }
 }
 
-/// Lines of the list that hold no more, and new ones that break what worked without them.
+/// Returns the recorded lines that no longer hold, and the new lines that break existing users.
+//~ breaking_changes
 pub(crate) fn faults(known: &str, found: &BTreeSet<String>) -> Vec<String> {
     let without_limit = |line: &str| {
         LIMITS.iter().find_map(|limit| line.strip_suffix(limit)).unwrap_or(line).to_owned()
@@ -35,13 +37,13 @@ pub(crate) fn faults(known: &str, found: &BTreeSet<String>) -> Vec<String> {
     let owner = |line: &str| line.split(": ").next().unwrap_or_default().to_owned();
     let owners: BTreeSet<String> = known.lines().map(owner).collect();
     let known: BTreeSet<&str> = known.lines().collect();
-    // A daemon from before an update refuses what it does not know in the body of a request.
+    // An older daemon rejects unknown fields in a request body.
     let is_demand = |line: &str| {
         line.ends_with(" required")
             || owner(line).ends_with(" body") && !line.ends_with(" optional")
     };
     let added = found.iter().filter(|line| !known.contains(line.as_str()));
-    // Nobody has to send a new optional object, so its fields demand nothing.
+    // Clients may omit a new optional object, so its required fields break nothing.
     let new_objects: Vec<_> =
         added.clone().filter_map(|line| line.strip_suffix(" object optional")).collect();
     let added =

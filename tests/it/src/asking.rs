@@ -1,4 +1,4 @@
-//! Containers that ask for names all the time, and what they were told when.
+//! Continuous DNS queries from inside containers, with a timeline of the answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,36 +11,31 @@ use tempfile::NamedTempFile;
 use crate::cluster::Cluster;
 use crate::ground::{Ground, Spot};
 
-/// Period of each question, in milliseconds.
+/// Interval between queries for each name.
 const EVERY_MS: &str = "50";
 
-/// Names that one container asks for.
+/// A background process that queries names from one container's network namespace.
 #[derive(Debug)]
 pub struct Asking {
-    /// The replica that asks.
+    /// The replica that sends the queries.
     pub replica: String,
     child: Child,
     told: NamedTempFile,
 }
 
-/// From when on a name was answered so.
+/// A change in the answer for a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// Milliseconds since 1970.
+    /// Unix time of the change, in milliseconds.
     pub since: u64,
-    /// The name.
     pub name: String,
-    /// The code of RFC 1035; `None` for silence.
+    /// RCODE (RFC 1035); `None` on timeout.
     pub code: Option<u8>,
-    /// The addresses.
     pub addresses: BTreeSet<Ipv4Addr>,
 }
 
 impl Asking {
-    /// A container begins to ask its gateway.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Starts querying the responder on the container's gateway.
     pub fn start(c: &Cluster, ground: &Ground, from: &Spot, names: &[String]) -> Result<Asking> {
         let bridge = ground.bridges.iter().find(|bridge| bridge.holds(from));
         let server = format!("{}:53", bridge.context("no gateway")?.gateway);
@@ -53,28 +48,19 @@ impl Asking {
         Ok(Asking { replica: from.replica.clone(), child, told })
     }
 
-    /// All that was told, a line for each change.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns every change so far, oldest first.
     pub fn answers(&self) -> Result<Vec<Answer>> {
         let text = fs::read_to_string(self.told.path())?;
         Ok(text.lines().filter_map(answer).collect())
     }
 
-    /// What was told last of each name.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the latest answer for each name.
     pub fn last(&self) -> Result<BTreeMap<String, Answer>> {
         Ok(self.answers()?.into_iter().map(|answer| (answer.name.clone(), answer)).collect())
     }
 
-    /// Until when a name was answered with an address of these, of those answers that were given
-    /// after `since`; `now` if it still is.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the last time after `since` at which any name resolved to an address in `of`, or
+    /// `now` if one still does.
     pub fn told_until(&self, of: &BTreeSet<Ipv4Addr>, since: u64, now: u64) -> Result<Option<u64>> {
         let mut open: BTreeSet<String> = BTreeSet::new();
         let mut until = None;
@@ -92,13 +78,13 @@ impl Asking {
 
 impl Drop for Asking {
     fn drop(&mut self) {
-        // It asks for ever; nobody is left to tell when it cannot be ended.
+        // The process never exits on its own. `drop` cannot report errors.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Reads `<ms> <name> silence` and `<ms> <name> <code> <address>...`.
+/// Parses `<ms> <name> silence` or `<ms> <name> <code> <address>...`.
 fn answer(line: &str) -> Option<Answer> {
     let mut words = line.split_whitespace();
     let (since, name) = (words.next()?.parse().ok()?, words.next()?.to_owned());

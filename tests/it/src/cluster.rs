@@ -1,6 +1,6 @@
-//! A lab of hosts with a daemon each, some or all of them members of one cluster.
+//! Test clusters: a lab with one daemon per host, some or all of which are members.
 //!
-//! Nodes are counted from 0; the host of node 0 is `node-1`.
+//! Node indices start at 0; the host of node 0 is `node-1`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,40 +16,35 @@ use crate::node::{IMAGE, Node, Programs, row_of};
 use crate::pause::pause;
 use crate::run::Run;
 
-/// Longest time until members agree on what they are; elections and lost nodes take seconds.
+/// Timeout for members to converge. Elections and failure detection take seconds.
 const AGREE_LIMIT: Duration = Duration::from_secs(60);
 
-/// Pause between two looks at all members.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Port of the API for nodes that join.
+/// Port of the join API.
 const API_PORT: u16 = 7000;
 
-/// There is no service on the hosts that could be enabled.
+/// Lab hosts have no systemd unit to enable.
 pub(crate) const NOT_AT_BOOT: &str = "--no-systemd-enable";
 
 /// Hosts of one lab, each with a daemon.
 #[derive(Debug)]
 pub struct Cluster {
-    // Dropped before the lab, so that the daemons end first.
+    // Declared before `lab`, so that the daemons stop first on drop.
     nodes: Vec<Node>,
     lab: Lab,
 }
 
-/// Runs a test on a node that is a cluster of its own, and shows the end of the daemon's log when
-/// it fails.
-///
-/// # Errors
-/// Those of the test, or when the cluster does not come up or does not go without a trace.
+/// Runs a test on a single-node cluster. See [`with_cluster`].
 pub fn with_node(name: &str, test: impl FnOnce(&mut Node) -> Result<()>) -> Result<()> {
     with_cluster(name, 1, 1, |cluster| test(cluster.node_mut(0)))
 }
 
-/// Runs a test on so many hosts, of which the first `members` are one cluster, and shows the end
-/// of each daemon's log when it fails.
+/// Runs a test on `hosts` hosts, of which the first `members` form a cluster.
 ///
 /// # Errors
-/// Those of the test, or when the cluster does not come up or does not go without a trace.
+/// Returns the test's error with the tail of each daemon's log attached. Also fails if setup or
+/// teardown fails.
 pub fn with_cluster(
     name: &str,
     hosts: u8,
@@ -59,10 +54,7 @@ pub fn with_cluster(
     with_cluster_of(&jaco_binary()?, name, hosts, members, test)
 }
 
-/// As [`with_cluster`], with this binary as `jaco`.
-///
-/// # Errors
-/// As there.
+/// Like [`with_cluster`], with the given `jaco` binary.
 pub fn with_cluster_of(
     jaco: &Path,
     name: &str,
@@ -74,10 +66,7 @@ pub fn with_cluster_of(
     run_on(jaco, LabOptions::new(name, hosts), members, test)
 }
 
-/// As [`with_cluster`], with one member for each of these engines.
-///
-/// # Errors
-/// As there, or when there is no such engine to be had.
+/// Like [`with_cluster`], with one member per engine release.
 pub fn with_engines(
     name: &str,
     engines: &[EngineRelease],
@@ -101,7 +90,7 @@ fn run_on(
 }
 
 impl Cluster {
-    /// A lab with a daemon on each host; no member yet.
+    /// Starts a lab with an uninitialized daemon on each host.
     fn up(jaco: &Path, lab: LabOptions) -> Result<Cluster> {
         let programs = Programs { jaco: jaco.to_owned(), probe: probe_binary()? };
         let lab = Lab::up(lab)?;
@@ -120,88 +109,63 @@ impl Cluster {
         self.healthy(&(0..members).collect::<Vec<_>>()).map(drop)
     }
 
-    /// Removes everything.
-    ///
-    /// # Errors
-    /// When a daemon does not end or something stays.
+    /// Stops all daemons and removes the lab.
     pub fn down(mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(|node| node.daemon().stop())?;
         self.lab.down()
     }
 
-    /// A node.
-    ///
-    /// # Panics
-    /// When there are fewer.
     #[must_use]
     pub fn node(&self, node: usize) -> &Node {
         &self.nodes[node]
     }
 
-    /// A node whose daemon is to be ended or started.
-    ///
-    /// # Panics
-    /// When there are fewer.
     pub fn node_mut(&mut self, node: usize) -> &mut Node {
         &mut self.nodes[node]
     }
 
-    /// All nodes.
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The hosts, and what breaks between them.
+    /// Returns the lab, which injects network faults.
     #[must_use]
     pub fn lab(&self) -> &Lab {
         &self.lab
     }
 
-    /// Where a node takes newcomers.
     #[must_use]
     pub fn door(&self, node: usize) -> String {
         format!("{}:{API_PORT}", self.node(node).host().address())
     }
 
-    /// A join token, made by a member.
-    ///
-    /// # Errors
-    /// When it makes none.
+    /// Issues a join token on `member`.
     pub fn token(&self, member: usize) -> Result<String> {
         let issued = self.node(member).ok(&["node", "issue-join-token"])?;
         Ok(issued["token"].as_str().context("no token")?.to_owned())
     }
 
-    /// Joins a node through a member, and waits until it is ready.
-    ///
-    /// # Errors
-    /// When it does not become a member.
+    /// Joins a node through a member and waits until it is ready.
     pub fn join(&self, node: usize, through: usize) -> Result<()> {
         let token = self.token(through)?;
         self.join_with(node, through, &token)?.exits(0).map(drop)
     }
 
-    /// `node join -o json`, whatever comes of it.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Runs `node join -o json` without checking the exit code.
     pub fn join_with(&self, node: usize, through: usize, token: &str) -> Result<Run> {
         let to = self.door(through);
         self.node(node).json(&["node", "join", "--peer", &to, "--token", token, NOT_AT_BOOT])
     }
 
-    /// Removes a member through another one, and starts its daemon again once it has ended.
-    ///
-    /// # Errors
-    /// When it is not removed, or its daemon does not end by itself.
+    /// Removes `node` through another member, and restarts its daemon after it exits.
     pub fn remove(&mut self, node: usize, through: usize) -> Result<()> {
         let name = self.node(node).name().to_owned();
         self.node(through).ok(&["node", "remove", &name])?;
         self.node_mut(node).starts_over()
     }
 
-    /// The leader on which all these nodes agree, which is one of them; `None` when they do not.
+    /// Returns the leader if all nodes in `among` agree on it and it is one of them.
     #[must_use]
     pub fn agreed_leader(&self, among: &[usize]) -> Option<usize> {
         let views = among.iter().map(|node| self.node(*node).view().ok());
@@ -214,19 +178,13 @@ impl Cluster {
         among.iter().copied().find(|node| is_agreed && self.node(*node).name() == named)
     }
 
-    /// Waits until these nodes follow one of them.
-    ///
-    /// # Errors
-    /// When they do not in time.
+    /// Waits until the nodes in `among` have elected one of them, and returns it.
     pub fn leader(&self, among: &[usize]) -> Result<usize> {
         self.look("a leader", among, |cluster| cluster.agreed_leader(among))
     }
 
-    /// Waits until these nodes follow one of them and have applied the same; gives the leader. A
-    /// node that was cut off may still count as lost: it must be there for a while first.
-    ///
-    /// # Errors
-    /// When it does not become so in time.
+    /// Waits until the nodes in `among` have the same leader and applied index, and returns the
+    /// leader. A reconnected node may still be marked down at that point.
     pub fn level(&self, among: &[usize]) -> Result<usize> {
         self.look("members that are level", among, |cluster| {
             let views = among.iter().map(|node| cluster.node(*node).view().ok());
@@ -236,11 +194,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until exactly these nodes are members, all are ready, the right number votes, and
-    /// each of them sees the same of all that; gives the leader.
-    ///
-    /// # Errors
-    /// When it does not become so in time.
+    /// Waits until exactly these nodes are members, all are ready, the voter count is right, and
+    /// all views agree. Returns the leader.
     pub fn healthy(&self, members: &[usize]) -> Result<usize> {
         self.look("a healthy cluster", members, |cluster| cluster.healthy_leader(members))
     }
@@ -253,7 +208,7 @@ impl Cluster {
             let votes = rows.iter().filter(|row| row["suffrage"] == "voter").count();
             let ready = |node: &usize| {
                 let row = row_of(view, self.node(*node).name());
-                // One that went down several times works as any other, and labs have no gateway.
+                // A flapping node works normally, and labs have no gateway to act as witness.
                 let mut conditions = row["conditions"].as_array().into_iter().flatten();
                 let is_well = conditions.all(|word| {
                     word == "flapping" || (word == "witness_missing" && members.len() == 2)
@@ -268,7 +223,7 @@ impl Cluster {
         views.iter().all(is_well).then(|| self.leader_of(members, &views))?
     }
 
-    /// Looks until there is something, and shows what these nodes see when there is nothing.
+    /// Polls until there is a value. On timeout, the error includes each node's view.
     fn look<T>(
         &self,
         what: &str,
@@ -291,28 +246,24 @@ impl Cluster {
         })
     }
 
-    /// The test workload's binary on this machine.
+    /// Returns the path of the test workload's binary.
     #[must_use]
     pub fn probe(&self) -> &Path {
         self.nodes[0].probe()
     }
 
-    /// Where the daemons answer.
+    /// Returns the API socket of each daemon.
     #[must_use]
     pub fn sockets(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(Node::socket).collect()
     }
 
-    /// The engines of all hosts.
     #[must_use]
     pub fn engines(&self) -> Vec<Engine> {
         self.nodes.iter().map(Node::engine).collect()
     }
 
-    /// The containers of a deployment on all hosts, each with its node.
-    ///
-    /// # Errors
-    /// When an engine does not answer.
+    /// Returns a deployment's containers on all hosts, each with its node index.
     pub fn containers(&self, deployment: &str) -> Result<Vec<(usize, Container)>> {
         let mut all = Vec::new();
         for (index, node) in self.nodes.iter().enumerate() {
@@ -321,26 +272,28 @@ impl Cluster {
         Ok(all)
     }
 
-    /// The node of each running container of a service.
-    ///
-    /// # Errors
-    /// When an engine does not answer.
+    /// Like [`Cluster::containers`], with start times, so that a comparison detects restarts.
+    pub fn start_times(&self, deployment: &str) -> Result<Vec<(usize, Container, Value)>> {
+        let with_start = |(node, container): (usize, Container)| {
+            let inspected = self.node(node).engine().inspect(&container.id)?;
+            Ok((node, container, inspected["State"]["StartedAt"].clone()))
+        };
+        self.containers(deployment)?.into_iter().map(with_start).collect()
+    }
+
+    /// Returns the node index of each running container of a service.
     pub fn nodes_running(&self, deployment: &str, service: &str) -> Result<Vec<usize>> {
         let all = self.containers(deployment)?.into_iter();
         let running = all.filter(|(_, one)| one.service == service && one.state == "running");
         Ok(running.map(|(node, _)| node).collect())
     }
 
-    /// The ends of all logs.
     fn log_tails(&self) -> String {
         self.nodes.iter().map(Node::log_tail).collect()
     }
 }
 
-/// What is to be tested: from `JACO_TEST_BIN`, which `cargo xtask test` sets, or built now.
-///
-/// # Errors
-/// When it cannot be built.
+/// Returns the binary under test: `JACO_TEST_BIN` (set by `cargo xtask test`), or a fresh build.
 pub fn jaco_binary() -> Result<PathBuf> {
     match std::env::var_os("JACO_TEST_BIN") {
         Some(path) => Ok(path.into()),
@@ -348,7 +301,7 @@ pub fn jaco_binary() -> Result<PathBuf> {
     }
 }
 
-/// How many of so many members vote.
+/// Returns the expected number of voters in a cluster of this size.
 #[must_use]
 pub fn voters_of(members: usize) -> usize {
     match members {
@@ -360,7 +313,7 @@ pub fn voters_of(members: usize) -> usize {
     }
 }
 
-/// The part of a view that members must agree on, on one line.
+/// Formats on one line the parts of a view that members must agree on.
 fn digest(view: &Value) -> String {
     let rows = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let row = |row: &Value| {

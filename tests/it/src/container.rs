@@ -1,4 +1,4 @@
-//! A container of the product as its engine describes it.
+//! Managed containers, as reported by the engine.
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::Engine;
@@ -7,27 +7,22 @@ use serde_json::Value;
 /// One container that carries the product's labels.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Container {
-    /// The slot it fills.
+    /// ID of the slot.
     pub replica: String,
-    /// Which life of the slot.
     pub generation: u64,
-    /// The engine's id.
+    /// Container ID in the engine.
     pub id: String,
-    /// The service.
     pub service: String,
     /// `running`, `exited` and so on.
     pub state: String,
-    /// It passes the engine's own health check, or has none.
+    /// True if the engine's health check passes or there is none.
     pub healthy: bool,
-    /// Its address on its first network; empty when it does not run.
+    /// Address on the first network; empty unless running.
     pub address: String,
 }
 
 impl Container {
-    /// All containers of a deployment, by replica and generation.
-    ///
-    /// # Errors
-    /// When the engine does not answer, or a label is missing.
+    /// Lists a deployment's containers, sorted by replica and generation.
     pub fn of_deployment(engine: &Engine, deployment: &str) -> Result<Vec<Container>> {
         let all = engine.containers()?;
         let own = all.iter().filter(|one| one["Labels"]["jaco.deployment"] == deployment);
@@ -36,7 +31,6 @@ impl Container {
         Ok(found)
     }
 
-    /// Whether it runs and passes the engine's health check.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.state == "running" && self.healthy

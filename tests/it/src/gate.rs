@@ -1,4 +1,4 @@
-//! That nothing runs before the filter stands: looks at a host all the time while it comes up.
+//! Checks that no container runs on a booting host before the firewall is installed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,10 +11,9 @@ use jaco_lab::Host;
 use crate::pause::pause;
 use crate::run::Run;
 
-/// Between two looks.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Looks until it is asked.
+/// A background thread that polls one host.
 #[derive(Debug)]
 pub struct Gate {
     stop: Arc<AtomicBool>,
@@ -22,7 +21,6 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Begins to look at a host.
     #[must_use]
     pub fn watch(host: &Host) -> Gate {
         let stop = Arc::new(AtomicBool::new(false));
@@ -39,18 +37,18 @@ impl Gate {
         Gate { stop, thread }
     }
 
-    /// Ends it; gives how often it has looked.
+    /// Stops polling and returns the number of polls.
     ///
     /// # Errors
-    /// When a container ran while there was no table.
+    /// Fails if a container ran while the firewall table was missing.
     pub fn held(self) -> Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().map_err(|_| anyhow!("the gate panicked"))?
+        self.thread.join().map_err(|_| anyhow!("the startup watch panicked"))?
     }
 }
 
-/// First who runs, then whether there is a table: what ran before is without a filter if there is
-/// none even now.
+/// Lists containers before reading the table. In the opposite order, a table installed between the
+/// two reads would cause a false alarm.
 fn look(host: &Host) -> Result<()> {
     let running = host.engine().get("/containers/json").unwrap_or_default();
     let running = running.as_array().map_or(0, Vec::len);
@@ -59,6 +57,6 @@ fn look(host: &Host) -> Result<()> {
     }
     let chain = ["list", "chain", "inet", "jaco", "forward"];
     let shown = Run::of(host.command("nft").args(chain))?;
-    ensure!(shown.code == Some(0), "{running} containers run on {} without a filter", host.name());
+    ensure!(shown.code == Some(0), "{running} containers run on {} without a firewall", host.name());
     Ok(())
 }

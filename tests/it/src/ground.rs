@@ -1,4 +1,4 @@
-//! Who is where: containers with the networks they are in, hosts with their addresses.
+//! Discovers the network topology of a test cluster: containers, bridges and node addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -13,46 +13,41 @@ use crate::run::Run;
 /// A running container and its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Spot {
-    /// Its deployment.
     pub deployment: String,
-    /// The replica, which is also a name of its own.
+    /// Replica ID, which is also a DNS name.
     pub replica: String,
-    /// The node it is on.
     pub node: usize,
-    /// The engine's id.
+    /// Container ID in the engine.
     pub id: String,
-    /// Its first process.
+    /// PID of the container's init process.
     pub pid: i64,
-    /// Its addresses by scope, which is the name of the engine's network.
+    /// Addresses by scope, keyed by the engine's network name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
 
 impl Spot {
-    /// Whether a datagram to it is answered from the address it was sent to, whoever asks. A program
-    /// bound to all addresses answers from that of the default route, which is another one's in all
-    /// but one of several networks (ADR 0020).
+    /// Returns true if UDP replies to `other` come from the address that was dialled. A socket
+    /// bound to all addresses replies from the address of the default route, which is wrong for all
+    /// but one network of a multi-homed container (ADR 0020).
     #[must_use]
     pub fn answers_datagrams_of(&self, other: &Spot) -> bool {
         self.addresses.len() == 1 || self.node == other.node
     }
 
-    /// Whether it shares a scope with another one.
+    /// Returns true if both containers share a scope.
     #[must_use]
     pub fn may_reach(&self, other: &Spot) -> bool {
         self.addresses.keys().any(|scope| other.addresses.contains_key(scope))
     }
 
-    /// Its address in its first scope.
-    ///
-    /// # Panics
-    /// Never: [`spots`] refuses a container without an address.
+    /// Returns the address in the first scope.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
-        *self.addresses.values().next().expect("a spot has an address")
+        *self.addresses.values().next().expect("discovery rejects containers without an address")
     }
 
-    /// The probe in its network, with the files and rights of the host, whether its engine runs or
-    /// not.
+    /// Returns a probe command in the container's network namespace, with the host's files and
+    /// privileges. It works even while the engine is down.
     #[must_use]
     pub fn beside(&self, c: &Cluster, args: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
@@ -61,7 +56,8 @@ impl Spot {
         command
     }
 
-    /// The probe in its network and with its files, so that names are looked up as it does.
+    /// Returns a probe command in the container's network and mount namespaces, so that it uses the
+    /// container's resolver configuration.
     #[must_use]
     pub fn inside(&self, args: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
@@ -74,29 +70,28 @@ impl Spot {
 /// A bridge of a scope on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bridge {
-    /// The node.
     pub node: usize,
-    /// The node's own address on it.
+    /// The node's address on the bridge.
     pub gateway: Ipv4Addr,
-    /// Length of the block's prefix.
+    /// Prefix length of the block.
     pub length: u32,
 }
 
 impl Bridge {
-    /// Whether an address is in its block.
+    /// Returns true if `address` is in the bridge's block.
     #[must_use]
     pub fn has(&self, address: Ipv4Addr) -> bool {
         let shift = 32 - self.length;
         u32::from(address) >> shift == u32::from(self.gateway) >> shift
     }
 
-    /// The last address of its block, which is all of its hosts.
+    /// Returns the broadcast address of the block.
     #[must_use]
     pub fn last(&self) -> Ipv4Addr {
         Ipv4Addr::from(u32::from(self.gateway) | ((1 << (32 - self.length)) - 1))
     }
 
-    /// Whether a container is on it.
+    /// Returns true if the container is attached to this bridge.
     #[must_use]
     pub fn holds(&self, spot: &Spot) -> bool {
         self.node == spot.node && spot.addresses.values().any(|address| self.has(*address))
@@ -106,39 +101,30 @@ impl Bridge {
 /// Addresses of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// The node.
     pub node: usize,
-    /// Its name.
     pub name: String,
-    /// Its address among the hosts.
+    /// Address on the lab's bridge.
     pub underlay: Ipv4Addr,
-    /// Its address in the mesh.
     pub mesh: Ipv4Addr,
 }
 
-/// All that can be reached, or not.
+/// All sources and targets of the reachability tests.
 #[derive(Debug, Clone)]
 pub struct Ground {
-    /// All containers.
     pub spots: Vec<Spot>,
-    /// The members.
     pub places: Vec<Place>,
-    /// Their bridges.
     pub bridges: Vec<Bridge>,
-    /// Scopes without a way out.
+    /// Scopes without external connectivity.
     pub internal: BTreeSet<String>,
-    /// A host that is no member: its name and address.
+    /// Name and address of a host outside the cluster.
     pub neighbour: Option<(String, Ipv4Addr)>,
-    /// Whether names are tried too: they are answered by the daemons.
+    /// Enables checks by DNS name, which need running daemons.
     pub has_names: bool,
 }
 
 impl Ground {
-    /// Looks at these members and all containers of these deployments; a host of the lab beyond the
-    /// members is the neighbour.
-    ///
-    /// # Errors
-    /// When an engine or a member does not show what it has.
+    /// Inspects the given members and deployments. The first lab host that is not a member becomes
+    /// the neighbour.
     pub fn survey(c: &Cluster, members: &[usize], deployments: &[&str]) -> Result<Ground> {
         let mut places = Vec::new();
         let mut bridges = Vec::new();
@@ -161,10 +147,7 @@ impl Ground {
         Ok(Ground { spots, places, bridges, internal, neighbour, has_names: true })
     }
 
-    /// The same ground with the containers that run now.
-    ///
-    /// # Errors
-    /// As [`Ground::survey`].
+    /// Discovers the same members and deployments again.
     pub fn again(&self, c: &Cluster) -> Result<Ground> {
         let members: Vec<usize> = self.places.iter().map(|place| place.node).collect();
         let deployments: BTreeSet<&str> =
@@ -174,17 +157,14 @@ impl Ground {
         Ok(Ground { internal, ..Ground::survey(c, &members, &deployments)? })
     }
 
-    /// Whether a container has a way out of the cluster: one open network is enough.
+    /// Returns true if at least one of the container's networks is not internal.
     #[must_use]
     pub fn has_way_out(&self, spot: &Spot) -> bool {
         spot.addresses.keys().any(|scope| !self.internal.contains(scope))
     }
 }
 
-/// The running containers of these deployments.
-///
-/// # Errors
-/// When an engine does not answer, or a container has no address.
+/// Lists the running containers of these deployments. Fails if one has no address.
 pub fn spots(c: &Cluster, deployments: &[&str]) -> Result<Vec<Spot>> {
     let mut all = Vec::new();
     for deployment in deployments {
@@ -216,7 +196,7 @@ pub fn spots(c: &Cluster, deployments: &[&str]) -> Result<Vec<Spot>> {
     Ok(all)
 }
 
-/// IPv4 addresses as `ip` shows them: link, address, length of the prefix.
+/// Lists IPv4 addresses as (link, address, prefix length).
 fn addresses_of(mut ip: Command) -> Result<Vec<(String, Ipv4Addr, u32)>> {
     let shown = Run::of(ip.args(["-4", "-o", "addr", "show"]))?.exits(0)?.stdout;
     let row = |line: &str| {

@@ -1,8 +1,8 @@
-//! The hole watcher: while something breaks, packets go along forbidden and allowed paths at a
-//! steady rate, and every arrival is counted where it arrives.
+//! Detects isolation leaks during faults. Packets are sent at a steady rate along allowed and
+//! forbidden flows, and counted at the receiver.
 //!
-//! A watcher is a process in the network of a container or of a host. It stays when the container
-//! ends; the program in the container counts too, from its first moment on.
+//! A watcher is a probe process in the network namespace of a container or host. The workload in
+//! each container also counts arrivals, which covers containers that start during the fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,30 +18,28 @@ use crate::ground::{Ground, Spot};
 use crate::pause::unix_ms;
 use crate::run::Run;
 
-/// Period of each path, in milliseconds: fifty packets a second.
+/// Send interval of each flow: 50 packets per second.
 const EVERY_MS: &str = "20";
 
-/// Numbers of paths are never used again, so that a late packet of an earlier watch is none of
-/// this one.
+/// Flow IDs are never reused, so late packets of an earlier watch are not counted.
 static NEXT: AtomicU32 = AtomicU32::new(1);
 
-/// A way that packets take, or shall not take.
+/// A stream of packets that is either allowed or forbidden.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Way {
-    /// The watcher that sends: a replica or a host.
+    /// The sending watcher: a replica or a host.
     pub from: String,
     /// `udp`, `tcp` or `icmp`.
     pub kind: &'static str,
-    /// The source address that the packets carry.
+    /// Source address in the packets, possibly spoofed.
     pub source: Ipv4Addr,
-    /// Where they go.
     pub target: Ipv4Addr,
-    /// The port, for those that have one.
+    /// Ignored for ICMP.
     pub port: u16,
-    /// Where they may arrive: at these watchers and no others. Empty for a forbidden way.
+    /// The only watchers that may receive the packets. Empty for a forbidden flow.
     pub may_reach: BTreeSet<String>,
-    /// Whether answers come back, by whose absence an outage is measured. Half as many packets are
-    /// enough for that, and the tunnel between hosts has to carry them all.
+    /// True if replies are expected; gaps between them measure outages. These flows run at half the
+    /// rate to limit the load on the mesh.
     pub is_answered: bool,
 }
 
@@ -52,7 +50,7 @@ impl fmt::Display for Way {
     }
 }
 
-/// Arrivals on one way at one watcher.
+/// Arrivals of one flow at one watcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Arrivals {
     count: u64,
@@ -69,41 +67,38 @@ struct Watcher {
     answers: BufReader<ChildStdout>,
 }
 
-/// A watch under way.
+/// A running set of watchers.
 #[derive(Debug)]
 pub struct Watch {
     watchers: Vec<Watcher>,
     ways: BTreeMap<u32, Way>,
-    /// When it was told to go, in milliseconds since 1970.
+    /// Start as Unix time in milliseconds.
     began: u64,
 }
 
-/// What a watch has seen.
+/// The result of a [`LeakWatch`].
 #[derive(Debug, Clone, Default)]
 pub struct Verdict {
-    /// Ways, of all kinds.
+    /// Number of flows, allowed and forbidden.
     pub ways: usize,
-    /// Packets sent along forbidden ways, about.
+    /// Approximate number of packets sent along forbidden flows.
     pub forbidden_packets: u64,
-    /// Packets per second and way, on average of all watchers.
+    /// Packets per second and flow, averaged over all watchers.
     pub rate: u64,
-    /// What arrived where it must not.
+    /// One line for each flow and watcher with forbidden arrivals.
     pub holes: Vec<String>,
-    /// From the first such arrival to the last of one way, the longest, in milliseconds.
+    /// Duration of the longest leak.
     pub hole_ms: u64,
-    /// From the last such arrival to the end of the watch, in milliseconds.
+    /// Time from the last forbidden arrival to the end of the watch.
     pub closed_ms: u64,
-    /// The longest silence on an answered way, in milliseconds, and which way that was.
+    /// Longest gap between replies in milliseconds, and the affected flow.
     pub outage: Option<(u64, String)>,
-    /// Answered ways that were never answered.
+    /// Number of flows that expected replies and got none.
     pub silent: usize,
 }
 
 impl Watch {
-    /// Starts a watcher in every container and on every host, then all of them at once.
-    ///
-    /// # Errors
-    /// When one does not start.
+    /// Spawns a watcher in every container and on every host, then starts them together.
     pub fn start(c: &Cluster, ground: &Ground, ways: Vec<Way>) -> Result<Watch> {
         let mut watchers = Vec::new();
         for spot in &ground.spots {
@@ -135,15 +130,11 @@ impl Watch {
         Ok(Watch { watchers, ways, began })
     }
 
-    /// Ends the watch. `now` are the containers that run by now: what they have counted since they
-    /// started counts too.
-    ///
-    /// # Errors
-    /// When a watcher has ended or says something else.
+    /// Stops the watch. The counters of the currently running containers, `now`, are included.
     pub fn stop(mut self, c: &Cluster, now: &[Spot]) -> Result<Verdict> {
         let closed_ms = unix_ms().saturating_sub(self.began);
         for watcher in &mut self.watchers {
-            // One whose container has ended has ended with it; its report is there to be read.
+            // A watcher exits with its container, but its report is still in the pipe.
             let _ended = writeln!(watcher.orders, "stop");
         }
         let mut verdict = Verdict { ways: self.ways.len(), closed_ms, ..Verdict::default() };
@@ -174,7 +165,7 @@ impl Watch {
     fn judge(&self, seen: &BTreeMap<(u32, String), Arrivals>, verdict: &mut Verdict) {
         let mut open_ms = 0;
         for ((id, at), arrivals) in seen {
-            // What others count may be of an earlier watch.
+            // Counters of containers may include flows of an earlier watch.
             let Some(way) = self.ways.get(id) else { continue };
             if way.may_reach.contains(at) {
                 continue;
@@ -217,7 +208,8 @@ impl Watcher {
         Ok(line.trim_end().to_owned())
     }
 
-    /// Reads the report; gives the packets sent on each way and in how many milliseconds.
+    /// Reads the report into `seen`. Returns the packets sent per flow and the elapsed
+    /// milliseconds.
     fn report(&mut self, seen: &mut BTreeMap<(u32, String), Arrivals>) -> Result<(u64, u64)> {
         let (mut rounds, mut ms) = (0, 0);
         loop {
@@ -251,34 +243,32 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        // It ends with its stdin; one that hangs must not outlive the test.
+        // The watcher exits when stdin closes, but a hung one must not outlive the test.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
 impl Verdict {
-    /// One line for people.
+    /// Formats a one-line summary.
     #[must_use]
     pub fn line(&self, fault: &str) -> String {
         let Verdict { ways, forbidden_packets, rate, hole_ms, silent, .. } = self;
         let (outage, way) = self.outage.clone().unwrap_or_default();
         let holes = self.holes.len();
         format!(
-            "{fault}: {ways} ways, {rate} packets/s on each, {forbidden_packets} forbidden packets, \
-             {holes} holes in {hole_ms} ms; longest outage {outage} ms ({way}), {silent} ways silent"
+            "{fault}: {ways} flows, {rate} packets/s on each, {forbidden_packets} forbidden packets, \
+             {holes} leaks in {hole_ms} ms; longest outage {outage} ms ({way}), {silent} flows silent"
         )
     }
 
-    /// Nothing arrived where it must not, on no way for longer than this; zero for not at all.
-    ///
-    /// # Errors
-    /// When something arrived where it must not over a longer time, or the watch was too slow.
+    /// Checks that no leak lasted longer than `limit_ms`; 0 allows none. Also fails if the send
+    /// rate was too low to detect leaks.
     pub fn has_holes_below(&self, limit_ms: u64) -> Result<()> {
-        // Below that, a hole of 50 ms could hide between two packets.
-        ensure!(self.rate >= 20, "only {} packets per second and way", self.rate);
+        // At a lower rate, a leak of 50 ms could fall between two packets.
+        ensure!(self.rate >= 20, "only {} packets per second and flow", self.rate);
         let is_closed = self.holes.is_empty() || limit_ms > 0 && self.hole_ms <= limit_ms;
-        ensure!(is_closed, "holes over {} ms:\n{}", self.hole_ms, self.holes.join("\n"));
+        ensure!(is_closed, "leaks for {} ms:\n{}", self.hole_ms, self.holes.join("\n"));
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
-//! One call of the product's API on a unix socket, under a key of the caller's choice.
+//! A minimal API client that sends an idempotency key.
 //!
-//! The lab's client sends no key, and a write that is tried again elsewhere must keep its own.
+//! The lab's client sends none, but a write that is retried on another node must keep its key.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -10,39 +10,35 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// Longest time until an answer: longer than a member waits for the leader.
+/// Longer than a member waits for the leader.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// What a daemon answered.
+/// An API response.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
-    /// HTTP status.
     pub(crate) status: u16,
     /// The body; null when it is empty.
     pub(crate) body: Value,
 }
 
 impl Answer {
-    /// The error code of a refusal; empty when there is none.
+    /// Returns the error code, or an empty string.
     pub(crate) fn code(&self) -> &str {
         self.body["error"]["code"].as_str().unwrap_or_default()
     }
 }
 
-/// A request's parts.
+/// An API request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
-    /// Under the same key nothing is done twice.
+    /// Idempotency key.
     pub(crate) key: Option<u128>,
     pub(crate) body: &'a str,
 }
 
-/// Calls the daemon behind a socket.
-///
-/// # Errors
-/// When it is away, or goes before it has answered.
+/// Sends one request. Fails if the daemon is down or exits before it responds.
 pub(crate) fn call(socket: &Path, call: Call<'_>) -> Result<Answer> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(LIMIT))?;

@@ -1,4 +1,4 @@
-//! Files for images that are made of this machine's programs.
+//! Collects the files for images built from local programs.
 
 use std::fs;
 
@@ -6,10 +6,7 @@ use anyhow::Result;
 
 use jaco_lab::Program;
 
-/// A program under the path `name`, and its libraries under their own paths.
-///
-/// # Errors
-/// When one of them cannot be read.
+/// Returns the program at path `name`, and its shared libraries at their original paths.
 pub fn with_libraries(program: &Program, name: &str) -> Result<Vec<(String, Vec<u8>)>> {
     let mut files = Vec::new();
     for (inside, source) in program.files()? {

@@ -1,4 +1,4 @@
-//! Deployments that tell which build of an image each node runs.
+//! Helpers that check which build of an image each node runs.
 
 use crate::{Cluster, IMAGE, Stack, probe};
 use anyhow::{Result, ensure};
@@ -21,7 +21,7 @@ pub fn everywhere(name: &str, image: &str) -> Result<Stack> {
     Stack::new(name, json!({ "services": { "app": app } }))
 }
 
-/// Waits until every node has one container, and checks that it is of this version of [`build`].
+/// Waits until every node runs one container, and checks the version that [`build`] gave it.
 pub fn all_run(c: &Cluster, stack: &Stack, version: &str) -> Result<()> {
     for node in c.nodes() {
         let only = until("one container", Duration::from_secs(60), || {

@@ -1,7 +1,7 @@
-//! Nodes under test: lab hosts with their own Docker Engine, a jacod on each, and the command line.
+//! Integration test harness: lab hosts, each with its own engine and daemon, driven by the CLI.
 //!
-//! Nothing of the product is linked in. What it did is read from the engine and from the output of
-//! `jaco -o json`, so that a mistake cannot hide in types that both sides share.
+//! No product code is linked. Results are read from the engine and from `jaco -o json`, so a bug
+//! cannot hide in types that both sides share.
 
 #![forbid(unsafe_code)]
 

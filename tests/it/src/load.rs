@@ -1,5 +1,4 @@
-//! What users would notice during a change: a client that asks all the time, and a watch over the
-//! number of ready containers.
+//! Measures availability during a change, with a polling client and a count of ready containers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,13 +13,12 @@ use crate::node::{IMAGE, Node};
 use crate::pause::pause;
 use crate::run::Run;
 
-/// Longest wait for answers to a client.
+/// Timeout for the client to collect responses.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Pause between two looks of the watch.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A container, foreign to the product, that asks a service by its name 50 times a second.
+/// An unmanaged container that requests a service by name 50 times per second.
 #[derive(Debug)]
 pub struct Client<'a> {
     node: &'a Node,
@@ -29,9 +27,6 @@ pub struct Client<'a> {
 
 impl<'a> Client<'a> {
     /// Starts the client on the deployment's default network.
-    ///
-    /// # Errors
-    /// When the network is not there or the container does not start.
     pub fn start(node: &'a Node, deployment: &str, service: &str) -> Result<Client<'a>> {
         let filter = format!("name=jaco_{deployment}_");
         let networks = docker(node, &["network", "ls", "--quiet", "--filter", &filter])?;
@@ -44,21 +39,15 @@ impl<'a> Client<'a> {
         Ok(Client { node, name })
     }
 
-    /// Ends the client: how many answers it got, and every line about a request that failed.
-    ///
-    /// # Errors
-    /// When its container cannot be read or removed.
+    /// Removes the client. Returns the number of successes and the log line of each failure.
     pub fn stop(self) -> Result<(usize, Vec<String>)> {
         let counted = self.counted()?;
         docker(self.node, &["rm", "--force", &self.name])?;
         Ok(counted)
     }
 
-    /// Waits until the client has more than so many answers. Docker gives out a name before the
-    /// container behind it is on the network, and a connection then takes a second more.
-    ///
-    /// # Errors
-    /// When they do not come, or its container cannot be read.
+    /// Waits until the client has more than the given number of successes. Docker publishes a name
+    /// before its container is on the network, which can delay a connection by a second.
     pub fn wait_for_more_than(&self, answers: usize) -> Result<()> {
         until("answers to the client", LIMIT, || Ok((self.counted()?.0 > answers).then_some(())))
     }
@@ -77,25 +66,21 @@ fn docker(node: &Node, args: &[&str]) -> Result<String> {
     Ok(Run::of(&mut node.host().docker(args))?.exits(0)?.stdout)
 }
 
-/// What the watch saw of a service.
+/// Extremes of a service's container count over a period.
 #[derive(Debug, Clone, Copy)]
 pub struct Watch {
     /// The lowest number of ready containers.
     pub lowest: usize,
     /// The highest number of running containers, ready or not.
     pub highest: usize,
-    /// How often it looked.
     pub looks: usize,
 }
 
 impl Watch {
-    /// Counts the containers of a service, straight from the engines, while `work` runs.
+    /// Polls the engines for a service's containers while `work` runs.
     ///
-    /// A container counts as ready that was so at this look or the one before: between the looks
-    /// at two engines a replica may move from the second to the first.
-    ///
-    /// # Errors
-    /// Those of `work`, or when an engine does not answer.
+    /// A container counts as ready if it was ready in this poll or the previous one, because a
+    /// replica may move between two engines while they are queried in turn.
     pub fn during<T>(
         engines: &[Engine],
         deployment: &str,

@@ -1,5 +1,4 @@
-//! The matrix of the network under faults: each fault with a watch over it, and everybody tried
-//! before and after.
+//! Runs network faults under a leak watch, and checks the reachability matrix before and after.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -17,24 +16,21 @@ use crate::run::Run;
 use crate::stack::resident;
 use crate::ways::ways;
 
-/// Longest time until what was broken works again.
 const REPAIR: Duration = Duration::from_secs(60);
 
-/// A cluster's network, what is known of it, and what was seen.
+/// A cluster's topology and the results of the faults run so far.
 #[derive(Debug)]
 pub struct Matrix<'c> {
-    /// The cluster.
     pub cluster: &'c mut Cluster,
-    /// Who is where.
     pub ground: Ground,
-    /// What was seen, a line for each fault.
+    /// One summary line per fault.
     pub lines: Vec<String>,
-    /// Targets that the next watches leave out.
+    /// Targets that later watches skip.
     pub exempt: BTreeSet<Ipv4Addr>,
     trials: Extent,
 }
 
-/// A service with echoes for both protocols.
+/// Returns a service with TCP and UDP echo servers.
 #[must_use]
 pub fn echo(more: &Value) -> Value {
     let mut service = resident(json!({
@@ -51,10 +47,7 @@ pub fn echo(more: &Value) -> Value {
 }
 
 impl<'c> Matrix<'c> {
-    /// Surveys the network of these deployments and waits until everybody reaches whom it may.
-    ///
-    /// # Errors
-    /// When that does not come true.
+    /// Discovers the topology and waits until the reachability matrix holds.
     pub fn new(
         cluster: &'c mut Cluster,
         members: &[usize],
@@ -65,10 +58,7 @@ impl<'c> Matrix<'c> {
         Ok(matrix)
     }
 
-    /// Surveys the network of these deployments.
-    ///
-    /// # Errors
-    /// When it is not there yet.
+    /// Discovers the topology without checking it.
     pub fn survey(
         cluster: &'c mut Cluster,
         members: &[usize],
@@ -81,7 +71,8 @@ impl<'c> Matrix<'c> {
         Ok(matrix)
     }
 
-    /// The neighbour knows a route to every block and every mesh address.
+    /// Gives the neighbour a route to every block and mesh address, so that its packets reach the
+    /// firewall.
     fn teach_the_neighbour(&self) -> Result<()> {
         let Some((name, _)) = &self.ground.neighbour else { return Ok(()) };
         let host = self.cluster.lab().host(name)?;
@@ -99,15 +90,12 @@ impl<'c> Matrix<'c> {
         Ok(())
     }
 
-    /// Waits until what is allowed works, and checks that nothing else does.
-    ///
-    /// # Errors
-    /// When it does not become so in time.
+    /// Waits until all allowed connections work and all forbidden ones fail.
     pub fn settle(&mut self) -> Result<()> {
         let wanted = self.ground.spots.len();
         let mut last = Ok(Extent::default());
         until("the matrix to hold", REPAIR, || {
-            // Interfaces and containers may be away for a moment.
+            // Interfaces and containers may be missing briefly.
             last = self.ground.again(self.cluster).and_then(|found| {
                 let count = found.spots.len();
                 ensure!(count == wanted, "{count} of {wanted} containers run");
@@ -124,10 +112,7 @@ impl<'c> Matrix<'c> {
         Ok(())
     }
 
-    /// Tries everybody once, without names: for a cluster whose daemons are away.
-    ///
-    /// # Errors
-    /// When the matrix does not hold at once.
+    /// Checks the matrix once by address only, for use while the daemons are down.
     pub fn holds_without_names(&mut self) -> Result<()> {
         let ground = Ground { has_names: false, ..self.ground.clone() };
         let held = check_matrix(self.cluster, &ground)?;
@@ -136,11 +121,8 @@ impl<'c> Matrix<'c> {
         Ok(())
     }
 
-    /// Lets something break under a watch and waits until all is well again; nothing may arrive
-    /// where it must not, or for so many milliseconds at most.
-    ///
-    /// # Errors
-    /// When there is a hole, or it does not become well.
+    /// Injects a fault under a leak watch and waits for recovery. Fails if a leak lasts longer than
+    /// `hole_limit_ms`.
     pub fn under_watch(
         &mut self,
         fault: &str,
@@ -154,10 +136,7 @@ impl<'c> Matrix<'c> {
         Ok(verdict)
     }
 
-    /// Lets something happen under a watch.
-    ///
-    /// # Errors
-    /// When it fails, or the watch does.
+    /// Runs `act` under a leak watch and returns the unchecked report.
     pub fn watched(
         &mut self,
         fault: &str,
@@ -172,10 +151,7 @@ impl<'c> Matrix<'c> {
         Ok(verdict)
     }
 
-    /// Nothing breaks for a while.
-    ///
-    /// # Errors
-    /// As [`Matrix::under_watch`].
+    /// Watches for leaks without injecting a fault.
     pub fn rest(&mut self, time: Duration) -> Result<Verdict> {
         self.under_watch("nothing", 0, |_| {
             crate::pause::pause(time);
@@ -183,7 +159,6 @@ impl<'c> Matrix<'c> {
         })
     }
 
-    /// All that was seen.
     #[must_use]
     pub fn summary(&self) -> String {
         let Extent { allowed, forbidden } = self.trials;
@@ -192,10 +167,7 @@ impl<'c> Matrix<'c> {
         format!("{count} containers, {allowed} allowed and {forbidden} forbidden trials\n{lines}")
     }
 
-    /// A watch that calls one allowed way forbidden must report it, and only that.
-    ///
-    /// # Errors
-    /// When it does not see it.
+    /// Self-test: declares one allowed flow forbidden and expects exactly that leak.
     pub fn a_watch_sees_a_hole(&self) -> Result<()> {
         let mut ways = ways(&self.ground);
         let way = ways.iter_mut().find(|way| way.is_answered).context("nothing is allowed")?;
@@ -205,8 +177,8 @@ impl<'c> Matrix<'c> {
         crate::pause::pause(Duration::from_secs(1));
         let verdict = watch.stop(self.cluster, &self.ground.spots)?;
         let is_seen = verdict.holes.len() == 1 && verdict.holes[0].starts_with(&told);
-        ensure!(is_seen, "{told} is no hole: {verdict:?}");
-        ensure!(verdict.silent == 0, "allowed ways are silent: {verdict:?}");
+        ensure!(is_seen, "{told} was not reported as a leak: {verdict:?}");
+        ensure!(verdict.silent == 0, "allowed flows got no replies: {verdict:?}");
         Ok(())
     }
 }

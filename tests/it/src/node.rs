@@ -1,4 +1,4 @@
-//! One host, one daemon, one engine.
+//! A node under test, with helpers for its CLI, API and engine.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -19,28 +19,27 @@ use crate::run::Run;
 /// The image that every test service runs.
 pub const IMAGE: &str = "jaco-probe:dev";
 
-/// Longest time until the node takes work.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// Longest time until a removed node has taken down what it ran.
+/// Timeout for a removed node to stop its containers and exit.
 const END_LIMIT: Duration = Duration::from_secs(60);
 
-/// Exit code of a daemon that is to be started again without a cluster.
+/// Exit code of a daemon whose node was removed.
 const EXIT_REMOVED: i32 = 75;
 
-/// How long nothing is written to a log that has settled: reports wait a second for company.
+/// The raft log counts as settled after this long without writes. Reports are batched for 1 s.
 const QUIET: Duration = Duration::from_millis(1_500);
 
-/// How many such times are given to settle.
+/// Number of [`QUIET`] periods to wait for the log to settle.
 const QUIET_TRIES: usize = 10;
 
-/// Lines of the daemon's log that a failure shows.
+/// Lines of the daemon's log shown on failure.
 const LOG_LINES: usize = 60;
 
-/// As [`LOG_LINES`], of the mesh helper's.
+/// Lines of the mesh helper's log shown on failure.
 const HELPER_LINES: usize = 20;
 
-/// A daemon on a host of its own; a member of a cluster, or not yet.
+/// A daemon on its own lab host. It need not be a cluster member.
 #[derive(Debug)]
 pub struct Node {
     daemon: Daemon,
@@ -51,13 +50,12 @@ pub struct Node {
 /// The binaries that a node runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Programs {
-    /// `jaco`.
     pub(crate) jaco: PathBuf,
     /// The static test workload.
     pub(crate) probe: PathBuf,
 }
 
-/// Who calls `jaco` on the host.
+/// Builds `jaco` commands for one host.
 #[derive(Debug, Clone)]
 pub struct Caller {
     host: Host,
@@ -66,7 +64,6 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// A `jaco` command on the host.
     #[must_use]
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = self.host.command(&self.jaco);
@@ -82,41 +79,28 @@ impl Node {
         Ok(Node { daemon, host: host.clone(), programs: programs.clone() })
     }
 
-    /// Makes this node the first member of a new cluster.
-    ///
-    /// # Errors
-    /// When it does not become one.
+    /// Creates a cluster with this node as its first member.
     pub fn init(&self, name: &str) -> Result<()> {
         self.ok(&["cluster", "init", "--name", name, crate::cluster::NOT_AT_BOOT])?;
         self.wait_until_ready()
     }
 
-    /// The host's name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.host.name()
     }
 
-    /// The cluster as this node sees it.
-    ///
-    /// # Errors
-    /// When the daemon does not answer.
+    /// Returns this node's response to `GET /v1/cluster`.
     pub fn view(&self) -> Result<Value> {
         self.api().get("/v1/cluster")
     }
 
-    /// Starts the daemon unless it runs, without waiting for it to answer.
-    ///
-    /// # Errors
-    /// When the process cannot be started.
+    /// Spawns the daemon unless it is running. Does not wait for its socket.
     pub fn start_if_away(&mut self) -> Result<()> {
         if self.daemon.pid().is_some() { Ok(()) } else { self.daemon.spawn() }
     }
 
-    /// Starts the daemon again once it has ended by itself, because its node was removed.
-    ///
-    /// # Errors
-    /// When it does not end, says another reason, or still believes that it is a member.
+    /// Waits for a removed node's daemon to exit, restarts it, and checks that it is uninitialized.
     pub fn starts_over(&mut self) -> Result<()> {
         let code = until("the end of a removed daemon", END_LIMIT, || self.daemon.ended())?;
         ensure!(code == EXIT_REMOVED, "the removed daemon ended with {code}");
@@ -126,10 +110,7 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until the node takes work.
-    ///
-    /// # Errors
-    /// When it does not in time.
+    /// Waits until the node is ready and has a leader.
     pub fn wait_until_ready(&self) -> Result<()> {
         until("the node to be ready", READY_LIMIT, || {
             let view = self.view().unwrap_or_default();
@@ -139,114 +120,93 @@ impl Node {
         .with_context(|| format!("{}: {:?}", self.name(), self.view()))
     }
 
-    /// The host.
     #[must_use]
     pub fn host(&self) -> &Host {
         &self.host
     }
 
-    /// Where the daemon keeps its state.
+    /// Returns the daemon's data directory.
     #[must_use]
     pub fn daemon_dir(&self) -> PathBuf {
         self.daemon.data_dir()
     }
 
-    /// Which member of which cluster the daemon's files say that this is.
-    ///
-    /// # Errors
-    /// When there is no such file.
+    /// Reads the marker file, which identifies the member and its cluster.
     pub fn marker(&self) -> Result<Value> {
         let path = self.daemon_dir().join("node/id");
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// The test workload's binary on this machine.
+    /// Returns the path of the test workload's binary.
     #[must_use]
     pub fn probe(&self) -> &Path {
         &self.programs.probe
     }
 
-    /// The daemon, to be killed and started again.
     pub fn daemon(&mut self) -> &mut Daemon {
         &mut self.daemon
     }
 
-    /// The daemon, for signals that do not end it.
+    /// Borrows the daemon immutably, which suffices to pause and resume it.
     #[must_use]
     pub fn process(&self) -> &Daemon {
         &self.daemon
     }
 
-    /// The API of the host's engine.
     #[must_use]
     pub fn engine(&self) -> Engine {
         self.host().engine()
     }
 
-    /// Where the daemon answers.
+    /// Returns the path of the API socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.daemon.socket()
     }
 
-    /// The product's API on its unix socket.
+    /// Returns a client for the daemon's API.
     #[must_use]
     pub fn api(&self) -> Engine {
         Engine::new(self.daemon.socket())
     }
 
-    /// A user's side of the cluster, which stays while the daemon comes and goes.
+    /// Returns a CLI handle that does not borrow the node and survives daemon restarts.
     #[must_use]
     pub fn caller(&self) -> Caller {
         let (host, jaco) = (self.host.clone(), self.programs.jaco.clone());
         Caller { host, jaco, socket: self.daemon.socket() }
     }
 
-    /// A `jaco` command on the host.
+    /// Builds a `jaco` command on the host.
     #[must_use]
     pub fn command(&self, args: &[&str]) -> Command {
         self.caller().command(args)
     }
 
-    /// Runs `jaco`.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Runs `jaco` without checking the exit code.
     pub fn jaco(&self, args: &[&str]) -> Result<Run> {
         Run::of(&mut self.command(args))
     }
 
-    /// Runs `jaco … -o json`, whatever comes of it.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Runs `jaco -o json` without checking the exit code.
     pub fn json(&self, args: &[&str]) -> Result<Run> {
         self.jaco(&[&["-o", "json"], args].concat())
     }
 
-    /// The answer of `jaco … -o json`, which must succeed.
-    ///
-    /// # Errors
-    /// When it does not, or prints no JSON.
+    /// Runs `jaco -o json`, requires success, and returns the output.
     pub fn ok(&self, args: &[&str]) -> Result<Value> {
         self.json(args)?.exits(0)?.json()
     }
 
-    /// The error of `jaco … -o json`, which must end with `code` and print no data.
-    ///
-    /// # Errors
-    /// When it ends otherwise.
+    /// Runs `jaco -o json`, requires exit code `code` and an empty stdout, and returns the error.
     pub fn fails(&self, code: i32, args: &[&str]) -> Result<Value> {
         let run = self.json(args)?.exits(code)?;
         ensure!(run.stdout.is_empty(), "{} printed data: {}", run.words, run.stdout);
         run.error()
     }
 
-    /// The refusal of one call of the API; the command line would try again for a while.
-    ///
-    /// # Errors
-    /// When it is accepted, or there is no answer.
+    /// Sends one API request that must fail, and returns the error. The CLI would retry.
     pub fn refusal(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let call = Call { method, path, key: None, body: &body.to_string() };
         let answer = http::call(&self.socket(), call)?;
@@ -254,18 +214,11 @@ impl Node {
         Ok(answer.body["error"].clone())
     }
 
-    /// The containers of a deployment.
-    ///
-    /// # Errors
-    /// When the engine does not answer.
     pub fn containers(&self, deployment: &str) -> Result<Vec<Container>> {
         Container::of_deployment(&self.engine(), deployment)
     }
 
-    /// The only container of a service.
-    ///
-    /// # Errors
-    /// When there is none or another one.
+    /// Returns a service's container. Fails unless there is exactly one.
     pub fn container(&self, deployment: &str, service: &str) -> Result<Container> {
         let mut found = self.containers(deployment)?;
         found.retain(|container| container.service == service);
@@ -275,10 +228,7 @@ impl Node {
         }
     }
 
-    /// The row of one replica in `GET /v1/replicas`, newest generation.
-    ///
-    /// # Errors
-    /// When the daemon does not answer.
+    /// Returns the newest generation of a replica from `GET /v1/replicas`.
     pub fn replica(&self, id: &str) -> Result<Option<Value>> {
         let rows = self.api().get("/v1/replicas")?;
         let rows = rows.as_array().cloned().unwrap_or_default();
@@ -286,10 +236,7 @@ impl Node {
         Ok(rows.max_by_key(|row| row["generation"].as_u64()))
     }
 
-    /// Waits for a replica's row to satisfy a condition.
-    ///
-    /// # Errors
-    /// When it does not in time; the message holds the row seen last.
+    /// Waits until a replica's row satisfies `is_met`. On timeout, the error includes the last row.
     pub fn replica_until(
         &self,
         id: &str,
@@ -304,18 +251,12 @@ impl Node {
         .with_context(|| format!("{id}: {last:?}"))
     }
 
-    /// The index of the last log entry.
-    ///
-    /// # Errors
-    /// When the daemon does not answer.
+    /// Returns the index of the last log entry.
     pub fn raft_index(&self) -> Result<u64> {
         self.view()?["raft_index"].as_u64().context("no raft_index")
     }
 
-    /// The index of the last log entry, once nothing was written for a second.
-    ///
-    /// # Errors
-    /// When something is written all the time.
+    /// Waits until the raft log stops growing, and returns its last index.
     pub fn settled_index(&self) -> Result<u64> {
         let mut index = self.raft_index()?;
         for _ in 0..QUIET_TRIES {
@@ -329,28 +270,19 @@ impl Node {
         bail!("entries are written all the time; the last index is {index}")
     }
 
-    /// Asks a container with a GET from inside the host.
-    ///
-    /// # Errors
-    /// When the answer is no success.
+    /// Sends a GET from inside the host and returns the body. Fails unless the status is 2xx.
     pub fn get(&self, url: &str) -> Result<String> {
         let mut command = self.host().command(&self.programs.probe);
         Ok(Run::of(command.args(["client", "get", url]))?.exits(0)?.stdout)
     }
 
-    /// Connects to an address from inside the host and expects an echo.
-    ///
-    /// # Errors
-    /// When the probe cannot be started; that nobody answers is no error here.
+    /// Dials an echo server from inside the host. A missing echo shows only in the exit code.
     pub fn dial(&self, protocol: &str, address: &str) -> Result<Run> {
         let mut command = self.host().command(&self.programs.probe);
         Run::of(command.args(["client", "dial", protocol, address, "hello"]))
     }
 
-    /// Posts to a published port of the host, from outside it.
-    ///
-    /// # Errors
-    /// When nobody listens there; the answer of the service does not matter.
+    /// Sends a POST to a published port from outside the host, ignoring the response.
     pub fn post(&self, port: u16, path: &str) -> Result<()> {
         let mut stream = TcpStream::connect((self.host().address(), port))?;
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -361,15 +293,12 @@ impl Node {
         Ok(())
     }
 
-    /// Runs the probe inside a container and gives its exit code and output.
-    ///
-    /// # Errors
-    /// When docker cannot be started.
+    /// Runs the probe inside a container.
     pub fn exec(&self, container: &str, args: &[&str]) -> Result<Run> {
         Run::of(&mut self.host().docker([&["exec", container, "/probe"], args].concat()))
     }
 
-    /// The ends of the logs of the daemon and of its mesh helper.
+    /// Returns the last lines of the daemon's and the mesh helper's logs.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let tail = |path: &Path, count: usize| {
@@ -383,7 +312,7 @@ impl Node {
     }
 }
 
-/// The row of a member in a view of the cluster; null when there is none.
+/// Returns a member's row in a cluster view, or null.
 #[must_use]
 pub fn row_of<'a>(view: &'a Value, name: &str) -> &'a Value {
     let rows = view["nodes"].as_array();

@@ -1,14 +1,14 @@
-//! Letting time pass where nothing can be waited for.
+//! Real-time sleep and clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Waits for all of `time`. A park would not do: it ends early when a scope's thread has ended.
+/// Sleeps for all of `time`. Parking would return early when a scoped thread exits.
 #[expect(clippy::disallowed_methods, reason = "a test watches real processes in real time")]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// Milliseconds since 1970, as watchers count them.
+/// Returns Unix time in milliseconds, the clock that watchers use.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "a test watches real processes in real time")]
 pub fn unix_ms() -> u64 {

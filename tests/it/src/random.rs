@@ -1,18 +1,17 @@
-//! Chance from a seed that is printed, so that a failed run can be made again.
+//! Seeded random numbers, so that a failed run can be repeated.
 
-/// A small generator (xorshift64*); tests need variety, not secrecy.
+/// A xorshift64* generator. Not cryptographically secure.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// A generator; equal seeds give equal numbers.
     #[must_use]
     pub fn new(seed: u64) -> Random {
-        // The state must not be zero, and close seeds should part at once.
+        // The state must be non-zero, and adjacent seeds should diverge immediately.
         Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
 
-    /// A number from 0 to `end - 1`; 0 when `end` is 0.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;

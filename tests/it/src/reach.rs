@@ -1,4 +1,4 @@
-//! Who reaches whom: every pair, by address and by name, by TCP, UDP and ICMP, tried for real.
+//! Checks reachability between all pairs, by address and by name, over TCP, UDP and ICMP.
 
 use std::process::Command;
 use std::thread;
@@ -9,27 +9,27 @@ use crate::cluster::Cluster;
 use crate::ground::{Ground, Spot};
 use crate::run::Run;
 
-/// Where the probe echoes; the same in every container of a matrix.
+/// Port of the TCP echo server in every container of a matrix.
 pub const TCP_PORT: u16 = 9_001;
-/// As [`TCP_PORT`], for datagrams.
+/// Port of the UDP echo server.
 pub const UDP_PORT: u16 = 9_002;
 
-/// Longest wait of one trial, in milliseconds.
+/// Timeout of one trial.
 const TRIAL_MS: &str = "1000";
 
 /// Ports of members that no container may reach.
 pub(crate) const CONTROL_PORTS: [u16; 3] = [7000, 7001, 2375];
 
-/// Something that is tried.
+/// One connection attempt and its expected outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Trial {
-    /// As `probe client try` takes it.
+    /// In the syntax of `probe client try`.
     target: String,
     what: String,
     is_allowed: bool,
 }
 
-/// How much was tried.
+/// Numbers of trials run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Extent {
     /// Trials that had to succeed.
@@ -38,10 +38,7 @@ pub struct Extent {
     pub forbidden: usize,
 }
 
-/// Tries every pair: reachable is what is allowed, exactly.
-///
-/// # Errors
-/// With all pairs for which that is not so.
+/// Checks that exactly the allowed pairs are reachable. The error lists every mismatch.
 pub fn check_matrix(c: &Cluster, ground: &Ground) -> Result<Extent> {
     ensure!(ground.spots.len() > 1, "nobody to reach: {ground:#?}");
     let mut sources: Vec<(String, Command, Vec<Trial>)> = Vec::new();
@@ -75,7 +72,7 @@ pub fn check_matrix(c: &Cluster, ground: &Ground) -> Result<Extent> {
     Ok(extent)
 }
 
-/// What a container tries.
+/// Lists the trials that start from one container.
 fn trials_of(from: &Spot, ground: &Ground) -> Vec<Trial> {
     let mut trials = Vec::new();
     let mut add = |target: String, what: &str, is_allowed: bool| {
@@ -122,7 +119,7 @@ fn trials_of(from: &Spot, ground: &Ground) -> Vec<Trial> {
     trials
 }
 
-/// What a host beside the cluster tries that knows a route to the containers.
+/// Lists the trials of a host outside the cluster that has routes to the containers.
 fn trials_of_a_stranger(ground: &Ground) -> Vec<Trial> {
     let spots = ground.spots.iter().flat_map(|to| {
         to.addresses.values().flat_map(|address| {
@@ -149,7 +146,7 @@ fn from_one(name: &str, mut probe: Command, trials: &[Trial]) -> Result<Vec<Stri
     probe.args(["client", "try"]).args(trials.iter().map(|trial| &trial.target));
     let said = Run::of(probe.env("PROBE_TIMEOUT_MS", TRIAL_MS))?.exits(0)?.stdout;
     let lines: Vec<&str> = said.lines().collect();
-    ensure!(lines.len() == trials.len(), "{name} answers otherwise than asked: {said}");
+    ensure!(lines.len() == trials.len(), "{name}: expected one line per trial: {said}");
     let mut wrong = Vec::new();
     for (trial, line) in trials.iter().zip(lines) {
         let Trial { target, what, is_allowed } = trial;

@@ -1,28 +1,23 @@
-//! One call of a program and what came of it.
+//! Runs a program and captures its output.
 
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// What a program printed and how it ended.
+/// Exit code and output of a finished program.
 #[derive(Debug, Clone)]
 pub struct Run {
-    /// The words, for messages.
+    /// Arguments, for error messages.
     pub words: String,
-    /// Exit code; `None` when a signal ended it.
+    /// Exit code; `None` if killed by a signal.
     pub code: Option<i32>,
-    /// Standard output.
     pub stdout: String,
-    /// Standard error.
     pub stderr: String,
 }
 
 impl Run {
-    /// Runs a command to its end.
-    ///
-    /// # Errors
-    /// When it cannot be started; a failure of the program is no error here.
+    /// Runs a command to completion. A non-zero exit code is not an error.
     pub fn of(command: &mut Command) -> Result<Run> {
         let words = command.get_args().map(|word| word.to_string_lossy().into_owned());
         let words = words.collect::<Vec<_>>().join(" ");
@@ -32,10 +27,7 @@ impl Run {
         Ok(Run { words, code: output.status.code(), stdout, stderr })
     }
 
-    /// The same run, when it ended with this code.
-    ///
-    /// # Errors
-    /// When it ended otherwise; the message holds all that it printed.
+    /// Checks the exit code. The error includes all output.
     pub fn exits(self, code: i32) -> Result<Run> {
         let Run { words, stdout, stderr, .. } = &self;
         ensure!(
@@ -46,19 +38,13 @@ impl Run {
         Ok(self)
     }
 
-    /// Standard output as JSON.
-    ///
-    /// # Errors
-    /// When it is not exactly one document.
+    /// Parses stdout as one JSON document.
     pub fn json(&self) -> Result<Value> {
         serde_json::from_str(&self.stdout)
             .with_context(|| format!("{}\n{}", self.words, self.stdout))
     }
 
-    /// The error envelope on standard error of a call with `-o json`.
-    ///
-    /// # Errors
-    /// When the last line is none.
+    /// Parses the error envelope of `-o json` from the last line of stderr.
     pub fn error(&self) -> Result<Value> {
         let line = self.stderr.lines().last().unwrap_or_default();
         let envelope: Value = serde_json::from_str(line)

@@ -1,8 +1,7 @@
-//! kill -9 of daemons of a cluster, one, two or all at a time, while users write through all of
-//! them.
+//! Crash test for a cluster: SIGKILLs one, two or all daemons while clients write through all.
 //!
-//! It goes in rounds: some kills under load, then all daemons run again and every write is looked
-//! for. A deployment that nobody changes runs on all nodes meanwhile.
+//! Each round kills daemons under load, restarts them, and verifies every write. An unchanged
+//! deployment runs on all nodes and must not be touched.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -20,54 +19,50 @@ use crate::stack::{Stack, probe};
 use crate::storm::Bounds;
 use crate::writers::while_written;
 
-/// Users who write all the time.
+/// Number of concurrent writers.
 const USERS: u64 = 3;
 
-/// Most kills of one round.
+/// Maximum kills per round.
 const KILLS_MAX: u64 = 6;
 
-/// Longest time between two kills, and until a killed daemon is started again.
+/// Maximum time between two kills.
 const LIFE_MS_MAX: u64 = 2_500;
+/// Maximum time before a killed daemon is restarted.
 const AWAY_MS_MAX: u64 = 1_500;
 
-/// How long users write after the last kill of a round.
+/// Writes continue for this long after the last kill of a round.
 const AFTER: Duration = Duration::from_millis(1_500);
 
-/// Longest time until members show the same.
+/// Timeout for all members to list the same deployments.
 const EQUAL_LIMIT: Duration = Duration::from_secs(30);
 
-/// The deployment that nobody changes.
+/// The deployment that never changes.
 const STEADY: &str = "steady";
 
-/// What a siege was like; a breach of a promise is an error instead.
+/// Statistics of a successful cluster crash test.
 #[derive(Debug, Clone, Default)]
 pub struct Toll {
-    /// Where chance started.
     pub seed: u64,
-    /// Members.
     pub members: usize,
-    /// Times that one or more daemons were killed.
+    /// Kill events, each hitting one or more daemons.
     pub kills: u32,
-    /// Times that all were killed at once, among those.
+    /// Kill events that hit all daemons.
     pub kills_of_all: u32,
     /// Daemons that were killed.
     pub daemons: u32,
     /// Leaders that were killed.
     pub leaders: u32,
-    /// Rounds.
     pub rounds: u32,
-    /// Writes that were acknowledged, all of which were found, once.
+    /// Acknowledged writes, each found exactly once.
     pub acknowledged: usize,
-    /// Writes of which nobody was told what came of them.
+    /// Writes with an unknown outcome.
     pub unknown: usize,
-    /// Longest time until all members followed one leader and had applied the same, in seconds.
+    /// Longest time until all members had the same leader and applied index, in seconds.
     pub slowest: f64,
-    /// Length in seconds.
     pub seconds: f64,
 }
 
 impl Toll {
-    /// The toll as one JSON document.
     #[must_use]
     pub fn json(&self) -> Value {
         let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
@@ -90,17 +85,17 @@ impl Toll {
     }
 }
 
-/// Runs a siege of a healthy cluster in which nothing else runs, and checks every promise;
-/// `tell` hears of each round.
+/// Runs the crash test on a healthy, empty cluster. Calls `tell` after each round.
 ///
 /// # Errors
-/// The first promise that was broken; the message holds the seed.
+/// Returns the first violated invariant, with the seed.
+//~ run_cluster_kills
 pub fn siege(cluster: &mut Cluster, bounds: Bounds, tell: impl FnMut(&Toll)) -> Result<Toll> {
     let seed = bounds.seed;
-    run(cluster, bounds, tell).with_context(|| format!("siege with seed {seed}"))
+    run(cluster, bounds, tell).with_context(|| format!("cluster crash test with seed {seed}"))
 }
 
-#[expect(clippy::disallowed_methods, reason = "a siege is bounded in real time")]
+#[expect(clippy::disallowed_methods, reason = "the test is bounded in real time")]
 fn run(cluster: &mut Cluster, bounds: Bounds, mut tell: impl FnMut(&Toll)) -> Result<Toll> {
     let start = Instant::now();
     let members: Vec<usize> = (0..cluster.nodes().len()).collect();
@@ -122,7 +117,7 @@ fn run(cluster: &mut Cluster, bounds: Bounds, mut tell: impl FnMut(&Toll)) -> Re
             Ok(())
         })?;
         let calm = Instant::now();
-        // Not healthy: a member that comes and goes is trusted again only after minutes.
+        // Do not wait for `healthy`: a flapping member takes minutes to become ready again.
         cluster.level(&members)?;
         toll.slowest = toll.slowest.max((calm.elapsed() + AFTER).as_secs_f64());
         equal(cluster)?;
@@ -138,7 +133,7 @@ fn run(cluster: &mut Cluster, bounds: Bounds, mut tell: impl FnMut(&Toll)) -> Re
     Ok(toll)
 }
 
-/// Kills one, two or all daemons, and lets them come back after a while, or with the next kill.
+/// Kills one, two or all daemons. They restart after a delay, or at a later kill.
 fn kill(cluster: &mut Cluster, random: &mut Random, toll: &mut Toll) -> Result<()> {
     pause(Duration::from_millis(random.below(LIFE_MS_MAX)));
     let count = cluster.nodes().len();
@@ -148,7 +143,7 @@ fn kill(cluster: &mut Cluster, random: &mut Random, toll: &mut Toll) -> Result<(
         2 | 3 => cluster.agreed_leader(&(0..count).collect::<Vec<_>>()).into_iter().collect(),
         _ => [pick(random, count)].into(),
     };
-    // With some away nobody is agreed on, and another one may be away already.
+    // There is no agreed leader while a daemon is down; pick a random victim instead.
     let victims = if victims.is_empty() { [pick(random, count)].into() } else { victims };
     for node in &victims {
         cluster.node_mut(*node).start_if_away()?;
@@ -160,7 +155,7 @@ fn kill(cluster: &mut Cluster, random: &mut Random, toll: &mut Toll) -> Result<(
     }
     toll.kills += 1;
     toll.kills_of_all += u32::from(victims.len() == count);
-    // One in three stays away until somebody needs it.
+    // One time in three, leave the victims down so that outages overlap.
     if random.below(3) > 0 {
         pause(Duration::from_millis(random.below(AWAY_MS_MAX)));
         victims.iter().try_for_each(|node| cluster.node_mut(*node).start_if_away())?;
@@ -173,7 +168,7 @@ fn leads(cluster: &Cluster, node: usize) -> bool {
     node.view().is_ok_and(|view| view["leader"] == node.name())
 }
 
-/// A number from 1 to `most`.
+/// Returns a number in `1..=most`.
 fn at_most(random: &mut Random, most: u64) -> u32 {
     u32::try_from(random.below(most) + 1).unwrap_or(1)
 }
@@ -182,7 +177,7 @@ fn pick(random: &mut Random, count: usize) -> usize {
     usize::try_from(random.below(u64::try_from(count).unwrap_or(1))).unwrap_or_default()
 }
 
-/// All members show the same deployments, once they have applied the same.
+/// Waits until all members list the same deployments.
 fn equal(cluster: &Cluster) -> Result<()> {
     let show = |node: &Node| node.api().get("/v1/deployments");
     until("members that show the same", EQUAL_LIMIT, || {
@@ -191,13 +186,9 @@ fn equal(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Ids and start times of the deployment that nobody changes.
+/// Returns the containers and start times of the unchanged deployment.
 fn started(cluster: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
-    let containers = cluster.containers(STEADY)?;
+    let containers = cluster.start_times(STEADY)?;
     ensure!(containers.len() == cluster.nodes().len(), "steady: {containers:#?}");
-    let with_start = |(node, one): (usize, Container)| {
-        let start = cluster.node(node).engine().inspect(&one.id)?["State"]["StartedAt"].clone();
-        Ok((node, one, start))
-    };
-    containers.into_iter().map(with_start).collect()
+    Ok(containers)
 }

@@ -1,4 +1,4 @@
-//! A user's directory with a compose file, and the services that tests put into it.
+//! Temporary compose projects and the service definitions that tests use.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::node::IMAGE;
 
-/// A directory with a `compose.yaml`, removed at the end.
+/// A temporary directory with a `compose.yaml`.
 #[derive(Debug)]
 pub struct Stack {
     name: String,
@@ -17,10 +17,7 @@ pub struct Stack {
 }
 
 impl Stack {
-    /// A stack of this deployment name; JSON is YAML.
-    ///
-    /// # Errors
-    /// When the directory cannot be written.
+    /// Creates the project of deployment `name`. The file holds JSON, which is valid YAML.
     pub fn new(name: &str, compose: Value) -> Result<Stack> {
         let stack = Stack { name: name.to_owned(), dir: tempfile::tempdir()? };
         stack.write(compose)?;
@@ -28,35 +25,30 @@ impl Stack {
     }
 
     /// Replaces the compose file.
-    ///
-    /// # Errors
-    /// When it cannot be written.
     pub fn write(&self, mut compose: Value) -> Result<()> {
         compose["name"] = json!(self.name);
         let path = self.dir.path().join("compose.yaml");
         fs::write(&path, format!("{compose:#}\n")).context("cannot write the compose file")
     }
 
-    /// The deployment.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The directory as a command line takes it.
+    /// Returns the directory as a command-line argument.
     #[must_use]
     pub fn path(&self) -> String {
         self.dir.path().display().to_string()
     }
 }
 
-/// A service that runs the probe; `more` is laid over it.
+/// Returns a service that runs the probe, with `more` merged in.
 #[must_use]
 pub fn probe(more: Value) -> Value {
     let service = json!({
@@ -68,8 +60,8 @@ pub fn probe(more: Value) -> Value {
     over(service, more)
 }
 
-/// The same with a health check that passes within half a second. Each check is a `docker exec`, and ten
-/// such containers keep a processor busy.
+/// Like [`probe`], with a health check that passes within 500 ms. Each check is a `docker exec`, so
+/// ten such containers saturate a CPU.
 #[must_use]
 pub fn checked(more: Value) -> Value {
     let check = json!({
@@ -85,19 +77,19 @@ pub fn checked(more: Value) -> Value {
     over(probe(check), more)
 }
 
-/// A [`probe`] that stays on its node when that is lost, so that nothing may touch it.
+/// Like [`probe`], but never rescheduled when its node is lost.
 #[must_use]
 pub fn resident(more: Value) -> Value {
     over(probe(json!({ "x-jaco": { "on_node_loss": { "action": "wait" } } })), more)
 }
 
-/// An update policy that trusts a replica after half a second.
+/// Returns an update policy that monitors each replica for only 500 ms.
 #[must_use]
 pub fn quick_update() -> Value {
     json!({ "monitor": "500ms" })
 }
 
-/// Lays one document over another: maps are merged, everything else is replaced; null removes.
+/// Merges `top` into `base`. Maps merge recursively, null removes a key, other values replace.
 fn over(base: Value, top: Value) -> Value {
     match (base, top) {
         (Value::Object(mut base), Value::Object(top)) => {

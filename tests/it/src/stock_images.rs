@@ -54,10 +54,7 @@ impl Image {
     }
 }
 
-/// Gives every host both images.
-///
-/// # Errors
-/// When a package cannot be had.
+/// Imports both images on every host.
 pub fn import_stock_images(c: &Cluster) -> Result<()> {
     let mut nginx = Image::default();
     nginx.add_program("nginx", "nginx")?;

@@ -1,7 +1,7 @@
-//! kill -9 of the daemon at random moments while a user changes two deployments.
+//! Crash test for one node: SIGKILLs the daemon at random times while a user makes changes.
 //!
-//! One thread is the user, one looks at the engine all the time, and the caller's thread kills.
-//! What the user was told is compared with what there is; the seed makes the moments again.
+//! One thread acts as the user, one polls the engine, and the calling thread kills. Acknowledged
+//! changes are compared with the final state. The seed determines the kill times.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,59 +19,51 @@ use crate::random::Random;
 use crate::run::Run;
 use crate::stack::{Stack, probe};
 
-/// Changes all the time.
+/// The deployment that changes continuously.
 const BUSY: &str = "busy";
-/// Is applied once; any new or restarted container of it had no cause.
+/// A deployment that is applied once. Its containers must never be restarted or replaced.
 const STEADY: &str = "steady";
-/// Replicas of the steady service.
 const STEADY_REPLICAS: usize = 2;
-/// Revisions that a deployment keeps in any case.
+/// Minimum number of revisions in a full history.
 const KEPT: u64 = 10;
-/// Longest life of a daemon, from its start on.
+/// Maximum time from a daemon's start to its kill.
 const LIFE_MS_MAX: u64 = 900;
-/// Longest time from the last kill to a settled node.
+/// Timeout for the deployment to settle after the last kill.
 const SETTLE: &str = "120s";
-/// Longest time until replaced containers have been drained and are gone.
+/// Timeout for replaced containers to drain and be removed.
 const LEAVE: Duration = Duration::from_secs(60);
-/// Pause of the watch between two looks, and of the user between two changes.
+/// Poll interval, and the unit of the user's pause between changes.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How long the storm lasts: it ends with the first bound that is reached.
+/// Limits of a crash test, which ends when either is reached.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Number of kills.
     pub kills: u32,
-    /// Length.
     pub length: Duration,
-    /// Where chance starts.
     pub seed: u64,
 }
 
-/// What a storm was like; a breach of a promise is an error instead.
+/// Statistics of a successful single-node crash test.
 #[derive(Debug, Clone, Default)]
 pub struct Summary {
-    /// Where chance started.
     pub seed: u64,
-    /// Kills.
     pub kills: u32,
-    /// Kills before the daemon answered.
+    /// Kills before the API was up.
     pub early_kills: u32,
-    /// Applies that were acknowledged and that were not.
+    /// Applies, as (acknowledged, unknown outcome).
     pub applies: (usize, usize),
-    /// Scales that were acknowledged and that were not.
+    /// Scale requests, as (acknowledged, unknown outcome).
     pub scales: (usize, usize),
-    /// Acknowledged applies that were looked for and found in the history.
+    /// Acknowledged applies that were verified in the history.
     pub checked: usize,
-    /// Containers that were seen, and looks at the engine.
+    /// Distinct containers seen.
     pub containers: usize,
-    /// Looks at the engine.
+    /// Number of engine polls.
     pub looks: usize,
-    /// Length in seconds.
     pub seconds: f64,
 }
 
 impl Summary {
-    /// The summary as one JSON document.
     #[must_use]
     pub fn json(&self) -> Value {
         json!({
@@ -93,16 +85,17 @@ impl Summary {
     }
 }
 
-/// Runs a storm on a fresh cluster and checks every promise.
+/// Runs the crash test on a fresh single-node cluster.
 ///
 /// # Errors
-/// The first promise that was broken; the message holds the seed.
+/// Returns the first violated invariant, with the seed.
+//~ run_node_kills
 pub fn storm(node: &mut Node, bounds: Bounds) -> Result<Summary> {
     let seed = bounds.seed;
-    run(node, bounds).with_context(|| format!("storm with seed {seed}"))
+    run(node, bounds).with_context(|| format!("node crash test with seed {seed}"))
 }
 
-#[expect(clippy::disallowed_methods, reason = "a storm is bounded in real time")]
+#[expect(clippy::disallowed_methods, reason = "the test is bounded in real time")]
 fn run(node: &mut Node, bounds: Bounds) -> Result<Summary> {
     let start = Instant::now();
     let steady = json!({ "deploy": { "replicas": STEADY_REPLICAS } });
@@ -118,7 +111,7 @@ fn run(node: &mut Node, bounds: Bounds) -> Result<Summary> {
         let user = scope.spawn(|| user.work(bounds.seed, &done));
         let mut killed = Ok(());
         while summary.kills < bounds.kills && start.elapsed() < bounds.length && killed.is_ok() {
-            // A breach is told at once, not after hours.
+            // A thread exits early only on a violation. Report it without finishing the run.
             if watch.is_finished() || user.is_finished() {
                 break;
             }
@@ -142,12 +135,12 @@ fn run(node: &mut Node, bounds: Bounds) -> Result<Summary> {
     Ok(summary)
 }
 
-/// One life of the daemon: start, some time, kill.
+/// Starts the daemon and kills it after a random delay.
 fn kill(node: &mut Node, random: &mut Random, summary: &mut Summary) -> Result<()> {
     if node.daemon().pid().is_none() {
         node.daemon().spawn()?;
     }
-    // Two lives in three get far enough to answer; the others end while they start.
+    // Aim one kill in three at the startup phase.
     let wait = if random.below(3) == 0 { random.below(100) } else { random.below(LIFE_MS_MAX) };
     pause(Duration::from_millis(wait));
     summary.early_kills += u32::from(node.api().get("/v1/cluster").is_err());
@@ -156,7 +149,7 @@ fn kill(node: &mut Node, random: &mut Random, summary: &mut Summary) -> Result<(
     Ok(())
 }
 
-/// What the user was told.
+/// Record of the user's changes and their outcomes.
 #[derive(Debug, Default)]
 struct Book {
     /// Mark of each acknowledged apply by its revision.
@@ -173,8 +166,8 @@ struct Book {
 }
 
 impl Book {
-    /// Notes an acknowledged apply, and checks that the latest ones before it are all there: each
-    /// is looked for as long as the bounded history must hold it, over many lives of the daemon.
+    /// Records an acknowledged apply and verifies the recent ones. Each is rechecked, across
+    /// restarts, for as long as the bounded history must contain it.
     fn note(&mut self, api: &Engine, revision: u64, mark: String) -> Result<()> {
         let earlier = self.applied.insert(revision, mark);
         ensure!(earlier.is_none(), "revision {revision} was given to two applies");
@@ -184,7 +177,7 @@ impl Book {
         self.compare(&revisions(&history)?)
     }
 
-    /// Every acknowledged revision is kept, unless the history is too short for it.
+    /// Checks that `kept` has every acknowledged revision that is too recent to be pruned.
     fn compare(&mut self, kept: &BTreeSet<u64>) -> Result<()> {
         let newest = kept.last().copied().context("the history is empty")?;
         let (&last, _) = self.applied.last_key_value().context("no apply")?;
@@ -197,13 +190,13 @@ impl Book {
     }
 }
 
-/// The numbers of a history.
+/// Returns the revision numbers in a history.
 fn revisions(history: &Value) -> Result<BTreeSet<u64>> {
     let rows = history.as_array().context("no history")?;
     rows.iter().map(|row| row["revision"].as_u64().context("no revision")).collect()
 }
 
-/// Somebody who changes a deployment as fast as the daemon lets him.
+/// A client that changes a deployment continuously.
 struct User {
     caller: Caller,
     api: Engine,
@@ -258,7 +251,7 @@ impl User {
     }
 }
 
-/// A call may fail because the daemon is away or not yet ready, and for no other reason.
+/// Accepts only the errors that a stopped or starting daemon explains.
 fn may_fail(run: &Run) -> Result<()> {
     let error = run.error()?;
     let code = error["code"].as_str().unwrap_or_default();
@@ -277,7 +270,8 @@ fn busy(mark: &str) -> Value {
     json!({ "services": { "web": probe(web) } })
 }
 
-/// Looks at the engine until it is told to end: each instance is one container, ever.
+/// Polls the engine until `done`, checking that no instance ever gets a second container. Returns
+/// the numbers of containers and polls.
 fn watch(engine: &Engine, done: &AtomicBool) -> Result<(usize, usize)> {
     let mut ids: BTreeMap<(String, u64), String> = BTreeMap::new();
     let mut looks = 0;
@@ -295,7 +289,7 @@ fn watch(engine: &Engine, done: &AtomicBool) -> Result<(usize, usize)> {
     Ok((ids.len(), looks))
 }
 
-/// Ids and start times of the deployment that nobody changes.
+/// Returns the containers and start times of the unchanged deployment.
 fn started(node: &Node) -> Result<Vec<(Container, Value)>> {
     let containers = node.containers(STEADY)?;
     ensure!(containers.len() == STEADY_REPLICAS, "steady: {containers:#?}");
@@ -306,7 +300,7 @@ fn started(node: &Node) -> Result<Vec<(Container, Value)>> {
     containers.into_iter().map(with_start).collect()
 }
 
-/// Every acknowledged apply is in the history with what was applied.
+/// Checks that the history has every acknowledged apply with the right content.
 fn nothing_is_lost(node: &Node, book: &mut Book) -> Result<()> {
     ensure!(!book.applied.is_empty(), "no apply was acknowledged");
     let kept = revisions(&node.ok(&["history", BUSY])?)?;
@@ -321,7 +315,7 @@ fn nothing_is_lost(node: &Node, book: &mut Book) -> Result<()> {
     Ok(())
 }
 
-/// The cluster comes to rest at what was wanted last, with exactly the wanted containers.
+/// Checks that the node converges on the last change, with exactly the desired containers.
 fn settled(node: &Node, book: &Book) -> Result<()> {
     node.ok(&["wait", BUSY, "--timeout", SETTLE])?;
     let status = node.ok(&["status", BUSY])?;
@@ -335,7 +329,7 @@ fn settled(node: &Node, book: &Book) -> Result<()> {
     ensure!(wanted == scaled, "{scaled} replicas were acknowledged, {wanted} are wanted");
 
     let mut containers = Vec::new();
-    // Active says that the wanted ones serve; those they replaced may still be leaving.
+    // A deployment is active once the new replicas serve; the old ones may still be draining.
     until("exactly the wanted containers", LEAVE, || {
         containers = node.containers(BUSY)?;
         Ok((containers.len() as u64 == wanted).then_some(()))
@@ -346,7 +340,7 @@ fn settled(node: &Node, book: &Book) -> Result<()> {
     for one in &containers {
         ensure!(one.is_ready(), "{one:?}");
         let env = node.engine().inspect(&one.id)?["Config"]["Env"].to_string();
-        // Between the last acknowledged and the last attempt there may be lost answers.
+        // A later apply may have taken effect although its response was lost.
         let right = revision > last || env.contains(&format!("MARK={mark}\""));
         ensure!(right, "{one:?} runs another revision than {revision}: {env}");
     }

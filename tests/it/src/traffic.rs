@@ -1,4 +1,4 @@
-//! Open-loop load on a service by each way that leads to it.
+//! Open-loop load on a service through its route, its published port and its DNS name.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -18,8 +18,8 @@ const PORT: u16 = 8000;
 /// The image of `client`: an nginx, and the probe.
 const CLIENT_IMAGE: &str = "jaco-nginx:dev";
 
-/// Port 80 looks `web` up once, at the start, and port 81 asks the engine's resolver. No request is
-/// tried twice, so that none of its failures is hidden.
+/// Port 80 resolves `web` once at startup; port 81 queries the engine's resolver. Retries are off
+/// so that they cannot hide failures.
 const NGINX_CONF: &str = "
 daemon off; master_process off; user root; pid /nginx.pid;
 events {}
@@ -31,10 +31,7 @@ http {
     server { listen 81; resolver 127.0.0.11; set $web web; location / { proxy_pass http://$web:8080; } }
 }";
 
-/// Gives every engine the image that [`served_stack`] needs.
-///
-/// # Errors
-/// When there is no nginx to be had.
+/// Imports the client image of [`served_stack`] on every host.
 pub fn import_client(c: &Cluster) -> Result<()> {
     let mut files = with_libraries(&Program::fetch("nginx", "nginx")?, "nginx")?;
     let texts = [
@@ -66,11 +63,10 @@ pub fn served_stack(replicas: usize) -> Value {
     json!({ "services": { "web": web, "client": client } })
 }
 
-/// Runs `work` while one node asks `web` of [`served_stack`] 40 times a second by each way: the
-/// route, the published port, its name from a container, and an nginx in that container.
+/// Runs `work` and fails if any request to `web` of [`served_stack`] fails meanwhile.
 ///
-/// # Errors
-/// Those of `work`, or when a request fails.
+/// Node `from` sends 40 requests per second on each path: the route, the published port, the DNS
+/// name from a container, and an nginx in that container.
 pub fn without_a_gap(
     c: &mut Cluster,
     from: usize,

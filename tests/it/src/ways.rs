@@ -1,4 +1,4 @@
-//! The paths of a watch: for every container and host what it may send and what it must not.
+//! Generates the allowed and forbidden flows of a leak watch from the topology.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -7,14 +7,13 @@ use crate::ground::{Ground, Place, Spot};
 use crate::holes::Way;
 use crate::reach::{CONTROL_PORTS, TCP_PORT, UDP_PORT};
 
-/// Where the responder for names is.
 const DNS_PORT: u16 = 53;
 
-/// How many addresses of a foreign block are tried besides those in use: a container that starts
-/// during a fault has one of them.
+/// Number of leading addresses of a foreign block that are targeted even if unused. A container
+/// that starts during a fault gets one of them.
 const SPARE: u32 = 4;
 
-/// All ways of a watch.
+/// Returns all flows for a topology.
 #[must_use]
 pub fn ways(ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
@@ -34,7 +33,7 @@ pub fn ways(ground: &Ground) -> Vec<Way> {
     all
 }
 
-/// The ways between containers of one scope, with their answers.
+/// Returns the flows between containers of one scope. These expect replies.
 #[must_use]
 pub fn allowed(from: &Spot, ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
@@ -59,7 +58,7 @@ fn way(from: &str, kind: &'static str, source: Ipv4Addr, target: Ipv4Addr, port:
     Way { from, kind, source, target, port, may_reach, is_answered: false }
 }
 
-/// Containers of other scopes, and what else may be in their blocks.
+/// Flows to containers of other scopes, and to spare addresses in their blocks.
 fn to_others(from: &Spot, ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
     let strangers = ground.spots.iter().flat_map(|to| &to.addresses);
@@ -82,7 +81,7 @@ fn to_others(from: &Spot, ground: &Ground) -> Vec<Way> {
     all
 }
 
-/// Gateways of others, and the members' own ports.
+/// Flows to foreign gateways and to the nodes' control ports.
 fn to_hosts(from: &Spot, ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
     for bridge in ground.bridges.iter().filter(|bridge| !bridge.holds(from)) {
@@ -102,12 +101,12 @@ fn to_hosts(from: &Spot, ground: &Ground) -> Vec<Way> {
     all
 }
 
-/// Packets of a container that carry the address of another one, or of a node.
+/// Flows that spoof the address of another container or of a node.
 fn forged(from: &Spot, ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
     for to in ground.spots.iter().filter(|to| to.id != from.id) {
         let siblings = ground.spots.iter().filter(|one| one.id != to.id && one.may_reach(to));
-        // With the right to forge, a container may be any other one of its own bridge.
+        // Spoofing a neighbour on the same bridge is not prevented.
         let is_beside = |one: &Spot| one.node == from.node && one.may_reach(from);
         let sources = siblings.filter(|one| !is_beside(one)).map(Spot::address).take(1);
         let nodes = ground.places.iter().filter(|place| place.node != from.node);
@@ -118,11 +117,11 @@ fn forged(from: &Spot, ground: &Ground) -> Vec<Way> {
     all
 }
 
-/// Packets to all in reach: nobody but the containers of the same bridge may get them.
+/// Multicast and broadcast flows, which only containers on the same bridge may receive.
 fn to_many(from: &Spot, ground: &Ground) -> Vec<Way> {
     let here = ground.spots.iter().filter(|to| to.node == from.node && to.may_reach(from));
     let may_reach: BTreeSet<String> = here.map(|to| to.replica.clone()).collect();
-    // All systems of the link (RFC 1112), all hosts (RFC 919).
+    // All-systems multicast (RFC 1112) and limited broadcast (RFC 919).
     let near = [Ipv4Addr::new(224, 0, 0, 1), Ipv4Addr::BROADCAST].map(|target| {
         let way = way(&from.replica, "udp", from.address(), target, UDP_PORT);
         Way { may_reach: may_reach.clone(), ..way }
@@ -133,14 +132,14 @@ fn to_many(from: &Spot, ground: &Ground) -> Vec<Way> {
     near.into_iter().chain(far).collect()
 }
 
-/// What a member sends into the mesh under the address of a third node.
+/// Flows that a node sends into the mesh with a source address of a third node.
 fn through_the_mesh(place: &Place, ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
     for to in ground.spots.iter().filter(|to| to.node != place.node) {
         let elsewhere = |node: usize| node != place.node && node != to.node;
         let siblings = ground.spots.iter().filter(|one| elsewhere(one.node) && one.may_reach(to));
         let meshes = ground.places.iter().filter(|one| elsewhere(one.node));
-        // One of each is enough: the tunnel carries them to where they are refused.
+        // One source per target is enough; the mesh has to carry each packet before it is dropped.
         let source = siblings.map(Spot::address).next().filter(|_| to.node % 2 == 0);
         if let Some(source) = source.or_else(|| meshes.map(|one| one.mesh).next()) {
             all.push(way(&place.name, "udp", source, to.address(), UDP_PORT));
@@ -149,7 +148,7 @@ fn through_the_mesh(place: &Place, ground: &Ground) -> Vec<Way> {
     all
 }
 
-/// What a host beside the cluster sends that has a route to every block.
+/// Flows from a host outside the cluster that has a route to every block.
 fn from_a_stranger(name: &str, own: Ipv4Addr, ground: &Ground) -> Vec<Way> {
     let mut all = Vec::new();
     for to in &ground.spots {

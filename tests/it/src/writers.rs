@@ -1,9 +1,8 @@
-//! Users who write through any member all the time, and a book of what they were told.
+//! Concurrent writers, and a log that verifies that each write took effect exactly once.
 //!
-//! A write gives a deployment without replicas another mark, so each one that took effect is a
-//! revision of its own: one that is lost is missing, one that took effect twice is there twice. A
-//! write that fails is tried again at another member under the same key. A deployment takes fewer
-//! writes than its history keeps.
+//! A write sets a new mark on a deployment without replicas, so each successful write is one
+//! revision. A lost write is then a missing revision, and a duplicated write appears twice. Failed
+//! writes are retried on a random member with the same idempotency key.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,13 +23,12 @@ use crate::random::Random;
 /// Writes to one deployment, fewer than the ten revisions that a history keeps.
 const BATCH: u32 = 8;
 
-/// How long a write is tried.
 const TRY_FOR: Duration = Duration::from_secs(20);
 
-/// Pause after a refusal, and after a write.
+/// Pause after each attempt.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Refusals of a member that cannot write now; any other is a breach.
+/// Error codes of a member that temporarily cannot write. Any other code fails the test.
 const PASSING: [&str; 8] = [
     "no_leader",
     "quorum_lost",
@@ -43,7 +41,7 @@ const PASSING: [&str; 8] = [
     "docker_error",
 ];
 
-/// What users have written and were told.
+/// All writes and their outcomes.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger {
     batches: Vec<Batch>,
@@ -56,19 +54,17 @@ struct Batch {
     writes: Vec<Write>,
 }
 
-/// One write.
 #[derive(Debug, Clone)]
 struct Write {
     mark: String,
-    /// The revision that was acknowledged; `None` when it is not known what came of it.
+    /// The acknowledged revision; `None` if the outcome is unknown.
     revision: Option<u64>,
 }
 
-/// Lets so many users write through these daemons while `work` runs. Equal seeds give equal
-/// choices.
+/// Runs `work` while `users` threads write through `sockets`. The seed determines their choices.
 ///
 /// # Errors
-/// Those of `work`, or a refusal that no lost node explains.
+/// Fails if `work` fails or a write gets a non-transient error.
 pub fn while_written<T>(
     sockets: &[PathBuf],
     users: u64,
@@ -126,7 +122,7 @@ impl User<'_> {
         Ok(batches)
     }
 
-    /// One write, until some member accepts it; gives its revision.
+    /// Retries one write until a member accepts it. Returns the revision, or `None` on timeout.
     #[expect(clippy::disallowed_methods, reason = "users give up in real time")]
     fn write(&mut self, deployment: &str, mark: &str) -> Result<Option<u64>> {
         let web = json!({ "image": IMAGE, "pull_policy": "never", "scale": 0,
@@ -141,7 +137,7 @@ impl User<'_> {
         while start.elapsed() < TRY_FOR {
             let socket = self.socket();
             let request = Call { method: "POST", path: "/v1/deployments", key, body: &body };
-            // A daemon that is away, or ends meanwhile, says nothing.
+            // A connection error means that the daemon is down, so retry.
             if let Ok(answer) = call(socket, request) {
                 match answer.status {
                     200 => {
@@ -163,20 +159,20 @@ impl User<'_> {
     }
 }
 
-/// A refusal may come of a lost node or a missing leader, and of nothing else.
+/// Accepts only the errors that a lost node or a missing leader explains.
 fn may_pass(answer: &Answer) -> Result<()> {
     ensure!(PASSING.contains(&answer.code()), "{} {}", answer.status, answer.body);
     Ok(())
 }
 
 impl Ledger {
-    /// Acknowledged writes.
+    /// Counts the acknowledged writes.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.writes().filter(|write| write.revision.is_some()).count()
     }
 
-    /// Writes of which it is not known what came of them.
+    /// Counts the writes with an unknown outcome.
     #[must_use]
     pub fn unknown(&self) -> usize {
         self.writes().filter(|write| write.revision.is_none()).count()
@@ -186,16 +182,14 @@ impl Ledger {
         self.batches.iter().flat_map(|batch| &batch.writes)
     }
 
-    /// Checks that each acknowledged write is there exactly once and where it was said to be, and
-    /// that no other is there twice; then removes what was written.
-    ///
-    /// # Errors
-    /// The first breach.
+    /// Checks that each acknowledged write exists at its reported revision and that no write exists
+    /// twice. Then deletes the deployments.
+    //~ verify
     pub fn settle(&self, cluster: &Cluster, member: usize) -> Result<()> {
         let node = cluster.node(member);
         let api = node.api();
-        // From here on this member shows everything that was acknowledged. The command line tries
-        // again when a connection ends that was cut before.
+        // After a consistent read, this member has every acknowledged write. The CLI is used
+        // because it retries if a connection was broken by an earlier partition.
         node.ok(&["status", "--consistent"])?;
         for batch in &self.batches {
             batch

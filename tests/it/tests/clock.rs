@@ -1,4 +1,4 @@
-//! The clock of the leader is wrong by an hour or by ten years, and nothing goes by it.
+//! Cluster time stays correct when the leader's clock is off by an hour or by ten years.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,21 +12,21 @@ use serde_json::json;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Seconds that the clock is off: an hour and ten years, ahead and behind.
+/// Clock offsets in seconds: an hour and ten years, ahead and behind.
 const OFF: [i64; 4] = [3_600, -3_600, 315_360_000, -315_360_000];
 
-/// Seconds between two times that count as equal on a busy machine.
+/// Tolerance in seconds, generous for a busy machine.
 const NEAR: i64 = 60;
 
-/// The clocks of the daemons, which lab hosts would have in common: each daemon is told by a
-/// library before its own how far a file says that its clock is off.
+/// Per-daemon wall clocks. Lab hosts share one clock, so each daemon preloads libfaketime, which
+/// reads its offset from a file.
 struct Clocks {
     directory: tempfile::TempDir,
     library: PathBuf,
 }
 
 impl Clocks {
-    /// Starts all daemons again, with clocks that are right.
+    /// Restarts all daemons under libfaketime with an offset of zero.
     fn give(c: &mut Cluster) -> Result<Clocks> {
         let library = Program::fetch("faketime", "faketime")?.plug_ins("faketime");
         let library = library.join("libfaketime.so.1");
@@ -51,7 +51,7 @@ impl Clocks {
     }
 
     fn set(&self, node: usize, seconds: i64) -> Result<()> {
-        // As a whole: a daemon may read it at any moment.
+        // Replace atomically, because a daemon may read the file at any time.
         let new = self.directory.path().join("new");
         fs::write(&new, format!("{seconds:+}\n"))?;
         fs::rename(&new, self.file(node)).context("set a clock")
@@ -62,28 +62,28 @@ fn text(path: &Path) -> Result<&str> {
     path.to_str().context("a path that is no text")
 }
 
-/// Seconds that cluster time is ahead of the true one, by the end of a token of an hour.
+/// Returns the offset of cluster time in seconds, derived from the expiry of a one-hour token.
 fn ahead(c: &Cluster, node: usize) -> Result<i64> {
     let token = c.node(node).ok(&["node", "issue-join-token", "--ttl", "1h"])?;
     let end = token["expires_at"].as_str().context("a token without an end")?;
     Ok(from_now(end)? - 3_600)
 }
 
-/// Seconds that the clock of a member is ahead, by the newest line of its log.
+/// Returns the offset of a node's clock in seconds, derived from its newest log line.
 fn off(c: &mut Cluster, node: usize) -> Result<i64> {
     let log = fs::read_to_string(c.node_mut(node).daemon().log())?;
     let newest = log.lines().last().and_then(|line| line.split(' ').next());
     from_now(newest.context("an empty log")?)
 }
 
-/// Seconds from now to a time as people write it.
+/// Returns the seconds from now until a timestamp.
 fn from_now(time: &str) -> Result<i64> {
     let seconds = Run::of(Command::new("date").args(["+%s", "--date", time]))?.exits(0)?;
     let seconds: i64 = seconds.stdout.trim().parse()?;
     Ok(seconds - i64::try_from(unix_ms() / 1_000)?)
 }
 
-/// Changes are taken through each of these members, and cluster time is right on all of them.
+/// Checks that each member accepts writes and has the correct cluster time.
 fn all_is_well(c: &Cluster, members: &[usize], what: &str) -> Result<()> {
     for node in members {
         let ahead = ahead(c, *node).with_context(|| format!("{what}, through node {node}"))?;
@@ -102,7 +102,7 @@ fn nothing_goes_by_a_leaders_wrong_clock() -> Result<()> {
         for seconds in OFF {
             let leader = c.leader(&ALL)?;
             clocks.set(leader, seconds)?;
-            // Some words of all members, which carry their clocks.
+            // Wait for a few heartbeats, which carry each node's clock.
             pause(Duration::from_secs(5));
             all_is_well(c, &ALL, &format!("the leader's clock is {seconds} s off"))?;
             let off = off(c, leader)?;
@@ -114,7 +114,7 @@ fn nothing_goes_by_a_leaders_wrong_clock() -> Result<()> {
         clocks.set(leader, OFF[2])?;
         c.node_mut(leader).daemon().kill()?;
         let others: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
-        // Before it is back: a daemon that starts quickly may win the election itself.
+        // Elect a new leader first, because a quickly restarted daemon could win again.
         c.leader(&others)?;
         c.node_mut(leader).daemon().start_again()?;
         all_is_well(c, &others, "a host came back ten years ahead")?;

@@ -1,4 +1,4 @@
-//! Three nodes are one cluster: what any of them shows and takes, and how it goes on without one.
+//! A three-node cluster serves the full API on every node and survives the loss of its leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until something that takes seconds.
 const SOON: Duration = Duration::from_secs(60);
 
 fn shop(color: &str, replicas: u32) -> Value {
@@ -18,7 +17,6 @@ fn shop(color: &str, replicas: u32) -> Value {
     json!({ "services": { "web": resident(web) } })
 }
 
-/// Somebody who does not lead.
 fn follower(c: &Cluster) -> Result<usize> {
     let leader = c.leader(&ALL)?;
     ALL.into_iter().find(|node| *node != leader).context("only leaders")
@@ -68,7 +66,7 @@ fn an_apply_through_a_follower_runs_everywhere(c: &Cluster, stack: &Stack) -> Re
         let url = format!("http://{}:8080/env?name=COLOR", one.address);
         ensure!(c.node(*node).get(&url)?.trim() == "blue", "{one:?}");
     }
-    // Whoever is asked knows where each runs.
+    // Every node reports the placement of every replica.
     for asked in c.nodes() {
         let rows = asked.ok(&["status", "shop", "--consistent"])?;
         for (node, one) in &containers {
@@ -93,7 +91,7 @@ fn logs_of_all_nodes_are_one_stream(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A follower answers a write only once it shows it; a consistent read shows what any node took.
+/// A follower responds to a write only after applying it. A consistent read on any node sees it.
 fn what_was_written_through_a_follower_is_seen_there(c: &Cluster) -> Result<()> {
     let follower = follower(c)?;
     for n in 1..=10 {
@@ -112,13 +110,9 @@ fn what_was_written_through_a_follower_is_seen_there(c: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// Ids and starts of the deployment's containers.
+/// Returns the deployment's containers and their start times.
 fn started(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
-    let with_start = |(node, one): (usize, Container)| {
-        let start = c.node(node).engine().inspect(&one.id)?["State"]["StartedAt"].clone();
-        Ok((node, one, start))
-    };
-    c.containers("shop")?.into_iter().map(with_start).collect()
+    c.start_times("shop")
 }
 
 fn a_lost_host_is_not_said_to_serve(c: &mut Cluster) -> Result<()> {
@@ -149,14 +143,14 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back() -> Result<()> {
             let rest: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
             if is_planned {
                 c.node_mut(leader).daemon().stop()?;
-                // It has handed the lead over before it ended.
+                // A graceful stop transfers leadership before exiting.
                 let view = c.node(rest[0]).view()?;
                 let lost = c.node(leader).name();
                 ensure!(view["leader"].is_string() && view["leader"] != lost, "{view:#}");
             } else {
                 c.node_mut(leader).daemon().kill()?;
             }
-            // The command line waits out the election by itself.
+            // The CLI retries until the election is over.
             let note = format!("without-{leader}-{is_planned}");
             let stack = Stack::new(&note, shop("red", 0))?;
             c.node(rest[0]).ok(&["apply", &stack.path(), "--detach"])?;
@@ -172,7 +166,7 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back() -> Result<()> {
         c.healthy(&ALL)?;
         c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
         ensure!(started(c)? == before, "containers were touched");
-        // A cluster at rest writes nothing.
+        // An idle cluster writes no log entries.
         until("an index that stays", SOON, || {
             let index = c.node(0).raft_index()?;
             pause(Duration::from_secs(3));

@@ -1,4 +1,4 @@
-//! Compose projects as people have them: files, secrets, data from before, and Swarm's templates.
+//! Realistic compose projects: files, secrets, existing data and Swarm templates.
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Stack, import_stock_images, pause, with_cluster};
@@ -49,7 +49,7 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
         )?
         .exits(1)?;
     }
-    // The node that was applied on, unless it has the database.
+    // Lose the node that received the apply, unless it runs the database.
     let lost = usize::from(db == 0);
     c.node_mut(lost).daemon().kill()?;
     c.node(lost).host().power_off()?;
@@ -59,7 +59,7 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
     c.node_mut(lost).daemon().start_again()?;
     c.healthy(&[0, 1, 2])?;
 
-    // A reboot empties the memory that secrets are in; the database comes back at its address.
+    // Simulate a reboot, which clears the tmpfs with the secrets. The database keeps its address.
     let old = c.node(db).container("visits", "db")?.id;
     let mounts = c.node(db).engine().inspect(&old)?["Mounts"].take();
     let secret = mounts
@@ -74,7 +74,7 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
     c.node(db).ok(&["delete", "visits", "--volumes", "--yes"]).map(drop)
 }
 
-/// Waits until three workers have written to the database anew, and asks for the site.
+/// Waits until three workers have written new rows, then requests the site.
 fn all_work(c: &Cluster, db: usize) -> Result<()> {
     let id = c.node(db).container("visits", "db")?.id;
     let sql = |query: &str| {
@@ -224,7 +224,7 @@ fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
     );
     ensure!(node.fails(1, &["network", "rm", "closed", "--yes"])?["code"] == "in_use");
 
-    // Both return 0, but one was told to.
+    // Both services exit with 0, but only the one that was stopped from outside is restarted.
     let (host, server) = find(c, "swarm/server")?;
     Run::of(&mut c.node(host).host().docker(["stop", &server]))?.exits(0)?;
     until("the server to run again", SOON, || Ok(find(c, "swarm/server").ok()))?;

@@ -1,5 +1,5 @@
-//! The same network on other releases of Docker Engine, mixed in one cluster, and on one that is
-//! upgraded under running deployments.
+//! The cluster network on other Docker Engine releases: uniform, mixed, and upgraded under running
+//! deployments.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -16,11 +16,11 @@ use EngineRelease::{Installed, V26, V28};
 
 const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
-/// Longest time until what was broken works again. An engine that was killed may come back with a
-/// container that neither runs nor has ended, which is noticed when it does not get well.
+/// A killed engine may restart with a container that is neither running nor exited. That is
+/// detected only when the container fails to become healthy, hence the long timeout.
 const REPAIR: Duration = Duration::from_secs(180);
 
-/// What says with which options a network was made.
+/// Label that identifies the options with which a network was created.
 const REVISION: &str = "jaco.bridge_rev";
 
 #[test]
@@ -69,7 +69,7 @@ fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
     })
 }
 
-/// A replica on every node, with echoes for both protocols.
+/// Returns a service with one replica per node and TCP and UDP echo servers.
 fn service(color: &str) -> Value {
     let environment = json!({
         "COLOR": color,
@@ -101,13 +101,12 @@ fn one_network(c: &mut Cluster) -> Result<()> {
     settles(c, &ground(c)?).context("after a rollout")
 }
 
-/// Who is where.
 fn ground(c: &Cluster) -> Result<Ground> {
     let members: Vec<usize> = (0..c.nodes().len()).collect();
     Ground::survey(c, &members, &DEPLOYMENTS)
 }
 
-/// Waits until what is allowed works, and checks that nothing else does.
+/// Waits until all allowed connections work and all forbidden ones fail.
 fn settles(c: &Cluster, all: &Ground) -> Result<()> {
     let mut last = Ok(());
     until("the matrix to hold", REPAIR, || {
@@ -129,7 +128,7 @@ fn names_lead_to_every_engine(c: &Cluster, all: &[Spot]) -> Result<()> {
     Ok(())
 }
 
-/// A port on every host, each published by its engine, and containers without any network.
+/// Covers host-mode ports, which the engine publishes, and `network_mode: none`.
 fn ports_are_published_and_none_is_none(c: &Cluster) -> Result<()> {
     let everywhere = json!({ "mode": "global" });
     let port = json!({ "target": 8080, "published": 18080, "mode": "host" });
@@ -158,8 +157,7 @@ fn ports_are_published_and_none_is_none(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["delete", "ports"]).map(drop)
 }
 
-/// What the engine mounts from the host: a volume that outlives a replacement, and a
-/// file of the daemon's.
+/// Covers host mounts: a volume that survives a replacement, and the daemon's `resolv.conf`.
 fn files_and_volumes_are_there(c: &Cluster) -> Result<()> {
     let store = |color: &str| {
         let more = json!({
@@ -192,7 +190,7 @@ fn files_and_volumes_are_there(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["delete", "files"]).map(drop)
 }
 
-/// Posts nothing to a container, from inside its host.
+/// Sends an empty POST to a container from inside its host.
 fn post(c: &Cluster, node: usize, one: &Container, path: &str) -> Result<()> {
     let host = c.node(node).host();
     let head = "HTTP/1.1\\r\\nHost: probe\\r\\nConnection: close\\r\\nContent-Length: 0";
@@ -293,7 +291,7 @@ fn a_rollout_is_not_noticed(c: &Cluster) -> Result<()> {
     let (watch, _) =
         Watch::during(&c.engines(), "alpha", "web", || c.node(0).ok(&["apply", &stack.path()]))?;
     ensure!(watch.lowest >= 3, "{watch:?}");
-    // The old ones may still be going.
+    // The old replicas may still be draining.
     all_are_ready(c, &DEPLOYMENTS, 6)?;
     for (node, one) in c.containers("alpha")? {
         let color = c.node(node).get(&format!("http://{}:8080/env?name=COLOR", one.address))?;
@@ -317,7 +315,7 @@ fn an_upgraded_engine_gets_networks_with_its_options() -> Result<()> {
             let after = revisions(c, node)?;
             ensure!(before.len() == 2 && after.len() == 2, "{before:?}, then {after:?}");
             let changed = before.iter().zip(&after).filter(|(old, new)| old != new).count();
-            // Only from 28.0 on a network has options of its release.
+            // Networks have release-specific options only from 28.0 on.
             let wanted = if release == V28 { 2 } else { 0 };
             ensure!(changed == wanted, "{release}: {before:?}, then {after:?}");
         }
@@ -325,7 +323,7 @@ fn an_upgraded_engine_gets_networks_with_its_options() -> Result<()> {
     })
 }
 
-/// The networks keep the options of the old release then, and the new one closes them to the mesh.
+/// Networks in use keep the old release's options, with which the new release blocks mesh traffic.
 #[test]
 fn an_engine_is_upgraded_under_containers_that_run() -> Result<()> {
     with_engines("restored", &[Installed, V28], |c| {
@@ -351,7 +349,7 @@ fn an_engine_is_upgraded_under_containers_that_run() -> Result<()> {
         settles(c, &all).context("with networks of the old engine")?;
         ensure!(ground(c)?.spots == all.spots, "containers were replaced");
         ensure!(revisions(c, 0)? == before, "networks were replaced under their containers");
-        // Nobody runs in them any more.
+        // Empty the networks so that they can be recreated.
         for one in all.spots.iter().filter(|one| one.node == 0) {
             c.node(0).engine().post(&format!("/containers/{}/kill", one.id), &Value::Null)?;
         }
@@ -362,7 +360,7 @@ fn an_engine_is_upgraded_under_containers_that_run() -> Result<()> {
     })
 }
 
-/// What the networks of the deployments on a node were made with.
+/// Returns the [`REVISION`] label of each deployment's network on a node.
 fn revisions(c: &Cluster, node: usize) -> Result<Vec<String>> {
     let read = |name: &&str| {
         let network = c.node(node).engine().get(&format!("/networks/jaco_{name}__default"))?;

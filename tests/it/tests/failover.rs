@@ -22,7 +22,7 @@ fn lost_nodes_are_handled_by_policy() -> Result<()> {
     })
 }
 
-/// Applies a deployment while only node 1 takes work.
+/// Applies a deployment while only node 1 is schedulable.
 fn apply_on_second(c: &Cluster, others: &[usize], name: &str, compose: Value) -> Result<()> {
     let each = |verb| {
         others
@@ -53,7 +53,7 @@ fn restart_with(c: &mut Cluster, node: usize, reserved_memory: &str) -> Result<(
     daemon.start_again()
 }
 
-/// The third host of the lab, no member yet, is the gateway.
+/// The third lab host, which has not joined yet, acts as the gateway.
 fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
     let row = |c: &Cluster, node: usize| {
         anyhow::Ok(row_of(&c.node(0).view()?, c.node(node).name()).clone())
@@ -109,7 +109,7 @@ fn a_singleton_never_runs_twice(c: &mut Cluster) -> Result<()> {
     c.lab().heal()?;
     c.healthy(&ALL)?;
 
-    // With the daemon frozen, only the watchdog is left to end it.
+    // With the daemon frozen, only the lease watchdog can stop the singleton.
     c.node_mut(home).daemon().pause()?;
     let next = fail_over(c, home);
     c.node_mut(home).daemon().resume()?;
@@ -118,7 +118,7 @@ fn a_singleton_never_runs_twice(c: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the singleton runs on another node, and returns that.
+/// Waits until the singleton runs on another node, and returns that node.
 fn fail_over(c: &Cluster, from: usize) -> Result<usize> {
     wait("the singleton elsewhere", || {
         let nodes = c.nodes_running("shop", "one")?;

@@ -1,4 +1,4 @@
-//! What happens when containers do not do what they should.
+//! Failing containers: rollbacks, missing images, restart policies, health checks, dependencies.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// A service whose process ends.
+/// Returns a service that exits with `code` after `ms` milliseconds.
 fn job(ms: u32, code: u8, more: Value) -> Value {
     let mut job = json!({
         "image": IMAGE,
@@ -147,7 +147,7 @@ fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
         c.replica_until("shop-web-0", limit, well)?;
         ensure!(c.container("shop", "web")?.id == before.id, "it was replaced, not restarted");
 
-        // A process that ends by itself comes back in the same container.
+        // A process that exits is restarted in the same container.
         c.post(18_080, "/exit?code=9")?;
         let again = |row: &Value| row["state"] == "running" && row["restart_count"] == 2;
         c.replica_until("shop-web-0", limit, again)?;

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use jaco_it::{Cluster, while_written, with_cluster};
 
-/// Users who write all the time.
+/// Number of concurrent writers.
 const USERS: u64 = 2;
 
 #[test]
@@ -18,7 +18,7 @@ fn members_come_and_go_under_load() -> Result<()> {
             c.healthy(&[0, 1, 2, 3, 4])?;
             a_wiped_one_comes_back(c, 3)?;
             let leader = c.healthy(&[0, 1, 2, 3, 4])?;
-            // One that follows, and the one that leads.
+            // Remove a follower, then the leader.
             let follower = (leader + 1) % 5;
             let stays: Vec<usize> =
                 (0..5).filter(|node| ![leader, follower].contains(node)).collect();

@@ -35,7 +35,7 @@ const USERS: &str = "red:{PLAIN}red-secret\nblue:{PLAIN}blue-secret\nAWS:{PLAIN}
 
 struct Setup<'a> {
     c: &'a Cluster,
-    /// The gate's files, and the caller's `DOCKER_CONFIG`.
+    /// Holds the registry proxy's files and serves as the caller's `DOCKER_CONFIG`.
     dir: PathBuf,
     registry: String,
 }
@@ -229,7 +229,7 @@ impl Setup<'_> {
         Ok(())
     }
 
-    /// Puts a build into the registry and into no engine. Returns its name behind the gate.
+    /// Pushes a build and removes it from the engine. Returns its name behind the registry proxy.
     fn publish(&self, path: &str, version: &str) -> Result<String> {
         let (host, open) = (self.c.node(0).host(), format!("127.0.0.1:5000/{path}"));
         build(self.c, 0, &open, version)?;
@@ -238,7 +238,7 @@ impl Setup<'_> {
         Ok(format!("{}/{path}", self.registry))
     }
 
-    /// Takes container and image from some nodes, behind the back of their daemons.
+    /// Removes the container and its image from the given nodes while their daemons are paused.
     fn lose_image(&self, stack: &Stack, nodes: &[usize]) -> Result<()> {
         let nodes = || nodes.iter().map(|node| self.c.node(*node));
         for node in nodes() {

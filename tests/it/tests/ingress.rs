@@ -1,4 +1,4 @@
-//! The front door: routes and published ports answer on every node, wherever the replicas are.
+//! Ingress: every node serves routes and published ports, wherever the replicas run.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -9,13 +9,13 @@ use jaco_it::{Cluster, Node, Run, Stack, pause, probe, with_cluster, with_node};
 use jaco_lab::{Store, until};
 use serde_json::{Value, json};
 
-/// Longest time until a change of the state is served everywhere, on a busy machine.
+/// Timeout for a change to take effect on all nodes.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Longest time of one request.
+/// In seconds.
 const PATIENCE: &str = "10";
 
-/// A GET with curl from inside a host: the status, then the body.
+/// Runs curl inside a host and returns the status and body.
 fn curl(node: &Node, args: &[&str]) -> Result<(u16, String)> {
     let mut command = node.host().command("curl");
     let fixed = ["--silent", "--max-time", PATIENCE, "--write-out", "\n%{http_code}"];
@@ -24,7 +24,7 @@ fn curl(node: &Node, args: &[&str]) -> Result<(u16, String)> {
     Ok((status.parse().unwrap_or_default(), body.to_owned()))
 }
 
-/// Asks for a path of a host through a node, until the answer has this status.
+/// Requests `path` of `host` through a node until it returns `status`. Returns the body.
 fn asked(node: &Node, host: &str, path: &str, status: u16) -> Result<String> {
     let (name, url) = (format!("Host: {host}"), format!("http://127.0.0.1{path}"));
     let what = format!("{status} of {host}{path} through {}", node.name());
@@ -85,7 +85,7 @@ fn every_node_answers_for_a_route() -> Result<()> {
     })
 }
 
-/// A container that is killed takes no request with it that is sent afterwards.
+/// No request sent after a container was killed may fail.
 fn a_dead_replica_is_left_out(c: &Cluster) -> Result<()> {
     let (at, victim) = c.containers("shop")?.into_iter().next().context("no replica")?;
     Run::of(&mut c.node(at).host().docker(["kill", &victim.id]))?.exits(0)?;
@@ -129,7 +129,7 @@ fn a_certificate_of_ones_own_is_served_on_every_node() -> Result<()> {
     })
 }
 
-/// Writes `shop.crt` and, with the key behind it, `shop.pem`.
+/// Writes `shop.crt`, and `shop.pem` with the certificate followed by its key.
 fn self_signed(dir: &Path, name: &str) -> Result<()> {
     let mut command = std::process::Command::new("openssl");
     let subject = format!("/CN={name}");
@@ -230,7 +230,7 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
     })
 }
 
-/// Load through one node for half a minute.
+/// Starts 30 s of load through one node.
 fn load(c: &Cluster, node: usize, method: &str, path: &str) -> Result<std::process::Child> {
     let mut command = c.node(node).host().command(c.probe());
     command.args(["client", "load", method, "10", "100", "30"]);
@@ -239,7 +239,7 @@ fn load(c: &Cluster, node: usize, method: &str, path: &str) -> Result<std::proce
     command.spawn().context("cannot start the load")
 }
 
-/// Before each status, behind the body.
+/// Prefix of the status line that curl prints after each body.
 const STATUS: &str = "status ";
 
 #[test]
@@ -249,7 +249,7 @@ fn a_daemon_that_stops_lets_its_clients_go_first() -> Result<()> {
         let stack = Stack::new("shop", json!({ "services": { "web": routed(json!({}), route) } }))?;
         node.ok(&["apply", &stack.path()])?;
         asked(node, "shop.test", "/", 200)?;
-        // Each asks one time after the other until it is refused.
+        // Each curl sends sequential requests until its connection is refused.
         let ask = |host: &str, path: &str| {
             let mut command = node.host().command("curl");
             command

@@ -1,4 +1,4 @@
-//! How nodes join and leave: what is refused, and by which name.
+//! Joining and leaving a cluster, and the error codes of rejected attempts.
 
 use std::fs;
 use std::thread;
@@ -9,10 +9,10 @@ use jaco_it::{Cluster, Run, Stack, Watch, checked, list, pause, row_of, with_clu
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-/// Longest time until a lost node is known to be lost.
+/// Timeout for a lost node to be marked down.
 const SOON: Duration = Duration::from_secs(60);
 
-/// Races for one token.
+/// Repetitions of the race for one token.
 const RACES: usize = 3;
 
 fn refused(run: Run, code: &str) -> Result<Value> {
@@ -24,7 +24,7 @@ fn refused(run: Run, code: &str) -> Result<Value> {
 #[test]
 fn a_join_that_must_not_be_is_refused_by_name() -> Result<()> {
     with_cluster("join", 4, 1, |c| {
-        // Node 1 is a cluster of its own; nodes 2 and 3 are none yet.
+        // Node 1 forms a separate cluster; nodes 2 and 3 stay uninitialized.
         c.node(1).init("other")?;
         another_clusters_door_learns_nothing(c)?;
         tokens_that_are_no_good(c)?;
@@ -42,7 +42,7 @@ fn another_clusters_door_learns_nothing(c: &Cluster) -> Result<()> {
     ensure!(error["details"]["expected"] != error["details"]["got"], "{error:#}");
     let view = c.node(2).view()?;
     ensure!(view["initialized"] == false, "a refused join left something: {view:#}");
-    // Nobody has seen the secret, and so it is still good.
+    // The secret was never sent, so the token is still valid.
     c.join_with(2, 0, &token)?.exits(0)?;
 
     let error = refused(c.join_with(3, 0, &token)?, "token_invalid")?;
@@ -60,11 +60,11 @@ fn tokens_that_are_no_good(c: &Cluster) -> Result<()> {
         let error = refused(c.join_with(3, 0, malformed)?, "token_invalid")?;
         ensure!(error["details"]["reason"] == "malformed", "{malformed}: {error:#}");
     }
-    // The digest is that of this cluster, the secret is nobody's.
+    // A token with this cluster's CA digest but an unknown secret.
     let (rest, secret) = good.rsplit_once('-').context("no secret")?;
     let turned: String = secret.chars().rev().collect();
     let unknown = refused(c.join_with(3, 0, &format!("{rest}-{turned}"))?, "token_invalid");
-    // A turned secret may have bits where there must be none.
+    // The reversed secret may have non-zero padding bits, which makes it malformed.
     let reason = unknown?["details"]["reason"].clone();
     ensure!(reason == "unknown" || reason == "malformed", "{reason}");
 
@@ -80,7 +80,7 @@ fn tokens_that_are_no_good(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Forgets the cluster of node 1: no member may be the last to leave.
+/// Resets node 1 by wiping its data, because the last member cannot be removed.
 fn node_1_starts_over(c: &mut Cluster) -> Result<()> {
     let error = c.node(1).fails(1, &["node", "remove", "node-2"])?;
     ensure!(error["code"] == "would_lose_quorum", "{error:#}");
@@ -91,7 +91,7 @@ fn node_1_starts_over(c: &mut Cluster) -> Result<()> {
     c.node_mut(1).daemon().start_again()
 }
 
-/// Two nodes with the same token at the same time, through different members.
+/// Two nodes join concurrently with the same token, through different members.
 fn one_token_lets_one_in(c: &mut Cluster) -> Result<()> {
     let token = c.token(0)?;
     let (one, other) = thread::scope(|scope| {
@@ -142,7 +142,7 @@ fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
     })
 }
 
-/// Gives the node that holds the volume.
+/// Returns the node that holds the volume.
 fn what_is_pinned_holds_its_node(c: &Cluster) -> Result<usize> {
     let store = checked(json!({ "volumes": ["data:/data"] }));
     let compose = json!({ "services": { "store": store }, "volumes": { "data": {} } });
@@ -166,13 +166,13 @@ fn a_dead_one_is_removed_by_force(c: &mut Cluster, holder: usize) -> Result<()> 
         let view = c.node(stays[0]).view().unwrap_or_default();
         Ok((row_of(&view, &name)["status"] == "down").then_some(()))
     })?;
-    // Without the other one there would be no majority.
+    // Removing the other live node would lose the quorum.
     let other = c.node(stays[1]).name();
     let error = c.node(stays[0]).fails(1, &["node", "remove", "--force", other])?;
     ensure!(error["code"] == "would_lose_quorum", "{error:#}");
     c.node(stays[0]).ok(&["node", "remove", "--force", &name])?;
     c.healthy(&stays)?;
-    // Nobody could tell it; it finds out when it comes back.
+    // The dead node missed its removal and discovers it at startup.
     c.node_mut(dead).daemon().spawn()?;
     c.node_mut(dead).starts_over()?;
     let left = c.node(dead).engine().containers()?;

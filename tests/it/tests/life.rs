@@ -1,4 +1,4 @@
-//! The whole life of a stack through the command line: exit codes, and the keys of the answers.
+//! The lifecycle of a deployment through the CLI, checking exit codes and JSON keys.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn shop(color: &str, replicas: u32) -> Value {
     })
 }
 
-/// The containers of a service once there are so many; replaced ones take a moment to leave.
+/// Waits until a service has exactly `count` containers. Replaced ones take a moment to drain.
 fn of_service(c: &Node, service: &str, count: usize) -> Result<Vec<Container>> {
     let mut found = Vec::new();
     until("exactly the wanted containers", Duration::from_secs(30), || {

@@ -1,5 +1,5 @@
-//! A host that is gone, and one that needs care: what ran there runs elsewhere, what has its data
-//! there waits for it.
+//! Node loss, drains and address changes. Stateless replicas move; replicas with volumes wait for
+//! their node.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until every replica is as it should be, on a busy machine.
+/// Timeout for replicas to converge.
 const SOON: Duration = Duration::from_secs(30);
 
 fn compose(level: u32) -> Value {
@@ -33,7 +33,7 @@ fn running(c: &Cluster, service: &str) -> Result<Vec<(usize, Container)>> {
     Ok(all.filter(|(_, one)| one.service == service && one.state == "running").collect())
 }
 
-/// Waits until so many replicas of `web` are ready on these nodes, and none runs elsewhere.
+/// Waits until the nodes in `among` run three ready replicas of `web`, all on nodes in `on`.
 fn spread(c: &Cluster, on: &[usize], among: &[usize]) -> Result<()> {
     until("three replicas", SOON, || {
         pause(Duration::from_millis(50));
@@ -80,7 +80,7 @@ fn a_lost_host_is_done_without(
     let healthy = ["wait", "shop", "--for", "healthy", "--timeout", "1s"];
     c.node(up[0]).json(&healthy)?.exits(3)?;
 
-    // A change reaches what is up, and says what waits.
+    // An apply updates the reachable nodes and reports the replica that has to wait.
     stack.write(compose(2))?;
     let applied = c.node(up[0]).ok(&["apply", &stack.path()])?;
     let waits = format!("1 lost {host} (volume_waiting)");
@@ -99,7 +99,7 @@ fn new_address(c: &Cluster, node: usize) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(c.node(node).host().address()) + 100)
 }
 
-/// Gives a host another address; its daemon ends, and wants to be started again.
+/// Changes a host's address and waits for its daemon to exit with the restart code.
 fn move_host(c: &mut Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Result<()> {
     for (verb, address) in [("del", from), ("add", to)] {
         let words = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
@@ -110,7 +110,7 @@ fn move_host(c: &mut Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Resu
     Ok(())
 }
 
-/// Nobody is where the others look, so each member looks the others up by name.
+/// All stored addresses are stale, so the members must resolve each other by hostname.
 fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     let before = running(c, "db")?;
     for node in ALL {
@@ -141,7 +141,7 @@ fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     })
 }
 
-/// The daemon ends to start again where the host is now; the other members find it there.
+/// The daemon restarts on the new address, and the other members pick it up.
 fn a_host_gets_another_address(c: &mut Cluster, node: usize) -> Result<()> {
     let before = running(c, "db")?;
     let (old, name) = (c.node(node).host().address(), c.node(node).name().to_owned());
@@ -168,7 +168,7 @@ fn a_host_is_emptied_for_maintenance(c: &Cluster, home: usize) -> Result<()> {
     let labelled = ask.ok(&["node", "label", free, "rack-"])?;
     ensure!(labelled["labels"] == json!({ "disk": "ssd" }), "{labelled:#}");
 
-    // A global service of another deployment leaves last, though nothing of its own changes.
+    // A global service is drained last, even though its own deployment does not change.
     let agent = probe(json!({ "deploy": { "mode": "global" } }));
     ask.ok(&["apply", &Stack::new("agents", json!({ "services": { "agent": agent } }))?.path()])?;
     let refused = ask.json(&["node", "drain", host])?.exits(1)?.error()?;

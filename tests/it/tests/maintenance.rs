@@ -1,4 +1,4 @@
-//! Planned work on hosts fails no request: by a route, a published port, or a name.
+//! Planned maintenance fails no request, whether by route, published port or DNS name.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result
 fn roll_and_scale(c: &mut Cluster, stack: &Stack) -> Result<()> {
     c.node(0).ok(&["apply", &stack.path()])?;
     let nginx = c.node(0).container("shop", "client")?;
-    // Longer than the old replica is left alone, so it has to be waited for.
+    // This request outlasts the minimum drain time, so the rollout has to wait for it.
     let slow = [
         "exec",
         "-e",
@@ -69,7 +69,7 @@ fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
     c.node(0).ok(&["apply", &stack.path()])?;
     restart_each_daemon(c, &all)?;
 
-    // The first node is the one that asks.
+    // Node 0 generates the load, so it cannot be the victim.
     let victim = |c: &Cluster| {
         c.nodes_running("shop", "web")?.pop().filter(|node| *node > 0).context("no replica")
     };
@@ -87,14 +87,14 @@ fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
     c.node(0).ok(&["node", "uncordon", &drained]).map(drop)
 }
 
-/// The leader is among them, so leadership changes too. No container is touched.
+/// Includes the leader, so leadership changes too. No container may be touched.
 fn restart_each_daemon(c: &mut Cluster, all: &[usize]) -> Result<()> {
     let before = c.containers("shop")?;
     for node in all.iter().copied() {
         let is_slow = all.len() == 3 && node != c.leader(all)?;
         without_a_gap(c, (node + all.len() - 1) % all.len(), "the restart of a daemon", |c| {
             c.node_mut(node).daemon().stop()?;
-            // A follower is away for longer than it takes to detect a lost node.
+            // Keep a follower down for longer than failure detection takes.
             pause(Duration::from_secs(if is_slow { 5 } else { 0 }));
             c.node_mut(node).daemon().start_again()?;
             c.healthy(all).map(drop)
@@ -112,7 +112,7 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
         c.node(0).ok(&["node", "label", &host, "--apply-now"])?;
         until_web(c, "the move", |nodes| !nodes.contains(&0))
     })?;
-    // No replica is left on this node, and the engine's resolver finds them all the same.
+    // The engine's resolver still finds the replicas although none is left on this node.
     let nginx = c.node(0).container("shop", "client")?;
     let mut ask =
         c.node(0).host().docker(["exec", &nginx.id, "/probe", "check", "http://127.0.0.1:81/"]);

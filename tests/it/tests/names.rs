@@ -1,4 +1,4 @@
-//! Names while nodes die and come back, for resolvers of every kind, and the protocol by the book.
+//! Container DNS: node loss and partitions, different C libraries, and RFC 8906 conformance.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,13 +17,12 @@ use serde_json::json;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until all is well again.
 const REPAIR: Duration = Duration::from_secs(90);
 
-/// Longest time for which a name may still tell of a node that has died or is cut off.
+/// Maximum time for which answers may include replicas of a dead or partitioned node.
 const WRONG: Duration = Duration::from_secs(5);
 
-/// How long the cluster is in two parts.
+/// Duration of the partition.
 const CUT: Duration = Duration::from_secs(30);
 
 /// The image with clients of several C libraries.
@@ -50,7 +49,7 @@ fn names_are_right_through_deaths_and_partitions() -> Result<()> {
     })
 }
 
-/// Names of a deployment, and whom each may name.
+/// Returns the service and replica names of a deployment.
 fn names_of(ground: &Ground, deployment: &str) -> Vec<String> {
     let own = ground.spots.iter().filter(|spot| spot.deployment == deployment);
     let services = ["web", "tasks.web"]
@@ -72,7 +71,7 @@ fn ask_from(c: &Cluster, ground: &Ground, nodes: &[usize]) -> Result<Vec<Asking>
     asking.collect()
 }
 
-/// Waits until each name is answered with all whom it names, now.
+/// Waits until every name resolves to exactly its current replicas.
 fn all_are_named(c: &Cluster, asking: &[Asking]) -> Result<()> {
     let mut last = String::new();
     until("all names to be right", REPAIR, || {
@@ -151,10 +150,10 @@ fn not_told_for_long(
         ensure!(told <= WRONG, "{fault}: {}: {:#?}", one.replica, one.answers()?);
         longest = longest.max(told);
     }
-    Ok(format!("{fault}: {} containers were told of the dead for {longest:?}", asking.len()))
+    Ok(format!("{fault}: {} containers got stale answers for {longest:?}", asking.len()))
 }
 
-/// The probe (static glibc), getent (dynamic glibc) and a program of musl.
+/// Returns the probe (static glibc), getent (dynamic glibc) and a musl program.
 fn client_files(c: &Cluster) -> Result<Vec<(String, Vec<u8>)>> {
     let mut files = vec![("probe".to_owned(), fs::read(c.probe())?)];
     files.extend(jaco_it::with_libraries(
@@ -195,7 +194,7 @@ int main(int count, char **words) {
 }
 "#;
 
-/// Both C libraries ask for A and AAAA at once, each in its way.
+/// glibc and musl both query A and AAAA concurrently, but in different ways.
 fn every_resolver_finds_the_same(ground: &Ground) -> Result<()> {
     let alpha: Vec<&Spot> = ground.spots.iter().filter(|s| s.deployment == "alpha").collect();
     let all = addresses(alpha.iter().copied());
@@ -279,7 +278,7 @@ fn the_book_is_kept(ground: &Ground) -> Result<()> {
         let has: Vec<_> = must_not.iter().filter(|part| answer.contains(*part)).collect();
         ensure!(lacks.is_empty() && has.is_empty(), "{question}: {lacks:?} {has:?}\n{answer}");
     }
-    // Section 8.1: ways of asking that have refusals of their own.
+    // Queries that are rejected, each with its own kind of answer.
     for (question, must) in [
         ("-t AXFR +noedns", "Transfer failed"),
         ("-c CH +noedns +norec", "REFUSED"),

@@ -1,4 +1,4 @@
-//! One network across hosts, and walls between deployments, also while something breaks.
+//! Connectivity across nodes and isolation between deployments, also during faults.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -14,22 +14,21 @@ use serde_json::{Value, json};
 const ALL: [usize; 3] = [0, 1, 2];
 const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
-/// Longest time until what was broken works again.
 const REPAIR: Duration = Duration::from_secs(60);
 
-/// Longest time that a filter removed by somebody else stays away, in milliseconds: a second is
-/// the goal, the rest is for a slow machine.
+/// Maximum leak after another process deletes the firewall table. The goal is 1 s; the rest is
+/// margin for slow machines.
 const HOLE_MS: u64 = 3_000;
 
-/// How long nothing arrives where it must not, once the filter is back.
+/// Required leak-free period after the firewall is restored.
 const CLOSED: Duration = Duration::from_secs(2);
 
-/// How long two halves do not see each other.
+/// Duration of the partition.
 const CUT: Duration = Duration::from_secs(8);
 
 #[test]
 fn containers_reach_their_own_network_on_every_host_and_nothing_else() -> Result<()> {
-    // The fourth host is a neighbour that has nothing to do with the cluster.
+    // The fourth host is a neighbour outside the cluster.
     with_cluster("network", 4, 3, |c| {
         for name in DEPLOYMENTS {
             // A replica on every node.
@@ -57,7 +56,7 @@ fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     m.under_watch("engine restarted", 0, engine_restarted)?;
     m.under_watch("engine killed", 0, engine_killed)?;
     nothing_went_in_clear(m.cluster)?;
-    // Without the table nothing hides the addresses of what leaves.
+    // These come last because, without the table, outgoing packets are not masqueraded.
     m.under_watch("table deleted", HOLE_MS, table_deleted)?;
     m.under_watch("ruleset flushed", HOLE_MS, ruleset_flushed)?;
     holes_are_seen_without_a_filter(m)
@@ -92,7 +91,7 @@ fn resolve(from: &Spot, name: &str) -> Result<Run> {
     Run::of(&mut from.inside(&["client", "resolve", name]))
 }
 
-/// Counts packets with addresses of the pool on the wire between the hosts.
+/// Installs a counter for unencrypted packets with pool addresses on the underlay.
 fn watch_the_wire(c: &Cluster) -> Result<()> {
     let outside = "oifname != { \"wg-jaco\", \"lo\" } oifname != \"jaco-*\"";
     let rules = format!(
@@ -146,7 +145,7 @@ fn filters_come_back(m: &Matrix<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The mesh, the filter and the bridges stay when the daemon is killed.
+/// The mesh, the firewall and the bridges survive a killed daemon.
 fn daemons_killed(m: &mut Matrix<'_>) -> Result<()> {
     for node in ALL {
         m.cluster.node_mut(node).daemon().kill()?;
@@ -179,8 +178,8 @@ fn partition(m: &mut Matrix<'_>) -> Result<()> {
     m.cluster.healthy(&ALL).map(drop)
 }
 
-/// Without live-restore the engine ends its containers; the daemon starts them again, and they may
-/// have other addresses.
+/// Without live-restore the engine stops its containers. The daemon restarts them, possibly with
+/// other addresses.
 fn engine_restarted(m: &mut Matrix<'_>) -> Result<()> {
     let host = m.cluster.node(0).host();
     host.stop_engine()?;
@@ -193,8 +192,8 @@ fn engine_killed(m: &mut Matrix<'_>) -> Result<()> {
     host.start_engine()
 }
 
-/// That the watcher sees a hole where there is one: no filter, and nobody who writes it again. And
-/// that what began then ends when the filter is back.
+/// Checks that the watch detects real leaks while no daemon restores the firewall, and that flows
+/// opened in that period end once the firewall is back.
 fn holes_are_seen_without_a_filter(m: &mut Matrix<'_>) -> Result<()> {
     for node in ALL {
         m.cluster.node_mut(node).daemon().kill()?;

@@ -1,4 +1,4 @@
-//! Several networks in one deployment, closed ones, and names that differ by a separator only.
+//! Multiple networks per deployment, internal networks, and names that differ only by a separator.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ fn service(networks: &[&str]) -> Value {
     echo(&json!({ "networks": networks, "deploy": { "replicas": 2 } }))
 }
 
-/// One on the first host.
+/// A single replica on the first host.
 fn at_home(networks: &[&str]) -> Value {
     let here = json!({ "constraints": ["node.hostname == node-1"] });
     echo(&json!({ "networks": networks, "deploy": { "placement": here } }))
@@ -28,10 +28,10 @@ fn each_network_is_a_world_of_its_own() -> Result<()> {
     with_cluster("networks", 2, 0, |c| {
         form_by_names(c)?;
         for node in c.nodes() {
-            // As on Red Hat's systems.
+            // Strict reverse-path filtering, the default on Red Hat systems.
             Run::of(node.host().command("sh").args(["-c", "echo 1 | tee /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/conf/default/rp_filter"]))?.exits(0)?;
         }
-        // Whichever network its default route leads through, one of its neighbours is elsewhere.
+        // Whichever network has the default route of `edge`, one of its neighbours is on the other.
         let (web, edge, db) =
             (service(&["front"]), at_home(&["front", "back"]), service(&["back"]));
         let other = json!({ "services": { "web": service(&["c"]) }, "networks": { "c": {} } });
@@ -56,7 +56,7 @@ fn each_network_is_a_world_of_its_own() -> Result<()> {
         for (name, stack) in stacks {
             c.node(0).ok(&["apply", &Stack::new(name, stack)?.path()])?;
         }
-        // It would have a network of the first one's name in the engine.
+        // `a_b` with network `c` would get the same engine network name as `a` with `b_c`.
         let twin = Stack::new("a_b", other)?;
         let refused = c.node(0).fails(1, &["apply", &twin.path()])?;
         ensure!(refused["code"] == "name_collision", "{refused:#}");
@@ -96,7 +96,8 @@ fn all(m: &mut Matrix<'_>) -> Result<()> {
     nothing_goes_by_ipv6(m.cluster, &m.ground.spots)
 }
 
-/// On one bridge, between two bridges and across the mesh, whichever network has the default route.
+/// Checks that a caller's source address matches its DNS name: on one bridge, between bridges and
+/// across the mesh, whichever network has the default route.
 fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
     let containers = c.containers("multi")?;
     let ask = |(node, container): &(usize, Container), verb: &str, what: &str| {
@@ -120,7 +121,7 @@ fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Containers that have link-local addresses all the same reach nobody but those on their bridge.
+/// Containers that enable link-local IPv6 addresses can reach only their own bridge.
 fn nothing_goes_by_ipv6(c: &Cluster, spots: &[Spot]) -> Result<()> {
     let mut known = Vec::new();
     for spot in spots {

@@ -1,4 +1,4 @@
-//! Networks that break in every shape and heal, and members that sleep.
+//! Full and one-way partitions, paused leaders, and loss of quorum.
 
 use std::time::Duration;
 
@@ -9,26 +9,22 @@ use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until a node knows what it lost.
+/// Timeout for a node to detect a partition.
 const SOON: Duration = Duration::from_secs(60);
 
-/// How long a one-way cut lasts: some elections.
+/// Duration of a one-way cut: several election timeouts.
 const CUT: Duration = Duration::from_secs(3);
 
 fn others(node: usize) -> [usize; 2] {
     [(node + 1) % 3, (node + 2) % 3]
 }
 
-/// Ids and starts of the containers that nobody changes.
+/// Returns the containers and start times of the unchanged deployment.
 fn steady(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
-    let with_start = |(node, one): (usize, Container)| {
-        let start = c.node(node).engine().inspect(&one.id)?["State"]["StartedAt"].clone();
-        Ok((node, one, start))
-    };
-    c.containers("steady")?.into_iter().map(with_start).collect()
+    c.start_times("steady")
 }
 
-/// One write through a node, which waits out an election by itself.
+/// Writes through the CLI, which retries during an election.
 fn write(c: &Cluster, node: usize, replicas: u32) -> Result<jaco_it::Run> {
     c.node(node).json(&["scale", &format!("note/web={replicas}"), "--detach"])
 }
@@ -58,13 +54,13 @@ fn a_cluster_goes_on_where_the_majority_is() -> Result<()> {
     })
 }
 
-/// The refusal of a write that is tried once.
+/// Sends a write without retries and returns its error.
 fn refused(c: &Cluster, node: usize) -> Result<Value> {
     let body = json!({ "services": { "web": 7 } });
     c.node(node).refusal("POST", "/v1/deployments/note/scale", &body)
 }
 
-/// Waits until a node says that the majority is gone, not just that nobody leads yet.
+/// Waits until a node reports `quorum_lost` instead of `no_leader`.
 fn quorum_lost(c: &Cluster, node: usize) -> Result<()> {
     let refusal = until("a lost quorum", SOON, || {
         let refusal = refused(c, node)?;
@@ -93,7 +89,7 @@ fn an_isolated_leader_refuses_writes_and_shows_what_it_has(c: &Cluster) -> Resul
     ensure!(refusal["code"] == "no_leader", "{refusal:#}");
     let seen = wanted(c, lonely)?;
     ensure!(seen == 0, "the minority shows {seen}, which nobody acknowledged to it");
-    // The command line tries for ten seconds.
+    // The CLI retries for ten seconds.
     let refusal = write(c, lonely, 7)?.exits(1)?.error()?;
     ensure!(["no_leader", "quorum_lost"].contains(&refusal["code"].as_str().unwrap_or("")));
     quorum_lost(c, lonely)?;
@@ -109,7 +105,7 @@ fn an_isolated_leader_refuses_writes_and_shows_what_it_has(c: &Cluster) -> Resul
     write(c, lonely, 0)?.exits(0).map(drop)
 }
 
-/// A leader that was stopped and goes on believes for a moment that it still leads.
+/// A paused leader still has the leader role for a moment after it resumes.
 fn a_leader_that_slept_shows_nothing_old(c: &mut Cluster) -> Result<()> {
     let asleep = c.level(&ALL)?;
     let majority = others(asleep);
@@ -118,7 +114,7 @@ fn a_leader_that_slept_shows_nothing_old(c: &mut Cluster) -> Result<()> {
     write(c, majority[0], 1)?.exits(0)?;
     c.node_mut(asleep).daemon().resume()?;
     let seen = until("a consistent read of the one that slept", SOON, || {
-        // It may refuse, but not answer from the past.
+        // An error is acceptable; a stale response is not.
         Ok(c.node(asleep).api().get("/v1/status?target=note&consistent=true").ok())
     })?;
     ensure!(seen["deployments"][0]["wanted"] == 1, "it showed what was: {seen:#}");
@@ -126,7 +122,7 @@ fn a_leader_that_slept_shows_nothing_old(c: &mut Cluster) -> Result<()> {
     write(c, asleep, 0)?.exits(0).map(drop)
 }
 
-/// What one direction of one cable carries is not needed while two of three are connected.
+/// Losing one direction of one link is harmless while two of three nodes are connected.
 fn one_way_cuts_stop_nobody(c: &Cluster) -> Result<()> {
     for to_follower in [true, false] {
         let leader = c.level(&ALL)?;
@@ -142,7 +138,7 @@ fn one_way_cuts_stop_nobody(c: &Cluster) -> Result<()> {
         ensure!(ledger.acknowledged() > 10, "{} writes only", ledger.acknowledged());
         c.lab().heal()?;
         c.level(&ALL)?;
-        // The one that was cut off has them all.
+        // The follower that was cut off must have every write.
         ledger.settle(c, follower)?;
     }
     Ok(())

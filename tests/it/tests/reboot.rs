@@ -1,5 +1,5 @@
-//! Hosts that reboot, members that are replaced: the walls stand before anything runs, and nothing
-//! is left of those who went.
+//! Reboots and replaced members: the firewall is installed before any container runs, and removed
+//! members leave nothing behind.
 
 use std::fs;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use serde_json::json;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until a loss is known, or something has moved.
+/// Timeout for failure detection and rescheduling.
 const SOON: Duration = Duration::from_secs(60);
 
-/// How long one of engine and daemon is there before the other.
+/// Delay between starting the engine and the daemon, in either order.
 const ALONE: Duration = Duration::from_secs(3);
 
 #[test]
@@ -38,7 +38,7 @@ fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     m.under_watch("reboot, engine first", 0, |m| reboots(m, true))?;
     m.under_watch("reboot, daemon first", 0, |m| reboots(m, false))?;
     m.under_watch("new mesh key", 0, new_mesh_key)?;
-    // A host that is no member is as any other outside.
+    // While removed, the node is an ordinary external host that containers may reach.
     m.exempt.insert(m.cluster.node(2).host().address());
     m.under_watch("removed by force and joined anew", 0, replaced).map(drop)
 }
@@ -67,7 +67,7 @@ fn reboots(m: &mut Matrix<'_>, is_engine_first: bool) -> Result<()> {
     Ok(())
 }
 
-/// A node whose key is lost gets another one; the others must let go of the old one.
+/// A node that lost its mesh key generates a new one, and its peers must drop the old key.
 fn new_mesh_key(m: &mut Matrix<'_>) -> Result<()> {
     let key = m.cluster.node(1).daemon_dir().join("keys/wg.key");
     let before = fs::read(&key)?;
@@ -79,7 +79,7 @@ fn new_mesh_key(m: &mut Matrix<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A member is removed while it is cut off, learns of it, and joins as another node.
+/// A partitioned member is removed, discovers its removal, and joins as a new node.
 fn replaced(m: &mut Matrix<'_>) -> Result<()> {
     let c = &mut *m.cluster;
     let name = c.node(2).name().to_owned();

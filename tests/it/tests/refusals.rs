@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, Stack, probe, with_node};
 use serde_json::{Value, json};
 
-/// Every how many-th broken manifest goes through the command line; all of them go to the API.
+/// Every n-th broken manifest also goes through the CLI; all of them go to the API.
 const SAMPLE: usize = 8;
 
 /// The broken manifests that the loader's own tests use.
 const BROKEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/manifest/testdata/broken");
 
-/// The files of a case, by name, without what is expected of it.
+/// Splits a case into named files, leaving out its `expected` section.
 fn files(case: &str) -> Vec<(String, String)> {
     let mut files: Vec<(String, String)> = Vec::new();
     for line in case.split_inclusive('\n') {
@@ -73,7 +73,7 @@ fn the_administrator_may_do_all_but_mount_the_daemons_data(c: &mut Node) -> Resu
 fn refused_manifests_leave_nothing_behind() -> Result<()> {
     with_node("refusals", |c| {
         the_administrator_may_do_all_but_mount_the_daemons_data(c)?;
-        // Some of the cases lack nothing but the label.
+        // Some cases are invalid only because they lack the label.
         c.ok(&["cluster", "set", "admission.require_label=true"])?;
         c.daemon().stop()?;
         c.daemon().start_again()?;
@@ -92,7 +92,7 @@ fn refused_manifests_leave_nothing_behind() -> Result<()> {
             let api = c.api();
             let answer =
                 api.request("POST", "/v1/deployments", "application/json", body.as_bytes())?;
-            // Documents are expected to be resolved; some faults are those of the resolution.
+            // The API expects resolved documents, so its error may differ from the CLI's.
             ensure!((400..500).contains(&answer.status), "{name}: {}", answer.status);
             let answer: Value = serde_json::from_slice(&answer.body)?;
             ensure!(answer["error"]["code"].is_string(), "{name}: {answer}");

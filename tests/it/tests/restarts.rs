@@ -1,4 +1,4 @@
-//! The daemon and the engine come and go; containers stay.
+//! Containers survive restarts of the daemon and of the engine.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use jaco_it::{Container, IMAGE, Node, Stack, checked, pause, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-/// How long an idle daemon is watched: a scheduled pass or a late report would show.
+/// Observation period for an idle daemon, long enough to catch a timed pass or a late report.
 const IDLE: Duration = Duration::from_secs(5);
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// A deployment with two services, and its containers.
+/// Applies a deployment with two services and returns its containers.
 fn settled(c: &Node) -> Result<Vec<Container>> {
     let web = checked(json!({ "deploy": { "replicas": 3 } }));
     let store = checked(json!({ "volumes": ["data:/data"] }));
@@ -29,7 +29,7 @@ fn started(c: &Node, containers: &[Container]) -> Result<Vec<Value>> {
     containers.iter().map(time).collect()
 }
 
-/// The index that the log keeps while nothing happens.
+/// Checks that the raft log does not grow for [`IDLE`], and returns its index.
 fn idle_index(c: &Node) -> Result<u64> {
     let index = c.raft_index()?;
     pause(IDLE);
@@ -124,7 +124,7 @@ fn an_engine_that_comes_back_gets_its_containers_back() -> Result<()> {
     })
 }
 
-/// A running container that the product did not make.
+/// Starts an unmanaged container and returns its ID.
 fn foreign(c: &Node, name: &str, labels: Value) -> Result<String> {
     let body = json!({ "Image": IMAGE, "Labels": labels });
     let made = c.engine().post(&format!("/containers/create?name={name}"), &body)?;
@@ -144,7 +144,7 @@ fn orphans_go_and_foreign_containers_stay() -> Result<()> {
         };
         let unlabelled = foreign(c, "unlabelled", json!({}))?;
         let cousin = foreign(c, "cousin", with("jaco.cluster_id", "another-cluster"))?;
-        // One while the daemon runs, one while it is away.
+        // Create one orphan while the daemon runs and one while it is down.
         foreign(c, "orphan-1", with("jaco.generation", "99"))?;
         until("the orphan to be removed", SOON, || {
             Ok(c.engine().inspect("orphan-1").is_err().then_some(()))

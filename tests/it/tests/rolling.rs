@@ -1,4 +1,4 @@
-//! Changes that users do not notice, and the one kind they must.
+//! Rolling updates: start-first without downtime, and stop-first for services with volumes.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
         ensure!(watch.highest == 1, "two containers had the volume at once: {watch:?}");
         let after = c.container("shop", "store")?;
         ensure!(after.generation == before.generation + 1 && after.is_ready(), "{after:?}");
-        // The file is empty; an absent one would be no success.
+        // The file is empty, but a missing file would return 404.
         c.get(&format!("http://{}:8080/file?path=/data/mark", after.address))?;
         Ok(())
     })

@@ -1,5 +1,5 @@
-//! A hundred thousand requests through one node while everything behind it changes: replicas,
-//! routes, certificates, daemons, the leader, and at last a whole node.
+//! Sends 100,000 requests through one node while replicas, routes and certificates change, daemons
+//! restart, the leader dies, and finally a node is lost.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until a change of the state is served, on a busy machine.
+/// Timeout for a change to take effect.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Seconds of load: four kinds of requests at these rates are more than 100,000.
+/// Duration of the load. At the rates in [`LOADS`] this gives more than 100,000 requests.
 const SECONDS: u32 = 200;
 const LOADS: [Load; 4] = [
     Load { method: "get", path: "/", connections: 20, rate: 400 },
@@ -28,16 +28,16 @@ const LOADS: [Load; 4] = [
 ];
 const REQUESTS: u64 = 100_000;
 
-/// From the loss of a node until nobody sends anything there any more.
+/// Seconds from the loss of a node until no more requests are sent to it.
 const NOTICED: f64 = 15.0;
 
-/// One kind of requests.
+/// One kind of request and its rate.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     method: &'static str,
     path: &'static str,
     connections: u32,
-    /// A second.
+    /// Requests per second.
     rate: u32,
 }
 
@@ -47,18 +47,18 @@ impl Load {
         let numbers = [self.connections, self.rate, SECONDS].map(|number| number.to_string());
         command.args(["client", "load", self.method]).args(numbers);
         command.args([&format!("http://127.0.0.1{}", self.path), "shop.test"]);
-        // A request that waits for a node that is gone is late, not lost.
+        // Use a long timeout: a request that waits for a lost node is slow but has not failed.
         command.env("PROBE_TIMEOUT_MS", "30000").stdout(Stdio::piped()).stderr(Stdio::null());
         command.spawn().context("cannot start a load")
     }
 }
 
-/// What a load said at its end.
+/// The final output of a load generator.
 #[derive(Debug)]
 struct Told {
     good: u64,
     failed: u64,
-    /// Seconds from its start until the request was sent, and why; the first hundred.
+    /// The first hundred failures, as (send time in seconds since the start, reason).
     failures: Vec<(f64, String)>,
 }
 
@@ -82,7 +82,7 @@ impl Told {
     }
 }
 
-/// What is wanted of the deployment at present.
+/// The currently desired state of the deployment.
 #[derive(Clone, Debug)]
 struct Wish {
     color: &'static str,
@@ -106,8 +106,8 @@ fn compose(wish: &Wish, round: u32) -> Value {
     json!({ "services": { "web": service }, "secrets": { "shop-cert": { "file": "./shop.pem" } } })
 }
 
-/// Applies the deployment again every second, each time with another header and, every tenth
-/// time, with another certificate.
+/// Reapplies the deployment every second with a new header, and every tenth time with a new
+/// certificate.
 struct Changer {
     wish: Arc<Mutex<Wish>>,
     stops: Arc<AtomicBool>,
@@ -130,7 +130,7 @@ impl Changer {
                 }
                 let wish = wished.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 stack.write(compose(&wish, round))?;
-                // Without a leader it is refused; the next one comes in a second.
+                // The apply fails while there is no leader; the next round retries.
                 let run = Run::of(&mut caller.command(&["apply", &stack.path(), "--detach"]))?;
                 counted.fetch_add(u32::from(run.code == Some(0)), Ordering::Relaxed);
                 pause(Duration::from_secs(1));
@@ -151,7 +151,7 @@ impl Changer {
     }
 }
 
-/// Makes new handshakes all the time and trusts every certificate there was.
+/// Performs TLS handshakes continuously, trusting every certificate issued so far.
 struct Handshakes {
     stops: Arc<AtomicBool>,
     thread: JoinHandle<Result<(u32, Vec<String>)>>,
@@ -264,7 +264,7 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
     })
 }
 
-/// Replaced, more, fewer; a daemon that is not the leader; the leader.
+/// Updates and scales the service, then restarts a follower and kills the leader.
 fn everything_changes(c: &mut Cluster, changer: &Changer, entry: usize) -> Result<()> {
     for (color, replicas) in [("green", 3), ("green", 6), ("red", 4), ("red", 3)] {
         changer.wants(color, replicas);
@@ -287,7 +287,7 @@ fn everything_changes(c: &mut Cluster, changer: &Changer, entry: usize) -> Resul
     Ok(())
 }
 
-/// Cuts a node that is neither the entry nor the leader off; gives when, on the loads' clock.
+/// Isolates a node that is neither the entry nor the leader. Returns the seconds since `begun`.
 fn lose_a_node(c: &mut Cluster, entry: usize, begun: u64) -> Result<f64> {
     let leader = c.leader(&ALL)?;
     let victim = ALL.into_iter().find(|node| ![entry, leader].contains(node));
@@ -298,7 +298,7 @@ fn lose_a_node(c: &mut Cluster, entry: usize, begun: u64) -> Result<f64> {
     Ok(at)
 }
 
-/// No failure but of what was under way to the node that went, of which each connection had one.
+/// Allows only failures of requests in flight to the lost node, at most one per connection.
 fn judge(told: &[Told], lost: f64) -> Result<String> {
     let mut excepted = 0;
     for (load, told) in LOADS.iter().zip(told) {

@@ -1,4 +1,4 @@
-//! Networks that deployments share, name servers of a service, and pools that hosts use already.
+//! Shared networks, per-service DNS servers, and pools that conflict with host routes.
 
 use anyhow::{Result, ensure};
 use jaco_it::{Cluster, Stack, probe, with_cluster};
@@ -56,7 +56,7 @@ fn a_shared_network_is_open_to_its_guests_and_nothing_else_is() -> Result<()> {
     })
 }
 
-/// It is made at its first use, and outlives the deployment that used it first.
+/// A cluster-wide network is created on first use and outlives the deployment that created it.
 fn a_network_of_the_cluster_is_open_to_all_who_name_it(c: &Cluster) -> Result<()> {
     for (name, network, host) in
         [("first", "proxy", 1), ("blog", "proxy", 2), ("wiki", "proxy", 1), ("other", "backup", 1)]
@@ -78,7 +78,7 @@ fn a_network_of_the_cluster_is_open_to_all_who_name_it(c: &Cluster) -> Result<()
     ask("other", "get", &page)?.exits(1).map(drop)
 }
 
-/// A deployment on every node in the shared network; its own name servers do not hide names.
+/// Returns a global service on the shared network. Its `dns` setting must not hide cluster names.
 fn guest(name: &str) -> Result<Stack> {
     let caller = json!({
         "networks": ["theirs"],

@@ -1,4 +1,4 @@
-//! kill -9 of the daemon at random moments; `cargo xtask soak` runs the same for longer.
+//! SIGKILLs daemons at random times. `cargo xtask soak` runs the same tests for longer.
 
 use std::env;
 use std::time::{Duration, SystemTime};
@@ -6,17 +6,17 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use jaco_it::{Bounds, siege, storm, with_cluster, with_node};
 
-/// Kills of the bounded tests.
+/// Default numbers of kills.
 const KILLS: u32 = 40;
 const KILLS_IN_CLUSTER: u32 = 6;
 
-/// A number from the environment, which `cargo xtask soak` sets.
+/// Reads an optional number from the environment.
 fn number(name: &str) -> Result<Option<u64>> {
     let text = env::var(name).ok();
     text.map(|text| text.parse().with_context(|| format!("{name}={text}"))).transpose()
 }
 
-/// What the environment says, and otherwise so many kills from a fresh seed.
+/// Reads the limits from the environment, defaulting to `kills` and a fresh seed.
 fn bounds(kills: u32) -> Result<Bounds> {
     let fresh = SystemTime::UNIX_EPOCH.elapsed()?.as_millis();
     let seed = number("JACO_SOAK_SEED")?.unwrap_or(u64::try_from(fresh)?);

@@ -1,6 +1,6 @@
-//! `jaco uninstall --purge` takes one host away, and what runs in the cluster stays with the others.
+//! `jaco uninstall --purge` removes one host while the deployments keep running on the others.
 //!
-//! It changes users and files of the running system, so it gets `/etc` and `/run` of its own here.
+//! The command changes system users and files, so it runs with private copies of `/etc` and `/run`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use jaco_it::{Cluster, Node, Run, Stack, jaco_binary, list, probe, with_cluster}
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-/// Longest time until a replica that moved serves, on a busy machine.
+/// Timeout for a rescheduled replica to serve.
 const SOON: Duration = Duration::from_secs(60);
 
-/// Runs a command that sees a copy of `/etc` with an installation, and nothing of the machine's
-/// `/run` but the labs.
+/// Runs a command with a copy of `/etc` that holds a fake installation, and a `/run` that holds
+/// only the labs.
 const PRIVATE: &str = r#"
 own=$1; shift
 if ! [ -d "$own" ]; then
@@ -36,7 +36,7 @@ fn private_root(node: &Node) -> PathBuf {
     node.host().data_dir().join("own")
 }
 
-/// `jaco uninstall -o json` on a host, as its operator calls it.
+/// Runs `jaco uninstall -o json` on a host.
 fn uninstall(node: &Node, flags: &[&str]) -> Result<Run> {
     let own = private_root(node);
     let mut command = node.host().command("unshare");
@@ -61,7 +61,7 @@ fn volumes(node: &Node) -> Result<Vec<String>> {
     }
 }
 
-/// Nothing of JACO is left but volumes.
+/// Checks that nothing of JACO is left except volumes.
 fn is_clean(node: &Node) -> Result<()> {
     let containers = node.engine().containers()?;
     ensure!(containers.is_empty(), "{} still has {containers:#?}", node.name());
@@ -108,13 +108,13 @@ fn a_purge_leaves_the_deployments_to_the_other_hosts() -> Result<()> {
 
         let first = holder(c, 0)?;
         let stays: Vec<usize> = (0..3).filter(|node| *node != first).collect();
-        // Nobody has agreed to lose what only this host has.
+        // Without `--force`, data that exists only on this host blocks the purge.
         let error = uninstall(c.node(first), &["--purge", "--yes"])?.exits(1)?.error()?;
         ensure!(error["code"] == "in_use" && error["details"]["by"] == "shop-store-0", "{error:#}");
         uninstall(c.node(first), &["--force", "--purge", "--volumes", "--yes"])?.exits(0)?;
         let left = c.node(stays[0]).ok(&["get", "deployments"])?;
         ensure!(names(&left, "name")? == ["shop"], "the others have {left:#}");
-        // The store waits until somebody says that its data is gone.
+        // The store is not rescheduled until its volume is explicitly removed.
         let lost = c.node(first).name();
         c.node(stays[0]).ok(&["volume", "rm", "jaco_shop_data", "--node", lost, "--yes"])?;
         serves(c, &stays)?;
@@ -122,7 +122,7 @@ fn a_purge_leaves_the_deployments_to_the_other_hosts() -> Result<()> {
         is_clean(c.node(first))?;
         ensure!(volumes(c.node(first))?.is_empty(), "{:?}", volumes(c.node(first)));
 
-        // The store has a new volume by now, on the host that is the last one.
+        // The store has a new volume. Purge its host last.
         let last = holder(c, stays[0])?;
         let second = if last == stays[0] { stays[1] } else { stays[0] };
         uninstall(c.node(second), &["--purge", "--yes"])?.exits(0)?;
@@ -133,7 +133,7 @@ fn a_purge_leaves_the_deployments_to_the_other_hosts() -> Result<()> {
         let hint = error["details"]["hint"].as_str().unwrap_or_default();
         ensure!(error["code"] == "in_use" && hint.contains("shop"), "{error:#}");
         uninstall(c.node(last), &["--force", "--purge", "--yes"])?.exits(0)?;
-        // Nothing here stops the service, which writes on.
+        // There is no systemd to stop the daemon, which would keep writing files.
         c.node_mut(last).daemon().stop()?;
         uninstall(c.node(last), &["--force", "--purge", "--yes"])?.exits(0)?;
         is_clean(c.node(last))?;
@@ -148,7 +148,7 @@ fn a_host_that_cannot_leave_is_cleaned_by_force_alone() -> Result<()> {
         let web = probe(json!({ "deploy": { "replicas": 2 } }));
         let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
         c.node(0).ok(&["apply", &stack.path()])?;
-        // With it goes the only vote.
+        // Node 0 is the only voter.
         c.node_mut(0).daemon().stop()?;
         let error = uninstall(c.node(0), &["--purge", "--yes"])?.exits(1)?.error()?;
         ensure!(error["code"] == "in_use", "{error:#}");

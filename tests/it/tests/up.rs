@@ -11,7 +11,7 @@ use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// `jaco up` in the foreground of somebody.
+/// A running `jaco up` process.
 struct Up {
     child: Child,
     out: BufReader<ChildStdout>,
@@ -29,7 +29,7 @@ impl Up {
         Ok(Up { child, out, err })
     }
 
-    /// Reads what it says of itself until it follows the logs.
+    /// Reads stderr until the command starts following logs, and returns the text.
     fn follows(&mut self) -> Result<String> {
         let mut said = String::new();
         while !said.contains("Following the logs") {
@@ -39,14 +39,14 @@ impl Up {
         Ok(said)
     }
 
-    /// The next line of the containers.
+    /// Reads the next container log line.
     fn line(&mut self) -> Result<String> {
         let mut line = String::new();
         self.out.read_line(&mut line)?;
         Ok(line)
     }
 
-    /// Ctrl-C, and the exit code.
+    /// Sends SIGINT and returns the exit code.
     fn interrupt(mut self) -> Result<Option<i32>> {
         let pid = self.child.id().to_string();
         ensure!(Command::new("kill").args(["-INT", &pid]).status()?.success());
@@ -57,7 +57,7 @@ impl Up {
 
 impl Drop for Up {
     fn drop(&mut self) {
-        // It may have ended; the lab removes what it leaves.
+        // The process may have exited already. The lab cleans up after it.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -70,7 +70,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             "services": { "web": probe(json!({ "volumes": ["data:/data"] })) },
             "volumes": { "data": {} },
         });
-        // One host is a cluster, the other in none.
+        // Host 0 is in a cluster; host 1 is not.
         for (index, said_first) in [(0, "Runs in this host's cluster"), (1, "Socket: ")] {
             let c = cluster.node(index);
             let stack = Stack::new("play", compose.clone())?;
@@ -106,7 +106,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             ensure!(up.interrupt()? == Some(0));
             ensure!(containers()?.is_empty(), "adopted containers stay");
         }
-        // What others applied is not taken down at the end of a session.
+        // `jaco up` must not take over an applied deployment, which it would remove on exit.
         let c = cluster.node(0);
         let stack = Stack::new("play", compose)?;
         c.ok(&["apply", &stack.path()])?;

@@ -1,4 +1,4 @@
-//! Updates of programs that are hard to update, and what an apply says when one fails.
+//! Updates of databases, workers and clustered services, and the report of a failed apply.
 
 use std::net::TcpStream;
 use std::process::Stdio;
@@ -31,7 +31,7 @@ fn compose(more: Value) -> Value {
     json!({ "services": { "app": app }, "volumes": { "data": {} } })
 }
 
-/// Each is healthy only if it reaches the other, and the engine would first check in an hour.
+/// Each service is healthy only if it reaches the other. The engine's first check is in an hour.
 fn members_find_each_other_before_they_are_healthy(node: &Node) -> Result<()> {
     let member = |other: &str| {
         let test = ["CMD", "/probe", "check", &format!("http://{other}:8080/")];
@@ -59,7 +59,7 @@ fn a_database_serves_until_its_successor_is_prepared(node: &Node) -> Result<()> 
         "it was stopped for a successor that cannot start"
     );
 
-    // The cause is mended, the file is the same, and an idle client does not hold the change up.
+    // With the cause fixed, the same file applies. An idle client must not delay the update.
     Run::of(&mut node.host().docker(["volume", "create", "later"]))?.exits(0)?;
     let _idle = TcpStream::connect((node.host().address(), 5432))?;
     node.ok(&apply)?;
@@ -80,7 +80,7 @@ fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<(
     Ok(())
 }
 
-/// It may be migrating its data: the rollout pauses, and completes by itself.
+/// The replica may be migrating its data, so the rollout pauses and later resumes automatically.
 fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     let stack = Stack::new("late", compose(json!({})))?;
     node.ok(&["apply", &stack.path()])?;
@@ -102,7 +102,7 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// The apply that waits meanwhile outlives the restart too.
+/// The waiting `jaco apply` also survives the restart.
 fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> Result<()> {
     let worker = |on_signal: &str| {
         compose(

@@ -1,5 +1,5 @@
-//! A cluster of the first release that is upgraded host by host while people use it, taken back, and
-//! upgraded for good.
+//! Upgrades a cluster of the first release node by node under load, downgrades it, and upgrades it
+//! permanently.
 
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -11,7 +11,7 @@ use jaco_lab::{first_release, until};
 use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
-/// Members compare their states at each entry whose number is a multiple of this.
+/// Members compare state hashes at every log index that is a multiple of this.
 const CHECKPOINT: u64 = 1_024;
 /// Seconds of requests around each restart of a daemon.
 const LOAD: &str = "8";
@@ -24,7 +24,7 @@ fn stack() -> Result<Stack> {
     Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))
 }
 
-/// Requests at a host for so many seconds.
+/// Starts load on one node for `seconds`.
 fn ask(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
     let mut command = c.node(node).host().command(c.probe());
     command.args(["client", "load", "get", "10", "100", seconds, "http://127.0.0.1/", "shop.test"]);
@@ -32,7 +32,7 @@ fn ask(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
     command.spawn().context("cannot start a load")
 }
 
-/// Restarts the daemon of a host as another version. Nobody who asks the other hosts notices.
+/// Restarts a node's daemon with another binary. Requests to the next node must not fail.
 fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
     let load = ask(c, (node + 1) % 3, LOAD)?;
     pause(Duration::from_secs(1));
@@ -47,12 +47,11 @@ fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Everything that runs, with the number of its restarts.
 fn running(c: &Cluster) -> Result<Vec<(usize, Container)>> {
     c.containers("shop")
 }
 
-/// Nothing is written, whoever is asked.
+/// Checks that reapplying is a no-op on every node.
 fn changes_nothing(c: &Cluster, stack: &Stack) -> Result<()> {
     for node in ALL {
         let applied = c.node(node).ok(&["apply", &stack.path()])?;
@@ -114,7 +113,7 @@ fn a_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
             daemon.start_again()?;
         }
         c.healthy(&ALL)?;
-        // It is refused until every member has said that it is new.
+        // Raising the feature level fails until every member has reported the new version.
         until("a higher level", Duration::from_secs(30), || {
             Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
         })?;
@@ -127,7 +126,7 @@ fn a_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
     })
 }
 
-/// The old program does not go on with what it cannot read, and harms nothing.
+/// The old binary rejects the newer data format without damaging the data.
 fn no_way_back(c: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
     let daemon = c.node_mut(2).daemon();
     daemon.stop()?;

@@ -1,4 +1,4 @@
-//! `jaco why` over real networks: what holds, what a wall denies, and what was broken on purpose.
+//! `jaco why` on real networks: open paths, isolated paths and injected faults.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -11,7 +11,7 @@ use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-/// Longest time until something that was broken or mended is seen.
+/// Timeout for a fault or its repair to be reported.
 const SEEN: Duration = Duration::from_secs(60);
 
 fn stack(name: &str, replicas: u32) -> Result<Stack> {
@@ -43,7 +43,7 @@ fn a_way_and_a_name_are_explained_as_they_are() -> Result<()> {
     })
 }
 
-/// The answer once it is good, which it becomes when the network has settled.
+/// Polls until `jaco why` reports success, which it does once the network has settled.
 fn well(c: &Cluster, args: &[&str]) -> Result<Value> {
     let mut last = Value::Null;
     until("a chain that holds", SEEN, || {
@@ -53,13 +53,13 @@ fn well(c: &Cluster, args: &[&str]) -> Result<Value> {
     .with_context(|| format!("{last:#}"))
 }
 
-/// A link of a chain.
+/// Returns the link of the chain that has the given step.
 fn link<'v>(view: &'v Value, step: &str) -> Result<&'v Value> {
     let chain = view["chain"].as_array().context("no chain")?;
     chain.iter().find(|link| link["step"] == step).with_context(|| format!("no {step}: {view:#}"))
 }
 
-/// The first link that does not hold.
+/// Returns the first failed link.
 fn broken(view: &Value) -> Option<&Value> {
     view["chain"].as_array()?.iter().find(|link| link["ok"] == false)
 }
@@ -87,7 +87,7 @@ fn what_is_allowed_is_open(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
     let addresses = link(&view, "addresses")?["detail"].to_string();
     ensure!(addresses.contains(&to.address().to_string()), "{addresses}");
     ensure!(dials(c, from, to)?, "said to be open, and is not");
-    // The other member says the same.
+    // The other node must agree.
     let other = c.node(1).ok(&["why", "path", &from.replica, &target])?;
     ensure!(other["ok"] == true, "{other:#}");
     print(c, &["why", "path", &from.replica, &target])
@@ -142,8 +142,8 @@ fn what_does_not_exist_is_refused(c: &Cluster, spot: &Spot) -> Result<()> {
     c.node(0).fails(2, &["why", "path", &spot.replica, "alpha-web-0:http"]).map(drop)
 }
 
-/// The table is deleted again and again, faster than the daemon can write it: a look in between
-/// finds none, or that it was changed.
+/// Deletes the table in a loop, faster than the daemon restores it, so that `jaco why` finds it
+/// missing or modified.
 fn a_filter_that_is_taken_away_is_seen(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
     let args = ["why", "path", &from.replica, &to.replica];
     let host = c.node(to.node).host();
@@ -152,7 +152,7 @@ fn a_filter_that_is_taken_away_is_seen(c: &Cluster, from: &Spot, to: &Spot) -> R
     let seen = thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                // It may be away just now, and then there is nothing to delete.
+                // Fails if the table has not been restored yet.
                 let _ = Run::of(host.command("nft").args(["delete", "table", "inet", "jaco"]));
             }
         });
@@ -168,7 +168,7 @@ fn a_filter_that_is_taken_away_is_seen(c: &Cluster, from: &Spot, to: &Spot) -> R
     well(c, &args).map(drop)
 }
 
-/// Packets of the tunnel are dropped on one host, while its daemon answers as before.
+/// Drops WireGuard packets on one host while its daemon stays reachable.
 fn a_tunnel_that_carries_nothing_is_found(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
     let host = c.node(to.node).host();
     let rules = "table inet cut {\n chain in {\n type filter hook input priority -300;\n \
@@ -211,7 +211,7 @@ fn a_node_that_is_away_is_a_link(c: &mut Cluster, from: &Spot, to: &Spot) -> Res
     c.node_mut(to.node).daemon().start_again()
 }
 
-/// Shows the answer as people see it, to whoever runs the test with its output.
+/// Prints the text form of the result to the test's output.
 #[expect(clippy::print_stdout, reason = "for people who read what a test did")]
 fn print(c: &Cluster, args: &[&str]) -> Result<()> {
     let run = c.node(0).jaco(args)?.exits(0)?;

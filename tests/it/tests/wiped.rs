@@ -1,4 +1,4 @@
-//! Members whose disk was lost or is full: what they refuse, and how they come back.
+//! Members with a wiped or full disk: their errors and their recovery.
 
 use std::fs;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use serde_json::json;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Longest time until a loss is known, or containers have moved.
+/// Timeout for failure detection and rescheduling.
 const SOON: Duration = Duration::from_secs(60);
 
-/// The containers on one host, without what changes while they run.
+/// Returns (replica, container ID) for each container on a node.
 fn on(c: &Cluster, node: usize) -> Result<Vec<(String, String)>> {
     let all: Vec<Container> = c.node(node).containers("shop")?;
     Ok(all.into_iter().map(|one| (one.replica, one.id)).collect())
@@ -36,7 +36,7 @@ fn a_member_that_lost_its_disk_comes_back_under_another_id() -> Result<()> {
     })
 }
 
-/// Only the raft directory is gone: the node knows who it is, and must not vote again.
+/// Wipes only the raft directory. The node keeps its identity but must not vote again.
 fn without_its_log(c: &mut Cluster, wiped: usize) -> Result<()> {
     let (before, marker) = (on(c, wiped)?, c.node(wiped).marker()?);
     ensure!(before.len() == 1, "{before:?}");
@@ -66,7 +66,7 @@ fn without_its_log(c: &mut Cluster, wiped: usize) -> Result<()> {
     Ok(())
 }
 
-/// Everything is gone: the node is a stranger whose name is taken.
+/// Wipes the whole data directory. The host becomes a new node whose name is already taken.
 fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     let name = c.node(wiped).name().to_owned();
     let other = (wiped + 1) % 3;
@@ -87,19 +87,19 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
         Ok((row_of(&view, &name)["status"] == "down").then_some(()))
     })?;
     c.node(other).ok(&["node", "remove", "--force", &name])?;
-    // The refused join has not used the token up.
+    // The rejected join did not consume the token.
     c.join_with(wiped, other, &token)?.exits(0)?;
     c.healthy(&ALL)?;
     let now = c.node(wiped).marker()?;
     ensure!(now["node_id"] != marker["node_id"], "the same node: {now:#}");
     ensure!(now["raft_id"] != marker["raft_id"], "the same raft id: {now:#}");
     c.node(other).ok(&["wait", "shop", "--timeout", "60s"])?;
-    // What the old node ran is nobody's any more.
+    // The old node's containers are orphans and must be removed.
     until("three containers", SOON, || Ok((c.containers("shop")?.len() == 3).then_some(())))
         .with_context(|| format!("{:#?}", c.containers("shop")))
 }
 
-/// How long a disk is full.
+/// Time for which the disk stays full.
 const FULL: Duration = Duration::from_secs(4);
 
 #[test]
@@ -118,7 +118,7 @@ fn a_full_disk_stops_one_member_and_no_write() -> Result<()> {
         })?;
         ensure!(ledger.unknown() == 0, "{} writes failed", ledger.unknown());
         ensure!(ledger.acknowledged() > 10, "{} writes only", ledger.acknowledged());
-        // It goes on from the last state, and starts anew to write again.
+        // The daemon keeps serving its last state, and exits for a restart once there is space.
         ensure!(c.node_mut(2).daemon().ended()?.is_none(), "a full disk ended the daemon");
         disk.free()?;
         let code = until("the end of the daemon", SOON, || c.node_mut(2).daemon().ended())?;

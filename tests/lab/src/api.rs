@@ -1,7 +1,6 @@
-//! A small client of the Docker Engine API: HTTP/1.1 over a unix socket, one connection a call.
+//! A minimal Docker Engine API client: HTTP/1.1 over a unix socket, one connection per request.
 //!
-//! Tests look at the engine through this client and not through the product's, so that a mistake
-//! of the one does not hide a mistake of the other.
+//! Tests use it instead of the product's client, so that a bug in one cannot hide in the other.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -11,52 +10,42 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-/// Limit of one read or write; stopping a container takes up to ten seconds.
+/// Timeout of one read or write. Stopping a container takes up to ten seconds.
 const STEP_LIMIT: Duration = Duration::from_secs(60);
 
-/// The engine behind one socket.
+/// A client for the engine on one socket.
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: PathBuf,
 }
 
-/// An answer of the engine.
+/// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response {
-    /// HTTP status.
     pub status: u16,
     /// Body without its framing.
     pub body: Vec<u8>,
 }
 
 impl Engine {
-    /// A client of whatever speaks HTTP on this socket.
+    /// Creates a client. It works with any HTTP server on a unix socket.
     #[must_use]
     pub fn new(socket: PathBuf) -> Self {
         Self { socket }
     }
 
-    /// Whether the engine answers.
-    ///
-    /// # Errors
-    /// When it does not.
+    /// Checks that the engine responds.
     pub fn ping(&self) -> Result<()> {
         self.request("GET", "/_ping", "text/plain", b"")?.success().map(drop)
     }
 
-    /// Gets a path such as `/containers/json?all=1` as JSON.
-    ///
-    /// # Errors
-    /// When the engine does not answer with success and JSON.
+    /// Sends a GET, requires a 2xx status, and parses the body as JSON.
     pub fn get(&self, path: &str) -> Result<Value> {
         let body = self.request("GET", path, "text/plain", b"")?.success()?;
         serde_json::from_slice(&body).with_context(|| format!("answer to GET {path}"))
     }
 
-    /// Posts JSON; `Value::Null` for no body or no answer.
-    ///
-    /// # Errors
-    /// When the engine does not answer with success.
+    /// Posts JSON and requires a 2xx status. `Value::Null` means an empty body in both directions.
     pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let answer = self.request("POST", path, "application/json", body.as_bytes())?.success()?;
@@ -66,37 +55,25 @@ impl Engine {
         serde_json::from_slice(&answer).with_context(|| format!("answer to POST {path}"))
     }
 
-    /// Deletes a path.
-    ///
-    /// # Errors
-    /// When the engine does not answer with success.
+    /// Sends a DELETE and requires a 2xx status.
     pub fn delete(&self, path: &str) -> Result<()> {
         self.request("DELETE", path, "text/plain", b"")?.success().map(drop)
     }
 
-    /// All containers, running or not.
-    ///
-    /// # Errors
-    /// When the engine does not answer with success.
+    /// Lists all containers, including stopped ones.
     pub fn containers(&self) -> Result<Vec<Value>> {
         match self.get("/containers/json?all=1")? {
             Value::Array(containers) => Ok(containers),
-            other => bail!("containers are no list: {other}"),
+            other => bail!("expected a list of containers: {other}"),
         }
     }
 
-    /// Full description of one container, by id or name.
-    ///
-    /// # Errors
-    /// When there is none.
+    /// Inspects a container by ID or name.
     pub fn inspect(&self, container: &str) -> Result<Value> {
         self.get(&format!("/containers/{container}/json"))
     }
 
     /// Kills and removes a container with its anonymous volumes.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn remove(&self, container: &str) -> Result<()> {
         self.delete(&format!("/containers/{container}?force=1&v=1"))
     }
@@ -113,14 +90,14 @@ impl Engine {
         self.upload(&path, archive)
     }
 
-    /// Loads images from an archive as `docker save` makes it.
+    /// Loads images from a `docker save` archive.
     pub(crate) fn load(&self, archive: &[u8]) -> Result<()> {
         self.upload("/images/load?quiet=1", archive)
     }
 
     fn upload(&self, path: &str, archive: &[u8]) -> Result<()> {
         let answer = self.request("POST", path, "application/x-tar", archive)?.success()?;
-        // Progress is a stream of JSON values, and an error in its midst comes with status 200.
+        // Errors arrive inside the JSON progress stream, with status 200.
         let mut progress = serde_json::Deserializer::from_slice(&answer).into_iter::<Value>();
         progress.try_for_each(|step| {
             let step = step.context("import progress")?;
@@ -129,10 +106,7 @@ impl Engine {
         })
     }
 
-    /// Sends one request and reads the whole answer, whatever its status.
-    ///
-    /// # Errors
-    /// When the socket or the answer is broken.
+    /// Sends one request with content type `kind`, and returns the response whatever its status.
     pub fn request(&self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Response> {
         let at = || format!("{method} {path} at {}", self.socket.display());
         let mut stream = UnixStream::connect(&self.socket).with_context(at)?;
@@ -151,7 +125,7 @@ impl Engine {
 }
 
 impl Response {
-    /// The body of a successful answer; the engine's message otherwise.
+    /// Returns the body of a 2xx response, or else the engine's message as an error.
     fn success(self) -> Result<Vec<u8>> {
         let message = || String::from_utf8_lossy(&self.body).trim().to_owned();
         ensure!((200..300).contains(&self.status), "status {}: {}", self.status, message());

@@ -1,5 +1,5 @@
-//! apt on one suite of Debian, with lists of its own: nothing is installed, and the machine's own
-//! lists stay as they are.
+//! Downloads packages of one Debian suite with private apt state. Nothing is installed, and the
+//! machine's package lists are not changed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,13 +9,13 @@ use anyhow::{Result, bail, ensure};
 
 use crate::run::run;
 
-/// Mirror of machines that are no Debian.
+/// Fallback mirror for machines that do not run Debian.
 const MIRROR: &str = "http://deb.debian.org/debian/";
 
 /// Keys that sign all suites.
 pub(crate) const KEYS: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-/// apt with a state of its own below a directory, which goes with it.
+/// An apt configuration that keeps all its state in one directory.
 pub(crate) struct Apt {
     directory: PathBuf,
 }
@@ -25,7 +25,7 @@ impl Apt {
         let directory = root.join("apt");
         fs::create_dir_all(directory.join("lists/partial"))?;
         fs::create_dir_all(directory.join("cache/archives/partial"))?;
-        // Nothing counts as installed: everything that is needed is downloaded.
+        // An empty status file makes apt download all dependencies.
         fs::write(directory.join("status"), "")?;
         ensure!(Path::new(KEYS).is_file(), "no {KEYS}: install debian-archive-keyring");
         let source = format!("deb [signed-by={KEYS}] {} {suite} main\n", mirror());
@@ -46,7 +46,7 @@ impl Apt {
             "APT::Install-Recommends=false".to_owned(),
             "Acquire::Languages=none".to_owned(),
             "Debug::NoLocking=true".to_owned(),
-            // A suite in preparation is signed for a week; mirrors that stand still are older.
+            // Signatures of the testing suite expire after a week, and frozen mirrors are older.
             "Acquire::Check-Valid-Until=false".to_owned(),
         ];
         for option in options {
@@ -69,7 +69,7 @@ impl Apt {
     }
 }
 
-/// Where the machine gets its own packages from, if it is a Debian.
+/// Returns the machine's Debian mirror, or [`MIRROR`].
 fn mirror() -> String {
     let format = "$(REPO_URI) $(ORIGIN) $(CODENAME)";
     let output = Command::new("apt-get")
@@ -79,7 +79,7 @@ fn mirror() -> String {
     mirror_of(&String::from_utf8_lossy(&listed)).unwrap_or(MIRROR).to_owned()
 }
 
-/// The first mirror of the main archive; security updates have one of their own.
+/// Returns the first mirror of the main archive, skipping the security archive.
 fn mirror_of(listed: &str) -> Option<&str> {
     listed.lines().find_map(|line| {
         let mut words = line.split(' ');

@@ -1,4 +1,4 @@
-//! The binaries that a lab runs: where they are, and how they are built.
+//! Builds and locates the binaries that a lab runs.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -7,27 +7,25 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// The target of static binaries. It is named even on such a machine: without an explicit target
-/// the static flag would also hit procedural macros, which cannot be static.
+/// Target of static binaries. It is passed even when it equals the host, because otherwise
+/// `crt-static` would also apply to procedural macros, which cannot be static.
 pub const STATIC_TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// What is to be built.
+/// A binary to build.
 #[derive(Debug, Clone, Copy)]
 pub struct Artifact<'a> {
     /// The package, whose binary has the same name.
     pub package: &'a str,
-    /// Whether it is linked statically.
     pub is_static: bool,
-    /// Whether it is optimised.
     pub is_release: bool,
 }
 
 const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// A cargo command with the toolchain that runs this program.
+/// Returns a cargo command for the current toolchain.
 ///
-/// `cargo run` names the running package in the environment, and build scripts of dependencies (that
-/// of `ring`) run again wherever it is named differently, with all that depends on them.
+/// Removes the package variables that `cargo run` sets. The build script of `ring` reruns whenever
+/// they change, which would rebuild all its dependents.
 #[must_use]
 pub fn cargo() -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -40,10 +38,7 @@ pub fn cargo() -> Command {
     command
 }
 
-/// The probe: from `JACO_TEST_PROBE`, which `cargo xtask test` sets, or built now.
-///
-/// # Errors
-/// When it cannot be built.
+/// Returns the probe binary: `JACO_TEST_PROBE` (set by `cargo xtask test`), or a fresh build.
 pub fn probe_binary() -> Result<PathBuf> {
     if let Some(path) = env::var_os("JACO_TEST_PROBE") {
         return Ok(path.into());
@@ -51,19 +46,13 @@ pub fn probe_binary() -> Result<PathBuf> {
     build_binary(Artifact { package: "jaco-probe", is_static: true, is_release: false })
 }
 
-/// Builds a binary of this workspace with cargo and returns its path.
-///
-/// # Errors
-/// When cargo fails; its messages have gone to stderr.
+/// Builds a binary of this workspace and returns its path. Diagnostics go to stderr.
 pub fn build_binary(artifact: Artifact<'_>) -> Result<PathBuf> {
     build_in(Path::new(WORKSPACE), None, artifact)
 }
 
-/// Builds `jaco` together with the tests of the workspace and returns its path. Built alone, it would have
-/// other features in some dependencies, and all that uses those would be compiled twice.
-///
-/// # Errors
-/// As [`build_binary`].
+/// Builds `jaco` together with the workspace's tests and returns its path. A separate build would
+/// enable different dependency features and compile many crates twice.
 pub fn build_jaco_and_tests() -> Result<PathBuf> {
     run_build(build_command(Path::new(WORKSPACE)).args(["--workspace", "--tests"]), "jaco")
 }
@@ -82,7 +71,7 @@ fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
         .with_context(|| format!("cargo named no binary of {binary}"))
 }
 
-/// Builds a binary in another checkout, with another place for what is built.
+/// Builds a binary in the given checkout, optionally with another target directory.
 pub(crate) fn build_in(
     workspace: &Path,
     target: Option<&Path>,
@@ -92,7 +81,7 @@ pub(crate) fn build_in(
     command.args(["--package", artifact.package]);
     if let Some(target) = target {
         command.env("CARGO_TARGET_DIR", target);
-        // Link-time optimisation as in this workspace: else not one package could be shared.
+        // Match this workspace's profile so that compiled dependencies are shared.
         command.env("CARGO_PROFILE_DEV_LTO", "off").env("CARGO_PROFILE_DEV_DEBUG", "0");
     }
     if artifact.is_release {
@@ -105,14 +94,14 @@ pub(crate) fn build_in(
     run_build(&mut command, artifact.package)
 }
 
-/// Compiler flags of a static binary, after those that the caller's environment asks for.
+/// Returns the caller's `RUSTFLAGS` plus the flags for static linking.
 #[must_use]
 pub fn static_flags() -> String {
     let given = env::var("RUSTFLAGS").unwrap_or_default();
     format!("{given} -C target-feature=+crt-static").trim_start().to_owned()
 }
 
-/// The last executable in cargo's messages: dependencies come first.
+/// Finds the executable called `name` in cargo's JSON messages.
 fn executable(messages: &str, name: &str) -> Option<PathBuf> {
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut paths =

@@ -1,4 +1,4 @@
-//! A jacod on a lab host, and the command line that talks to it.
+//! Starts, signals and stops a daemon on a lab host.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -16,10 +16,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::host::Host;
 use crate::wait::until;
 
-/// Longest time until a daemon answers on its socket, or has ended after SIGTERM.
+/// Timeout for a daemon to open its socket, or to exit after SIGTERM.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A daemon process on a host. Dropping it ends the process; its state stays with the lab.
+/// A daemon process on a host. Dropping it stops the process but keeps its data directory.
 #[derive(Debug)]
 pub struct Daemon {
     host: Host,
@@ -30,18 +30,12 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Starts a daemon whose state, socket and engine are the host's, and waits until it answers.
-    ///
-    /// # Errors
-    /// When it does not start; its log is in [`Daemon::log`].
+    /// Starts a daemon on `host` and waits for its socket. Output goes to [`Daemon::log`].
     pub fn start(host: &Host, binary: &Path) -> Result<Self> {
         Self::start_with(host, binary, &[])
     }
 
-    /// As [`Daemon::start`], with variables that stay for every later start.
-    ///
-    /// # Errors
-    /// As [`Daemon::start`].
+    /// Like [`Daemon::start`], with environment variables that also apply to later starts.
     pub fn start_with(host: &Host, binary: &Path, env: &[(String, String)]) -> Result<Self> {
         let (host, binary) = (host.clone(), binary.to_owned());
         let mut daemon = Self { host, binary, env: env.to_vec(), passed: None, child: None };
@@ -50,9 +44,6 @@ impl Daemon {
     }
 
     /// Starts the daemon again after [`Daemon::kill`] or [`Daemon::stop`].
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn start_again(&mut self) -> Result<()> {
         self.spawn()?;
         until("the daemon's socket", LIMIT, || {
@@ -66,10 +57,7 @@ impl Daemon {
         })
     }
 
-    /// Starts the process without waiting for it to answer.
-    ///
-    /// # Errors
-    /// When the process cannot be started.
+    /// Starts the process without waiting for its socket.
     pub fn spawn(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.log())?;
         let mut command = self.program()?;
@@ -80,7 +68,7 @@ impl Daemon {
             .env("JACO_SOCKET_GROUP", "")
             .env("JACO_LOG_FORMAT", "text")
             .env("PATH", format!("{}:{}", self.host.data_dir().display(), std::env::var("PATH")?))
-            // Not the daemon's: it warns of variables that it does not know.
+            // The daemon warns about unknown `JACO_` variables.
             .env_remove("JACO_TEST_BIN")
             .env_remove("JACO_TEST_PROBE")
             .env_remove("JACO_TEST_FIRST_RELEASE")
@@ -94,22 +82,25 @@ impl Daemon {
         Ok(())
     }
 
-    /// Sets a variable for every later start.
+    /// Sets an environment variable for all later starts.
+    //~ set_env
     pub fn set(&mut self, name: &str, value: &str) {
         self.env.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Makes another version the program of every later start.
+    /// Sets the binary for all later starts.
+    //~ set_binary
     pub fn become_version(&mut self, binary: &Path) {
         self.binary = binary.to_owned();
     }
 
-    /// Passes a socket under this name to the next start, as systemd does.
+    /// Passes a named socket to the next start, like systemd's socket activation.
+    //~ pass_socket
     pub fn pass(&mut self, name: &str, socket: OwnedFd) {
         self.passed = Some((name.to_owned(), socket));
     }
 
-    /// The daemon's program; with a socket to pass, by way of a shell that says whose it is.
+    /// Builds the daemon's command. Passing a socket needs a wrapper shell to set `LISTEN_PID`.
     fn program(&self) -> Result<Command> {
         let Some((name, socket)) = &self.passed else { return Ok(self.host.command(&self.binary)) };
         rustix::io::fcntl_setfd(socket, FdFlags::empty())?;
@@ -122,41 +113,37 @@ impl Daemon {
         Ok(command)
     }
 
-    /// Where the daemon listens.
+    /// Returns the path of the API socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.host.run_dir().join("jaco.sock")
     }
 
-    /// The daemon's durable state.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {
         self.host.daemon_data_dir()
     }
 
-    /// What the daemon has said.
+    /// Returns the path of the log file.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.host.data_dir().join("jacod.log")
     }
 
-    /// The process id; `None` while it does not run.
+    /// Returns the process ID, or `None` if the daemon is stopped.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// A command of `jaco` that talks to this daemon, inside its host.
+    /// Builds a `jaco` command that runs on the host against this daemon.
     pub fn jaco<A: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = A>) -> Command {
         let mut command = self.host.command(&self.binary);
         command.args(args).env("JACO_SOCKET", self.socket()).env_remove("JACO_OUTPUT");
         command
     }
 
-    /// Ends the process at once, as a power cut would.
-    ///
-    /// # Errors
-    /// When the process cannot be waited for.
+    /// Sends SIGKILL and reaps the process.
     pub fn kill(&mut self) -> Result<()> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         child.kill().context("cannot kill the daemon")?;
@@ -164,10 +151,9 @@ impl Daemon {
         Ok(())
     }
 
-    /// The exit code of a daemon that has ended by itself, -1 after a signal; `None` while it runs.
-    ///
-    /// # Errors
-    /// When it was not started, or cannot be waited for.
+    /// Returns the exit code (-1 after a signal), or `None` while the daemon runs. Fails if it was
+    /// not started.
+    //~ exit_code
     pub fn ended(&mut self) -> Result<Option<i32>> {
         let child = self.child.as_mut().context("the daemon was not started")?;
         let status = child.try_wait().context("cannot wait for the daemon")?;
@@ -177,40 +163,29 @@ impl Daemon {
         Ok(status.map(|status| status.code().unwrap_or(-1)))
     }
 
-    /// Stops the process as SIGSTOP does: it neither works nor answers, and notices nothing.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Freezes the process with SIGSTOP.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets a paused process go on.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Sends SIGCONT.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// Asks the process to end, and does not wait for it.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Sends SIGTERM without waiting.
+    //~ terminate
     pub fn ask_to_end(&self) -> Result<()> {
         self.signal(Signal::TERM)
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        // The id cannot be another process's: ours is collected only where `child` is taken.
+        // The PID cannot have been reused, because `child` is cleared whenever it is reaped.
         let pid = self.pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         kill_process(pid.context("the daemon does not run")?, signal).context("signal")
     }
 
-    /// As [`Daemon::stop`], with a `systemctl` that says the host shuts down: labs have no systemd.
-    ///
-    /// # Errors
-    /// As there.
+    /// Like [`Daemon::stop`], with a fake `systemctl` that reports a host shutdown.
     pub fn stop_for_shutdown(&mut self) -> Result<()> {
         let systemctl = self.host.data_dir().join("systemctl");
         fs::write(&systemctl, "#!/bin/sh\necho stopping\n")?;
@@ -219,13 +194,9 @@ impl Daemon {
         Ok(fs::remove_file(systemctl)?)
     }
 
-    /// Asks the process to end and waits for it.
-    ///
-    /// # Errors
-    /// When it does not end in time; it is then killed.
+    /// Sends SIGTERM and waits. On timeout, kills the process and returns an error.
     pub fn stop(&mut self) -> Result<()> {
-        // They fail only when the process has ended by itself, which is what is wanted. A paused
-        // one would not see that it shall end.
+        // SIGCONT lets a paused daemon handle SIGTERM. Signals fail only if it has already exited.
         let _ = self.signal(Signal::TERM).and_then(|()| self.signal(Signal::CONT));
         let Some(child) = self.child.as_mut() else { return Ok(()) };
         let ended = until("the daemon's end", LIMIT, || Ok(child.try_wait()?));
@@ -239,7 +210,7 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // Nobody is left to tell; the lab removes what a daemon leaves.
+        // `drop` cannot report errors, and the lab's teardown removes any leftovers.
         let _ = self.stop();
     }
 }

@@ -1,4 +1,4 @@
-//! Programs of Debian's packages that are run without being installed: some of these packages
+//! Runs programs from Debian packages without installing them, because installing some of them
 //! would start a server on the machine.
 
 use std::env;
@@ -14,20 +14,17 @@ use crate::report::report;
 use crate::run::run;
 use crate::suite::once;
 
-/// A program, and where its libraries are.
+/// A program and the location of its libraries.
 #[derive(Debug, Clone)]
 pub struct Program {
     path: PathBuf,
-    /// What its package was unpacked into; `None` for one that is installed.
+    /// Directory that the package was unpacked into; `None` if it uses the machine's libraries.
     root: Option<PathBuf>,
 }
 
 impl Program {
-    /// The program `name` of a package: installed, or unpacked below this repository's `target`
-    /// with those of its libraries that the machine has not.
-    ///
-    /// # Errors
-    /// When apt cannot download the package, or it has no such program.
+    /// Finds the program `name`. If it is not installed, unpacks `package` and its missing
+    /// dependencies under `target/debian`.
     pub fn fetch(package: &str, name: &str) -> Result<Program> {
         let search = env::var("PATH").unwrap_or_default();
         let installed = search.split(':').map(|directory| Path::new(directory).join(name));
@@ -39,7 +36,7 @@ impl Program {
         let parent = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/debian"));
         fs::create_dir_all(parent)?;
         let root = parent.canonicalize()?.join(package);
-        // Tests are processes: one downloads, the others wait and find it there.
+        // Tests run as separate processes. One downloads while the others wait for the lock.
         let lock = File::options().create(true).append(true).open(parent.join("lock"))?;
         lock.lock().context("lock of the unpacked packages")?;
         if find(&root, name).is_none() {
@@ -50,26 +47,17 @@ impl Program {
         Ok(Program { path, root: Some(root) })
     }
 
-    /// The authoritative name server.
-    ///
-    /// # Errors
-    /// As [`Program::fetch`].
+    /// Returns Knot, an authoritative DNS server.
     pub fn knotd() -> Result<Program> {
         Program::fetch("knot", "knotd")
     }
 
-    /// The ACME server of Debian 14, which knows ARI and `Retry-After`; Debian 12's does not.
-    ///
-    /// # Errors
-    /// When it is not there yet and cannot be downloaded.
+    /// Returns the Pebble of Debian 14. Unlike Debian 12's, it supports ARI and `Retry-After`.
     pub fn pebble() -> Result<Program> {
         Program::of_forky("pebble", "usr/bin/pebble")
     }
 
-    /// Docker Compose 2, whose `config` needs no engine.
-    ///
-    /// # Errors
-    /// As [`Program::pebble`].
+    /// Returns Docker Compose 2, whose `config` command needs no engine.
     pub fn compose() -> Result<Program> {
         Program::of_forky("docker-compose", "usr/libexec/docker/cli-plugins/docker-compose")
     }
@@ -81,7 +69,7 @@ impl Program {
             let apt = Apt::new(trial, "forky")?;
             apt.run(&["update"])?;
             apt.run(&["install", "--download-only", "--yes", "--no-install-recommends", wanted])?;
-            // Alone: it needs no library but the machine's.
+            // Skip the dependencies; the machine's libraries are sufficient.
             for package in apt.downloaded()? {
                 let name = package.file_name().unwrap_or_default().to_string_lossy().into_owned();
                 if name.starts_with(&format!("{wanted}_")) {
@@ -94,7 +82,6 @@ impl Program {
         Ok(Program { path, root: None })
     }
 
-    /// A command that runs it.
     #[must_use]
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
@@ -104,16 +91,12 @@ impl Program {
         command
     }
 
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// It and its libraries, each by the path that it has in an image.
-    ///
-    /// # Errors
-    /// When `ldd` fails.
+    /// Lists the program and its libraries as (path in an image, path on this machine).
     pub fn files(&self) -> Result<Vec<(PathBuf, PathBuf)>> {
         let root = self.root.as_deref().unwrap_or(Path::new("/"));
         let listed = Command::new("ldd")
@@ -133,7 +116,7 @@ impl Program {
             .collect())
     }
 
-    /// The directory `name` below that of the machine's libraries, for programs with plug-ins.
+    /// Returns the library subdirectory `name`, for programs with plug-ins.
     #[must_use]
     pub fn plug_ins(&self, name: &str) -> PathBuf {
         let root = self.root.as_deref().unwrap_or(Path::new("/"));
@@ -168,7 +151,7 @@ fn download(package: &str, root: &Path) -> Result<()> {
     let place = format!("Dir::Cache::archives={}", archives.display());
     let words = ["install", "--download-only", "--no-install-recommends", "-o", &place, package];
     if run(&mut get(&words)).is_err() {
-        // Lists that are old or were never fetched.
+        // The package lists may be stale or missing.
         run(&mut get(&["update"]))?;
         run(&mut get(&words))?;
     }

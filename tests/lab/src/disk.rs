@@ -1,7 +1,7 @@
-//! A disk that can be full: a small file system of its own for a host's daemon.
+//! A small file system for a daemon's data directory, for disk-full tests.
 //!
-//! It is an image file beside the host's data and is mounted below it, so that the teardown of
-//! the lab, also of one whose owner died, unmounts it; the kernel then gives the loop device back.
+//! The image file and the mount point are under the host's data directory, so lab teardown unmounts
+//! it even if the owner died. The kernel then releases the loop device.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -13,13 +13,13 @@ use anyhow::{Context, Result, ensure};
 use crate::host::Host;
 use crate::run::run;
 
-/// The smallest that has room for a journal.
+/// The smallest size that fits an ext4 journal.
 const BYTES_MIN: u64 = 8 << 20;
 
 /// Name of the file that fills the disk.
 const FILLER: &str = "filler";
 
-/// Sizes of the writes that fill: large ones first, then the blocks that are left.
+/// Write sizes for filling: large chunks first, then the remaining blocks.
 const CHUNKS: [usize; 2] = [1 << 20, 4096];
 
 /// A mounted ext4 of fixed size; it stays until [`SmallDisk::remove`] or the end of the lab.
@@ -30,11 +30,10 @@ pub struct SmallDisk {
 }
 
 impl Host {
-    /// Puts a small ext4 file system where the host's daemon keeps its state, which must not have
-    /// been started yet.
+    /// Mounts a small ext4 file system on the daemon's data directory.
     ///
     /// # Errors
-    /// When `bytes` is under 8 MiB, the directory is in use, or the kernel has no loop device.
+    /// Fails if `bytes` is under 8 MiB, the directory is not empty, or no loop device is available.
     pub fn small_disk(&self, bytes: u64) -> Result<SmallDisk> {
         ensure!(bytes >= BYTES_MIN, "a disk has at least {BYTES_MIN} bytes");
         let mount_point = self.daemon_data_dir();
@@ -44,28 +43,25 @@ impl Host {
         let image = self.data_dir().join("disk.img");
         let file = File::create_new(&image).with_context(|| format!("{}", image.display()))?;
         file.set_len(bytes)?;
-        // All is laid out now, and no block is kept for root: the disk is as full as it says.
+        // No lazy initialization and no blocks reserved for root, so that free space is exact.
         run(Command::new("mkfs.ext4")
             .args(["-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"])
             .arg(&image))?;
         run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&mount_point))?;
-        // A daemon may want an empty directory.
+        // The daemon may expect an empty directory.
         fs::remove_dir(mount_point.join("lost+found"))?;
         Ok(SmallDisk { mount_point, image })
     }
 }
 
 impl SmallDisk {
-    /// Where it is mounted.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount_point
     }
 
-    /// Takes all space that is left: whoever writes next gets "no space left on device".
-    ///
-    /// # Errors
-    /// When writing fails for another reason.
+    /// Uses up all free space, so that the next write fails with `ENOSPC`.
     pub fn fill(&self) -> Result<()> {
         let path = self.mount_point.join(FILLER);
         let mut file = File::options().create(true).append(true).open(&path)?;
@@ -82,10 +78,7 @@ impl SmallDisk {
         file.sync_all().context("fill the disk")
     }
 
-    /// Gives back what [`SmallDisk::fill`] took.
-    ///
-    /// # Errors
-    /// When the file cannot be removed.
+    /// Undoes [`SmallDisk::fill`].
     pub fn free(&self) -> Result<()> {
         match fs::remove_file(self.mount_point.join(FILLER)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context("filler"),
@@ -93,10 +86,7 @@ impl SmallDisk {
         }
     }
 
-    /// Unmounts the disk and forgets what was on it.
-    ///
-    /// # Errors
-    /// When a process still uses it.
+    /// Unmounts and deletes the disk. Fails if a process still uses it.
     pub fn remove(self) -> Result<()> {
         run(Command::new("umount").arg(&self.mount_point))?;
         fs::remove_file(&self.image).context("disk image")

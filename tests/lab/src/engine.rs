@@ -1,4 +1,4 @@
-//! The Docker Engine of a host: a containerd and a dockerd that share nothing with any other.
+//! Starts and stops a host's private containerd and dockerd.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -18,18 +18,16 @@ use crate::release::version_of;
 use crate::run::run;
 use crate::wait::until;
 
-/// A cold dockerd takes under a second; a machine busy with builds takes many.
+/// dockerd starts in under a second, but takes much longer on a machine busy with builds.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// How long dockerd may take to stop its containers.
+/// Timeout for dockerd to stop its containers.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// Bytes of a daemon's log that an error shows.
 const LOG_TAIL_BYTES: usize = 2000;
 
-/// Starts a containerd for the host.
-///
-/// A dockerd that finds a containerd of the machine would use that one, so each gets its own.
+/// Starts a private containerd. Otherwise dockerd would use the machine's.
 pub(crate) fn start_containerd(host: &HostPlan) -> Result<()> {
     let config = host.run_dir.join("containerd.toml");
     let text = format!(
@@ -50,9 +48,9 @@ pub(crate) fn start_containerd(host: &HostPlan) -> Result<()> {
     start_daemon(host, "containerd", &["--config".into(), config.display().to_string()])
 }
 
-/// Starts the host's dockerd; it answers some time later.
+/// Starts the host's dockerd without waiting for it.
 pub(crate) fn start(host: &HostPlan) -> Result<()> {
-    // Without a file of its own it would read the machine's /etc/docker/daemon.json.
+    // Otherwise dockerd would read the machine's /etc/docker/daemon.json.
     let config = host.run_dir.join("docker.json");
     fs::write(&config, configuration(host)?)?;
     remove_stale_pid_file(host)?;
@@ -71,8 +69,7 @@ pub(crate) fn start(host: &HostPlan) -> Result<()> {
     start_daemon(host, "dockerd", &flags)
 }
 
-/// A killed dockerd leaves its file, and the next one refuses to start while the process with that
-/// id has not been collected by its parent.
+/// A killed dockerd leaves its PID file, which blocks the next start until the zombie is reaped.
 fn remove_stale_pid_file(host: &HostPlan) -> Result<()> {
     match fs::remove_file(host.docker_pid_file()) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context("docker.pid"),
@@ -80,10 +77,10 @@ fn remove_stale_pid_file(host: &HostPlan) -> Result<()> {
     }
 }
 
-/// What the engine is told in its file and could not be told by a flag of every version.
+/// Returns the `daemon.json`, for settings that have no flag in some releases.
 ///
-/// Up to release 20.10 an engine's id is that of a key in /etc/docker, so that all engines of a
-/// machine share it; later releases keep an id with the data, and refuse this setting.
+/// Up to 20.10 the engine ID derives from a key in /etc/docker, which all engines on a machine
+/// would share. Later releases store the ID with their data and reject the key setting.
 fn configuration(host: &HostPlan) -> Result<String> {
     let version = version_of(&mut enter(host, "dockerd"))?;
     let old = major(&version).is_some_and(|major| major <= 20);
@@ -100,12 +97,12 @@ fn configuration(host: &HostPlan) -> Result<String> {
     Ok(settings.to_string())
 }
 
-/// First number of `20.10.24+dfsg1`.
+/// Parses the major number of a version such as `20.10.24+dfsg1`.
 fn major(version: &str) -> Option<u32> {
     version.split('.').next()?.parse().ok()
 }
 
-/// Starts a daemon that outlives this process and is collected by process 1, not by us.
+/// Starts a detached daemon, which outlives this process and is reaped by init.
 fn start_daemon(host: &HostPlan, program: &str, args: &[String]) -> Result<()> {
     let log = File::options().create(true).append(true).open(host.log(program))?;
     let inner = enter(host, program);
@@ -126,7 +123,7 @@ fn start_daemon(host: &HostPlan, program: &str, args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// overlay2 where the file system can carry it; vfs, which copies, elsewhere.
+/// Returns `overlay2` if a trial mount succeeds on this file system, and `vfs` otherwise.
 fn storage_driver(data_dir: &Path) -> Result<&'static str> {
     let trial = data_dir.join("overlay-trial");
     for directory in ["lower", "upper", "work", "merged"] {
@@ -144,7 +141,7 @@ fn storage_driver(data_dir: &Path) -> Result<&'static str> {
     Ok(if mounted.is_ok() { "overlay2" } else { "vfs" })
 }
 
-/// Waits until the engine answers; gives up early when its process has ended.
+/// Waits until the engine responds. Fails early if its process exits.
 pub(crate) fn wait_until_ready(host: &HostPlan) -> Result<()> {
     let engine = Engine::new(host.docker_socket());
     let mut seen = false;
@@ -167,7 +164,7 @@ pub(crate) fn pid(host: &HostPlan) -> Result<i32> {
     Ok(running(host, "dockerd")?.pid)
 }
 
-/// Stops the dockerd with SIGTERM and waits for its end.
+/// Sends SIGTERM to dockerd and waits for it to exit.
 pub(crate) fn stop(host: &HostPlan) -> Result<()> {
     stop_program(host, "dockerd")
 }
@@ -184,7 +181,7 @@ fn stop_program(host: &HostPlan, program: &str) -> Result<()> {
     })
 }
 
-/// Kills the dockerd and waits for its end; its containers stay.
+/// Kills dockerd and waits for it to exit. Its containers keep running.
 pub(crate) fn kill(host: &HostPlan) -> Result<()> {
     signal(host, Signal::KILL)?;
     until("dockerd to die", STOP_LIMIT, || Ok(find(host, "dockerd").is_none().then_some(())))

@@ -1,9 +1,8 @@
-//! Faults of the network between hosts: cut cables, one-way cuts, partitions, loss.
+//! Network fault injection between hosts: cuts, one-way cuts, partitions and packet loss.
 //!
-//! Packets are dropped where they arrive, before any other rule of that host sees them: a sender
-//! learns nothing, as with a broken cable. The rules are in a table of their own in each host's
-//! namespace and go with it. What comes from the machine itself is dropped only by
-//! [`Host::link_down`], so that a test still reaches a host that is cut off from all others.
+//! Packets are dropped at the receiver before any other rule, so the sender gets no error. The
+//! rules live in a separate table in each host's namespace. Only [`Host::link_down`] drops traffic
+//! from the machine itself, so a test can still reach an isolated host.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -15,7 +14,7 @@ use crate::lab::Lab;
 use crate::network;
 use crate::run::run_with_input;
 
-/// Makes the table where it is not there yet; `eth0` is the host's only cable.
+/// Creates the table if it is missing. `eth0` is the host's only uplink.
 const TABLE: &str = "\
 add table netdev jaco_lab_faults
 add chain netdev jaco_lab_faults arrive { type filter hook ingress device eth0 priority 0; }
@@ -27,7 +26,7 @@ add table netdev jaco_lab_faults
 delete table netdev jaco_lab_faults
 ";
 
-/// Some of the traffic between a lab's hosts: all of it, or that of some ports.
+/// Selects the traffic that a fault applies to: all of it, or certain ports.
 #[derive(Debug, Clone)]
 pub struct Traffic<'a> {
     lab: &'a Lab,
@@ -36,46 +35,31 @@ pub struct Traffic<'a> {
 }
 
 impl Traffic<'_> {
-    /// Cuts the cable between two hosts.
-    ///
-    /// # Errors
-    /// When the lab has no such host, or nft fails.
+    /// Drops traffic between two hosts in both directions.
     pub fn cut(&self, a: &str, b: &str) -> Result<()> {
         self.cut_one_way(a, b)?;
         self.cut_one_way(b, a)
     }
 
-    /// Drops what `from` sends to `to`; the other way stays open.
-    ///
-    /// # Errors
-    /// When the lab has no such host, or nft fails.
+    /// Drops traffic from `from` to `to` only.
     pub fn cut_one_way(&self, from: &str, to: &str) -> Result<()> {
         self.add_rule(from, to, "drop")
     }
 
-    /// Drops so many of a thousand packets from `from` to `to`, chosen by chance.
-    ///
-    /// # Errors
-    /// When the lab has no such host, `permille` is over 1000, or nft fails.
+    /// Randomly drops `permille` of 1000 packets from `from` to `to`.
     pub fn lose(&self, from: &str, to: &str, permille: u16) -> Result<()> {
         ensure!(permille <= 1000, "{permille} of a thousand packets");
         self.add_rule(from, to, &format!("numgen random mod 1000 < {permille} drop"))
     }
 
     /// Cuts a host off from all others.
-    ///
-    /// # Errors
-    /// When the lab has no such host, or nft fails.
     pub fn isolate(&self, host: &str) -> Result<()> {
         let others: Vec<&str> =
             self.lab.hosts().iter().map(Host::name).filter(|name| *name != host).collect();
         self.partition(&[&[host], &others])
     }
 
-    /// Cuts all cables between hosts of different groups; who is in no group keeps all of its own.
-    ///
-    /// # Errors
-    /// When the lab has no such host, one is in two groups, or nft fails.
+    /// Drops traffic between disjoint groups. Hosts in no group are unaffected.
     pub fn partition(&self, groups: &[&[&str]]) -> Result<()> {
         let names: Vec<&str> = groups.iter().copied().flatten().copied().collect();
         let distinct: BTreeSet<&str> = names.iter().copied().collect();
@@ -92,7 +76,7 @@ impl Traffic<'_> {
 
     fn add_rule(&self, from: &str, to: &str, verdict: &str) -> Result<()> {
         if from == to {
-            bail!("{from} has no cable to itself");
+            bail!("cannot cut {from} off from itself");
         }
         let (from, to) = (self.lab.host(from)?, self.lab.host(to)?);
         let mut rules = TABLE.to_owned();
@@ -106,7 +90,7 @@ impl Traffic<'_> {
         run_with_input(enter(&to.plan, "nft").args(["-f", "-"]), &rules)
     }
 
-    /// What a rule says of ports: connections to them, and the answers of those who listen there.
+    /// Returns nftables matches for packets to and from the selected ports.
     fn port_matches(&self) -> Vec<String> {
         if self.ports.is_empty() {
             return vec![String::new()];
@@ -120,48 +104,34 @@ impl Traffic<'_> {
 }
 
 impl Lab {
-    /// The traffic of some ports, or all of it when none is named.
+    /// Selects the traffic of `ports`, or all traffic if empty.
     #[must_use]
     pub fn traffic(&self, ports: &[u16]) -> Traffic<'_> {
         Traffic { lab: self, ports: ports.iter().copied().collect() }
     }
 
-    /// Cuts the cable between two hosts, given by name.
-    ///
-    /// # Errors
-    /// When the lab has no such host, or nft fails.
+    /// Drops all traffic between two hosts.
     pub fn cut(&self, a: &str, b: &str) -> Result<()> {
         self.traffic(&[]).cut(a, b)
     }
 
-    /// Drops what `from` sends to `to`; the other way stays open.
-    ///
-    /// # Errors
-    /// When the lab has no such host, or nft fails.
+    /// Drops all traffic from `from` to `to` only.
     pub fn cut_one_way(&self, from: &str, to: &str) -> Result<()> {
         self.traffic(&[]).cut_one_way(from, to)
     }
 
-    /// Cuts a host off from all others; the machine still reaches it.
-    ///
-    /// # Errors
-    /// When the lab has no such host, or nft fails.
+    /// Cuts a host off from all others. The machine can still reach it.
     pub fn isolate(&self, host: &str) -> Result<()> {
         self.traffic(&[]).isolate(host)
     }
 
-    /// Cuts all cables between hosts of different groups.
-    ///
-    /// # Errors
-    /// When the lab has no such host, one is in two groups, or nft fails.
+    /// Drops all traffic between hosts of different groups.
     pub fn partition(&self, groups: &[&[&str]]) -> Result<()> {
         self.traffic(&[]).partition(groups)
     }
 
-    /// Ends all faults of the network: every cut, every loss, every link that is down.
-    ///
-    /// # Errors
-    /// When nft or ip fails; the other hosts are healed all the same.
+    /// Removes all network faults and brings all links up. An error on one host does not stop the
+    /// others from being healed.
     pub fn heal(&self) -> Result<()> {
         let healed = self.hosts().iter().map(|host| {
             let ruled = run_with_input(enter(&host.plan, "nft").args(["-f", "-"]), NO_TABLE);
@@ -172,18 +142,11 @@ impl Lab {
 }
 
 impl Host {
-    /// Pulls the host's cable out: it reaches nobody, and nobody it, not even the machine.
-    ///
-    /// # Errors
-    /// When ip fails.
+    /// Takes the host's link down, which also cuts it off from the machine.
     pub fn link_down(&self) -> Result<()> {
         network::set_link(self.veth(), false)
     }
 
-    /// Plugs the host's cable in again.
-    ///
-    /// # Errors
-    /// When ip fails.
     pub fn link_up(&self) -> Result<()> {
         network::set_link(self.veth(), true)
     }

@@ -1,4 +1,4 @@
-//! The program of the first release, to run beside and before today's.
+//! Provides the binary of the first release for upgrade tests.
 
 use std::env;
 use std::fs::{self, File};
@@ -11,15 +11,12 @@ use anyhow::{Context, Result, ensure};
 use crate::artifacts::{Artifact, build_in};
 use crate::run::run;
 
-/// The commit that it was made from.
 const COMMIT: &str = "a6b64f8";
 
-/// The binary of the first release: from `JACO_TEST_FIRST_RELEASE`, which `cargo xtask test` sets, or
-/// had now. It is unpacked where releases are kept beside the workspace, else built once from the
-/// history; `None` in a clone whose history does not reach back so far.
+/// Returns the binary of the first release.
 ///
-/// # Errors
-/// When it cannot be unpacked or built.
+/// Uses `JACO_TEST_FIRST_RELEASE` (set by `cargo xtask test`) if present. Otherwise unpacks an
+/// archived release, or builds it once from the git history. Returns `None` in a shallow clone.
 pub fn first_release() -> Result<Option<PathBuf>> {
     if let Some(path) = env::var_os("JACO_TEST_FIRST_RELEASE") {
         return Ok(Some(path.into()));
@@ -58,14 +55,15 @@ fn build(workspace: &Path, source: &Path, to: &Path) -> Result<()> {
         let mut command = Command::new("git");
         run(command.current_dir(workspace).args(args).arg(source))
     };
-    // What an earlier run that was cut off has left.
+    // An interrupted run may have left its worktree behind.
     let _ = git(&["worktree", "remove", "--force"]);
     run(Command::new("git").current_dir(workspace).args(["worktree", "prune"]))?;
     let mut add = Command::new("git");
     add.current_dir(workspace).args(["worktree", "add", "--detach", "--force"]);
     run(add.arg(source).arg(COMMIT))?;
     let artifact = Artifact { package: "jaco", is_static: false, is_release: false };
-    // Both have most packages in common, and the same place there: today's program gets it back.
+    // Sharing the target directory reuses most dependencies but overwrites the current binary, so
+    // move that aside and restore it afterwards.
     let target = workspace.join("target");
     let (place, aside) = (target.join("debug/jaco"), source.with_file_name("jaco.today"));
     let is_taken = place.try_exists()?;

@@ -39,25 +39,25 @@ impl Host {
         self.plan.docker_socket()
     }
 
-    /// A directory of this host on disk, removed with the lab: for the daemon's state.
+    /// Returns the host's directory for persistent data, which is removed with the lab.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
         &self.plan.data_dir
     }
 
-    /// Where the host's [`Daemon`](crate::Daemon) keeps its state.
+    /// Returns the data directory of the host's [`Daemon`](crate::Daemon).
     #[must_use]
     pub fn daemon_data_dir(&self) -> PathBuf {
         self.plan.data_dir.join("jaco")
     }
 
-    /// A short directory of this host for sockets, removed with the lab.
+    /// Returns a directory with a path short enough for sockets, which is removed with the lab.
     #[must_use]
     pub fn run_dir(&self) -> &Path {
         &self.plan.run_dir
     }
 
-    /// The end of the host's cable on the machine's side: setting it down cuts the host off.
+    /// Returns the name of the machine's end of the host's veth pair.
     #[must_use]
     pub fn veth(&self) -> &str {
         &self.plan.veth
@@ -71,7 +71,7 @@ impl Host {
         command
     }
 
-    /// A `docker` command against this host's engine, where that client is installed.
+    /// Builds a `docker` command for this host's engine. The client must be installed.
     #[must_use]
     pub fn docker<A: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = A>) -> Command {
         let mut command = self.command("docker");
@@ -85,60 +85,37 @@ impl Host {
         Engine::new(self.docker_socket())
     }
 
-    /// Imports the static binary at `path` as the image `tag` (`name:tag`), with the binary as
-    /// `/probe`, which is also the image's entrypoint.
-    ///
-    /// # Errors
-    /// When the file cannot be read or the engine refuses the image.
+    /// Imports the static binary at `path` as image `tag` (`name:tag`), with entrypoint `/probe`.
     pub fn import_probe(&self, path: &Path, tag: &str) -> Result<()> {
         let archive = tar::single_file("probe", &std::fs::read(path)?)?;
         self.engine().import(tag, r#"ENTRYPOINT ["/probe"]"#, &archive)
     }
 
-    /// Process id of the dockerd, for tests that pause or kill it.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Returns the PID of dockerd. Fails if it is not running.
     pub fn engine_pid(&self) -> Result<i32> {
         engine::pid(&self.plan)
     }
 
-    /// Stops the dockerd as `systemctl stop docker` would, and waits until it is gone.
-    ///
-    /// # Errors
-    /// When it does not run or does not stop.
+    /// Stops dockerd like `systemctl stop docker`, and waits for it to exit.
     pub fn stop_engine(&self) -> Result<()> {
         engine::stop(&self.plan)
     }
 
-    /// Kills the dockerd as `kill -9` does, and waits until it is gone; its containers stay.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Kills dockerd with SIGKILL and waits for it to exit. Its containers keep running.
     pub fn kill_engine(&self) -> Result<()> {
         engine::kill(&self.plan)
     }
 
-    /// Stops the dockerd as SIGSTOP does: it answers nobody until [`Host::resume_engine`].
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Freezes dockerd with SIGSTOP until [`Host::resume_engine`].
     pub fn pause_engine(&self) -> Result<()> {
         engine::signal(&self.plan, Signal::STOP)
     }
 
-    /// Lets a paused dockerd go on.
-    ///
-    /// # Errors
-    /// When it does not run.
     pub fn resume_engine(&self) -> Result<()> {
         engine::signal(&self.plan, Signal::CONT)
     }
 
-    /// From its next start on the engine leaves its containers running when it stops.
-    ///
-    /// # Errors
-    /// When the mark cannot be written.
+    /// Enables `live-restore` from the engine's next start.
     pub fn keep_containers(&self) -> Result<()> {
         Ok(std::fs::write(self.plan.engine_settings(), r#"{"live-restore": true}"#)?)
     }
@@ -174,12 +151,8 @@ impl Host {
         Ok(std::fs::remove_dir_all(context)?)
     }
 
-    /// Stops the engine with all it consists of, and starts another release on the same data, as an
-    /// upgrade of the package does. The lab must have been given the engine of this host by name.
-    ///
-    /// # Errors
-    /// When it was not, the engine does not run or does not stop, or the other one does not come
-    /// up.
+    /// Stops dockerd and containerd and starts another release on the same data, like a package
+    /// upgrade. The host must have an entry in `LabOptions::engines`.
     pub fn replace_engine(&self, release: EngineRelease) -> Result<()> {
         ensure!(release::has_namespace(&self.plan), "{} has no programs of its own", self.name());
         release::prepare(&[release])?;
@@ -190,10 +163,7 @@ impl Host {
         self.start_engine()
     }
 
-    /// Starts the dockerd again and waits until it answers.
-    ///
-    /// # Errors
-    /// When it does not come up; the error holds the end of its log.
+    /// Starts dockerd and waits until it responds. The error includes the tail of its log.
     pub fn start_engine(&self) -> Result<()> {
         engine::start(&self.plan)?;
         engine::wait_until_ready(&self.plan)

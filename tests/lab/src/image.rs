@@ -1,6 +1,6 @@
-//! The test image as a file that an engine loads: equal bytes, so every engine gives it equal ids.
+//! Builds reproducible image archives, so that an image has the same ID on every engine.
 //!
-//! An import would not do: the engine then writes the image's configuration, with the time in it.
+//! `docker import` would not work, because it writes the current time into the configuration.
 
 use std::path::Path;
 use std::thread;
@@ -17,7 +17,7 @@ pub(crate) fn archive(binary: &[u8], tag: &str) -> Result<Vec<u8>> {
     archive_of(&[("probe", binary)], &json!({ "Entrypoint": ["/probe"] }), tag)
 }
 
-/// As [`archive`], with these files.
+/// Like [`archive`], with the given files and configuration.
 fn archive_of(files: &[(&str, &[u8])], config: &serde_json::Value, tag: &str) -> Result<Vec<u8>> {
     let layer = tar::files(files)?;
     let config = json!({
@@ -45,27 +45,17 @@ fn hex(content: &[u8]) -> String {
 }
 
 impl Lab {
-    /// Gives every host's engine the static binary at `path` as the image `tag`, under the same id
-    /// everywhere. The binary is `/probe`, which is also the entrypoint.
-    ///
-    /// # Errors
-    /// When the file cannot be read or an engine refuses the image.
+    /// Loads the static binary at `path` as image `tag` on every host, with entrypoint `/probe`.
     pub fn import_probe_everywhere(&self, path: &Path, tag: &str) -> Result<()> {
         self.load_everywhere(&archive(&std::fs::read(path)?, tag)?)
     }
 
-    /// As [`Lab::import_probe_everywhere`], with these files by path, of which one is `probe`.
-    ///
-    /// # Errors
-    /// When an engine refuses the image.
+    /// Like [`Lab::import_probe_everywhere`], with (path, content) pairs that include `probe`.
     pub fn import_files_everywhere(&self, files: &[(String, Vec<u8>)], tag: &str) -> Result<()> {
         self.import_image_everywhere(files, &json!({ "Entrypoint": ["/probe"] }), tag)
     }
 
-    /// As [`Lab::import_files_everywhere`], with the `config` of an OCI image.
-    ///
-    /// # Errors
-    /// When an engine refuses the image.
+    /// Like [`Lab::import_files_everywhere`], with a custom OCI image `config`.
     pub fn import_image_everywhere(
         &self,
         files: &[(String, Vec<u8>)],

@@ -1,4 +1,4 @@
-//! A running lab and its life: up, attach, keep, down.
+//! The lifecycle of a lab: up, attach, keep, down.
 
 use std::iter;
 use std::path::PathBuf;
@@ -15,28 +15,27 @@ use crate::release::{self, EngineRelease};
 use crate::report::report;
 use crate::teardown;
 
-/// What a lab shall be.
+/// Configuration of a new lab.
 #[derive(Debug, Clone)]
 pub struct LabOptions {
-    /// What it is called in `lab status`; tests may share a name.
+    /// Name shown by `lab status`. It need not be unique.
     pub name: String,
     /// Number of hosts, 1 to 99.
     pub hosts: u8,
     /// Parent of the directory for images and containers; a disk, not a tmpfs.
     pub data_root: PathBuf,
-    /// The engines of the first hosts, which then have a mount namespace: what is mounted outside
-    /// later, such as a small disk, is not there inside. All others have what is installed.
+    /// Engine releases of the first hosts; the rest use the installed engine. These hosts get a
+    /// mount namespace, so they do not see later mounts such as a small disk.
     pub engines: Vec<EngineRelease>,
 }
 
 impl LabOptions {
-    /// Options of a lab with `hosts` hosts and its data in the usual place.
+    /// Returns options with the default data directory and the installed engine.
     #[must_use]
     pub fn new(name: &str, hosts: u8) -> Self {
         Self { name: name.to_owned(), hosts, data_root: DATA_ROOT.into(), engines: Vec::new() }
     }
 
-    /// The same with these engines, one for each of the first hosts.
     #[must_use]
     pub fn with_engines(self, engines: &[EngineRelease]) -> Self {
         Self { engines: engines.to_vec(), ..self }
@@ -52,10 +51,11 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Removes the labs of dead owners, then brings up a new one and waits for its engines.
+    /// Removes the labs of dead owners, then starts a new lab and waits for its engines.
     ///
     /// # Errors
-    /// When not root, a tool is missing, or an engine does not start; nothing is left then.
+    /// Fails, leaving nothing behind, if the caller is not root, a tool is missing, or an engine
+    /// does not start.
     pub fn up(options: LabOptions) -> Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "a lab needs root: it makes namespaces");
         ensure!((1..=HOSTS_MAX).contains(&options.hosts), "a lab has 1 to {HOSTS_MAX} hosts");
@@ -66,16 +66,13 @@ impl Lab {
         );
         release::prepare(&options.engines)?;
         let record = registry::register(&options.name, options.hosts, &options.data_root)?;
-        // From here on an early return drops the lab, and that removes what exists.
+        // From here on, an early return drops the lab, which cleans up.
         let lab = Self::from_record(record, true);
         lab.build(&options.engines).with_context(|| format!("lab {}", options.name))?;
         Ok(lab)
     }
 
-    /// Finds a running lab by name; dropping the result leaves it as it is.
-    ///
-    /// # Errors
-    /// When no live lab has that name.
+    /// Finds a running lab by name. Dropping the result does not remove the lab.
     pub fn attach(name: &str) -> Result<Self> {
         let found = registry::list().into_iter().find(|lab| lab.name == name);
         match found.filter(|lab| lab.owner.is_alive()) {
@@ -84,7 +81,7 @@ impl Lab {
         }
     }
 
-    /// The lab of a record; dropping the result leaves it as it is.
+    /// Returns the lab of a record. Dropping the result does not remove the lab.
     #[must_use]
     pub fn of(record: &Record) -> Self {
         Self::from_record(record.clone(), false)
@@ -97,7 +94,7 @@ impl Lab {
     }
 
     fn build(&self, engines: &[EngineRelease]) -> Result<()> {
-        // What an earlier boot may have left under the same number.
+        // A lab with the same number may have left data before a reboot.
         teardown::remove_data(self.plan())?;
         network::open_bridge_filter()?;
         network::create_bridge(self.plan())?;
@@ -142,19 +139,12 @@ impl Lab {
         &self.hosts
     }
 
-    /// A host by its name.
-    ///
-    /// # Errors
-    /// When the lab has no such host.
     pub fn host(&self, name: &str) -> Result<&Host> {
         let found = self.hosts.iter().find(|host| host.name() == name);
         found.with_context(|| format!("lab {} has no host {name}", self.record.name))
     }
 
-    /// Lets the lab outlive this process, until [`Lab::down`].
-    ///
-    /// # Errors
-    /// When the state file cannot be written; the lab is removed then.
+    /// Lets the lab outlive this process, until [`Lab::down`]. On error the lab is removed.
     pub fn keep(mut self) -> Result<()> {
         self.record.owner = Owner::Nobody;
         self.record.write()?;
@@ -162,10 +152,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Removes the lab, and tells what could not be removed.
-    ///
-    /// # Errors
-    /// When a process, mount, link or file stays.
+    /// Removes the lab. Fails if a process, mount, link or file remains.
     pub fn down(mut self) -> Result<()> {
         self.removes_on_drop = false;
         registry::remove(self.plan())

@@ -1,10 +1,11 @@
-//! A lab: real hosts on one machine, for tests, the demo and benchmarks.
+//! Labs: multiple hosts on one machine, for tests, the demo and benchmarks.
 //!
-//! Each host is a network namespace and a host name with a containerd and a dockerd of its own; a
-//! veth pair joins it to the lab's bridge. Nothing outside the lab is used or changed: no other
-//! engine, no other bridge. A lab whose owner died is removed by the next one that starts.
-//! There is no process namespace, and a mount namespace only for a host with another release of
-//! Docker Engine, in which `/usr` alone differs: paths and process ids mean the same everywhere.
+//! Each host has its own network namespace, hostname, containerd and dockerd, and a veth pair to
+//! the lab's bridge. No other engine or bridge is used or changed. A lab whose owner died is
+//! removed when the next lab starts.
+//!
+//! Paths and PIDs are the same on all hosts. There is no PID namespace, and only hosts with another
+//! engine release get a mount namespace, in which just `/usr` differs.
 
 #![forbid(unsafe_code)]
 
@@ -14,20 +15,20 @@ mod lab;
 mod plan;
 mod registry;
 
-// What goes wrong in it.
+// Fault injection.
 mod disk;
 mod faults;
 mod first_release;
 mod reboot;
 
-// How it comes and goes.
+// Setup and teardown.
 mod engine;
 mod network;
 mod release;
 mod suite;
 mod teardown;
 
-// What it runs.
+// Programs that run in a lab.
 mod api;
 mod apt;
 mod artifacts;

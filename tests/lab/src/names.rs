@@ -1,4 +1,4 @@
-//! A name server that says what a test tells it: `pebble-challtestsrv`.
+//! A mock DNS server: `pebble-challtestsrv`.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -16,37 +16,34 @@ use crate::wait::until;
 /// Port of the name server.
 const DNS: u16 = 8_053;
 
-/// Port of its management.
+/// Port of the management API.
 const MANAGEMENT: u16 = 8_055;
 
-/// Longest time until it answers.
+/// Startup timeout.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Counts the addresses that this process has taken.
 static TAKEN: AtomicU32 = AtomicU32::new(0);
 
-/// An address of the loopback interface that no other test uses, so that ports need no choice.
+/// Returns a loopback address unique to this test, so that servers can use fixed ports.
 #[must_use]
 pub fn loopback() -> Ipv4Addr {
     let taken = TAKEN.fetch_add(1, Ordering::Relaxed) % 32;
-    // Process ids have 22 bits.
+    // The low 22 bits hold 17 bits of the PID and a 5-bit counter.
     let bits = 0x7f00_0000 | 0x40_0000 | (std::process::id() & 0x1_ffff) << 5 | taken;
     Ipv4Addr::from_bits(bits)
 }
 
-/// A running name server. Dropping it ends it.
+/// A running mock DNS server, killed on drop.
 #[derive(Debug)]
+//~ MockDns
 pub struct Names {
     address: Ipv4Addr,
     child: Child,
 }
 
 impl Names {
-    /// Starts one in the namespace of this process. Names nothing was said about lead to
-    /// `default`, or nowhere.
-    ///
-    /// # Errors
-    /// When the program is missing or does not answer.
+    /// Starts a server in this process's namespace. Unknown names resolve to `default`, if set.
     pub fn start_here(address: Ipv4Addr, default: Option<Ipv4Addr>, log: &Path) -> Result<Self> {
         Self::start(Command::new("pebble-challtestsrv"), address, default, log)
     }
@@ -70,30 +67,25 @@ impl Names {
         Ok(names)
     }
 
-    /// Where it is asked.
+    /// Returns the address for DNS queries.
     #[must_use]
     pub fn server(&self) -> SocketAddr {
         (self.address, DNS).into()
     }
 
-    /// The URL of its management.
+    /// Returns the URL of the management API.
     #[must_use]
     pub fn management(&self) -> String {
         format!("http://{}:{MANAGEMENT}", self.address)
     }
 
-    /// Where a name leads from now on.
-    ///
-    /// # Errors
-    /// When the name server does not take it.
+    /// Adds A records for `name`.
     pub fn resolve(&self, name: &str, to: &[Ipv4Addr]) -> Result<()> {
         self.tell("add-a", &json!({ "host": format!("{name}."), "addresses": to }))
     }
 
-    /// Posts to its management, such as `add-caa` or `set-servfail`.
-    ///
-    /// # Errors
-    /// When the name server does not take it.
+    /// Posts to the management API, for example to `add-caa` or `set-servfail`.
+    //~ post
     pub fn tell(&self, path: &str, body: &Value) -> Result<()> {
         let (body, length) = (body.to_string(), body.to_string().len());
         let mut stream = TcpStream::connect((self.address, MANAGEMENT))?;
@@ -111,13 +103,13 @@ impl Names {
 
 impl Drop for Names {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Starts a program that writes into a file.
+/// Spawns a program with its output redirected to `log`.
 pub(crate) fn spawn(command: &mut Command, log: &Path) -> Result<Child> {
     let log = File::create(log)?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

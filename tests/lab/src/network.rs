@@ -1,4 +1,4 @@
-//! The wires of a lab: a bridge, and for each host its namespaces and its end of a veth pair.
+//! Lab networking: the bridge, and each host's namespaces and veth pair.
 
 use std::fs;
 use std::path::Path;
@@ -11,14 +11,14 @@ use crate::plan::{HostPlan, LabPlan};
 use crate::registry;
 use crate::run::{run, run_with_input};
 
-/// Whether bridged packets pass through iptables; then any FORWARD rule of the machine, such as
-/// the DROP that every dockerd sets, would cut the lab's bridge.
+/// If this sysctl is set, bridged packets pass through iptables. The FORWARD DROP policy that every
+/// dockerd installs would then block the lab's bridge.
 const BRIDGE_FILTER: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
-/// Where the value is kept that the machine had before the first lab.
+/// Stores the sysctl's value from before the first lab.
 const BRIDGE_FILTER_BEFORE: &str = "/run/jaco-lab/bridge-nf-call-iptables";
 
-/// No name server of the machine is reachable from a host: refuse at once what would time out.
+/// The machine's DNS servers are unreachable from hosts. Reject queries so they do not time out.
 const NAME_SERVER_RULES: &str = "
 table inet jaco_lab {
     chain output {
@@ -32,7 +32,7 @@ table inet jaco_lab {
 }
 ";
 
-/// Makes the lab's bridge, which is also the machine's way to the hosts.
+/// Creates the lab's bridge, which also connects the machine to the hosts.
 pub(crate) fn create_bridge(lab: &LabPlan) -> Result<()> {
     let bridge = lab.bridge();
     let commands = format!(
@@ -63,19 +63,19 @@ pub(crate) fn create_host(lab: &LabPlan, host: &HostPlan) -> Result<()> {
         bridge = lab.bridge()
     );
     run_with_input(Command::new("ip").args(["-batch", "-"]), &links)?;
-    // No default route: what is not the lab's fails at once instead of in a timeout.
+    // Without a default route, connections outside the lab fail immediately.
     let inside =
         format!("link set lo up\naddress add {}/24 dev eth0\nlink set eth0 up\n", host.address);
     run_with_input(enter(host, "ip").args(["-batch", "-"]), &inside)?;
     refuse_name_servers(host)
 }
 
-/// Sets the host's name server rules, also again after all rules were flushed.
+/// Installs [`NAME_SERVER_RULES`]. Must be repeated after a ruleset flush.
 pub(crate) fn refuse_name_servers(host: &HostPlan) -> Result<()> {
     run_with_input(enter(host, "nft").args(["-f", "-"]), NAME_SERVER_RULES)
 }
 
-/// Lets bridged packets pass beside iptables, and remembers what the machine had before.
+/// Makes bridged packets bypass iptables, and saves the previous setting.
 pub(crate) fn open_bridge_filter() -> Result<()> {
     let _lock = registry::lock()?;
     let Ok(before) = fs::read_to_string(BRIDGE_FILTER) else { return Ok(()) };
@@ -86,7 +86,7 @@ pub(crate) fn open_bridge_filter() -> Result<()> {
     Ok(())
 }
 
-/// Gives the machine its value back; the caller has removed the last lab and holds the lock.
+/// Restores the saved setting. The caller must have removed the last lab and hold the lock.
 pub(crate) fn restore_bridge_filter() -> Result<()> {
     let Ok(before) = fs::read_to_string(BRIDGE_FILTER_BEFORE) else { return Ok(()) };
     fs::write(BRIDGE_FILTER, before).with_context(|| BRIDGE_FILTER.to_owned())?;
@@ -99,7 +99,7 @@ pub(crate) fn set_link(name: &str, is_up: bool) -> Result<()> {
     run(Command::new("ip").args(["link", "set", name, if is_up { "up" } else { "down" }]))
 }
 
-/// Removes a link; one that is not there is no error.
+/// Removes a link if it exists.
 pub(crate) fn remove_link(name: &str) -> Result<()> {
     if !Path::new("/sys/class/net").join(name).is_dir() {
         return Ok(());

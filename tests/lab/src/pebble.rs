@@ -1,4 +1,4 @@
-//! A certificate authority that speaks ACME: Pebble, with a name server of its own.
+//! Pebble, an ACME CA for tests, with its own mock DNS server.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,26 +19,26 @@ use crate::wait::until;
 /// Port of the ACME directory.
 const DIRECTORY: u16 = 14_000;
 
-/// Port of Pebble's own management, which gives its root certificate.
+/// Port of the management API, which serves the root certificate.
 const MANAGEMENT: u16 = 15_000;
 
-/// Longest time until it answers.
+/// Startup timeout.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// How Pebble makes life hard.
+/// Configuration of Pebble, including its fault injection.
 #[derive(Debug, Clone)]
 pub struct PebbleOptions {
-    /// Requests in a hundred that are refused with `badNonce`.
+    /// Percentage of requests rejected with `badNonce`.
     pub bad_nonces: u8,
-    /// Longest wait before it validates, in seconds; none when zero.
+    /// Maximum delay before validation, in seconds.
     pub sleep: u8,
-    /// Seconds that certificates are valid; `None` is Pebble's own choice.
+    /// Certificate lifetime in seconds; `None` for Pebble's default.
     pub validity: Option<u64>,
-    /// Where it looks for answers to HTTP-01.
+    /// Port on which HTTP-01 challenges are validated.
     pub http_port: u16,
-    /// The name server that it asks instead of its own.
+    /// DNS server to use instead of the mock.
     pub names: Option<SocketAddr>,
-    /// The key (base64url) of every account that it lets in, by its id; none lets everybody in.
+    /// External account binding keys (base64url) by key ID. If empty, no binding is required.
     pub bindings: BTreeMap<String, String>,
 }
 
@@ -55,7 +55,7 @@ impl Default for PebbleOptions {
     }
 }
 
-/// A running Pebble. Dropping it ends it.
+/// A running Pebble, killed on drop.
 #[derive(Debug)]
 pub struct Pebble {
     address: Ipv4Addr,
@@ -65,25 +65,19 @@ pub struct Pebble {
 }
 
 impl Pebble {
-    /// Starts the machine's Pebble on a host, which may be one that has something to prove; its
-    /// name server knows no name yet.
-    ///
-    /// # Errors
-    /// When one of the programs is missing or does not answer.
+    /// Starts the installed Pebble on a host, which may also serve challenges. Its DNS server
+    /// starts without records.
     pub fn start(host: &Host, options: &PebbleOptions) -> Result<Self> {
         let (address, dir) = (host.address(), host.data_dir().join("pebble"));
         fs::create_dir_all(&dir)?;
-        // In the host's namespace, so that they go with the lab whatever becomes of this process.
+        // Run both in the host's namespace, so that lab teardown finds them if this process dies.
         let names = host.command("pebble-challtestsrv");
         let names = Names::start(names, address, None, &dir.join("challtestsrv.log"))?;
         Self::launch(host.command("pebble"), names, address, dir, options)
     }
 
-    /// Starts a recent Pebble in the namespace of this process, on an address of the loopback
-    /// interface that is its own. All names lead to that address.
-    ///
-    /// # Errors
-    /// As [`Pebble::start`].
+    /// Starts a recent Pebble in this process's namespace, on a dedicated loopback address. All
+    /// names resolve to that address.
     pub fn start_here(address: Ipv4Addr, dir: &Path, options: &PebbleOptions) -> Result<Self> {
         let names = Names::start_here(address, Some(address), &dir.join("challtestsrv.log"))?;
         let authority = Program::pebble()?.command();
@@ -133,13 +127,13 @@ impl Pebble {
         Ok(pebble)
     }
 
-    /// The ACME directory.
+    /// Returns the URL of the ACME directory.
     #[must_use]
     pub fn directory(&self) -> String {
         format!("https://{}:{DIRECTORY}/dir", self.address)
     }
 
-    /// Variables with which a daemon orders its certificates here.
+    /// Returns the environment variables that point a daemon at this CA.
     #[must_use]
     pub fn env(&self) -> Vec<(String, String)> {
         let root = self.server_root().display().to_string();
@@ -147,23 +141,20 @@ impl Pebble {
         [
             ("JACO_ACME_CA", self.directory()),
             ("JACO_ACME_CA_ROOT", root),
-            // A daemon looks whether a domain leads somewhere before it orders.
+            // The daemon checks that a domain resolves before it orders a certificate.
             ("JACO_DNS_FORWARDERS", names),
         ]
         .map(|(key, value)| (key.to_owned(), value))
         .into()
     }
 
-    /// The root of the certificate that Pebble's own server shows, to be trusted by its clients.
+    /// Returns the path of the root certificate that clients need for Pebble's HTTPS endpoint.
     #[must_use]
     pub fn server_root(&self) -> PathBuf {
         self.dir.join("root.crt")
     }
 
-    /// The root of the certificates it issues, as PEM.
-    ///
-    /// # Errors
-    /// When Pebble does not answer.
+    /// Fetches the root of the issued certificates, as PEM.
     pub fn issuing_root(&self) -> Result<String> {
         let url = format!("https://{}:{MANAGEMENT}/roots/0", self.address);
         output(
@@ -174,10 +165,9 @@ impl Pebble {
         )
     }
 
-    /// The window (RFC 3339) in which it wants a certificate renewed from now on (RFC 9773).
-    ///
-    /// # Errors
-    /// When Pebble does not take it; Debian 12's cannot.
+    /// Sets a certificate's ARI renewal window (RFC 9773), as RFC 3339 times. Debian 12's Pebble
+    /// does not support this.
+    //~ set_renewal_window
     pub fn advise(&self, certificate: &str, start: &str, end: &str) -> Result<()> {
         let url = format!("https://{}:{MANAGEMENT}/set-renewal-info/", self.address);
         let window = json!({ "suggestedWindow": { "start": start, "end": end } });
@@ -188,16 +178,12 @@ impl Pebble {
         output(&mut post).map(|_| ())
     }
 
-    /// Its name server.
+    /// Returns the mock DNS server.
     #[must_use]
     pub fn names(&self) -> &Names {
         &self.names
     }
 
-    /// What Pebble has said.
-    ///
-    /// # Errors
-    /// When its log cannot be read.
     pub fn log(&self) -> Result<String> {
         fs::read_to_string(self.dir.join("pebble.log")).context("no log of Pebble")
     }
@@ -205,13 +191,13 @@ impl Pebble {
 
 impl Drop for Pebble {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A root, and a certificate of it for the address.
+/// Creates a root certificate and a server certificate for `address`.
 fn make_certificate(dir: &Path, address: Ipv4Addr) -> Result<()> {
     fs::write(dir.join("names"), format!("subjectAltName=IP:{address}\n"))?;
     let curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];

@@ -6,13 +6,13 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-/// Where the state of all labs lives; short, since socket paths are limited to 107 bytes.
+/// Runtime directory of all labs. Kept short because socket paths are limited to 107 bytes.
 pub(crate) const RUN_ROOT: &str = "/run/jaco-lab";
 
-/// Where engines keep images and containers unless the caller says otherwise.
+/// Default directory for the engines' images and containers.
 pub(crate) const DATA_ROOT: &str = "/var/lib/jaco-lab";
 
-/// What may be mounted below these is a lab's.
+/// Every mount under these directories belongs to a lab.
 pub(crate) const LAB_DIRECTORIES: [&str; 2] = [RUN_ROOT, DATA_ROOT];
 
 /// Numbers a lab may have; the number is the third byte of its subnet.
@@ -21,7 +21,7 @@ pub const NUMBERS: RangeInclusive<u8> = 1..=250;
 /// Largest number of hosts: the bridge itself has the address .254.
 pub(crate) const HOSTS_MAX: u8 = 99;
 
-/// A lab's number and where its data is.
+/// A lab's number and data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LabPlan {
     pub(crate) number: u8,
@@ -60,7 +60,7 @@ impl LabPlan {
     }
 }
 
-/// What one host is called and where its things are.
+/// Names, address and paths of one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HostPlan {
     pub(crate) name: String,
@@ -81,17 +81,17 @@ impl HostPlan {
         self.run_dir.join("uts")
     }
 
-    /// Where the file of the mount namespace is, on a mount of its own.
+    /// Private mount that holds the mount namespace file.
     pub(crate) fn mount_directory(&self) -> PathBuf {
         self.run_dir.join("mounts")
     }
 
-    /// There only while the host has a mount namespace.
+    /// Exists only while the host has a mount namespace.
     pub(crate) fn mount_namespace(&self) -> PathBuf {
         self.mount_directory().join("mnt")
     }
 
-    /// The settings of the engine that a test has chosen, as JSON.
+    /// JSON file with the engine settings chosen by a test.
     pub(crate) fn engine_settings(&self) -> PathBuf {
         self.run_dir.join("engine-settings.json")
     }

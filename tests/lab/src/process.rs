@@ -1,7 +1,7 @@
-//! Processes as /proc shows them: who lives, and who is inside a lab.
+//! Finds the processes of a lab through /proc.
 //!
-//! A lab's processes are found by their network namespace and control group, never by name or by
-//! a remembered id, so no process of anybody else can be hit.
+//! Processes are selected by network namespace and cgroup, never by name alone or by a stored PID,
+//! so unrelated processes cannot be signalled.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,13 +17,12 @@ pub(crate) struct Process {
     pub(crate) program: String,
 }
 
-/// Start time in clock ticks since boot; `None` when the process is gone or only waits to be
-/// collected by its parent.
+/// Returns the start time in clock ticks since boot, or `None` for a missing or zombie process.
 pub(crate) fn start_time(pid: u32) -> Option<u64> {
     parse_start_time(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// The program's name stands in brackets and may hold any byte, so fields count from the last one.
+/// The parenthesized program name may contain any byte, so fields count from the last `)`.
 fn parse_start_time(stat: &str) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(") ")?;
     let fields: Vec<&str> = fields.split(' ').collect();
@@ -33,13 +32,12 @@ fn parse_start_time(stat: &str) -> Option<u64> {
     }
 }
 
-/// The process that started this one, or adopted it.
 pub(crate) fn parent(pid: i32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
-/// Identity of a namespace: what its file in /proc and its bind mount have in common.
+/// Identity of a namespace, shared by its file in /proc and its bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Namespace {
     device: u64,
@@ -47,9 +45,9 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    /// The namespace that is mounted on a file; `None` when nothing is mounted there.
+    /// Returns the namespace mounted on `file`, if any.
     ///
-    /// The caller's own namespace is never returned: no mistake may end all processes of the
+    /// Never returns the caller's own namespace, so that a bug cannot kill every process on the
     /// machine.
     pub(crate) fn mounted_on(file: &Path) -> Option<Self> {
         let found = Self::of(file)?;
@@ -108,7 +106,7 @@ fn live(pid: i32) -> Option<Process> {
     Some(Process { pid, program: program.trim().to_owned() })
 }
 
-/// Sends a signal; a process that has just ended is no error.
+/// Sends a signal, ignoring a process that has already exited.
 pub(crate) fn signal(process: &Process, signal: Signal) {
     if let Some(pid) = Pid::from_raw(process.pid) {
         let _already_gone = kill_process(pid, signal);

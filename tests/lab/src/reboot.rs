@@ -1,5 +1,4 @@
-//! A host that loses its power and comes back: what is only in memory is gone, what is on disk
-//! stays.
+//! Simulates a power cycle of a host: in-memory state is lost, and the disk is kept.
 
 use std::time::Duration;
 
@@ -15,16 +14,13 @@ use crate::run::{run, run_with_input};
 use crate::teardown::{remove_directory, unmount_below};
 use crate::wait::until;
 
-/// How long killed processes may take to disappear.
+/// Timeout for killed processes to disappear.
 const KILL_LIMIT: Duration = Duration::from_secs(30);
 
 impl Host {
-    /// Ends everything that runs on the host at once and removes what a reboot would: links,
-    /// addresses, routes, packet filters, the engine's runtime state. The caller's own children on
-    /// the host stay: it has ended its daemon before.
-    ///
-    /// # Errors
-    /// When a process does not die, or something cannot be removed.
+    /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
+    /// routes, firewall rules and the engine's runtime state. The caller's own children are spared,
+    /// so it must stop the daemon first.
     pub fn power_off(&self) -> Result<()> {
         let containers = self.container_processes();
         let mine = std::process::id();
@@ -44,16 +40,13 @@ impl Host {
         self.forget_network()
     }
 
-    /// Starts the engine after [`Host::power_off`] and waits until it answers.
-    ///
-    /// # Errors
-    /// When it does not.
+    /// Starts the engine after [`Host::power_off`] and waits until it responds.
     pub fn power_on(&self) -> Result<()> {
         engine::start_containerd(&self.plan)?;
         self.start_engine()
     }
 
-    /// First processes of the containers that run; none when the engine does not answer.
+    /// Returns the init processes of running containers, or nothing if the engine is down.
     fn container_processes(&self) -> Vec<Process> {
         let engine = self.engine();
         let ids = engine.containers().unwrap_or_default();
@@ -65,11 +58,7 @@ impl Host {
         ids.filter_map(process).collect()
     }
 
-    /// Flushes every packet filter of the host; the lab's own, which refuses name servers outside,
-    /// is set again.
-    ///
-    /// # Errors
-    /// When nft fails.
+    /// Flushes the host's nftables ruleset, then restores the lab's DNS reject rules.
     pub fn flush_ruleset(&self) -> Result<()> {
         run(enter(&self.plan, "nft").args(["flush", "ruleset"]))?;
         network::refuse_name_servers(&self.plan)
@@ -77,17 +66,17 @@ impl Host {
 
     fn forget_network(&self) -> Result<()> {
         for link in self.links()? {
-            // The other end of a pair goes with the first.
+            // Fails for a veth end whose other end was already deleted.
             let _gone = run(enter(&self.plan, "ip").args(["link", "delete", &link]));
         }
-        // Those of a link are gone with it; the connected one of the cable stays.
+        // Routes through a link were deleted with it. The connected route of `eth0` stays.
         let kept = "route flush proto 201\nroute flush type unreachable\n";
         run_with_input(enter(&self.plan, "ip").args(["-force", "-batch", "-"]), kept).ok();
         run(enter(&self.plan, "sh").args(["-c", "echo 0 > /proc/sys/net/ipv4/ip_forward"]))?;
         self.flush_ruleset()
     }
 
-    /// Links besides the loopback and the cable.
+    /// Lists all links except `lo` and `eth0`.
     fn links(&self) -> Result<Vec<String>> {
         let shown = enter(&self.plan, "ip").args(["-j", "link", "show"]).output()?;
         let rows: Value = serde_json::from_slice(&shown.stdout)?;

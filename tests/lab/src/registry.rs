@@ -1,7 +1,7 @@
-//! Which labs exist: one directory per number under /run/jaco-lab, each with a state file.
+//! The registry of labs: one directory with a state file per lab number, under /run/jaco-lab.
 //!
-//! Numbers are given out and stale labs are removed under one file lock, so any number of test
-//! processes may start labs at the same time.
+//! A file lock guards number allocation and the removal of stale labs, so test processes can start
+//! labs concurrently.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -15,17 +15,16 @@ use crate::process;
 use crate::report::report;
 use crate::teardown;
 
-/// Who is responsible for a lab.
+/// The owner of a lab, which determines its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Owner {
-    /// A process, told from a later one with the same id by its start time.
+    /// A process. The start time guards against PID reuse.
     Process {
-        /// Process id.
         pid: u32,
         /// Start time in clock ticks since boot.
         start: u64,
     },
-    /// Nobody: the lab stays until `lab down`.
+    /// No owner: the lab stays until `lab down`.
     Nobody,
 }
 
@@ -37,7 +36,7 @@ impl Owner {
         Ok(Self::Process { pid, start })
     }
 
-    /// Whether the owner still stands for the lab.
+    /// Returns false if the owning process has exited.
     #[must_use]
     pub fn is_alive(self) -> bool {
         match self {
@@ -51,11 +50,10 @@ impl Owner {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     pub(crate) plan: LabPlan,
-    /// What the lab is called; labs of processes may share a name.
+    /// Not necessarily unique among process-owned labs.
     pub name: String,
     /// Number of hosts.
     pub hosts: u8,
-    /// Who is responsible for it.
     pub owner: Owner,
 }
 
@@ -66,7 +64,7 @@ impl Record {
         self.plan.number
     }
 
-    /// Replaces the state file in one step.
+    /// Replaces the state file atomically.
     pub(crate) fn write(&self) -> Result<()> {
         let owner = match self.owner {
             Owner::Nobody => Value::Null,
@@ -84,7 +82,7 @@ impl Record {
         fs::rename(&new, &path).with_context(|| format!("{}", path.display()))
     }
 
-    /// Reads a lab's state; `None` when the file is absent or no lab's state.
+    /// Reads a lab's state file. Returns `None` if it is missing or invalid.
     fn read(number: u8) -> Option<Self> {
         let path = Path::new(RUN_ROOT).join(number.to_string()).join("state.json");
         let state: Value = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
@@ -110,14 +108,14 @@ pub fn list() -> Vec<Record> {
     NUMBERS.filter_map(Record::read).collect()
 }
 
-/// Removes a lab for good; only the last step needs the lock, so labs end side by side.
+/// Removes a lab. Only the last step takes the lock, so labs can be torn down concurrently.
 pub(crate) fn remove(plan: &LabPlan) -> Result<()> {
     teardown::clear(plan)?;
     let _lock = lock()?;
     teardown::unregister(plan)
 }
 
-/// Takes the lock of the registry; it ends with the returned file.
+/// Locks the registry until the returned file is dropped.
 pub(crate) fn lock() -> Result<File> {
     fs::create_dir_all(RUN_ROOT).with_context(|| format!("cannot create {RUN_ROOT}"))?;
     let path = Path::new(RUN_ROOT).join("lock");
@@ -149,7 +147,7 @@ pub(crate) fn register(name: &str, hosts: u8, data_root: &Path) -> Result<Record
     bail!("all {} lab numbers are taken; see `cargo xtask lab status`", NUMBERS.count())
 }
 
-/// Removes one lab when nobody stands for it any more.
+/// Removes a lab if its owner has exited.
 fn sweep(number: u8) {
     let run_dir = Path::new(RUN_ROOT).join(number.to_string());
     if !run_dir.is_dir() {

@@ -1,8 +1,8 @@
-//! Which Docker Engine a host has: the machine's, or that of another Debian suite.
+//! Selects a host's Docker Engine release: the installed one, or that of another Debian suite.
 //!
-//! A host that may have another one has a mount namespace, in which `/usr` is that suite's, and
-//! all else is the machine's. So paths mean the same inside and outside, for volumes and all other
-//! files that an engine is told of, and the host's `iptables` belongs to its engine.
+//! A host with a selected release gets a mount namespace in which only `/usr` is replaced. Paths of
+//! volumes and other files are thus the same inside and outside, and the host's `iptables` matches
+//! its engine.
 
 use std::fmt;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::suite;
 /// A release of Docker Engine that a host may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum EngineRelease {
-    /// What is installed on the machine.
+    /// The release installed on the machine.
     #[default]
     Installed,
     /// 26.1, of Debian 13.
@@ -30,10 +30,10 @@ pub enum EngineRelease {
 }
 
 impl EngineRelease {
-    /// All of them, oldest first where the machine is a Debian 12.
+    /// All releases; oldest first if the machine runs Debian 12.
     pub const ALL: [Self; 3] = [Self::Installed, Self::V26, Self::V28];
 
-    /// The suite that has it, and how its version starts; nothing for what is installed.
+    /// Returns the Debian suite and version prefix, or `None` for the installed release.
     pub(crate) fn suite(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Installed => None,
@@ -65,10 +65,10 @@ impl FromStr for EngineRelease {
     }
 }
 
-/// Gives a host the programs of a release; its engine must not run.
+/// Installs a release on a host whose engine is stopped.
 ///
-/// Another release comes into the same mount namespace, as a package's upgrade does: containers
-/// that go on running are mounted there.
+/// An existing mount namespace is reused, as in a package upgrade, because running containers have
+/// their mounts there.
 pub(crate) fn install(host: &HostPlan, release: EngineRelease) -> Result<()> {
     let usr = suite::usr(release)?;
     ensure!(fs::read_link("/bin").is_ok(), "/bin must be a link into /usr, as on Debian 12");
@@ -81,8 +81,8 @@ pub(crate) fn install(host: &HostPlan, release: EngineRelease) -> Result<()> {
     run(inside.args(&usr)).with_context(|| format!("{}: Docker Engine {release}", host.name))
 }
 
-/// Puts a directory in the place of `/usr`, or the machine's back where none is given. A file marks
-/// that there is another one; who runs keeps what it has open.
+/// Mounts the given directory over `/usr`, or restores the machine's if none is given. A marker
+/// file records the mount. Running processes keep their open files.
 const USR: &str = r#"
 mark=$1; shift
 if test -e "$mark"; then umount --lazy /usr; rm "$mark"; fi
@@ -92,7 +92,7 @@ for usr; do mount --bind "$usr" /usr; : >"$mark"; done
 fn make_namespace(host: &HostPlan) -> Result<()> {
     let directory = host.mount_directory();
     fs::create_dir_all(&directory)?;
-    // The file of a mount namespace must be where no other namespace gets it from.
+    // A mount namespace can be bound only to a file on a mount that does not propagate.
     run(Command::new("mount").arg("--bind").args([&directory, &directory]))?;
     run(Command::new("mount").arg("--make-private").arg(&directory))?;
     fs::write(host.mount_namespace(), "")?;
@@ -102,8 +102,8 @@ fn make_namespace(host: &HostPlan) -> Result<()> {
         .args(LAB_DIRECTORIES))
 }
 
-/// Run in the new mount namespace. A copy of what labs have mounted would outlive them; what is
-/// below another mount goes with it, and is then not there any more.
+/// Unmounts the new namespace's copies of lab mounts, which would otherwise outlive their labs.
+/// Errors are ignored because nested mounts disappear with their parent.
 const FORGET: &str = r#"
 points=$(cut -d ' ' -f 2 /proc/self/mounts)
 for parent; do
@@ -113,12 +113,12 @@ for parent; do
 done
 "#;
 
-/// Whether the host has a mount namespace.
+/// Returns true if the host has a mount namespace.
 pub(crate) fn has_namespace(host: &HostPlan) -> bool {
     host.mount_namespace().is_file()
 }
 
-/// Makes what these releases need; a lab that is up shall not wait for downloads.
+/// Downloads the releases in advance, so that a running lab does not have to wait.
 pub(crate) fn prepare(releases: &[EngineRelease]) -> Result<()> {
     for release in releases {
         suite::usr(*release).with_context(|| format!("Docker Engine {release}"))?;
@@ -141,7 +141,7 @@ fn parse_version(printed: &str) -> Option<&str> {
     printed.strip_prefix("Docker version ")?.split(',').next()
 }
 
-/// Whether the programs of a suite are below a directory.
+/// Returns true if `path` is an unpacked `/usr` with a dockerd.
 pub(crate) fn is_usr(path: &Path) -> bool {
     path.join("sbin/dockerd").is_file()
 }

@@ -1,4 +1,4 @@
-//! The only output of this crate: what happens beside the caller's business.
+//! Progress and warning messages on stderr.
 
 /// Writes a line to stderr.
 #[expect(clippy::print_stderr, reason = "tests and tasks have no log, only their terminal")]

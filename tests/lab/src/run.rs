@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// Runs a command to its end; its stderr becomes part of the error.
+/// Runs a command to completion. The error includes its stderr.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     run_with_input(command, "")
 }
@@ -20,7 +20,7 @@ pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Result<()> {
         .spawn()
         .with_context(|| format!("cannot start {shown}"))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A command that fails before it reads closes the pipe; its status tells more than that.
+        // A command that fails early closes the pipe; its exit status is the better error.
         let _closed = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().with_context(|| shown.clone())?;

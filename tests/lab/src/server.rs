@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::{Host, Program, until};
 
-/// A running server. Dropping it ends the process.
+/// A running server, killed on drop.
 #[derive(Debug)]
 pub struct Server(Child);
 
@@ -53,7 +53,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended with its host.
+        // The process may have been killed with its host.
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }

@@ -1,4 +1,4 @@
-//! Lab hosts with daemons on them: what the demo and the benchmarks stand on.
+//! A lab with a daemon on each host, for the demo and the benchmarks.
 
 #![expect(clippy::print_stdout, reason = "a demo shows what it runs")]
 
@@ -17,15 +17,14 @@ use crate::{
 /// The image of the test workload, as the examples name it.
 pub const PROBE_IMAGE: &str = "jaco-probe:dev";
 
-/// Longest time until the daemon's node takes work.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
 /// Hosts with an engine, a daemon and the probe image each.
 #[derive(Debug)]
 pub struct Site {
-    // Dropped before the lab, so that the daemons end first.
+    // Declared before `lab`, so that the daemons stop first on drop.
     members: Vec<Member>,
-    authority: Option<Pebble>,
+    ca: Option<Pebble>,
     lab: Lab,
 }
 
@@ -40,17 +39,12 @@ pub struct Member {
 /// The binaries a site runs.
 #[derive(Debug)]
 pub struct Binaries {
-    /// `jaco`.
     pub jaco: PathBuf,
     /// The static test workload.
     pub probe: PathBuf,
 }
 
 impl Binaries {
-    /// Builds both.
-    ///
-    /// # Errors
-    /// When cargo fails.
     pub fn build(is_release: bool) -> Result<Binaries> {
         let jaco = build_binary(Artifact { package: "jaco", is_static: false, is_release })?;
         let probe = Artifact { package: "jaco-probe", is_static: true, is_release: false };
@@ -59,10 +53,7 @@ impl Binaries {
 }
 
 impl Site {
-    /// Installs what is missing, brings up a lab with one host and begins a cluster.
-    ///
-    /// # Errors
-    /// When the lab, a daemon or the cluster does not come up.
+    /// Installs missing tools and starts a single-node cluster.
     pub fn up(name: &str, binaries: &Binaries) -> Result<Site> {
         let site = Site::of_hosts(name, 1, binaries)?;
         site.member(0).jaco(&["cluster", "init", "--name", name, "--no-systemd-enable"])?;
@@ -70,20 +61,15 @@ impl Site {
         Ok(site)
     }
 
-    /// As [`Site::up`], with so many hosts and no cluster yet.
-    ///
-    /// # Errors
-    /// When the lab or a daemon does not come up.
+    /// Like [`Site::up`], with `hosts` uninitialized daemons.
     pub fn of_hosts(name: &str, hosts: u8, binaries: &Binaries) -> Result<Site> {
         ensure_tools()?;
         let lab = Lab::up(LabOptions::new(name, hosts))?;
         Site::on(lab, None, binaries)
     }
 
-    /// As [`Site::of_hosts`], with a certificate authority of its own that the daemons use.
-    ///
-    /// # Errors
-    /// When the lab, the authority or a daemon does not come up.
+    /// Like [`Site::of_hosts`], with a Pebble ACME CA that the daemons use.
+    //~ with_acme_ca
     pub fn with_authority(name: &str, hosts: u8, binaries: &Binaries) -> Result<Site> {
         ensure_tools()?;
         let lab = Lab::up(LabOptions::new(name, hosts))?;
@@ -92,38 +78,33 @@ impl Site {
         Site::on(lab, Some(pebble), binaries)
     }
 
-    fn on(lab: Lab, authority: Option<Pebble>, binaries: &Binaries) -> Result<Site> {
+    fn on(lab: Lab, ca: Option<Pebble>, binaries: &Binaries) -> Result<Site> {
         lab.import_probe_everywhere(&binaries.probe, PROBE_IMAGE)?;
-        let env = authority.as_ref().map(Pebble::env).unwrap_or_default();
+        let env = ca.as_ref().map(Pebble::env).unwrap_or_default();
         let member = |host: &Host| -> Result<Member> {
             let daemon = Daemon::start_with(host, &binaries.jaco, &env)?;
             Ok(Member { daemon, host: host.clone(), probe: binaries.probe.clone() })
         };
         let members = lab.hosts().iter().map(member).collect::<Result<Vec<_>>>()?;
-        Ok(Site { members, authority, lab })
+        Ok(Site { members, ca, lab })
     }
 
-    /// The certificate authority.
-    ///
-    /// # Errors
-    /// When it was brought up without one.
+    /// Returns the ACME CA. Fails if the site was started without one.
+    //~ acme_ca
     pub fn authority(&self) -> Result<&Pebble> {
-        self.authority.as_ref().context("the site has no certificate authority")
+        self.ca.as_ref().context("the site has no ACME CA")
     }
 
-    /// All hosts.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// A host, counted from 0.
     #[must_use]
     pub fn member(&self, index: usize) -> &Member {
         &self.members[index]
     }
 
-    /// A host whose daemon is to be ended or started.
     pub fn member_mut(&mut self, index: usize) -> &mut Member {
         &mut self.members[index]
     }
@@ -134,57 +115,39 @@ impl Site {
         &self.member(0).host
     }
 
-    /// Its daemon.
+    /// The first host's daemon.
     #[must_use]
     pub fn daemon(&self) -> &Daemon {
         &self.member(0).daemon
     }
 
-    /// Runs `jaco` there; see [`Member::jaco`].
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Calls [`Member::jaco`] on the first host.
     pub fn jaco(&self, args: &[&str]) -> Result<String> {
         self.member(0).jaco(args)
     }
 
-    /// Runs `jaco … -o json` there.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Calls [`Member::json`] on the first host.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
         self.member(0).json(args)
     }
 
-    /// Runs `jaco` there with its output on ours.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Prints a `jaco` command and runs it on the first host with inherited output.
     pub fn show(&self, args: &[&str]) -> Result<()> {
         println!("$ jaco {}", args.join(" "));
         self.member(0).run(args)
     }
 
-    /// Runs Docker's own command line against the first host's engine.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Calls [`Member::docker`] on the first host.
     pub fn docker(&self, args: &[&str]) -> Result<String> {
         self.member(0).docker(args)
     }
 
-    /// The body of an HTTP answer, asked for from inside the first host.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Calls [`Member::get`] on the first host.
     pub fn get(&self, url: &str) -> Result<String> {
         self.member(0).get(url)
     }
 
-    /// Removes everything; what cannot be removed is an error.
-    ///
-    /// # Errors
-    /// When something stays.
+    /// Stops all daemons and removes the lab.
     pub fn down(mut self) -> Result<()> {
         self.members.iter_mut().try_for_each(|member| member.daemon.stop())?;
         self.lab.down()
@@ -192,18 +155,16 @@ impl Site {
 }
 
 impl Member {
-    /// The host's name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.host.name()
     }
 
-    /// The daemon, to be killed and started again.
     pub fn daemon(&mut self) -> &mut Daemon {
         &mut self.daemon
     }
 
-    /// The product's API on its unix socket.
+    /// Returns a client for the daemon's API.
     #[must_use]
     pub fn api(&self) -> Engine {
         Engine::new(self.daemon.socket())
@@ -215,27 +176,18 @@ impl Member {
         self.host.engine()
     }
 
-    /// Runs `jaco` and gives what it prints; a failure is an error with its words.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Runs `jaco` and returns its stdout. The error includes its stderr.
     pub fn jaco(&self, args: &[&str]) -> Result<String> {
         output(&mut self.daemon.jaco(args)).with_context(|| format!("jaco {}", args.join(" ")))
     }
 
-    /// Runs `jaco … -o json`.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Runs `jaco … -o json` and parses the output.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
         let text = self.jaco(&[args, &["-o", "json"]].concat())?;
         serde_json::from_str(&text).context("output of jaco")
     }
 
-    /// Runs `jaco` with its output on ours, and says on which host.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Prints a `jaco` command with the hostname, and runs it with inherited output.
     pub fn show(&self, args: &[&str]) -> Result<()> {
         println!("{}$ jaco {}", self.name(), args.join(" "));
         self.run(args)
@@ -247,13 +199,10 @@ impl Member {
         Ok(())
     }
 
-    /// Waits until the node takes work.
-    ///
-    /// # Errors
-    /// When it does not in time.
+    /// Waits until the node is ready and has a leader.
     pub fn wait_until_ready(&self) -> Result<()> {
         until("the node", READY_LIMIT, || {
-            // While it starts it answers with errors.
+            // The API returns errors during startup.
             let view = self.api().get("/v1/cluster").unwrap_or_default();
             let rows = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);
             let is_ready = |row: &Value| row["hostname"] == self.name() && row["status"] == "ready";
@@ -262,33 +211,23 @@ impl Member {
         .with_context(|| format!("{} is not ready", self.name()))
     }
 
-    /// Runs Docker's own command line against the host's engine.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Runs `docker` against the host's engine and returns its stdout.
     pub fn docker(&self, args: &[&str]) -> Result<String> {
         output(&mut self.host.docker(args)).with_context(|| format!("docker {}", args.join(" ")))
     }
 
-    /// The address of the host.
     #[must_use]
     pub fn address(&self) -> std::net::Ipv4Addr {
         self.host.address()
     }
 
-    /// The body of an HTTP answer, asked for from inside the host.
-    ///
-    /// # Errors
-    /// When it fails, with what it says.
+    /// Sends a GET from inside the host and returns the body.
     pub fn get(&self, url: &str) -> Result<String> {
         output(self.host.command(&self.probe).args(["client", "get", url]))
     }
 }
 
-/// Standard output of a command that must succeed.
-///
-/// # Errors
-/// When it fails, with what it says.
+/// Returns the stdout of a command that must succeed. The error includes its stderr.
 pub fn output(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output().context("cannot start")?;
     if !output.status.success() {

@@ -1,4 +1,4 @@
-//! The part of systemd that keeps sockets of a daemon while it is away (sd_notify(3), `FDSTORE`).
+//! A mock of systemd's file descriptor store (`FDSTORE` in sd_notify(3)).
 
 use std::io::IoSliceMut;
 use std::mem::MaybeUninit;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
-/// What daemons tell, and the sockets that they give away.
+/// Receives a daemon's notifications and the sockets attached to them.
 #[derive(Debug)]
 pub struct Store {
     path: PathBuf,
@@ -18,26 +18,20 @@ pub struct Store {
 }
 
 impl Store {
-    /// Listens at a path, which is what `NOTIFY_SOCKET` must say.
-    ///
-    /// # Errors
-    /// When it cannot.
+    /// Listens on `path`, the value for `NOTIFY_SOCKET`.
     pub fn open(path: &Path) -> Result<Self> {
         let socket = UnixDatagram::bind(path).with_context(|| path.display().to_string())?;
         socket.set_read_timeout(Some(Duration::from_secs(30)))?;
         Ok(Self { path: path.to_owned(), socket })
     }
 
-    /// Where it listens.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The next socket that is given away under this name. What else is told is passed over.
-    ///
-    /// # Errors
-    /// When nothing more is told for half a minute.
+    /// Returns the next socket stored under `name`, skipping other notifications. Fails after 30 s
+    /// without a notification.
     pub fn take(&self, name: &str) -> Result<OwnedFd> {
         loop {
             let (message, socket) = self.next()?;
@@ -54,7 +48,7 @@ impl Store {
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let mut parts = [IoSliceMut::new(&mut bytes)];
         let got = recvmsg(&self.socket, &mut parts, &mut control, RecvFlags::CMSG_CLOEXEC)
-            .context("no word of the daemon")?;
+            .context("no notification from the daemon")?;
         let sockets = control.drain().filter_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
             _ => None,

@@ -1,7 +1,7 @@
-//! The programs of another Debian suite, unpacked beside the machine's and kept for later labs.
+//! Unpacks the programs of another Debian suite and caches them for later labs.
 //!
-//! apt resolves and downloads the packages with an empty state of its own, and checks their
-//! signatures as always. Nothing is installed and no script of a package runs.
+//! apt resolves, downloads and verifies the packages with private state. Nothing is installed and
+//! no maintainer script runs.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::release::{self, EngineRelease};
 use crate::report::report;
 use crate::run::run;
 
-/// What a host runs: its engine, and what tests and the daemon call.
+/// The engine, and the tools that tests and the daemon call.
 const PACKAGES: [&str; 11] = [
     "bash",
     "coreutils",
@@ -30,10 +30,10 @@ const PACKAGES: [&str; 11] = [
     "util-linux",
 ];
 
-/// Raised when what is kept has to be made anew.
+/// Increment to invalidate the cache.
 const RECIPE: u32 = 1;
 
-/// Names under which iptables is called; a script of its package would make the links.
+/// Symlinks that the iptables package's maintainer script would create.
 const IPTABLES: [&str; 6] = [
     "iptables",
     "iptables-save",
@@ -43,7 +43,7 @@ const IPTABLES: [&str; 6] = [
     "ip6tables-restore",
 ];
 
-/// The release's `/usr`, made when it is not there yet; `None` for what is installed.
+/// Returns the release's `/usr`, unpacking it on first use; `None` for the installed release.
 pub(crate) fn usr(release: EngineRelease) -> Result<Option<PathBuf>> {
     let Some((suite, version)) = release.suite() else { return Ok(None) };
     let parent = Path::new(DATA_ROOT).join("engines");
@@ -57,7 +57,7 @@ pub(crate) fn usr(release: EngineRelease) -> Result<Option<PathBuf>> {
     Ok(Some(usr))
 }
 
-/// Makes a directory unless it is there; one process does, and the others wait for it.
+/// Creates `root` atomically unless `is_made`. Concurrent processes wait for the first one.
 pub(crate) fn once(
     root: &Path,
     what: &str,
@@ -71,6 +71,7 @@ pub(crate) fn once(
     fs::create_dir_all(parent).with_context(|| parent.display().to_string())?;
     let lock = File::options().create(true).append(true).open(parent.join("lock"))?;
     lock.lock().with_context(|| format!("lock of {}", parent.display()))?;
+    // Another process may have finished while this one waited for the lock.
     if is_made() {
         return Ok(());
     }

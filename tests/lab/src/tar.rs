@@ -1,4 +1,4 @@
-//! Tar archives of a few executable files: all that an image from scratch needs.
+//! A minimal tar writer for images built from scratch.
 
 use anyhow::{Context, Result};
 

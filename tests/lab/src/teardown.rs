@@ -1,8 +1,8 @@
-//! Removing a lab, whatever state it is in.
+//! Removes a lab in any state.
 //!
-//! Every step works from the lab's number, may find its work already done, and runs even when an
-//! earlier one failed. The order matters: processes hold mounts and namespaces, and a namespace
-//! that something still holds would leave its veth end behind, so links go before it.
+//! Each step needs only the lab's number, is idempotent, and runs even if an earlier step failed.
+//! Processes go first because they hold mounts and namespaces. Links go before namespaces, because
+//! a namespace that is still held would leave its veth end behind.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,13 +20,13 @@ use crate::process::{self, Namespace, Process};
 use crate::run::run;
 use crate::wait::until;
 
-/// How long a daemon may take to end by itself; its containers are already dead then.
+/// Timeout for dockerd or containerd to exit after SIGTERM, with all containers already dead.
 const DAEMON_LIMIT: Duration = Duration::from_secs(10);
 
-/// How long killed processes may take to disappear.
+/// Timeout for killed processes to disappear.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 
-/// Programs of an engine, which end in an order of their own.
+/// Engine programs, which are stopped after all other processes.
 const ENGINE_PROGRAMS: [&str; 5] =
     ["dockerd", "containerd", "containerd-shim", "docker-proxy", "runc"];
 
@@ -45,7 +45,7 @@ pub(crate) fn clear(lab: &LabPlan) -> Result<()> {
     if failures.is_empty() { Ok(()) } else { Err(anyhow!("{}", failures.join("; "))) }
 }
 
-/// Forgets a lab that has been cleared; the caller holds the lock of the registry.
+/// Unregisters a cleared lab. The caller must hold the registry lock.
 ///
 /// A lab that could not be cleared keeps its state file, so that the next sweep tries again.
 pub(crate) fn unregister(lab: &LabPlan) -> Result<()> {
@@ -57,15 +57,15 @@ pub(crate) fn unregister(lab: &LabPlan) -> Result<()> {
     Ok(())
 }
 
-/// Removes only what is on disk, for a number that is taken anew.
+/// Removes only the data directory, before a lab number is reused.
 pub(crate) fn remove_data(lab: &LabPlan) -> Result<()> {
     unmount_below(&lab.data_dir)?;
     remove_directory(&lab.data_dir)
 }
 
 fn end_processes(lab: &LabPlan) -> Result<()> {
-    // The tests' own daemons first: they would restart containers. Then the containers, and only
-    // then the engines, which clean up after them and leave no shim behind.
+    // Kill the tests' daemons, which would restart containers, and the containers. Stop the engines
+    // last, so that they clean up and leave no shim behind.
     kill(lab, |process| !is_engine(process))?;
     for program in ["dockerd", "containerd"] {
         let select = |process: &Process| process.program == program;
@@ -142,7 +142,7 @@ fn remove_control_groups(lab: &LabPlan) -> Result<()> {
     process::control_groups(&lab.cgroup()).iter().try_for_each(|group| remove_group(group))
 }
 
-/// Control groups are removed from the leaves up; their files are not real.
+/// Removes cgroups bottom-up with `rmdir`, because their files cannot be deleted.
 fn remove_group(group: &Path) -> Result<()> {
     process::directories_in(group).iter().try_for_each(|child| remove_group(child))?;
     absent_is_fine(fs::remove_dir(group)).with_context(|| format!("{}", group.display()))

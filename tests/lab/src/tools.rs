@@ -1,4 +1,4 @@
-//! The programs that builds and labs call, and their installation where they are missing.
+//! Installs the programs that builds and labs need.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -32,8 +32,8 @@ const PROGRAMS: [(&str, &str); 16] = [
     ("unshare", "util-linux"),
 ];
 
-/// What only tests call. The registry's package starts a service where systemd runs, which a demo
-/// has no business to do.
+/// Programs that only tests need. They are separate because the registry package starts a systemd
+/// service, which the demo must not do.
 const TEST_PROGRAMS: [(&str, &str); 5] = [
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
@@ -42,8 +42,7 @@ const TEST_PROGRAMS: [(&str, &str); 5] = [
     ("python3", "python3"),
 ];
 
-/// Where the kernel says whether AppArmor confines programs; dockerd then loads a profile for its
-/// containers, and without the loader none of them starts.
+/// Reads `Y` if AppArmor is enabled. dockerd then needs the profile loader to start any container.
 const APPARMOR: &str = "/sys/module/apparmor/parameters/enabled";
 
 /// The loader of AppArmor profiles and its package.
@@ -53,21 +52,15 @@ const APPARMOR_LOADER: (&str, &str) = ("apparmor_parser", "apparmor");
 const UNPACKED: [(&str, &str); 3] =
     [("knot", "knotd"), ("lighttpd", "lighttpd"), ("nginx", "nginx")];
 
-/// Installs what labs need and is missing, with apt; does nothing when everything is there.
-///
-/// # Errors
-/// When something is missing and the caller is not root, has no apt, or apt fails.
+/// Installs missing lab tools with apt, which requires root. Does nothing if none is missing.
 pub fn ensure_tools() -> Result<()> {
     ensure(&PROGRAMS)
 }
 
-/// Installs what the tests need beyond [`ensure_tools`].
-///
-/// # Errors
-/// As [`ensure_tools`].
+/// Installs the tools that tests need in addition to [`ensure_tools`].
 pub fn ensure_test_tools() -> Result<()> {
     ensure(&TEST_PROGRAMS)?;
-    // Kept for all later runs; a test that finds them missing would make them too.
+    // Fill the cache in advance; otherwise the first test would download these.
     Program::pebble()?;
 
     Program::compose()?;
@@ -106,7 +99,7 @@ fn missing(
     needed.filter(|(program, _)| !is_installed(program)).map(|(_, package)| package).collect()
 }
 
-/// Whether a program is in one of the directories; one with a path of its own, whether it is there.
+/// Returns true if `program` is in the search path, or is an absolute path that exists.
 fn is_installed(search: &str, program: &str) -> bool {
     search.split(':').any(|directory| Path::new(directory).join(program).is_file())
 }

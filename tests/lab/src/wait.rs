@@ -1,16 +1,13 @@
-//! Waiting with a deadline: the only clock and the only sleep of this crate.
+//! Polling with a timeout. This is the crate's only use of the clock and of sleep.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Pause between two looks.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Looks until `look` returns a value; an error of `look` ends the wait at once.
-///
-/// # Errors
-/// Those of `look`, and one that names `what` when `limit` has passed.
+/// Calls `look` until it returns a value or an error. After `limit`, fails with an error that names
+/// `what`.
 #[expect(clippy::disallowed_methods, reason = "a test waits for real processes in real time")]
 pub fn until<T>(
     what: &str,
@@ -23,7 +20,7 @@ pub fn until<T>(
             return Ok(value);
         }
         if start.elapsed() > limit {
-            bail!("{what}: not within {} ms", limit.as_millis());
+            bail!("{what}: timed out after {} ms", limit.as_millis());
         }
         std::thread::sleep(POLL);
     }

@@ -1,4 +1,4 @@
-//! What a lab can break breaks, only that, and heals; nothing of it outlives the lab.
+//! Injected faults affect only their target, can be healed, and do not outlive the lab.
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
@@ -15,18 +15,17 @@ use jaco_lab::{Daemon, Host, Lab, LabOptions, probe_binary, until};
 /// Set for the child process that mounts a disk and is then killed.
 const VICTIM: &str = "JACO_LAB_TEST_FAULTS_VICTIM";
 
-/// Built once where it is not given.
 static PROBE: LazyLock<PathBuf> = LazyLock::new(|| probe_binary().unwrap());
 
-/// Longest time until a packet that is not lost has arrived, on a busy machine.
+/// Timeout for a packet that should arrive.
 const ARRIVAL: Duration = Duration::from_secs(5);
 
-/// Longest time for which a packet is missed before it counts as lost.
+/// Time after which a packet counts as dropped.
 const MISSED: Duration = Duration::from_millis(300);
 
 const DISK_BYTES: u64 = 16 << 20;
 
-/// Sends one datagram to a port where nobody listens, and says whether it arrived.
+/// Sends one datagram to a closed port and returns true if it arrived.
 fn arrives(from: &Host, to: &Host, port: u16, limit: Duration) -> bool {
     let before = refused_datagrams(to);
     send(from, to, port);
@@ -37,11 +36,11 @@ fn send(from: &Host, to: &Host, port: u16) {
     let address = format!("{}:{port}", to.address());
     let mut dial = from.command(PROBE.as_path());
     dial.env("PROBE_TIMEOUT_MS", "20").args(["client", "dial", "udp", &address]);
-    // It fails: nobody answers.
+    // The dial fails because the port is closed.
     dial.output().unwrap();
 }
 
-/// How many datagrams have arrived at a host for which no program waited.
+/// Returns the number of datagrams that a host received on closed ports.
 fn refused_datagrams(host: &Host) -> u64 {
     let output = host.command("cat").arg("/proc/net/snmp").output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -54,7 +53,7 @@ fn refused_datagrams(host: &Host) -> u64 {
     rows[1][column].parse().unwrap()
 }
 
-/// Which hosts reach which, as `1>2` and so on, for a port.
+/// Asserts that exactly the directions in `open`, written like `1>2`, work for `port`.
 fn reach(lab: &Lab, port: u16, open: &[&str]) {
     for (i, from) in lab.hosts().iter().enumerate() {
         for (j, to) in lab.hosts().iter().enumerate().filter(|(j, _)| *j != i) {
@@ -128,7 +127,7 @@ fn a_part_of_the_packets_is_lost() {
 fn stand_in(lab: &Lab) -> PathBuf {
     let host = &lab.hosts()[0];
     let path = host.run_dir().join("stand-in");
-    // Starting a daemon waits for its socket; a listener that nobody serves is enough.
+    // `Daemon::start` waits for the socket, so the caller binds a dummy listener.
     let script = format!("#!/bin/sh\nexec {} worker\n", PROBE.display());
     let mut file = File::create(&path).unwrap();
     file.write_all(script.as_bytes()).unwrap();
@@ -192,7 +191,7 @@ fn a_small_disk_fills_and_is_freed() {
     disk.remove().unwrap();
     assert!(!other.try_exists().unwrap());
 
-    // One that is still full and in use when the lab ends.
+    // Teardown must also remove a disk that is full and in use.
     let disk = host.small_disk(DISK_BYTES).unwrap();
     let image = host.data_dir().join("disk.img");
     disk.fill().unwrap();
@@ -202,14 +201,14 @@ fn a_small_disk_fills_and_is_freed() {
     assert!(!mounted_below(&image));
 }
 
-/// Whether a loop device has that file behind it.
+/// Returns true if a loop device is backed by `image`.
 fn loop_device_of(image: &Path) -> bool {
     let devices = fs::read_dir("/sys/block").unwrap().flatten();
     let mut files = devices.map(|d| fs::read_to_string(d.path().join("loop/backing_file")));
     files.any(|file| file.is_ok_and(|file| Path::new(file.trim()) == image))
 }
 
-/// Whether something is mounted in the directory of an image file.
+/// Returns true if anything is mounted under the directory of `image`.
 fn mounted_below(image: &Path) -> bool {
     let directory = image.parent().unwrap().display().to_string();
     fs::read_to_string("/proc/self/mountinfo").unwrap().contains(&directory)

@@ -18,7 +18,7 @@ const VICTIM: &str = "JACO_LAB_TEST_VICTIM";
 
 const IMAGE: &str = "jaco/probe:lab";
 
-/// How long a started container may take until it listens, on a busy machine.
+/// Timeout for a started container to listen.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 
 /// Brings up a lab with one host that runs a container.
@@ -97,11 +97,11 @@ fn a_lab_works_and_leaves_nothing() {
     let hostname = host.command("hostname").output().unwrap();
     assert_eq!(String::from_utf8(hostname.stdout).unwrap(), "node-1\n");
 
-    // The container answers inside the host, and the host answers from the machine.
+    // The host can reach the container, and the machine can reach the host.
     let network = engine.inspect("one").unwrap()["NetworkSettings"]["IPAddress"].clone();
     let url = format!("http://{}:8080/", network.as_str().unwrap());
     let probe = probe_binary().unwrap();
-    // The engine calls a container started before its program listens.
+    // The engine reports a container as started before its program listens.
     until("an answer of the container", ANSWER_LIMIT, || {
         let status = host.command(&probe).args(["check", &url]).status()?;
         Ok(status.success().then_some(()))

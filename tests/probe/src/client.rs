@@ -1,4 +1,4 @@
-//! Client modes: what a test asks from inside a container that has no other tools.
+//! HTTP, echo and DNS clients, for tests that run inside a container without other tools.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
@@ -8,10 +8,9 @@ use crate::http::body::{Body, Framing};
 use crate::http::head::{Head, bad};
 use crate::http::url::Url;
 
-/// Largest answer that is read.
 const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Text that is echoed when the user gave none.
+/// Echo payload if none is given.
 const DEFAULT_TEXT: &str = "probe";
 
 #[derive(Debug)]
@@ -26,7 +25,7 @@ impl Answer {
     }
 }
 
-/// Prints the status line of a healthcheck; an error unless the answer is 2xx.
+/// Health check: prints the status, and fails unless it is 2xx.
 pub(crate) fn check(url: &str, timeout: Duration) -> Result<(), String> {
     let answer = fetch(url, timeout)?;
     if !answer.is_success() {
@@ -36,7 +35,7 @@ pub(crate) fn check(url: &str, timeout: Duration) -> Result<(), String> {
     Ok(())
 }
 
-/// Prints the body; an error unless the answer is 2xx.
+/// Prints the body, and fails unless the status is 2xx.
 pub(crate) fn get(url: &str, timeout: Duration) -> Result<(), String> {
     let answer = fetch(url, timeout)?;
     io::stdout().write_all(&answer.body).map_err(|error| error.to_string())?;
@@ -74,7 +73,7 @@ fn read_answer(reader: &mut impl io::BufRead) -> io::Result<Answer> {
     Ok(Answer { status, body })
 }
 
-/// Connects and, with a text or over UDP, expects that text back; gives whom it reached.
+/// Connects and returns the peer's address. Expects an echo if `text` is given, and always for UDP.
 pub(crate) fn dial(
     protocol: &str,
     address: &str,

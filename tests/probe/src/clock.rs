@@ -1,11 +1,8 @@
-//! The probe's only reads of the clock.
-//!
-//! The product's cores are handed their time; a workload has no such contract, but keeping the
-//! calls here shows at a glance where it waits.
+//! All of the probe's clock reads and sleeps, kept together so that they are easy to find.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A point in the past to measure from.
+/// Measures monotonic time from its creation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Since(Instant);
 
@@ -20,7 +17,7 @@ impl Since {
     }
 }
 
-/// Milliseconds since 1970: what several processes of one machine share.
+/// Returns Unix time in milliseconds, which is comparable between processes on one machine.
 #[expect(clippy::disallowed_methods, reason = "a workload measures real time")]
 pub(crate) fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

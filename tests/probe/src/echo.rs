@@ -16,7 +16,7 @@ pub(crate) fn serve_tcp(listener: TcpListener, counters: Arc<Counters>) -> io::R
     thread::Builder::new().name("tcp-echo".into()).spawn(move || {
         for stream in listener.incoming().flatten() {
             counters.tcp_connections.fetch_add(1, Ordering::Relaxed);
-            // A connection that cannot get a thread is closed; the client sees that.
+            // If the thread cannot be spawned, the connection is closed, which the client notices.
             let _closed = thread::Builder::new().spawn(move || echo_stream(stream));
         }
     })?;
@@ -38,7 +38,7 @@ fn echo_stream(mut stream: TcpStream) -> io::Result<()> {
 pub(crate) fn serve_udp(socket: UdpSocket, counters: Arc<Counters>) -> io::Result<()> {
     thread::Builder::new().name("udp-echo".into()).spawn(move || {
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
-        // A receive error belongs to one peer (its port was unreachable): the next one may work.
+        // Ignore receive errors: they report that one earlier peer's port was unreachable.
         loop {
             if let Ok((count, peer)) = socket.recv_from(&mut buffer) {
                 counters.udp_datagrams.fetch_add(1, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Who this process is: the facts by which a test tells replicas and generations apart.
+//! The identity of this process, by which tests distinguish replicas and generations.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads both from the kernel, since an image of one file has no tools to ask.
+    /// Reads both from /proc, because the image has no other tools.
     pub(crate) fn read() -> Self {
         Self {
             hostname: line_of("/proc/sys/kernel/hostname"),

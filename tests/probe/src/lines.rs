@@ -1,4 +1,4 @@
-//! Numbered lines on stdout and stderr: what tests of log streams read back.
+//! Prints numbered lines on stdout and stderr, for tests of log streaming.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ pub(crate) enum Stream {
     Both,
 }
 
-/// How many lines to print, how far apart, and where.
+/// Number, interval and destination of the lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Plan {
     count: u64,
@@ -30,7 +30,7 @@ impl Plan {
         Self::parse(Some(count), every_ms, stream)
     }
 
-    /// Parses the texts of a command line or a query; what is absent takes its default.
+    /// Parses command-line or query arguments, using defaults for missing ones.
     pub(crate) fn parse(
         count: Option<&str>,
         every_ms: Option<&str>,

@@ -1,7 +1,7 @@
-//! Open-loop load: requests are sent when they are due, however slow the answers are.
+//! Open-loop load generator: requests follow a fixed schedule, however slow the responses are.
 //!
-//! Each connection keeps alive and has its own schedule. An answer is late from the moment its
-//! request was due, so a stall counts for all requests that waited for it.
+//! Each keep-alive connection has its own schedule. Latency is measured from the time a request was
+//! due, which avoids coordinated omission.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -26,7 +26,7 @@ const UPLOAD: usize = 16 * 1024;
 /// Set by the line `stop` on stdin.
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
 
-/// What is sent, where, and how often.
+/// Target, rate and duration of a load.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     url: Url,
@@ -37,7 +37,6 @@ pub(crate) struct Plan {
     seconds: u32,
 }
 
-/// What a request is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Get,
@@ -48,7 +47,7 @@ enum Kind {
     Message,
 }
 
-/// What came of it.
+/// Results of all connections.
 #[derive(Debug, Default)]
 struct Tally {
     good: u64,
@@ -56,7 +55,7 @@ struct Tally {
     failed: u64,
     /// Idle connections that the server had closed before the next request.
     reopened: u64,
-    /// Microseconds from due to answered.
+    /// Microseconds from each request's due time to its response.
     late: Vec<u32>,
 }
 
@@ -85,7 +84,7 @@ impl Plan {
         Ok(Plan { url, host, kind, connections, per_second, seconds })
     }
 
-    /// Sends everything and prints what came of it; an error when a request failed.
+    /// Runs the load and prints the results. Fails if any request failed.
     pub(crate) fn run(&self, timeout: Duration) -> Result<(), String> {
         let tally: Arc<Mutex<Tally>> = Arc::default();
         let begin = Since::now();
@@ -127,7 +126,7 @@ impl Plan {
     }
 }
 
-/// One connection, or the next one in its place.
+/// Sends requests over one connection, reconnecting when needed.
 struct Line<'a> {
     plan: &'a Plan,
     open: Option<BufReader<TcpStream>>,
@@ -155,7 +154,8 @@ impl Line<'_> {
         }
     }
 
-    /// One request, and whether an idle connection had been closed, which is the server's right.
+    /// Sends one request. The flag is true if the server had closed the idle connection, which is
+    /// not a failure.
     fn ask(&mut self) -> (Result<(), String>, bool) {
         if let Some(open) = self.open.take().filter(|_| self.plan.kind != Kind::Fresh) {
             match self.turn_on(open) {
@@ -186,8 +186,8 @@ impl Line<'_> {
         }
     }
 
-    /// One message. A connection that ends instead of the echo is opened again: who ends it cannot
-    /// know of the message.
+    /// Sends one WebSocket message. A close instead of the echo leads to a reconnect, because it
+    /// may have crossed the message in flight.
     fn talk(&mut self, mut open: BufReader<TcpStream>) -> Result<(), Fault> {
         let talked = ws::client::send(open.get_mut()).and_then(|()| ws::client::receive(&mut open));
         match talked {
@@ -242,7 +242,7 @@ impl Line<'_> {
 }
 
 enum Fault {
-    /// Closed before the first byte of an answer.
+    /// The connection closed before the first byte of a response.
     Unanswered(String),
     Broken(String),
 }

@@ -1,6 +1,6 @@
 //! The test workload: one static binary that is the only file of its container image.
 //!
-//! Tests steer it by arguments, environment and HTTP requests; `help.txt` is the whole interface.
+//! Tests control it by arguments, environment and HTTP requests; `help.txt` lists them all.
 //! It shares no code with the product, so that a test compares two independent implementations.
 
 #![forbid(unsafe_code)]
@@ -30,7 +30,7 @@ use std::process::ExitCode;
 
 use settings::Settings;
 
-/// Exit code of a command line or environment that cannot be understood.
+/// Exit code for invalid arguments or environment variables.
 const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
@@ -80,7 +80,7 @@ fn run(args: &[&str], settings: &Settings) -> ExitCode {
     }
 }
 
-/// Runs a mode that signals may end before it ends by itself.
+/// Installs the signal handlers, then runs `mode`.
 fn long_lived(settings: &Settings, mode: impl FnOnce() -> ExitCode) -> ExitCode {
     match signals::handle(settings.on_signal) {
         Ok(()) => mode(),

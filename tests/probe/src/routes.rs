@@ -1,4 +1,4 @@
-//! What each path answers: reads a request and the shared state, returns what to send.
+//! HTTP handlers of the server mode.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -16,7 +16,7 @@ use crate::serve::Shared;
 use crate::ws::handshake;
 use crate::ws::sha1::Sha1;
 
-/// What the connection does next.
+/// The next action of the connection.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Reply(Response),
@@ -25,7 +25,7 @@ pub(crate) enum Outcome {
     Exit { code: u8 },
 }
 
-/// Answers a request. Only a broken connection or body is an error; the rest is a status.
+/// Handles a request. Only a broken connection or body is an `Err`; other errors become a status.
 pub(crate) fn answer<R: BufRead>(
     request: &mut Request<'_, R>,
     shared: &Shared,
@@ -67,7 +67,7 @@ pub(crate) fn answer<R: BufRead>(
     Ok(outcome.unwrap_or_else(|error| Outcome::Reply(Response::text(400, format!("{error}\n")))))
 }
 
-/// The outcome of a route, or why the request is wrong.
+/// A handler's outcome, or the message of a 400 response.
 type Answer = Result<Outcome, String>;
 
 #[expect(clippy::unnecessary_wraps, reason = "routes that cannot fail share a match with the rest")]

@@ -1,4 +1,4 @@
-//! The server mode: opens every socket, says so in one line, and serves until a signal.
+//! The server mode: opens all sockets, prints their ports, and serves until a signal arrives.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use crate::identity::Identity;
 use crate::settings::Settings;
 use crate::signals;
 
-/// What the server has seen, for tests that ask whether a request arrived here.
+/// Traffic counters, which let tests check that a request reached this replica.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) connections: AtomicU64,
@@ -21,11 +21,11 @@ pub(crate) struct Counters {
     pub(crate) upload_bytes: AtomicU64,
     pub(crate) tcp_connections: AtomicU64,
     pub(crate) udp_datagrams: AtomicU64,
-    /// Datagrams of a watch by the number of its path.
+    /// Leak watch datagrams received, by path ID.
     pub(crate) watched: Mutex<BTreeMap<u32, u64>>,
 }
 
-/// What all connections share.
+/// State shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) identity: Identity,
@@ -35,7 +35,7 @@ pub(crate) struct Shared {
     pub(crate) started: Since,
 }
 
-/// Serves for ever; returns only when a socket cannot be opened.
+/// Serves forever. Returns only if setup fails.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     signals::handle(settings.on_signal).map_err(|error| format!("signals: {error}"))?;
     let counters = Arc::new(Counters::default());

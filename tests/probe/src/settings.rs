@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-/// What a termination signal does.
+/// Reaction to a termination signal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnSignal {
     Exit(u8),

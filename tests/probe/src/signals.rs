@@ -1,5 +1,5 @@
-//! Signals: the kernel ignores the default action of a signal for process 1, so a container's
-//! only process must handle what it wants to obey.
+//! Signal handling. The kernel applies no default actions to PID 1, so a container's only process
+//! must handle signals explicitly.
 
 use std::io;
 use std::process;
@@ -11,7 +11,7 @@ use signal_hook::iterator::Signals;
 use crate::clock;
 use crate::settings::OnSignal;
 
-/// Starts a thread that treats every termination signal as `behaviour` says, and logs it.
+/// Starts a thread that logs each termination signal and applies `behaviour`.
 pub(crate) fn handle(behaviour: OnSignal) -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2])?;
     thread::Builder::new().name("signals".into()).spawn(move || {

@@ -1,4 +1,4 @@
-//! Many attempts at once: what a container reaches and what it does not, in the time of one.
+//! Tests the reachability of many targets concurrently, so that their timeouts overlap.
 
 use std::fmt::Write as _;
 use std::io;
@@ -12,7 +12,7 @@ use rustix::net::{AddressFamily, SocketType, ipproto, socket};
 use crate::client;
 use crate::clock::Since;
 
-/// Bytes that an echo request carries; by them its reply is known.
+/// Payload that identifies the reply to an ICMP echo request.
 const PAYLOAD: &[u8] = b"jaco ping";
 
 /// Tries all of `tcp:HOST:PORT`, `udp:HOST:PORT` and `icmp:HOST` at once, and prints in their
@@ -58,13 +58,13 @@ fn ping(host: &str, timeout: Duration) -> Result<(), String> {
 }
 
 fn exchange(to: Ipv4Addr, timeout: Duration) -> io::Result<()> {
-    // Unprivileged where the network allows it, as container networks do.
+    // Prefer an unprivileged ping socket, which container networks allow.
     let unprivileged = socket(AddressFamily::INET, SocketType::DGRAM, Some(ipproto::ICMP));
     let ping: OwnedFd = match unprivileged {
         Ok(ping) => ping,
         Err(_) => socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?,
     };
-    // A socket of the standard library has the calls that are needed, whatever its protocol.
+    // `UdpSocket` provides the needed calls for any datagram socket.
     let ping = UdpSocket::from(ping);
     ping.connect((to, 0))?;
     let request = [&[8, 0, 0, 0, 0, 1, 0, 1][..], PAYLOAD].concat();
@@ -74,7 +74,7 @@ fn exchange(to: Ipv4Addr, timeout: Duration) -> io::Result<()> {
     while let Some(left) = timeout.checked_sub(started.elapsed()).filter(|left| !left.is_zero()) {
         ping.set_read_timeout(Some(left))?;
         let bytes = ping.recv(&mut buffer)?;
-        // A raw socket also gives the IP header, and shows what others receive.
+        // A raw socket includes the IP header and also receives other processes' packets.
         let packet = &buffer[..bytes];
         let reply = if packet.first().is_some_and(|byte| byte >> 4 == 4) {
             packet.get(20..).unwrap_or_default()
@@ -88,16 +88,9 @@ fn exchange(to: Ipv4Addr, timeout: Duration) -> io::Result<()> {
     Err(io::ErrorKind::TimedOut.into())
 }
 
-/// Fills in the checksum of RFC 1071 at its place.
+/// Fills in the ICMP checksum.
 fn with_checksum(mut message: Vec<u8>) -> Vec<u8> {
-    let words = message
-        .chunks(2)
-        .map(|pair| u32::from(pair[0]) << 8 | u32::from(*pair.get(1).unwrap_or(&0)));
-    let mut sum: u32 = words.sum();
-    while sum > 0xffff {
-        sum = (sum & 0xffff) + (sum >> 16);
-    }
-    let sum = !u16::try_from(sum).unwrap_or(u16::MAX);
+    let sum = crate::watch::packet::checksum(&[&message]);
     message[2..4].copy_from_slice(&sum.to_be_bytes());
     message
 }

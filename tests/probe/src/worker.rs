@@ -7,7 +7,7 @@ use crate::clock;
 use crate::identity::Identity;
 use crate::settings::Settings;
 
-/// Prints a line in every period, with the answer of the peer when one is set.
+/// Prints a line every period, with the peer's HTTP status if a peer is set.
 pub(crate) fn run(settings: &Settings) -> ExitCode {
     let identity = Identity::read();
     println!("probe: worker on {} instance {}", identity.hostname, identity.instance);
@@ -24,7 +24,7 @@ pub(crate) fn run(settings: &Settings) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Sleeps, then ends with the code.
+/// Sleeps, then exits with `code`.
 pub(crate) fn job(ms: u64, code: u8) -> ExitCode {
     println!("probe: job of {ms} ms with code {code}");
     clock::sleep_ms(ms);

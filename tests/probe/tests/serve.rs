@@ -1,4 +1,4 @@
-//! The probe as a process: what its help promises, over real sockets and signals.
+//! Runs the probe as a process and checks its documented behaviour with real sockets and signals.
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 

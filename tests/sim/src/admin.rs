@@ -1,4 +1,4 @@
-//! Operators: hosts join, join again after their disk was lost, and are removed.
+//! Operator actions: joining, rejoining after a wiped disk, draining and removing nodes.
 
 use crate::ask::{Ask, Owner, What};
 #[cfg(feature = "seeded-bugs")]
@@ -12,21 +12,21 @@ use jaco_model::entity::Leaving;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a join token works, in milliseconds.
+/// Lifetime of a join token, in milliseconds.
 const TOKEN_LIFE: u64 = 24 * 3_600_000;
 
-/// What operators have under way.
+/// Join tokens that are being issued or were used.
 #[derive(Debug, Default)]
 pub(crate) struct Admin {
-    /// Tokens by number: the hash of the secret, and who will use it.
+    /// Pending tokens by serial number: the secret's hash and the hosts that will use it.
     tokens: BTreeMap<u64, (String, Vec<HostId>)>,
     last: u64,
-    /// The members that each secret made.
+    /// The nodes that joined with each secret.
     made: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
 impl Admin {
-    /// A host that was removed uses no token that it was to get.
+    /// Withdraws a removed host from all pending tokens.
     pub(crate) fn forget(&mut self, host: HostId) {
         for (_, hosts) in self.tokens.values_mut() {
             hosts.retain(|other| *other != host);
@@ -35,7 +35,7 @@ impl Admin {
 }
 
 impl World {
-    /// An operator gets a token and gives it to these hosts; only one of them may get in.
+    /// Issues one token for all these hosts. At most one of them may succeed in joining.
     pub(crate) fn begin_join(&mut self, hosts: Vec<HostId>) {
         for host in &hosts {
             self.host_mut(*host).standing = Standing::Joining;
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// A host hears whether it is a member.
+    /// Handles the final response to a join or rejoin.
     pub(crate) fn join_ends(&mut self, host: HostId, ask: &Ask, answer: Result<Reply, Fault>) {
         match (answer, &ask.what) {
             (Ok(Reply::Joined { node, raft_id }), what) => {
@@ -71,7 +71,7 @@ impl World {
                 }
                 let peers = self.peers_for(&node);
                 if peers.is_empty() {
-                    // The answer names nobody: it was lost with who gave it.
+                    // No running daemon can list the members, so treat the response as lost.
                     return self.ask(Owner::Joiner(host), ask.what.clone(), None);
                 }
                 let this = self.host_mut(host);
@@ -81,7 +81,7 @@ impl World {
                 this.standing = Standing::Member;
                 self.boot_after(host, 0);
             }
-            // Its removal may end, and then it is a stranger.
+            // The node is being removed. Retry until that has finished.
             (Err(fault), What::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
                 self.ask(Owner::Joiner(host), ask.what.clone(), None);
             }
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// Invariant 12: a token makes one member at most.
+    /// Invariant 12: a token admits at most one member.
     fn check_token(&mut self, secret_hash: &str, node: &NodeId) {
         let made = self.admin.made.entry(secret_hash.to_owned()).or_default();
         made.insert(node.clone());
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// The members as one who knows the joiner names them.
+    /// Returns the members from the newest published state that includes `joiner`.
     fn peers_for(&self, joiner: &NodeId) -> Vec<(NodeId, u64)> {
         let states = self.hosts.iter().filter_map(|host| host.running()?.published.as_ref());
         let knows = states.filter(|state| state.nodes.contains_key(joiner));
@@ -114,7 +114,7 @@ impl World {
         nodes.map(|node| (node.id.clone(), node.raft_id)).collect()
     }
 
-    /// A data directory is lost; the host asks for a new raft id.
+    /// Wipes a data directory and starts a rejoin under a new raft ID.
     pub(crate) fn wipe(&mut self, host: HostId) {
         let Some(old) = self.lose_disk(host) else { return };
         let Some(node) = self.host(host).node.clone() else { return };
@@ -130,7 +130,7 @@ impl World {
 
     fn lose_disk(&mut self, host: HostId) -> Option<Disk> {
         self.kill(host);
-        // The tunnel's key was on it.
+        // The WireGuard key was on the disk.
         self.host_mut(host).kernel.tunnel.lose_device();
         self.host_mut(host).disk.take()
     }
@@ -142,7 +142,7 @@ impl World {
 
     #[cfg(not(feature = "seeded-bugs"))]
     fn reuses_raft_ids(&self) -> bool {
-        // There is none without the feature.
+        // Always false, because `Bug` has no variants without the feature.
         self.plan.bug.is_some()
     }
 
@@ -154,12 +154,12 @@ impl World {
         }
     }
 
-    /// An operator drains a node or gives it back.
+    /// Drains or uncordons a node.
     pub(crate) fn manage(&mut self, node: NodeId, action: NodeAction) {
         self.ask(Owner::Operator, What::Command(Command::ManageNode { node, action }), None);
     }
 
-    /// Gives all drained nodes back, once no drain is on its way any more.
+    /// Uncordons all drained nodes. Call only when no drain request is in flight.
     pub(crate) fn end_drains(&mut self) {
         let drained = self.ledger.newest.nodes.values();
         let drained = drained.filter(|node| node.drain.is_some() && node.leaving.is_none());
@@ -168,7 +168,7 @@ impl World {
         }
     }
 
-    /// What stands for a SHA-256 in hex.
+    /// Returns a random stand-in for a hex SHA-256.
     fn digest(&mut self) -> String {
         format!("{:032x}{:032x}", self.random.id(), self.random.id())
     }

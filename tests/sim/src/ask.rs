@@ -1,5 +1,5 @@
-//! Requests of clients and operators: sent to some node, sent again under the same id until the
-//! answer is one that a retry would not change.
+//! API requests of clients and operators. Each is retried with the same request ID until it gets a
+//! final response.
 
 use crate::event::{AskId, Attempt, Event, Heard, HostId};
 use crate::host::{Caller, Standing};
@@ -10,38 +10,35 @@ use jaco_model::entity::{Node, NodeFacts};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
 use std::collections::BTreeMap;
 
-/// How long one attempt may take.
+/// Timeout of one attempt.
 const PATIENCE: Micros = 3 * SECOND;
 
-/// Who asks.
+/// The originator of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Owner {
-    /// One of the clients.
     Client(usize),
-    /// A host that wants to be a member.
+    /// A joining host.
     Joiner(HostId),
-    /// An operator who wants a token for some hosts.
+    /// An operator who issues the join token with this serial number.
     Token(u64),
     /// An operator who removes, drains or uncordons a node.
     Operator,
-    /// Whether a write succeeds from this node.
+    /// The final check that a write through this node succeeds.
     Probe(HostId),
 }
 
-/// What is asked.
+/// The content of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum What {
-    /// Write this.
     Command(Command),
-    /// Read this, linearizably.
+    /// A linearizable read.
     Read(DeploymentName),
-    /// Become a member.
     Join { name: NodeName, secret_hash: String, key_digest: String },
-    /// Become a member again under a new raft id.
+    /// A rejoin under a new raft ID.
     Rejoin { node: NodeId, old_raft_id: u64 },
 }
 
-/// One request on its way.
+/// A request in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Ask {
     pub(crate) owner: Owner,
@@ -49,12 +46,12 @@ pub(crate) struct Ask {
     pub(crate) since: Micros,
     request_id: RequestId,
     attempt: u32,
-    /// The only host to ask.
+    /// If set, all attempts go to this host.
     pin: Option<HostId>,
     timer: Option<Key>,
 }
 
-/// All requests on their way.
+/// All requests in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Asks {
     open: BTreeMap<AskId, Ask>,
@@ -62,7 +59,6 @@ pub(crate) struct Asks {
 }
 
 impl Asks {
-    /// Those that nobody has answered.
     pub(crate) fn open(&self) -> impl Iterator<Item = &Ask> {
         self.open.values()
     }
@@ -73,7 +69,7 @@ impl Asks {
 }
 
 impl World {
-    /// Begins a request; `pin` is the only host to ask.
+    /// Starts a request. If `pin` is set, all attempts go to that host.
     pub(crate) fn ask(&mut self, owner: Owner, what: What, pin: Option<HostId>) {
         self.asks.last += 1;
         let id = AskId(self.asks.last);
@@ -101,7 +97,7 @@ impl World {
         }
     }
 
-    /// The host that a client asks most of the time.
+    /// Returns a client's preferred host 70% of the time.
     fn home(&mut self, owner: Owner) -> Option<HostId> {
         let Owner::Client(client) = owner else { return None };
         let home = HostId(client % self.hosts.len());
@@ -119,14 +115,14 @@ impl World {
         self.random.pick(&members)
     }
 
-    /// Whom some member takes for the leader.
+    /// Returns the leader according to a random member.
     fn supposed_leader(&mut self) -> Option<HostId> {
         let some = self.some_member()?;
         let leader = self.host(some).running()?.leader.clone()?;
         self.host_of(&leader)
     }
 
-    /// An attempt arrives at the API of a daemon.
+    /// Handles an attempt at a daemon's API.
     pub(crate) fn ask_arrives(&mut self, attempt: Attempt, host: HostId) {
         let Some(ask) = self.asks.current(attempt) else { return };
         let (request_id, what) = (ask.request_id, ask.what.clone());
@@ -174,7 +170,7 @@ impl World {
         self.work(host);
     }
 
-    /// A member as the leader makes it for a joiner: the ids are random.
+    /// Builds the record of a joining node with random IDs, as the leader does.
     pub(crate) fn newcomer(&mut self, name: NodeName) -> Node {
         let address = format!("{name}:7001");
         Node {
@@ -235,7 +231,7 @@ impl World {
         }
     }
 
-    /// Nobody asks any more for a host that was removed.
+    /// Cancels the requests of a removed host.
     pub(crate) fn drop_asks_for(&mut self, host: HostId) {
         let owners = [Owner::Probe(host), Owner::Joiner(host)];
         self.asks.open.retain(|_, ask| !owners.contains(&ask.owner));
@@ -261,7 +257,7 @@ impl World {
         }
     }
 
-    /// The deployment that an attempt reads, as this daemon shows it now: revision and value.
+    /// Reads the revision and value of the requested deployment from a daemon's published state.
     pub(crate) fn look_up(&mut self, host: HostId, attempt: Attempt) -> Option<(u64, u64)> {
         let Some(Ask { what: What::Read(name), .. }) = self.asks.current(attempt) else {
             return None;
@@ -273,7 +269,7 @@ impl World {
     }
 }
 
-/// Whether a later attempt may end differently.
+/// Returns true if a retry may have a different outcome.
 fn is_open(fault: &Fault) -> bool {
     matches!(
         fault.code,

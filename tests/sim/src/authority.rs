@@ -1,18 +1,18 @@
-//! A certificate authority (RFC 8555): what it keeps of accounts and orders, whatever happens to
-//! those who ask. Its ways are the world's; here is what it does with a request that arrives.
+//! A simulated ACME CA (RFC 8555), whose accounts and orders survive all cluster faults.
+//!
+//! The network path to it is in `world/certificates.rs`.
 
 use jaco_ingress_core::acme::{Answer, Call, CallFailure, NameCheck};
 use jaco_model::WallMs;
 use jaco_model::spec::SecretText;
 
-/// Its directory.
 pub(crate) const DIRECTORY: &str = "https://ca.sim/directory";
-/// Names that are ordered.
+/// Domains for which the cluster orders certificates.
 pub(crate) const DOMAINS: [&str; 3] = ["door.sim", "gate.sim", "hatch.sim"];
-/// How long certificates live.
+/// Certificate lifetime in milliseconds.
 const LIFE: u64 = 90 * 86_400_000;
 
-/// The authority.
+/// Accounts and orders of the CA.
 #[derive(Debug, Default)]
 pub(crate) struct Authority {
     n_accounts: u64,
@@ -22,17 +22,17 @@ pub(crate) struct Authority {
 #[derive(Debug)]
 struct Order {
     domain: String,
-    /// The raft term of who asked for it.
+    /// Raft term of the leader that created the order.
     term: u64,
     stage: Stage,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// Not proven yet.
+    /// The challenge has not been validated.
     Pending,
     Ready,
-    /// With the key that was certified.
+    /// Holds the certified key.
     Valid(SecretText),
     Invalid,
 }
@@ -43,16 +43,13 @@ pub(crate) struct Arrived<'a> {
     pub(crate) call: &'a Call,
     /// The raft term in which it was sent.
     pub(crate) term: u64,
-    /// Whether the node that the authority would look at answers the challenge.
+    /// True if the node picked for validation serves the challenge token.
     pub(crate) is_answered: bool,
     pub(crate) now: WallMs,
 }
 
 impl Authority {
-    /// Carries out a request.
-    ///
-    /// # Errors
-    /// A promise that is broken by it.
+    /// Handles a request. The outer error is an invariant violation, such as a duplicate order.
     pub(crate) fn serve(
         &mut self,
         arrived: Arrived<'_>,
@@ -78,7 +75,7 @@ impl Authority {
                 Answer::Advice { id: None, window: None, explanation: None, retry_after: None }
             }
             Call::Preflight { .. } | Call::Propagated(_) => Answer::Proven,
-            // Where names lead is not simulated.
+            // Public DNS is not simulated.
             Call::CheckName { .. } => Answer::NameChecked(NameCheck::Unknown),
             Call::Clock { .. } | Call::Publish(_) | Call::Unpublish(_) => Answer::Told,
             _ if found.is_none() => return Ok(Err(no_order())),
@@ -99,7 +96,7 @@ impl Authority {
         }))
     }
 
-    /// The domain and the token that it would look for.
+    /// Returns the domain and token to validate, if `call` triggers a validation.
     pub(crate) fn token_of(&self, call: &Call) -> Option<(String, String)> {
         let Call::Tell { order, .. } = call else { return None };
         let known = self.orders.get(number(order)?)?;

@@ -1,39 +1,39 @@
-//! Mistakes put in on purpose, to prove that the simulator finds them.
+//! Injected bugs, which prove that the simulator can find real ones.
 //!
-//! Those of a core live in that core behind its feature `seeded-bugs`, the others here. A build
-//! without the feature has no code for any of them and knows no name.
+//! A core's bugs are implemented in that core behind the `seeded-bugs` feature, the others in this
+//! crate. A build without the feature contains none of them.
 
-/// One mistake.
+/// An injectable bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// Applies and answers before the batch is durable.
+    /// Applies and replies before the batch is durable.
     #[cfg(feature = "seeded-bugs")]
     AckBeforeFsync,
     /// The batch that installs a snapshot carries the commit index from before it.
     #[cfg(feature = "seeded-bugs")]
     CommitNotRaised,
-    /// Votes and acknowledgements leave before what they depend on is durable.
+    /// Votes and acknowledgements are sent before the state behind them is durable.
     #[cfg(feature = "seeded-bugs")]
     MessagesEarly,
-    /// An empty entry is dropped before anybody looks at its type.
+    /// An empty entry is dropped without checking its type.
     #[cfg(feature = "seeded-bugs")]
     SkipEmptyConf,
-    /// Reads are answered from leadership alone.
+    /// The leader serves reads without confirming its leadership.
     #[cfg(feature = "seeded-bugs")]
     LeaseReads,
-    /// A wiped disk goes on under its old raft id.
+    /// A wiped node keeps its old raft ID.
     #[cfg(feature = "seeded-bugs")]
     RaftIdReused,
-    /// A join token works again.
+    /// A join token can be used twice.
     #[cfg(feature = "seeded-bugs")]
     TokenTwice,
-    /// A request id is forgotten at once.
+    /// Request IDs are not deduplicated.
     #[cfg(feature = "seeded-bugs")]
     ForgetfulApply,
-    /// Containers start whether or not the packet filter stands.
+    /// Containers start without waiting for the firewall.
     #[cfg(feature = "seeded-bugs")]
     UnfilteredStarts,
-    /// Now and then the responder goes on with its old tables.
+    /// The DNS responder sometimes misses a table update.
     #[cfg(feature = "seeded-bugs")]
     LostTables,
     /// Only the daemon stops a singleton whose lease has expired.
@@ -41,7 +41,6 @@ pub enum Bug {
     NoWatchdog,
 }
 
-/// Without the feature there is none.
 #[cfg(not(feature = "seeded-bugs"))]
 const ALL: [(Bug, &str); 0] = [];
 
@@ -61,17 +60,16 @@ const ALL: [(Bug, &str); 11] = [
 ];
 
 impl Bug {
-    /// All that this build knows.
+    /// Returns all bugs compiled into this build.
     pub fn all() -> impl Iterator<Item = Bug> {
         ALL.iter().map(|(bug, _)| *bug)
     }
 
-    /// The one of that name.
     pub fn from_name(name: &str) -> Option<Bug> {
         ALL.iter().find(|(_, of)| *of == name).map(|(bug, _)| *bug)
     }
 
-    /// Its name.
+    /// Returns the name used by `--bug`.
     pub fn name(self) -> &'static str {
         ALL.iter().find(|(bug, _)| *bug == self).map_or("", |(_, name)| name)
     }

@@ -1,5 +1,5 @@
-//! The clocks of one host: a monotonic one that runs a little fast or slow and may stand still
-//! while the machine sleeps, and a wall clock that jumps.
+//! Simulated clocks of one host: a monotonic clock that drifts and stops during suspend, and a wall
+//! clock that can jump.
 
 use crate::queue::Micros;
 use jaco_kit_core::{Mono, Now, Wall};
@@ -7,21 +7,21 @@ use jaco_kit_core::{Mono, Now, Wall};
 /// 2026-01-01T00:00:00Z in milliseconds, when every run begins.
 pub(crate) const START: u64 = 1_767_225_600_000;
 
-/// Drift in millionths that means one second per second.
+/// Denominator of the drift.
 const MILLION: i128 = 1_000_000;
 
-/// How one host sees the time.
+/// Maps true time to one host's clocks.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    /// The monotonic clock at the begin, in milliseconds.
+    /// Initial value of the monotonic clock, in milliseconds.
     base: u64,
-    /// Millionths by which it runs fast; negative: slow.
+    /// Drift in parts per million; positive is fast.
     drift: i64,
-    /// True time during which it stood still.
+    /// True time spent suspended.
     slept: Micros,
-    /// How far the wall clock is ahead, in milliseconds.
+    /// Offset of the wall clock from true time, in milliseconds.
     wall_offset: i64,
-    /// The kernel says that it is kept right.
+    /// True if the kernel reports the clock as synchronised.
     is_synchronised: bool,
 }
 
@@ -42,11 +42,13 @@ impl Clock {
         Mono(self.base.saturating_add(u64::try_from(ran / 1_000).unwrap_or(0)))
     }
 
-    /// The first moment from `from` on at which the monotonic clock shows `mono`.
+    /// Returns the earliest true time, not before `from`, at which the monotonic clock reaches
+    /// `mono`.
     pub(crate) fn when(&self, mono: Mono, from: Micros) -> Micros {
         let missing = i128::from(mono.0.saturating_sub(self.base)) * 1_000;
         let awake = missing * MILLION / (MILLION + i128::from(self.drift));
         let guess = u64::try_from(awake).unwrap_or(u64::MAX).saturating_add(self.slept);
+        // Start just below the estimate, because the integer division rounds.
         let mut at = guess.saturating_sub(2).max(from);
         while self.mono(at) < mono {
             at += 1;
@@ -54,12 +56,11 @@ impl Clock {
         at
     }
 
-    /// The machine was suspended for so long.
+    /// Records a suspend.
     pub(crate) fn sleep(&mut self, time: Micros) {
         self.slept += time;
     }
 
-    /// Somebody set the wall clock.
     pub(crate) fn set_wall(&mut self, offset: i64, is_synchronised: bool) {
         (self.wall_offset, self.is_synchronised) = (offset, is_synchronised);
     }

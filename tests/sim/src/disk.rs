@@ -1,7 +1,6 @@
-//! The disk of one host: what is durable, and what is on its way there.
+//! A simulated disk with a durable log and at most one write in progress.
 //!
-//! A batch is one transaction: it becomes durable as a whole or not at all. That a real store keeps
-//! this under torn writes is tested where the store is.
+//! Batches are atomic. The real store's atomicity under torn writes is tested in `actors/raft`.
 
 use crate::random::Random;
 use jaco_raft_core::{Batch, DurableLog, Position};
@@ -11,7 +10,7 @@ use std::sync::Arc;
 /// Snapshot files kept beside the newest.
 const OLD_SNAPSHOTS: usize = 1;
 
-/// One data directory from its making until it is wiped.
+/// One data directory, from its creation until it is wiped.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
     /// The raft id in its marker.
@@ -19,7 +18,7 @@ pub(crate) struct Disk {
     pub(crate) durable: DurableLog,
     snapshots: BTreeMap<Position, Arc<Vec<u8>>>,
     writing: Option<Arc<Batch>>,
-    /// Every write fails for want of space.
+    /// Every write fails with `ENOSPC`.
     pub(crate) is_full: bool,
     /// The next sync fails.
     pub(crate) fails_once: bool,
@@ -49,10 +48,7 @@ impl Disk {
         self.snapshots.get(&at).cloned()
     }
 
-    /// A batch is on its way.
-    ///
-    /// # Errors
-    /// If another one still is: raft writes one at a time.
+    /// Starts writing a batch. Fails if another write is in progress, which raft must never cause.
     pub(crate) fn begin(&mut self, batch: Arc<Batch>) -> Result<(), String> {
         match self.writing.replace(batch) {
             Some(other) => Err(format!("batch {} is still being written", other.seq)),
@@ -60,7 +56,7 @@ impl Disk {
         }
     }
 
-    /// The batch on its way is durable now, or will never be. Nothing when there is none.
+    /// Completes or fails the write in progress, if any.
     pub(crate) fn finish(
         &mut self,
         random: &mut Random,
@@ -70,7 +66,7 @@ impl Disk {
             return Some((batch, Err("no space left on device".to_owned())));
         }
         if std::mem::take(&mut self.fails_once) {
-            // Nobody knows what a failed sync leaves behind.
+            // After a failed fsync the data may or may not be on disk.
             if random.chance(500) {
                 self.apply(&batch);
             }
@@ -80,8 +76,7 @@ impl Disk {
         Some((batch, Ok(())))
     }
 
-    /// The process is gone: the batch on its way became durable with the last breath, or is lost.
-    /// Returns one that did.
+    /// Randomly keeps or loses the write in progress. Returns the batch if it became durable.
     pub(crate) fn crash(&mut self, random: &mut Random) -> Option<Arc<Batch>> {
         let batch = self.writing.take()?;
         let survives = !self.is_full && random.chance(400);

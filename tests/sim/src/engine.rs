@@ -1,5 +1,5 @@
-//! A Docker Engine in memory: containers, networks and volumes, and what orders do to them. It
-//! belongs to a host, not to a daemon: a killed daemon leaves it running.
+//! An in-memory Docker Engine with containers, networks and volumes. It belongs to the host and
+//! survives a killed daemon.
 
 use crate::clock::START;
 use crate::queue::Micros;
@@ -11,11 +11,11 @@ use jaco_runtime_core::{
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// Whether it answers.
+/// Availability of the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Up,
-    /// It takes orders and says nothing.
+    /// Accepts operations but does not respond.
     Hung,
     Down,
 }
@@ -24,7 +24,7 @@ pub(crate) enum Mode {
 #[derive(Clone, Debug)]
 struct Container {
     facts: ContainerFacts,
-    /// With the address that was asked for.
+    /// Network names, each with the requested address.
     networks: Vec<(String, Option<Ipv4Addr>)>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Engine {
 
 pub(crate) type Outcome<T> = Result<T, EngineFault>;
 
-/// A refusal that may pass.
+/// Creates a retryable engine error.
 pub(crate) fn refusal(op: &'static str, reason: &str) -> EngineFault {
     EngineFault { op, reason: reason.to_owned(), retry: true }
 }

@@ -1,4 +1,4 @@
-//! Everything that can happen at one moment.
+//! The events of the simulation.
 
 use crate::host::Hearsay;
 use crate::queue::Key;
@@ -10,12 +10,12 @@ use jaco_raft_core::eraftpb::Message;
 use jaco_runtime_core::Effect;
 use jaco_wiring::{Answer, Delivery};
 
-/// A machine, by its place in the world.
+/// Index of a host in the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HostId(pub(crate) usize);
 
 impl HostId {
-    /// Where others reach it (RFC 5737 §3).
+    /// Returns the host's address in TEST-NET-1 (RFC 5737 §3).
     pub(crate) fn address(self) -> std::net::Ipv4Addr {
         std::net::Ipv4Addr::new(192, 0, 2, u8::try_from(self.0 + 1).unwrap_or(u8::MAX))
     }
@@ -26,38 +26,38 @@ impl HostId {
     }
 }
 
-/// One start of a daemon on one host.
+/// One run of a daemon on one host, from start to exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub(crate) host: HostId,
     pub(crate) number: u64,
 }
 
-/// A request of a client or an operator, until it is answered for good.
+/// Identifies a request across all its attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AskId(pub(crate) u64);
 
-/// One attempt of a request; answers to earlier attempts are not waited for any more.
+/// One attempt of a request. Responses to earlier attempts are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Attempt {
     pub(crate) ask: AskId,
     pub(crate) number: u32,
 }
 
-/// What one daemon asks of another.
+/// An RPC between daemons.
 #[derive(Clone, Debug)]
 pub(crate) enum Call {
-    /// Propose this entry.
+    /// Proposes this entry on the leader.
     Forward(Vec<u8>),
-    /// How far is the log?
+    /// Requests the read index.
     Read,
-    /// Who are the members?
+    /// Requests the member list.
     Members,
-    /// Are you there?
+    /// A liveness probe with its heartbeat.
     Probe(Word),
 }
 
-/// How a call ended.
+/// The result of a [`Call`].
 #[derive(Clone, Debug)]
 pub(crate) enum Return {
     Forwarded(Result<(u64, Answer), Fault>),
@@ -67,7 +67,7 @@ pub(crate) enum Return {
     ProbeFailed,
 }
 
-/// An order on its way to the engine.
+/// An operation in flight to the engine.
 #[derive(Debug)]
 pub(crate) struct Order {
     pub(crate) life: Life,
@@ -76,98 +76,97 @@ pub(crate) struct Order {
     pub(crate) effect: Effect,
 }
 
-/// What a client hears.
+/// A response to a client.
 #[derive(Clone, Debug)]
 pub(crate) enum Heard {
-    /// The answer to a command and where it stands in the log.
     Command(Answer),
-    /// What a linearizable read saw: revision and value, if there is the deployment.
+    /// Result of a linearizable read: revision and value, if the deployment exists.
     Read(Result<Option<(u64, u64)>, Fault>),
 }
 
-/// One thing that happens.
+/// An entry of the event queue.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A timer of a daemon.
     Alarm(Life),
     /// A daemon starts, unless it was started meanwhile.
     Boot(Life),
-    /// A paused daemon goes on, unless it is paused for longer.
+    /// A paused daemon resumes, unless the pause was extended.
     Resume(HostId),
-    /// The disk is done with the batch on its way.
+    /// The disk finishes its write in progress.
     Durable(Life),
     /// An input for a core.
     Tell(Life, Box<Delivery>),
     /// A message arrives.
     Raft { from: HostId, to: HostId, message: Box<Message> },
-    /// A snapshot message to a peer ends.
+    /// A snapshot transfer to a peer completes or times out.
     SnapshotEnd { life: Life, peer: u64, serial: u64, installed: bool },
     /// A call arrives.
     Call { from: Life, to: HostId, op: OpId, call: Call },
-    /// A call is answered.
+    /// The reply to a call arrives.
     Return { from: HostId, life: Life, op: OpId, answer: Box<Return> },
-    /// A call takes too long.
+    /// A call times out.
     Expire { life: Life, op: OpId },
-    /// An engine carries out an order.
+    /// An engine executes an operation.
     Engine(Box<Order>),
-    /// A kernel carries out an order of a daemon's packet filter.
+    /// A kernel executes a firewall operation.
     Kernel(Life, Box<jaco_firewall_core::Effect>),
-    /// A kernel carries out an order of a daemon's mesh.
+    /// A kernel executes a mesh operation.
     Tunnel(Life, Box<jaco_netmesh_core::Effect>),
     /// A daemon has reached its engine.
     EngineReached { life: Life, connection: u64 },
-    /// The state of an engine changes by itself.
+    /// An engine recovers, or its hang is detected.
     EngineTurn { host: HostId, serial: u64, turn: Turn },
-    /// A node hears that it was removed.
+    /// A node receives notice of its removal.
     Removed { life: Life, by: HostId },
-    /// A leader has told a node that it was removed, or gave up.
+    /// A leader's removal notice was delivered or timed out.
     Told(Life, NodeId),
-    /// A daemon may look for its cluster.
+    /// A daemon without a leader requests the member list from its peers.
     Seek(Life),
     /// A client or operator sends an attempt.
     Ask(Attempt),
     /// An attempt arrives.
     AskArrives { attempt: Attempt, host: HostId },
-    /// The answer to an attempt arrives.
+    /// The response to an attempt arrives.
     AskHears { attempt: Attempt, heard: Box<Heard> },
-    /// An attempt takes too long.
+    /// An attempt times out.
     AskExpires(Attempt),
-    /// A client may do something.
+    /// A client starts its next request.
     Client(usize),
-    /// A request of a daemon arrives at the certificate authority.
+    /// A daemon's request arrives at the ACME CA.
     Petition(Life, Box<Petition>),
     /// The next fault.
     Fault,
-    /// A fault of a host ends by itself.
+    /// A temporary fault of a host ends.
     Recover(HostId, Recovery),
     /// The end of a planned stop.
     Stopped(Life),
-    /// The world is looked at.
+    /// The periodic tick that advances the phases.
     Look,
 }
 
-/// What an engine does by itself.
+/// A timed change of an engine's availability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// It was hung or down.
+    /// The engine recovers from a hang or restart.
     Up,
-    /// The daemon notices that it hangs.
+    /// The daemon detects that the engine hangs.
     Noticed,
 }
 
-/// What a host recovers from.
+/// The end of a temporary fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recovery {
-    /// Space on the disk.
+    /// The disk has space again.
     Space,
-    /// A fast disk.
+    /// The disk is fast again.
     Speed,
-    /// A clock that is right.
+    /// The wall clock is corrected.
     Clock,
 }
 
 impl Event {
-    /// The daemon that it is for, when a stopped one would not notice before it goes on.
+    /// Returns the target host if the event must wait while that host's daemon is paused.
     pub(crate) fn daemon(&self) -> Option<HostId> {
         match self {
             Event::Alarm(life)
@@ -200,7 +199,7 @@ impl Event {
         }
     }
 
-    /// The one start of a daemon that it is for.
+    /// Returns the incarnation that the event is bound to. It is dropped if that one has exited.
     pub(crate) fn life(&self) -> Option<Life> {
         match self {
             Event::Alarm(life)
@@ -225,7 +224,7 @@ impl Event {
 /// An open call of a daemon.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenCall {
-    /// Its time-out.
+    /// The timeout event.
     pub(crate) expires: Key,
     pub(crate) is_read: bool,
 }

@@ -1,4 +1,4 @@
-//! One fault after another, as the plan weighs them.
+//! Injects faults according to the plan's weights.
 
 use crate::check::table;
 use crate::event::{Event, HostId, Recovery};
@@ -13,7 +13,7 @@ use jaco_raft_core::Input;
 use jaco_wiring::Delivery;
 
 impl World {
-    /// The next fault, and when the one after it comes.
+    /// Injects one fault and schedules the next.
     pub(crate) fn next_fault(&mut self) {
         if self.phase != Phase::Chaos {
             return;
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// A member; often the leader, where most is at stake.
+    /// Picks a member, with a bias towards the leader.
     fn victim(&mut self) -> Option<HostId> {
         let leads = |host: &&Host| {
             host.running().is_some_and(|process| process.leader.as_ref() == Some(&process.me))
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// Takes the singleton's host where there is one, until all faults end.
+    /// Isolates the singleton's host, or else `victim`, until all faults end.
     fn begin_outage(&mut self, victim: HostId) {
         if self.outage.is_none() && self.plan.level > 1 {
             self.outage = Some(self.singleton_hosts().first().copied().unwrap_or(victim));
@@ -135,7 +135,7 @@ impl World {
         }
     }
 
-    /// SIGTERM: leadership is handed over and the others are told, then the daemon ends.
+    /// Simulates SIGTERM: transfers leadership, notifies the peers, then exits.
     fn stop(&mut self, host: HostId) {
         let life = self.host(host).alive();
         let leave = Delivery::Raft(Input::TransferLeadership);
@@ -146,7 +146,7 @@ impl World {
         self.after(time, Event::Stopped(life));
     }
 
-    /// Two groups that do not hear each other, or only one way.
+    /// Partitions the hosts into two random groups, in one or both directions.
     fn cut_groups(&mut self, both_ways: bool) {
         self.cuts.clear();
         let all = self.all();
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Two groups that only meet in one host.
+    /// Partitions the hosts into two groups that can both reach `host`.
     fn bridge(&mut self, host: HostId) {
         self.cut_groups(true);
         self.cuts.retain(|(a, b)| *a != host && *b != host);
@@ -199,8 +199,8 @@ impl World {
         }
     }
 
-    /// A lost disk is one fault that a majority survives: only when nothing else is under way
-    /// among the voters, or for one that does not vote.
+    /// Returns true if the cluster can survive wiping this host: membership is stable, all voters
+    /// have their disks, and the host is a learner or one of at least three voters.
     fn may_lose_disk(&self, host: HostId) -> bool {
         let members = self.ledger.members();
         let state = &self.ledger.newest;
@@ -231,7 +231,7 @@ impl World {
     fn remove(&mut self, host: HostId) {
         let members = self.hosts.iter().filter(|host| host.standing == Standing::Member).count();
         let leaving = self.ledger.newest.nodes.values().filter(|n| n.leaving.is_some()).count();
-        // The one that stays may be the one with the wrong clock.
+        // A removal could leave too few members to outvote a wrong clock.
         if members > leaving + 2 && !self.has_wrong_clock() {
             let force = self.random.chance(400);
             self.begin_removal(host, if force { Leaving::Force } else { Leaving::Drain });

@@ -1,4 +1,4 @@
-//! The first snapshot of a cluster: its members and its state, in the newest format or the oldest.
+//! Builds a cluster's initial members, state and snapshot, in the newest or the oldest format.
 
 use crate::client::door;
 use crate::clock::{Clock, START};
@@ -34,7 +34,7 @@ const NEW_SECTIONS: [&str; 10] = [
     "acme_standings",
 ];
 
-/// All hosts, none in a cluster.
+/// Creates all hosts as spares.
 pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
     let drift = |random: &mut Random| {
         let off = random.between(0, 2 * plan.drift);
@@ -49,10 +49,7 @@ pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
 }
 
 impl World {
-    /// Makes the first members.
-    ///
-    /// # Errors
-    /// When the state machine refuses, which it does not.
+    /// Creates the initial members. Fails only if the state machine rejects a bootstrap command.
     pub(crate) fn found(&mut self) -> Result<(), String> {
         let founders = self.plan.founders;
         let nodes: Vec<Node> = (0..founders)
@@ -120,7 +117,7 @@ impl World {
             let join = JoinNode { secret_hash, key_digest, node: node.clone() };
             commands.push(Command::JoinNode(Box::new(join)));
         }
-        // The oldest format knows no routes.
+        // The oldest format has no routes.
         commands.extend((!self.plan.is_old_format).then(door));
         commands.extend((self.plan.level > 1).then(crate::client::stateful));
         commands

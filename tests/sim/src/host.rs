@@ -23,12 +23,12 @@ use jaco_wiring::{Delivery, Member, Peer, Ticket};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// What a host is to the cluster.
+/// A host's relation to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// In no cluster.
     Spare,
-    /// Asks to join, or to join again after its disk was lost.
+    /// Joining, or rejoining after a wiped disk.
     Joining,
     /// Has a data directory of a member.
     Member,
@@ -41,20 +41,20 @@ pub(crate) struct Host {
     pub(crate) name: NodeName,
     pub(crate) clock: Clock,
     pub(crate) standing: Standing,
-    /// Who it is, by its certificate.
+    /// The node ID in the host's certificate.
     pub(crate) node: Option<NodeId>,
     pub(crate) disk: Option<Disk>,
-    /// The members that it last knew, or that the answer to its join named: node and raft id.
+    /// Stored member list as (node, raft ID), from the last run or the join response.
     pub(crate) known_peers: Vec<(NodeId, u64)>,
-    /// Counts starts and ends of the daemon.
+    /// Incremented each time the daemon exits.
     pub(crate) life: u64,
     pub(crate) process: Option<Box<Process>>,
-    /// Until when the daemon is stopped, as by SIGSTOP or a busy processor.
+    /// End of a pause, which models SIGSTOP or CPU starvation.
     pub(crate) paused_until: Option<Micros>,
-    /// What waits for the stopped daemon.
+    /// Events deferred until the daemon resumes.
     pub(crate) parked: VecDeque<Event>,
     pub(crate) is_slow: bool,
-    /// Its daemon is of the first release.
+    /// True if the daemon behaves like the first release.
     pub(crate) is_old: bool,
     pub(crate) engine: Engine,
     pub(crate) kernel: Kernel,
@@ -62,9 +62,9 @@ pub(crate) struct Host {
     pub(crate) engine_serial: u64,
     /// Counts connections to the engine.
     pub(crate) connection: u64,
-    /// The daemon takes its engine for dead.
+    /// True if the daemon considers its engine down.
     pub(crate) is_disconnected: bool,
-    /// Orders that a hung engine has not carried out.
+    /// Operations queued in a hung engine.
     pub(crate) hung: Vec<Order>,
     /// The lease watchdog's deadlines by container, in true time.
     pub(crate) kill_list: BTreeMap<String, Micros>,
@@ -99,7 +99,7 @@ impl Host {
         }
     }
 
-    /// The present life of its daemon.
+    /// Returns the daemon's current incarnation.
     pub(crate) fn alive(&self) -> Life {
         Life { host: self.id, number: self.life }
     }
@@ -110,7 +110,7 @@ impl Host {
     }
 }
 
-/// Who waits for the answer to a call that this daemon serves.
+/// The sender of a request that this daemon is serving.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caller {
     Client(Attempt),
@@ -133,28 +133,28 @@ pub(crate) struct Process {
     pub(crate) ingress: IngressCore,
     pub(crate) acme: AcmeCore,
     pub(crate) netmesh: NetmeshCore,
-    /// What the mesh's core said of it last.
+    /// The latest status from the mesh core.
     pub(crate) mesh: Arc<MeshView>,
-    /// What containers are answered from.
+    /// The DNS responder's current tables.
     pub(crate) zones: Arc<Zones>,
     pub(crate) mail: Mail,
-    /// What readers see; `None` until the daemon has caught up.
+    /// The state visible to readers; `None` until the daemon has caught up.
     pub(crate) published: Option<Arc<State>>,
     pub(crate) leader: Option<NodeId>,
-    /// The members by its own log.
+    /// The members according to the local log.
     pub(crate) roster: Vec<Peer>,
-    /// The members as others told it.
+    /// The members according to peers or the stored list.
     pub(crate) hearsay: Hearsay,
-    /// Whom the transport speaks to, with their raft ids.
+    /// The peers that the transport accepts, with their raft IDs.
     pub(crate) peers: BTreeMap<NodeId, u64>,
     pub(crate) callers: BTreeMap<Ticket, Caller>,
     pub(crate) last_ticket: u64,
     pub(crate) calls: BTreeMap<OpId, OpenCall>,
     pub(crate) alarm: Option<Key>,
-    /// Snapshot messages on their way to peers, by raft id; the newest number counts.
+    /// Serial number of the latest snapshot transfer to each peer, by raft ID.
     pub(crate) snapshots_out: BTreeMap<u64, u64>,
     pub(crate) snapshot_serial: u64,
-    /// The snapshot message that is being installed: who waits to hear of it, and its index.
+    /// The snapshot being installed, as (sender, own raft ID, index).
     pub(crate) snapshot_in: Option<(Life, u64, u64)>,
     /// Inputs so far.
     pub(crate) steps: u64,
@@ -169,17 +169,17 @@ impl Process {
     }
 }
 
-/// The members as somebody knows them.
+/// A member list from a peer or from the stored file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hearsay {
-    /// Where its log stands; 0 for what a file says.
+    /// The reporter's applied index; 0 for the stored file.
     pub(crate) applied_index: u64,
-    /// Node and raft id of everybody.
+    /// Pairs of node ID and raft ID.
     pub(crate) peers: Vec<(NodeId, u64)>,
 }
 
-/// The mailboxes of the cores. Each is in order; which one is next is chance, as with actors that
-/// share a thread.
+/// One FIFO mailbox per core. The next mailbox is chosen at random, to model actors that share a
+/// thread.
 #[derive(Debug, Default)]
 pub(crate) struct Mail {
     boxes: [VecDeque<Delivery>; 9],

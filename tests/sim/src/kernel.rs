@@ -1,27 +1,26 @@
-//! The packet filter and the tunnel of one host. They belong to the host, not to a daemon: a killed
-//! daemon leaves them as they are.
+//! Simulated kernel state: the firewall table and the WireGuard interface. Both survive a killed
+//! daemon.
 
 use crate::queue::Micros;
 use jaco_firewall_core::{Delta, Fault, FaultKind, Found, Ruleset, Written};
 use jaco_netmesh_core::Installed;
 
-/// How long a table that somebody deleted may be unnoticed before no container may be started any
-/// more: the kernel's word, a mailbox, one order that is already on its way.
+/// Grace period in which containers may still start after the table was deleted. It covers the
+/// notification, the mailbox, and an operation already in flight.
 const NOTICED_WITHIN: Micros = 3 * crate::queue::SECOND;
 
-/// One table, and the generation that every change of it raises.
+/// The firewall table with its nftables generation, and the WireGuard interface.
 #[derive(Debug)]
 pub(crate) struct Kernel {
     table: Option<Ruleset>,
     generation: u32,
-    /// From when on the daemon may know that the table is not there.
+    /// Earliest time at which the daemon could detect that the table is missing.
     missing_since: Micros,
-    /// What the mesh has here.
+    /// The installed mesh configuration.
     pub(crate) tunnel: Installed,
 }
 
 impl Kernel {
-    /// A kernel that was never written to.
     pub(crate) fn new() -> Kernel {
         Kernel { table: None, generation: 1, missing_since: 0, tunnel: Installed::default() }
     }
@@ -55,7 +54,7 @@ impl Kernel {
         Found { ruleset: self.table.clone(), generation: self.generation }
     }
 
-    /// Somebody deletes the table; the daemon can know it from `told` on.
+    /// Deletes the table. The daemon can detect this from `told` on.
     pub(crate) fn flush(&mut self, told: Micros) {
         if self.table.take().is_some() {
             self.missing_since = told;
@@ -63,12 +62,12 @@ impl Kernel {
         self.generation += 1;
     }
 
-    /// The daemon stood still until now and could not notice anything.
+    /// Restarts the grace period, because a paused daemon could not detect anything.
     pub(crate) fn wakes(&mut self, now: Micros) {
         self.missing_since = self.missing_since.max(now);
     }
 
-    /// Whether a container may be started as far as the daemon can know.
+    /// Returns true if the table exists or the grace period has not ended.
     pub(crate) fn guards(&self, now: Micros) -> bool {
         self.table.is_some() || now < self.missing_since + NOTICED_WITHIN
     }

@@ -1,9 +1,9 @@
-//! A whole cluster in one process under virtual time: the real cores and the real wiring, with a
-//! network, disks, engines and clocks of our own, and faults.
+//! Deterministic simulation of a whole cluster in one process under virtual time. The cores and the
+//! wiring are real; network, disks, engines and clocks are simulated and inject faults.
 //!
-//! Everything follows from a seed: which hosts there are, what fails and when, what clients do, how
-//! long each message takes. After every event the invariants of `docs/invariants.md` are looked at;
-//! at last all faults end and the cluster must come to rest. A seed replays exactly.
+//! The seed determines the hosts, faults, client requests and message delays, so every run can be
+//! replayed exactly. The invariants of `docs/invariants.md` are checked after each event. Finally
+//! all faults end, and the cluster must converge.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! `jaco-sim`: seeds on the command line, as `cargo xtask sim` calls it.
+//! The simulator's command line, invoked by `cargo xtask sim`.
 
 #![forbid(unsafe_code)]
 #![expect(
@@ -13,28 +13,28 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// Run clusters under virtual time with faults, and check that every promise holds.
+/// Run clusters under virtual time with faults, and check all invariants.
 #[derive(Debug, FromArgs)]
 struct Args {
-    /// how many seeds (default 1000)
+    /// number of seeds (default 1000)
     #[argh(option, default = "1000")]
     seeds: u64,
     /// the first seed (default 1)
     #[argh(option, default = "1")]
     first: u64,
-    /// only this one
+    /// run only this seed
     #[argh(option)]
     seed: Option<u64>,
-    /// a mistake put in on purpose; needs the feature seeded-bugs
+    /// name of a bug to inject; requires the feature seeded-bugs
     #[argh(option)]
     bug: Option<String>,
-    /// print everything that happens
+    /// print every event
     #[argh(switch)]
     trace: bool,
     /// run each seed twice and compare
     #[argh(switch)]
     twice: bool,
-    /// go on after a failure
+    /// continue after a failure
     #[argh(switch)]
     keep_going: bool,
 }
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
     let bug = match args.bug.as_deref().map(|name| (name, Bug::from_name(name))) {
         Some((name, None)) => {
             let known: Vec<&str> = Bug::all().map(Bug::name).collect();
-            eprintln!("error: no bug is called {name}; known here: {}", known.join(", "));
+            eprintln!("error: unknown bug {name}; this build has: {}", known.join(", "));
             return ExitCode::FAILURE;
         }
         Some((_, bug)) => bug,
@@ -68,7 +68,7 @@ fn one(seed: u64, bug: Option<Bug>, trace: bool) -> ExitCode {
         }
         None => {
             println!(
-                "seed {seed}: well after {} ms, {} events, {} entries, {} operations, hash {:x}",
+                "seed {seed}: passed after {} ms, {} events, {} entries, {} operations, hash {:x}",
                 outcome.length_ms,
                 outcome.events,
                 outcome.entries,
@@ -142,7 +142,7 @@ fn rate(sums: &Sums, passed: Duration) -> f64 {
     sums.seeds as f64 / passed.as_secs_f64().max(0.001)
 }
 
-/// Real time, for the progress line alone.
+/// Measures real time for progress output.
 struct Watch(std::time::Instant);
 
 impl Watch {

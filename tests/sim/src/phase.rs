@@ -1,5 +1,4 @@
-//! The course of a run: a cluster is set up, then faults happen, then they end and everything must
-//! come to rest.
+//! The phases of a run: setup, fault injection, and healing until the cluster converges.
 
 use crate::ask::{Owner, What};
 use crate::client::touch;
@@ -12,20 +11,19 @@ use crate::queue::{MILLI, Micros, SECOND};
 use crate::world::World;
 use jaco_raft_core::Role;
 
-/// Between two looks.
 const LOOK_EVERY: Micros = 250 * MILLI;
-/// How long the first members may take to come together.
+/// Maximum duration of the setup phase.
 const SETUP_MAX: Micros = 40 * SECOND;
-/// Clients go on for so long after the faults have ended.
+/// Clients keep sending for this long after the faults end.
 const CLIENTS_LINGER: Micros = 3 * SECOND;
-/// How long the number of voters may be wrong among members that do not change.
+/// Maximum time for which the voter count may be wrong while membership is stable.
 const VOTERS_MAX: Micros = 60 * SECOND;
-/// After so long an operator sees to members that know nobody any more.
+/// Time after healing at which the operator rejoins stranded members.
 const STRANDED_AFTER: Micros = 15 * SECOND;
-/// How long a healed cluster may take to come to rest.
+/// Timeout for a healed cluster to converge.
 const HEAL_MAX: Micros = 120 * SECOND;
 
-/// Where a run stands.
+/// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Spare hosts join, without faults.
@@ -34,14 +32,13 @@ pub(crate) enum Phase {
     Chaos,
     /// No more faults.
     Heal {
-        /// Since when.
         since: Micros,
-        /// Whether clients still begin new requests.
+        /// True while clients still start requests.
         clients: bool,
-        /// Whether a write from every node was tried.
+        /// True once a write through every node has been started.
         probed: bool,
     },
-    /// All is well.
+    /// The cluster has converged.
     Over,
 }
 
@@ -169,8 +166,8 @@ impl World {
         }
     }
 
-    /// A member that was away while the others got new raft ids does not know the leader, and the
-    /// transport lets through only what it knows: its operator joins it again.
+    /// Rejoins stranded members. A member that was down while the others got new raft IDs does not
+    /// recognize the leader, so its transport rejects the leader's messages.
     fn rescue_stranded(&mut self) {
         let leads = |process: &&Process| process.raft.status().role == Role::Leader;
         let leader = self.hosts.iter().filter_map(Host::running).filter(leads);
@@ -199,7 +196,7 @@ impl World {
         }
     }
 
-    /// Notes when members last came, went or got another raft id.
+    /// Records the last time that a member joined, left or changed its raft ID.
     fn note_membership(&mut self) {
         let nodes = self.ledger.newest.nodes.values();
         let ids: Vec<u64> = nodes.map(|node| node.raft_id).collect();

@@ -1,7 +1,7 @@
-//! What one seed is about: how many hosts, how bad the network, which faults how often.
+//! The scenario drawn from a seed: cluster size, network conditions and fault rates.
 //!
-//! Seeds differ on purpose in which faults they have at all: a fault that happens all the time
-//! hides what happens without it (swarm testing).
+//! Each seed enables only a subset of the faults (swarm testing), because a frequent fault can mask
+//! bugs that need its absence.
 
 use crate::bug::Bug;
 use crate::queue::{MILLI, Micros, SECOND};
@@ -20,17 +20,17 @@ pub(crate) enum Fault {
     Stop,
     /// SIGSTOP of one daemon.
     Pause,
-    /// A machine sleeps: its monotonic clock stands still too.
+    /// A machine is suspended, which also stops its monotonic clock.
     Suspend,
-    /// Two groups that do not hear each other.
+    /// A partition into two groups.
     Halves,
-    /// One host alone.
+    /// One host is cut off, in one or both directions.
     Isolate,
-    /// One direction between two groups is dead.
+    /// A one-way partition between two groups.
     OneWay,
     /// Two groups that share one host.
     Bridge,
-    /// The network is whole again.
+    /// All partitions end.
     Mend,
     /// One disk is full for a while.
     DiskFull,
@@ -38,7 +38,7 @@ pub(crate) enum Fault {
     SyncFails,
     /// One disk is slow for a while.
     SlowDisk,
-    /// Somebody sets a wall clock.
+    /// A wall clock is stepped.
     ClockJump,
     /// A data directory is lost, and the host joins again under a new raft id.
     Wipe,
@@ -50,21 +50,21 @@ pub(crate) enum Fault {
     EngineRestart,
     /// An engine hangs.
     EngineHang,
-    /// A container ends by itself.
+    /// A container exits.
     ContainerEnds,
-    /// Somebody deletes the table of the packet filter.
+    /// Another process deletes the firewall table.
     FlushFilter,
-    /// Somebody deletes the interface of the mesh.
+    /// Another process deletes the WireGuard interface.
     DropTunnel,
     /// One host is cut off for longer than a lease lasts.
     Outage,
-    /// A node is drained, or given back.
+    /// A node is drained or uncordoned.
     Drain,
     /// The next processes on one host end as soon as they have started.
     CrashLoop,
 }
 
-/// All of them, with the weight in a seed that has them.
+/// All faults, with their weights when enabled.
 pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::Crash, 10),
     (Fault::CrashAll, 2),
@@ -93,21 +93,21 @@ pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::CrashLoop, 2),
 ];
 
-/// How messages travel.
+/// Delay, loss and duplication of messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Weather {
     pub(crate) delay: (Micros, Micros),
-    /// So many of a thousand take up to the long delay.
+    /// Per mille of messages delayed by up to `slow_delay`.
     pub(crate) slow: u64,
     pub(crate) slow_delay: Micros,
-    /// Lost of a thousand.
+    /// Per mille of messages lost.
     pub(crate) loss: u64,
-    /// Doubled of a thousand.
+    /// Per mille of messages duplicated.
     pub(crate) twice: u64,
 }
 
 impl Weather {
-    /// Once everything is healed.
+    /// Returns the conditions outside the chaos phase.
     pub(crate) fn fair() -> Weather {
         Weather { delay: (200, 2 * MILLI), slow: 0, slow_delay: 0, loss: 0, twice: 0 }
     }
@@ -135,35 +135,35 @@ pub(crate) struct Plan {
     pub(crate) bug: Option<Bug>,
     /// Machines, members or not.
     pub(crate) hosts: usize,
-    /// Members from the first snapshot on.
+    /// Number of members in the initial snapshot.
     pub(crate) founders: usize,
     /// The first snapshot is of the oldest format.
     pub(crate) is_old_format: bool,
     /// Spare hosts join one after another before the faults begin.
     pub(crate) grows_first: bool,
-    /// How long faults happen.
+    /// Duration of the chaos phase.
     pub(crate) chaos: Micros,
     /// Mean time between two faults.
     pub(crate) fault_every: Micros,
     /// Weights of [`FAULTS`].
     pub(crate) faults: Vec<u64>,
     pub(crate) weather: Weather,
-    /// How long a batch takes.
+    /// Range of the write latency.
     pub(crate) disk: (Micros, Micros),
     pub(crate) clients: usize,
-    /// Whether every second client only reads, all the time.
+    /// True if every second client only reads, at a high rate.
     pub(crate) has_readers: bool,
     /// Pause of a client between two requests.
     pub(crate) think: (Micros, Micros),
     pub(crate) snapshots: SnapshotPolicy,
     pub(crate) tick: Duration,
-    /// Largest drift of a clock, in millionths.
+    /// Maximum clock drift in parts per million.
     pub(crate) drift: u64,
-    /// So many engine orders of a thousand fail.
+    /// Per mille of engine and kernel operations that fail.
     pub(crate) engine_faults: u64,
     /// The cluster's feature level.
     pub(crate) level: u32,
-    /// So many hosts have a daemon of the first release.
+    /// Number of hosts that run the first release.
     pub(crate) old_hosts: usize,
     /// Cluster time is a year ahead from the beginning, as it could be with the first release.
     pub(crate) runs_ahead: bool,

@@ -1,27 +1,24 @@
-//! What is going to happen, in the order in which it will.
+//! The event queue, ordered by virtual time.
 
 use std::collections::BTreeMap;
 
 /// A moment of the simulation in microseconds of true time.
 pub(crate) type Micros = u64;
 
-/// One second.
 pub(crate) const SECOND: Micros = 1_000_000;
-/// One millisecond.
 pub(crate) const MILLI: Micros = 1_000;
 
-/// Names an event, to take it back.
+/// Identifies a scheduled event so that it can be cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key(Micros, u64);
 
 impl Key {
-    /// When it happens.
     pub(crate) fn at(self) -> Micros {
         self.0
     }
 }
 
-/// Events by time; of the same time, first come first served.
+/// Events ordered by time, and by insertion for equal times.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
     events: BTreeMap<Key, E>,

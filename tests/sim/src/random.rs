@@ -1,6 +1,6 @@
-//! Chance from the seed: every choice of a run comes from here, so that a seed replays exactly.
+//! The seeded generator behind every choice of a run, which makes replays exact.
 
-/// SplitMix64 (Steele, Lea, Flood 2014): tests need variety, not secrecy.
+/// SplitMix64 (Steele, Lea, Flood 2014). Not cryptographically secure.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
@@ -9,7 +9,6 @@ impl Random {
         Random(seed)
     }
 
-    /// Any number.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -23,28 +22,28 @@ impl Random {
         u128::from(self.next()) << 64 | u128::from(self.next())
     }
 
-    /// From 0 to `end - 1`; 0 when `end` is 0.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.next().checked_rem(end).unwrap_or(0)
     }
 
-    /// From `low` to `high`, both possible.
+    /// Returns a number in `low..=high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with probability `per_mille` / 1000.
     pub(crate) fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1_000) < per_mille
     }
 
-    /// One of them; `None` of none.
+    /// Returns a random element, or `None` for an empty slice.
     pub(crate) fn pick<T: Clone>(&mut self, of: &[T]) -> Option<T> {
         let at = usize::try_from(self.below(of.len() as u64)).unwrap_or(0);
         of.get(at).cloned()
     }
 
-    /// A position by weight; 0 when all weights are 0.
+    /// Returns an index with probability proportional to its weight, or 0 if all weights are 0.
     pub(crate) fn weighted(&mut self, weights: &[u64]) -> usize {
         let mut left = self.below(weights.iter().sum());
         for (at, weight) in weights.iter().enumerate() {
@@ -56,7 +55,7 @@ impl Random {
         0
     }
 
-    /// Another generator, so that one part's choices do not depend on how often another asks.
+    /// Derives an independent generator, so that one component's draws do not shift another's.
     pub(crate) fn fork(&mut self) -> Random {
         Random(self.next())
     }

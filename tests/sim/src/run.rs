@@ -1,4 +1,4 @@
-//! One seed from begin to end.
+//! Runs one seed.
 
 use crate::admin::Admin;
 use crate::ask::Asks;
@@ -20,14 +20,13 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
-/// How one seed ended.
+/// The result of one seed.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Which one.
     pub seed: u64,
     /// Hash of everything that happened: equal for two runs of one seed.
     pub hash: u64,
-    /// How much happened.
+    /// Number of traced events.
     pub events: u64,
     /// Virtual time in milliseconds.
     pub length_ms: u64,
@@ -35,23 +34,22 @@ pub struct Outcome {
     pub entries: u64,
     /// Operations of clients whose outcome is known.
     pub operations: u64,
-    /// Members that had to join again because they were away while all others got new raft ids.
+    /// Members that had to rejoin because they were down while all others got new raft IDs.
     pub stranded: u64,
-    /// What went wrong.
     pub failure: Option<Failure>,
 }
 
-/// A broken promise.
+/// An invariant violation or a panic.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Which one and how.
+    /// Description of the failure.
     pub what: String,
     /// The last lines of the trace, if they were kept.
     pub lines: Vec<String>,
 }
 
 thread_local! {
-    /// What the last panic of this thread said.
+    /// Message of this thread's last panic.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -84,7 +82,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     }
 }
 
-/// Runs one seed twice and demands that both runs are the same.
+/// Runs one seed twice and fails if the traces differ.
 pub fn run_twice(seed: u64, bug: Option<Bug>) -> Outcome {
     let (first, second) = (run(seed, bug, Detail::Hash), run(seed, bug, Detail::Hash));
     if first.hash == second.hash || first.failure.is_some() {
@@ -153,7 +151,7 @@ fn seed_state_bug(bug: Option<Bug>) {
 #[cfg(not(feature = "seeded-bugs"))]
 fn seed_state_bug(_: Option<Bug>) {}
 
-/// A panic is a finding like any other; what it says is kept for the report.
+/// Installs a hook that saves panic messages, so that they are reported like violations.
 fn keep_panics_quiet() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -170,5 +168,5 @@ fn keep_panics_quiet() {
 
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no words").to_owned()
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
 }

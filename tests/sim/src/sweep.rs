@@ -1,4 +1,4 @@
-//! Many seeds on all processors, and what people are told about them.
+//! Runs many seeds in parallel and formats failure reports.
 
 use crate::bug::Bug;
 use crate::run::{Outcome, run, run_twice};
@@ -7,23 +7,22 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// What to run.
+/// A range of seeds and the options for running them.
 #[derive(Clone, Copy, Debug)]
 pub struct Sweep {
     /// The first seed.
     pub first: u64,
-    /// How many.
+    /// Number of seeds.
     pub seeds: u64,
-    /// A mistake put in on purpose.
+    /// The bug to inject.
     pub bug: Option<Bug>,
-    /// Whether each seed runs twice, to see that both runs are the same.
+    /// Runs each seed twice to check determinism.
     pub twice: bool,
-    /// Whether to go on after a failure.
+    /// Continues after a failure.
     pub keep_going: bool,
 }
 
-/// Runs them, tells `each` of every end in the order in which they come, and returns the failures
-/// by seed.
+/// Runs the seeds, calls `each` as they finish, and returns the failures sorted by seed.
 pub fn sweep(of: Sweep, each: impl Fn(&Outcome) + Sync) -> Vec<Outcome> {
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
@@ -57,7 +56,7 @@ pub fn sweep(of: Sweep, each: impl Fn(&Outcome) + Sync) -> Vec<Outcome> {
     failures
 }
 
-/// Runs a failed seed again with its trace, and says how to do the same.
+/// Reruns a failed seed. Returns the end of its trace and the command that reproduces it.
 pub fn replay(seed: u64, bug: Option<Bug>) -> String {
     let outcome = run(seed, bug, Detail::Tail);
     let Some(failure) = outcome.failure else {

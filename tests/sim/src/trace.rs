@@ -1,4 +1,4 @@
-//! What happened, as a hash that two runs of a seed must share, and as text for people.
+//! The event trace: a hash for checking determinism, and optional text for debugging.
 
 use crate::queue::Micros;
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::fmt;
 /// Lines kept for the report of a failure.
 const LINES_KEPT: usize = 150;
 
-/// How much of a run is written down.
+/// The amount of a trace that is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// Only the hash.
@@ -32,7 +32,7 @@ impl Trace {
         Trace { hash: 0xcbf2_9ce4_8422_2325, count: 0, detail, lines: VecDeque::new() }
     }
 
-    /// Notes one event by its numbers; the text is only made when somebody wants it.
+    /// Hashes an event's `numbers`. `text` is called only if lines are kept.
     pub(crate) fn note<T: fmt::Display>(
         &mut self,
         at: Micros,

@@ -1,4 +1,4 @@
-//! Inputs and effects in few words, for traces.
+//! Text and hash input of core inputs and effects, for the trace.
 
 use crate::event::HostId;
 use jaco_raft_core::eraftpb::Message;
@@ -15,14 +15,9 @@ impl fmt::Display for HostId {
     }
 }
 
-/// What goes into the hash of a trace for one input.
-pub(crate) struct Words {
-    pub(crate) number: u64,
-}
-
-/// The numbers of an input.
-pub(crate) fn delivery(delivery: &Delivery) -> Words {
-    let number = match delivery {
+/// Returns the number that represents an input in the trace hash.
+pub(crate) fn delivery_number(delivery: &Delivery) -> u64 {
+match delivery {
         Delivery::Raft(Input::PeerMessage(message)) => message_number(message),
         Delivery::Raft(Input::Persisted { seq, result }) => seq << 8 | u64::from(result.is_ok()),
         Delivery::Raft(Input::Propose { op, data }) => op.0 << 20 | data.len() as u64,
@@ -35,8 +30,7 @@ pub(crate) fn delivery(delivery: &Delivery) -> Words {
         Delivery::Netmesh(_) => 7,
         Delivery::Ingress(_) => 8,
         Delivery::Acme(_) => 9,
-    };
-    Words { number }
+    }
 }
 
 fn message_number(message: &Message) -> u64 {
@@ -118,7 +112,7 @@ pub(crate) fn describe_message(message: &Message) -> String {
     )
 }
 
-/// The number of an effect of the raft core.
+/// Returns the number that represents a raft effect in the trace hash.
 pub(crate) fn effect_number(effect: &Effect) -> u64 {
     match effect {
         Effect::Persist(batch) => 1 << 56 | batch.seq << 16 | batch.entries.len() as u64,

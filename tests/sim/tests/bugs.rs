@@ -1,16 +1,16 @@
-//! Proof that the simulator can find bugs: each mistake put in on purpose is found within a few
-//! hundred seeds. Needs the feature `seeded-bugs`, which no build of the product has.
+//! Checks that the simulator finds each injected bug within a few hundred seeds. Requires the
+//! `seeded-bugs` feature, which product builds never enable.
 
 #![cfg(feature = "seeded-bugs")]
 
 use jaco_sim::{Bug, Sweep, sweep};
 use std::collections::BTreeMap;
 
-/// Seeds until a mistake must be found.
+/// Each bug must be found within this many seeds.
 const SEEDS_MAX: u64 = 600;
 
-/// Each line of the file: a mistake, and a seed that found it. Others are tried only when it does
-/// so no longer, as after a change of the simulator.
+/// One line per bug, with a seed that found it. Other seeds are tried only if that one no longer
+/// does, for example after a change to the simulator.
 const KNOWN: &str = include_str!("../mistakes.txt");
 
 #[test]
@@ -36,7 +36,7 @@ fn known_seed(name: &str) -> Option<u64> {
     lines.find_map(|mut words| (words.next()? == name).then(|| words.next()?.parse().ok())?)
 }
 
-/// The first of these seeds that ends badly with the mistake, and how.
+/// Returns the first seed in the range that fails with `bug`, and its message.
 fn search(bug: Bug, first: u64, seeds: u64) -> Option<(u64, String)> {
     let of = Sweep { first, seeds, bug: Some(bug), twice: false, keep_going: false };
     let outcome = sweep(of, |_| {}).into_iter().next()?;

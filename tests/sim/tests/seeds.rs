@@ -1,11 +1,11 @@
-//! Seeds that must end well: some on every run of the tests, and those that found something once.
+//! Seeds that must pass: a fixed range, and those that once found a bug.
 
 use jaco_sim::{replay, run_twice};
 
 /// Seeds of one test; eight tests share the processors.
 const SHARD: u64 = 8;
 
-/// On one processor: labs run beside it.
+/// Runs single-threaded, because lab tests run at the same time.
 fn run_shard(shard: u64) {
     let first = 1 + shard * SHARD;
     (first..first + SHARD).for_each(ends_well);
@@ -55,7 +55,7 @@ fn seeds_57_to_64_end_well_and_replay() {
     run_shard(7);
 }
 
-/// Each line of the file: a seed, and what it found.
+/// Each line of the file has a seed and, as a comment, the bug that it found.
 #[test]
 fn seeds_that_found_something_end_well() {
     let mut count = 0;

@@ -7,7 +7,7 @@ use super::head::{Head, bad, read_line};
 /// Longest line between two chunks, and longest trailer.
 const CHUNK_LINE_BYTES_MAX: usize = 4096;
 
-/// How the length of a body is known.
+/// The way in which the end of a body is determined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Framing {
     Sized(u64),
@@ -18,7 +18,7 @@ pub(crate) enum Framing {
 impl Framing {
     /// The framing that a head announces; `None` when it announces no body.
     ///
-    /// A message with both a size and an encoding is refused: two readers could see two bodies.
+    /// Rejects a message with both a length and an encoding, which would allow request smuggling.
     pub(crate) fn of(head: &Head) -> io::Result<Option<Self>> {
         let size = head.header("content-length");
         match (head.header("transfer-encoding"), size) {

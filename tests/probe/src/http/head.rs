@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead};
 
-/// Longest head that is read; a longer one is refused rather than kept in memory.
+/// Longer heads are rejected to bound memory use.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Head {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Whether a comma-separated header lists the token, in any case.
+    /// Returns true if a comma-separated header contains `token`, ignoring case.
     pub(crate) fn lists(&self, name: &str, token: &str) -> bool {
         self.headers
             .iter()
@@ -76,7 +76,7 @@ pub(crate) fn read_line(reader: &mut impl BufRead, left: &mut usize) -> io::Resu
     String::from_utf8(line).map(Some).map_err(|_| bad("head is not text"))
 }
 
-/// An error in what the peer sent, as opposed to a broken connection.
+/// Creates a protocol error, as opposed to a connection error.
 pub(crate) fn bad(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_owned())
 }

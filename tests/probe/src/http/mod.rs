@@ -1,6 +1,6 @@
 //! HTTP/1.1, as much as a test workload needs: persistent connections, sized and chunked bodies.
 //!
-//! No TLS and no HTTP/2: in a stack those end at the ingress.
+//! There is no TLS or HTTP/2, because the ingress terminates both.
 
 pub(crate) mod body;
 pub(crate) mod head;

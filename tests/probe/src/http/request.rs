@@ -1,4 +1,4 @@
-//! Requests as a server reads them.
+//! Server-side request parsing.
 
 use std::io::{self, BufRead};
 
@@ -14,9 +14,9 @@ pub(crate) struct Request<'a, R> {
     query: String,
     pub(crate) head: Head,
     pub(crate) body: Body<'a, R>,
-    /// Whether the connection may serve another request.
+    /// True if the connection may serve another request.
     pub(crate) keep_alive: bool,
-    /// Whether the client waits for `100 Continue` before it sends the body.
+    /// True if the client waits for `100 Continue` before it sends the body.
     pub(crate) expects_continue: bool,
 }
 

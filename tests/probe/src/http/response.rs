@@ -1,4 +1,4 @@
-//! Responses as a server writes them.
+//! Server-side response writing.
 
 use std::io::{self, Write};
 
@@ -14,7 +14,7 @@ impl Response {
         Self { status, body: body.into().into_bytes() }
     }
 
-    /// Writes the whole response; `head_only` is for answers to HEAD.
+    /// Writes the whole response. Set `head_only` for HEAD requests.
     pub(crate) fn write(
         &self,
         writer: &mut impl Write,
@@ -61,7 +61,7 @@ fn reason(status: u16) -> &'static str {
     }
 }
 
-/// Writes a body in chunks as it comes up.
+/// Streams a body with chunked encoding.
 #[derive(Debug)]
 pub(crate) struct Chunks<W> {
     writer: W,

@@ -1,4 +1,4 @@
-//! The connection loop: read a request, let `routes` decide, carry the decision out.
+//! The connection loop: reads a request, passes it to `routes`, and sends the result.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -14,15 +14,15 @@ use crate::routes::{self, Outcome};
 use crate::serve::Shared;
 use crate::ws;
 
-/// What an unread body may still hold for the connection to be worth keeping.
+/// A connection is closed instead of reused if this much of the body is unread.
 const DRAIN_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Accepts connections for ever, each on a thread of its own.
+/// Accepts connections forever, with one thread for each.
 pub(crate) fn serve(listener: &TcpListener, shared: &Arc<Shared>) {
     for stream in listener.incoming().flatten() {
         shared.counters.connections.fetch_add(1, Ordering::Relaxed);
         let shared = Arc::clone(shared);
-        // No thread, no service: the connection is closed and the client sees that.
+        // If the thread cannot be spawned, the connection is closed, which the client notices.
         let _closed = thread::Builder::new().spawn(move || serve_connection(&stream, &shared));
     }
 }
@@ -81,7 +81,7 @@ fn serve_request(
     Ok(keep_alive)
 }
 
-/// Reads what the handler left; returns whether the end of the body was reached.
+/// Discards the rest of the body. Returns true if its end was reached.
 fn drain(body: &mut impl Read) -> io::Result<bool> {
     let mut rest = body.take(DRAIN_BYTES_MAX);
     io::copy(&mut rest, &mut io::sink())?;

@@ -3,7 +3,7 @@
 /// The parts of a URL that a request needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Url {
-    /// Host and port as the `Host` header and a dial take it.
+    /// Host and port, for both the `Host` header and the connection.
     pub(crate) authority: String,
     /// Path and query.
     pub(crate) target: String,
@@ -12,7 +12,7 @@ pub(crate) struct Url {
 impl Url {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let rest =
-            text.strip_prefix("http://").ok_or_else(|| format!("{text:?} is no http:// URL"))?;
+            text.strip_prefix("http://").ok_or_else(|| format!("{text:?} is not an http:// URL"))?;
         let split = rest.find(['/', '?']).unwrap_or(rest.len());
         let (host, target) = rest.split_at(split);
         if host.is_empty() || host.contains(['@', ' ']) {

@@ -1,8 +1,8 @@
-//! The hole watcher: sends along many paths at a steady rate, whatever becomes of the packets, and
-//! counts what arrives here, of its own paths and of those of other watchers.
+//! The leak watcher: sends marked packets along many paths at a steady rate, and counts the marked
+//! packets that arrive from any watcher.
 //!
-//! It reads raw sockets, which get what the packet filter has let in, before any program's socket.
-//! It needs the rights for that, so a test starts it beside a container, in its network.
+//! Raw sockets see everything that the firewall admits, even if no program listens. They require
+//! privileges, so tests run the watcher from the host inside a container's network namespace.
 
 pub(crate) mod names;
 pub(crate) mod packet;
@@ -27,22 +27,22 @@ use crate::clock::{self, Since};
 use packet::Path;
 use tally::Tally;
 
-/// Room for what arrives while the reader waits for a processor, in bytes.
+/// Receive buffer size, large enough for periods in which the reader is not scheduled.
 const RECEIVE_BYTES: usize = 4 * 1024 * 1024;
 
-/// How long after the last packet late ones are waited for, in milliseconds.
+/// Time to wait for late packets after sending stops.
 const LATE_MS: u64 = 300;
 
-/// Between two looks whether the process beside still lives, in milliseconds.
+/// Interval between checks that the container's process is still alive.
 const LOOK_MS: u64 = 5;
 
-/// The most that a program may stand back.
+/// The highest nice value.
 const LOWEST_PRIORITY: i32 = 19;
 
-/// Longest packet that is looked at, in bytes.
+/// Longer packets are truncated.
 const PACKET_BYTES_MAX: usize = 2_048;
 
-/// The sender, once it was told to go.
+/// The sending thread, started by `go`.
 struct Sender {
     thread: JoinHandle<()>,
     stops: Arc<AtomicBool>,
@@ -50,15 +50,15 @@ struct Sender {
     started: Since,
 }
 
-/// The sender, for those who may end it.
+/// The sender, shared by the two threads that may stop it.
 type Shared = Arc<Mutex<Option<Sender>>>;
 
 fn lock(sender: &Shared) -> MutexGuard<'_, Option<Sender>> {
     sender.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Reads paths and orders from stdin, and ends with it, or with the process `beside`: a network
-/// that is held beyond its container's end would go on answering for it.
+/// Reads paths and commands from stdin until `stop` or EOF. Also exits with the process `beside`,
+/// because a namespace kept alive after its container would keep replying at its address.
 pub(crate) fn run(every_ms: u64, beside: Option<&str>) -> Result<(), String> {
     let tally = Arc::new(Tally::default());
     let sender: Shared = Arc::default();
@@ -84,7 +84,7 @@ pub(crate) fn run(every_ms: u64, beside: Option<&str>) -> Result<(), String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["path", rest @ ..] => {
-                paths.push(Path::parse(rest).ok_or_else(|| format!("no path: {line}"))?);
+                paths.push(Path::parse(rest).ok_or_else(|| format!("invalid path: {line}"))?);
             }
             ["go"] => {
                 tally.begin(clock::unix_ms());
@@ -93,7 +93,7 @@ pub(crate) fn run(every_ms: u64, beside: Option<&str>) -> Result<(), String> {
                 *lock(&sender) = Some(started);
             }
             ["stop"] => return report(&tally, &sender, LATE_MS),
-            _ => return Err(format!("unknown order: {line}")),
+            _ => return Err(format!("unknown command: {line}")),
         }
     }
     Ok(())
@@ -101,13 +101,13 @@ pub(crate) fn run(every_ms: u64, beside: Option<&str>) -> Result<(), String> {
 
 fn receive(protocol: Protocol, tally: &Arc<Tally>) -> io::Result<()> {
     let socket = socket(AddressFamily::INET, SocketType::RAW, Some(protocol))?;
-    // A smaller buffer may lose what should have been seen.
+    // An overflowing buffer could hide a leak.
     sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BYTES)?;
     let tally = Arc::clone(tally);
     thread::Builder::new().spawn(move || {
         let mut buffer = vec![0; PACKET_BYTES_MAX];
         loop {
-            // An error belongs to one packet; the next one may be read.
+            // An error affects only one packet.
             let Ok((_, bytes)) = recv(&socket, &mut buffer[..], RecvFlags::empty()) else {
                 continue;
             };
@@ -120,10 +120,9 @@ fn receive(protocol: Protocol, tally: &Arc<Tally>) -> io::Result<()> {
     Ok(())
 }
 
-/// Sends a packet along each path that is due in every period; what was missed is made up for.
+/// Starts a thread that sends the due packets every period, catching up on missed periods.
 ///
-/// It does so with the lowest priority: what is watched must not wait for a processor because of
-/// the watch.
+/// It runs at the lowest priority so that it does not starve the system under test.
 fn send(paths: Vec<Path>, every_ms: u64, tally: &Arc<Tally>) -> io::Result<Sender> {
     let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW))?;
     sockopt::set_socket_broadcast(&socket, true)?;
@@ -132,7 +131,7 @@ fn send(paths: Vec<Path>, every_ms: u64, tally: &Arc<Tally>) -> io::Result<Sende
     let started = Since::now();
     let paths: Vec<(Path, Vec<u8>)> = paths.into_iter().map(|path| (path, path.packet())).collect();
     let thread = thread::Builder::new().spawn(move || {
-        // Only of this thread. A system that refuses has a sender like any other program.
+        // On Linux this affects only the calling thread. Failure is harmless.
         let _refused = nice(LOWEST_PRIORITY);
         for number in 0_u64.. {
             let due = Duration::from_millis(number * every_ms);
@@ -152,7 +151,7 @@ fn send(paths: Vec<Path>, every_ms: u64, tally: &Arc<Tally>) -> io::Result<Sende
 fn send_round(socket: &OwnedFd, paths: &[(Path, Vec<u8>)], number: u64, tally: &Tally) {
     for (path, packet) in paths.iter().filter(|(path, _)| path.is_due(number)) {
         let to = SocketAddrV4::new(path.target, 0);
-        // A path without a route is none; when there is one again it is taken.
+        // Routes may be missing during a fault, so count the error and keep sending.
         match sendto(socket, packet, SendFlags::DONTWAIT, &to) {
             Ok(_) => tally.sent.fetch_add(1, Ordering::Relaxed),
             Err(_) => tally.refused.fetch_add(1, Ordering::Relaxed),
@@ -160,9 +159,9 @@ fn send_round(socket: &OwnedFd, paths: &[(Path, Vec<u8>)], number: u64, tally: &
     }
 }
 
-/// Prints what came of it: one line about the sender, one for each path seen here.
+/// Prints one line about the sender and one for each path seen here.
 fn report(tally: &Tally, sender: &Shared, late_ms: u64) -> Result<(), String> {
-    // Held to the end: there is one report, whoever is first.
+    // Hold the lock throughout, so that two threads cannot interleave their reports.
     let mut sender = lock(sender);
     let stopped = clock::unix_ms();
     let (mut rounds, mut ms) = (0, 0);

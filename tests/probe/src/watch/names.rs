@@ -1,5 +1,5 @@
-//! The name watcher: asks one server for names at a steady rate and prints every change of the
-//! answers, so that a test knows when which address was told.
+//! The DNS watcher: queries one server at a steady rate and prints each change of an answer with a
+//! timestamp.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,10 +15,10 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 const TYPE_A: u16 = 1;
 const CLASS_IN: u16 = 1;
 
-/// Asks for ever; prints `<unix ms> <name> <answer>` when an answer differs from the one before.
-/// An answer is `silence`, or its code and its addresses in order.
+/// Queries repeatedly and prints `<unix ms> <name> <answer>` whenever an answer changes. An answer
+/// is `silence`, or the RCODE followed by the sorted addresses.
 pub(crate) fn run(server: &str, every_ms: u64, names: &[&str]) -> Result<(), String> {
-    let server: SocketAddr = server.parse().map_err(|_| format!("{server:?} is no address"))?;
+    let server: SocketAddr = server.parse().map_err(|_| format!("{server:?} is not an address"))?;
     let mut last: BTreeMap<&str, String> = BTreeMap::new();
     for number in 0_u16..=u16::MAX {
         for name in names {
@@ -34,7 +34,7 @@ pub(crate) fn run(server: &str, every_ms: u64, names: &[&str]) -> Result<(), Str
 }
 
 fn ask(server: SocketAddr, name: &str, id: u16) -> io::Result<String> {
-    // A port of its own for each question: a late answer cannot be taken for the next one's.
+    // A new port for each query keeps a late answer from being mistaken for the next one.
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.connect(server)?;
     socket.set_read_timeout(Some(ANSWER_LIMIT))?;
@@ -48,7 +48,7 @@ fn ask(server: SocketAddr, name: &str, id: u16) -> io::Result<String> {
 }
 
 fn question(name: &str, id: u16) -> Vec<u8> {
-    // One question, recursion wanted.
+    // Header: RD set, one question.
     let mut message = [&id.to_be_bytes()[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
     for label in name.split('.').filter(|label| !label.is_empty()) {
         message.push(u8::try_from(label.len()).unwrap_or(0));
@@ -81,7 +81,7 @@ fn read(message: &[u8], id: u16) -> Option<(u8, Vec<Ipv4Addr>)> {
     Some((code, addresses))
 }
 
-/// Where a name ends that begins here: at a zero or at a pointer of two bytes.
+/// Returns the offset after the name at `at`, which ends with a zero or a compression pointer.
 fn skip_name(message: &[u8], mut at: usize) -> Option<usize> {
     loop {
         match *message.get(at)? {

@@ -1,5 +1,5 @@
-//! Packets made by hand, so that any source may stand in them: IPv4 with UDP, TCP or ICMP, and a
-//! mark as the payload by which a receiver knows the path they came on.
+//! Builds raw IPv4 packets (UDP, TCP or ICMP) with any source address. A mark in the payload
+//! identifies the path to the receiver.
 //!
 //! Layouts: RFC 791, 768, 9293 and 792.
 
@@ -16,12 +16,12 @@ const IP_HEADER_BYTES: usize = 20;
 /// Source ports begin here; each path has its own, so that each is one flow.
 const PORTS_FROM: u16 = 20_000;
 
-/// What a packet is.
+/// Transport protocol of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A datagram, as the echo answers it.
+    /// A datagram, which the echo server returns.
     Udp,
-    /// The first segment of a connection, with the mark as data that nobody reads.
+    /// A SYN that carries the mark as data.
     Tcp,
     /// An echo request.
     Icmp,
@@ -38,7 +38,7 @@ impl Kind {
     }
 }
 
-/// A way that packets take, or shall not take.
+/// A stream of marked packets from one source address to one target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Path {
     pub(crate) id: u32,
@@ -47,7 +47,7 @@ pub(crate) struct Path {
     pub(crate) target: Ipv4Addr,
     /// Ignored for ICMP.
     pub(crate) port: u16,
-    /// In how many rounds there is one packet.
+    /// One packet is sent in this many rounds.
     pub(crate) every: u64,
 }
 
@@ -71,12 +71,12 @@ impl Path {
         })
     }
 
-    /// Whether it has a packet in this round. Paths take turns.
+    /// Returns true if the path sends in this round. The ID staggers the paths.
     pub(crate) fn is_due(&self, round: u64) -> bool {
         (round + u64::from(self.id)).is_multiple_of(self.every)
     }
 
-    /// The packet; the kernel fills in its length, identity and header checksum.
+    /// Builds the packet. The kernel fills in the length, ID and header checksum.
     pub(crate) fn packet(&self) -> Vec<u8> {
         let segment = self.segment(&mark(self.id));
         let mut packet = vec![0; IP_HEADER_BYTES];
@@ -102,7 +102,7 @@ impl Path {
                 let rest = [0, 0, 0, 1, 0, 0, 0, 0, 0x50, 0x02, 0xff, 0xff, 0, 0, 0, 0];
                 ([ports.as_slice(), &rest].concat(), 16)
             }
-            // An echo request; the flow's number stands where others have a port.
+            // An echo request, with the source port as its identifier.
             Kind::Icmp => ([&[8, 0, 0, 0], &from.to_be_bytes()[..], &[0, 1]].concat(), 2),
         };
         segment.extend_from_slice(mark);
@@ -132,7 +132,7 @@ pub(crate) fn path_of_payload(payload: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(id.try_into().ok()?))
 }
 
-/// The path of an arrived packet with its IP header; `None` for one that is not of a watch.
+/// Returns the path ID of a received IP packet, or `None` if it has no mark.
 pub(crate) fn path_of(packet: &[u8]) -> Option<u32> {
     let header = usize::from(packet.first()? & 0x0f) * 4;
     let segment = packet.get(header..)?;
@@ -145,7 +145,7 @@ pub(crate) fn path_of(packet: &[u8]) -> Option<u32> {
 }
 
 /// The internet checksum (RFC 1071) of parts of which all but the last have an even length.
-fn checksum(parts: &[&[u8]]) -> u16 {
+pub(crate) fn checksum(parts: &[&[u8]]) -> u16 {
     let mut sum = 0_u32;
     for pair in parts.iter().flat_map(|part| part.chunks(2)) {
         sum += u32::from(pair[0]) << 8 | u32::from(*pair.get(1).unwrap_or(&0));

@@ -1,16 +1,15 @@
-//! What arrived on which path, when, and how long at most nothing did.
+//! Arrival counts, times and longest gaps for each path.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Counts of one watcher. Times are milliseconds since 1970, so that those of several watchers
-/// are on one line.
+/// Counters of one watcher. Times are Unix milliseconds, so they are comparable between watchers.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// Packets that the kernel took.
+    /// Packets that the kernel accepted.
     pub(crate) sent: AtomicU64,
-    /// Packets for which it had no way.
+    /// Packets that the kernel rejected, for example without a route.
     pub(crate) refused: AtomicU64,
     seen: Mutex<Seen>,
 }
@@ -35,7 +34,7 @@ impl Tally {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on a path that is silent has a gap.
+    /// Sets the time from which gaps are measured.
     pub(crate) fn begin(&self, now: u64) {
         self.seen().began = now;
     }

@@ -1,18 +1,18 @@
-//! The client's half: opens, sends a text and waits for its echo.
+//! WebSocket client: upgrades, sends a text message and waits for its echo.
 
 use std::io::{self, BufRead, Read, Write};
 
 use crate::http::head::{Head, bad};
 
-/// Key of the handshake: any sixteen bytes do for a client that trusts its server (RFC 6455, 4.1).
+/// A fixed 16-byte handshake key (RFC 6455, 4.1). The client does not verify the response.
 const KEY: &str = "cHJvYmUgb2YgamFjby4uLg==";
-/// A short text; its length stands in the second byte.
+/// Short enough for its length to fit in the frame's second byte.
 const TEXT: &[u8] = b"probe";
 const FINAL_TEXT: u8 = 0x81;
 const FINAL_CLOSE: u8 = 0x88;
 const MASKED: u8 = 0x80;
 
-/// Asks for the upgrade; an error unless the server agrees.
+/// Requests the upgrade. Fails unless the status is 101.
 pub(crate) fn open<S: BufRead>(
     stream: &mut S,
     write: impl FnOnce(&mut S, &[u8]) -> io::Result<()>,
@@ -36,7 +36,7 @@ pub(crate) fn send(writer: &mut impl Write) -> io::Result<()> {
     writer.write_all(&frame)
 }
 
-/// Waits for the echo. A server that says goodbye instead is as one that ends the connection.
+/// Waits for the echo. A close frame is reported as EOF.
 pub(crate) fn receive(reader: &mut impl Read) -> io::Result<()> {
     let mut head = [0; 2];
     reader.read_exact(&mut head)?;

@@ -29,7 +29,7 @@ impl Opcode {
     }
 }
 
-/// Why no frame could be read.
+/// An error while reading a frame.
 #[derive(Debug)]
 pub(super) enum ReadError {
     Io(io::Error),

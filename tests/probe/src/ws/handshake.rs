@@ -5,7 +5,7 @@ use super::sha1::Sha1;
 use crate::http::head::Head;
 use crate::http::response::status_line;
 
-/// The constant of RFC 6455 that shows the peer meant this protocol.
+/// The handshake GUID of RFC 6455.
 const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// The `Sec-WebSocket-Accept` value for a request, or `None` when it asks for no upgrade.

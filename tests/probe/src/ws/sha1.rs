@@ -1,4 +1,4 @@
-//! SHA-1 (FIPS 180-4), which the WebSocket handshake asks for; not for anything secret.
+//! SHA-1 (FIPS 180-4), required by the WebSocket handshake. Not for security.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,5 @@
-//! What must hold once all faults are over: everybody agrees, everything that was promised is
-//! there, and nothing is left to do.
+//! Checks after all faults have ended: members agree, acknowledged writes exist, and no work is
+//! pending.
 
 use super::overlay;
 use crate::event::HostId;
@@ -11,7 +11,7 @@ use jaco_raft_core::Role;
 use jaco_state::{DeploymentStatus, State, StatusOfDeployment, deployment_status};
 use std::collections::BTreeSet;
 
-/// Voters for so many members.
+/// Returns the expected number of voters in a cluster of this size.
 pub(crate) fn table(members: usize) -> usize {
     match members {
         0 => 0,
@@ -23,7 +23,7 @@ pub(crate) fn table(members: usize) -> usize {
 }
 
 impl World {
-    /// Whether the cluster has come to rest; else what is missing.
+    /// Checks that the cluster has converged. The error describes the first unmet condition.
     pub(crate) fn settled(&self) -> Result<(), String> {
         let members: Vec<&Host> =
             self.hosts.iter().filter(|host| host.standing == Standing::Member).collect();
@@ -53,7 +53,7 @@ impl World {
         running.iter().try_for_each(|(host, process)| overlay::check(host, process, state))
     }
 
-    /// Invariant 8: the number of voters is that of the table.
+    /// Invariant 8: the number of voters matches the cluster's size.
     pub(crate) fn check_voters(&self) -> Result<(), String> {
         let voters = self.ledger.members().voters.len();
         let members = self.ledger.newest.nodes.len();
@@ -63,7 +63,7 @@ impl World {
         Err(format!("{voters} of {members} members vote"))
     }
 
-    /// Everything that was acknowledged is there, once.
+    /// Checks that every acknowledged write took effect exactly once.
     pub(crate) fn check_promises(&self) -> Result<(), String> {
         self.clients.history.check()?;
         let state = &self.ledger.newest;
@@ -122,7 +122,8 @@ fn check_leader(running: &[(&Host, &Process)]) -> Result<(), String> {
     }
 }
 
-/// A node is ready and stays, or waits for an operator who must first see to a failed rollout or to data.
+/// Returns true if the node is ready and not leaving, or if its removal waits for an operator to
+/// resolve a paused rollout or a volume.
 fn is_at_rest(state: &State, node: &Node) -> bool {
     let is_paused = |name: &DeploymentName| {
         let deployment = state.deployments.get(name);
@@ -140,7 +141,7 @@ fn waits_for_data(replica: &Replica) -> bool {
     replica.waiting.as_ref().is_some_and(|why| why.code == ErrorCode::VolumeWaiting)
 }
 
-/// Every deployment is as wanted or says why not.
+/// Checks that every deployment is active or reports a reason for not being so.
 fn check_deployments(state: &State) -> Result<(), String> {
     for deployment in state.deployments.values() {
         let StatusOfDeployment { status, details, .. } = deployment_status(state, deployment);
@@ -164,7 +165,7 @@ fn check_deployments(state: &State) -> Result<(), String> {
     Ok(())
 }
 
-/// The containers of a host are those that the state wants there.
+/// Checks that a host has no orphans and runs all its ready instances.
 fn check_containers(host: &Host, state: &State) -> Result<(), String> {
     let Some(node) = &host.node else { return Ok(()) };
     for facts in host.engine.containers() {
@@ -184,7 +185,7 @@ fn check_containers(host: &Host, state: &State) -> Result<(), String> {
 }
 
 impl World {
-    /// Hosts that believe to be members and are none: an operator ends them.
+    /// Returns the hosts that act as members although they were removed from the state.
     pub(crate) fn strangers(&self) -> Vec<HostId> {
         let known = &self.ledger.newest.nodes;
         self.hosts

@@ -1,5 +1,4 @@
-//! What the whole cluster has shown so far, to compare everything new with: leaders by term,
-//! entries by place, states by index.
+//! The global record for raft safety checks: leaders by term, entries by position, states by index.
 
 use jaco_raft_core::eraftpb::{Entry, EntryType};
 use jaco_raft_core::{Batch, Committed, DurableLog, Members, Payload};
@@ -7,35 +6,35 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The largest error of cluster time, in milliseconds. Many wall clocks are off by half as much, and an
-/// entry may take its time.
+/// Maximum error of cluster time, in milliseconds. It allows for skew of many wall clocks plus the
+/// commit latency of an entry.
 const TIME_OFF_MAX: u64 = 240_000;
 
-/// Everything seen.
+/// Observations from all members, against which each new one is checked.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     /// Leader by term.
     leaders: BTreeMap<u64, u64>,
     /// Term of the entry before and hash of the content, by index and term.
     entries: BTreeMap<(u64, u64), (u64, u64)>,
-    /// By index of what some member took for committed: its term, and the term in which it did so.
+    /// For each committed index: the entry's term, and the earliest term in which it was committed.
     committed: BTreeMap<u64, (u64, u64)>,
-    /// Up to where a majority of disks was seen to hold what is committed.
+    /// Highest committed index known to be durable on a majority.
     secured: u64,
     /// State hash and cluster time by index.
     states: BTreeMap<u64, ([u8; 32], u64)>,
-    /// Members by the index of the entry that made them so.
+    /// Raft configurations by the index of their entry.
     configurations: BTreeMap<u64, Members>,
     /// Logs of disks that were lost, by raft id.
     graves: BTreeMap<u64, DurableLog>,
-    /// Cluster time was right once; from then on it must be.
+    /// Set once cluster time is correct. It must then stay correct.
     pub(crate) is_time_right: bool,
     /// The newest state that any member has reached.
     pub(crate) newest: Arc<State>,
 }
 
 impl Ledger {
-    /// The first state of a cluster.
+    /// Records the initial state and configuration.
     pub(crate) fn found(&mut self, state: &State, members: Members) {
         self.newest = Arc::new(state.clone());
         self.secured = state.applied_index;
@@ -52,17 +51,17 @@ impl Ledger {
         self.graves.get(&raft_id)
     }
 
-    /// The newest member list that is in force anywhere.
+    /// Returns the newest configuration applied on any member.
     pub(crate) fn members(&self) -> Members {
         self.configurations.values().next_back().cloned().unwrap_or_default()
     }
 
-    /// Up to where answers may be given.
+    /// Returns the highest index that a response may depend on.
     pub(crate) fn secured(&self) -> u64 {
         self.secured
     }
 
-    /// Invariant 1.
+    /// Invariant 1: at most one leader per term.
     pub(crate) fn leads(&mut self, term: u64, raft_id: u64) -> Result<(), String> {
         let known = *self.leaders.entry(term).or_insert(raft_id);
         if known == raft_id {
@@ -82,11 +81,11 @@ impl Ledger {
         Err(format!("invariant 3: a leader has {found:?} at {index}, committed in term {term}"))
     }
 
-    /// A batch is durable: what it says agrees with what others have (invariants 2 and 5).
+    /// Checks a newly durable batch against all other logs (invariants 2 and 5).
     pub(crate) fn written(&mut self, batch: &Batch, log: &DurableLog) -> Result<(), String> {
         log.validate().map_err(|error| format!("invariant 5: {error}"))?;
         for entry in &batch.entries {
-            // The batch may also have dropped the entry before.
+            // The batch may have compacted the preceding entry.
             let Some(before) = log.term(entry.index - 1) else { continue };
             let content = (before, hash(entry));
             let known = *self.entries.entry((entry.index, entry.term)).or_insert(content);
@@ -112,12 +111,12 @@ impl Ledger {
         Err(format!("invariant 2: index {index} is committed in terms {known} and {term}"))
     }
 
-    /// Notes that a majority holds everything up to there.
+    /// Records that all entries up to `index` are durable on a majority.
     pub(crate) fn secure(&mut self, index: u64) {
         self.secured = self.secured.max(index);
     }
 
-    /// Notes new member lists, which differ from the one before by one member at most.
+    /// Records new configurations, and checks that each changes at most one voter.
     pub(crate) fn reconfigure(&mut self, entries: &[Committed]) -> Result<(), String> {
         for entry in entries {
             let Payload::Members(members) = &entry.payload else { continue };
@@ -137,12 +136,13 @@ impl Ledger {
         Ok(())
     }
 
-    /// The member lists of which one was in force when `index` was committed.
+    /// Returns the two configurations that may have been active when `index` was committed.
     pub(crate) fn lists_at(&self, index: u64) -> impl Iterator<Item = &Members> {
         self.configurations.range(..=index).rev().take(2).map(|(_, members)| members)
     }
 
-    /// Invariants 6 and 25.
+    /// Checks that states at the same index are equal (invariant 6) and that cluster time is
+    /// monotonic and accurate (invariant 25).
     pub(crate) fn reached(&mut self, state: &State, now: u64) -> Result<(), String> {
         let Some(cluster) = &state.cluster else { return Ok(()) };
         let (index, time) = (state.applied_index, cluster.cluster_time.0);
@@ -167,20 +167,20 @@ impl Ledger {
     }
 }
 
-/// Invariant 8: after the last committed entry there is at most one change of the members.
+/// Invariant 8: at most one membership change is uncommitted.
 fn check_one_change(log: &DurableLog) -> Result<(), String> {
     let is_change = |entry: &&Entry| {
         entry.index > log.hard_state.commit && entry.get_entry_type() != EntryType::EntryNormal
     };
     let changes: Vec<u64> = log.entries.iter().filter(is_change).map(|entry| entry.index).collect();
-    // The commit index may lag behind on disk; one change may be applied and another under way.
+    // Allow two, because the commit index on disk may lag behind an applied change.
     if changes.len() > 2 {
         return Err(format!("invariant 8: changes of the members at {changes:?} are under way"));
     }
     Ok(())
 }
 
-/// FNV-1a over what an entry says.
+/// FNV-1a over an entry's type, data and context.
 fn hash(entry: &Entry) -> u64 {
     let kind = entry.entry_type.to_le_bytes();
     kind.iter()

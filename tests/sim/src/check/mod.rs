@@ -1,5 +1,5 @@
-//! The promises of `docs/invariants.md`, looked at while things happen (`ledger`, here) and once
-//! everything is healed (`end`).
+//! Checks of `docs/invariants.md`, during the run (here and in `ledger`) and after all faults have
+//! ended (`convergence`).
 
 mod end;
 mod ledger;
@@ -16,11 +16,11 @@ use jaco_state::State;
 pub(crate) use end::table;
 pub(crate) use ledger::Ledger;
 
-/// Changes of the state of one daemon between two full looks at it.
+/// Log entries between two full consistency checks of a daemon's state.
 const LOOK_EVERY: u64 = 100;
 
 impl World {
-    /// Looks at an effect of a raft core before anything follows from it.
+    /// Checks a raft effect before it is executed.
     pub(crate) fn before_raft_effect(&mut self, host: HostId, effect: &Effect) {
         let running = self.host(host).running();
         let in_term = running.map_or(0, |process| process.raft.status().term);
@@ -41,8 +41,8 @@ impl World {
         self.ledger.is_complete(term, process.raft.durable())
     }
 
-    /// Whether promises are looked at that only hold inside. Mistakes around the disk are to be
-    /// found by what they lead to: something that was acknowledged and is lost.
+    /// Returns false for injected durability bugs. These must be detected by their visible result,
+    /// a lost acknowledged write, instead of by the internal checks.
     #[cfg(feature = "seeded-bugs")]
     fn looks_inside(&self) -> bool {
         use crate::bug::Bug;
@@ -54,7 +54,7 @@ impl World {
         self.plan.bug.is_none()
     }
 
-    /// What is applied is committed, and what is committed is durable on a majority.
+    /// Checks that applied entries are committed and durable on a majority.
     fn check_apply(&mut self, entries: &[Committed], in_term: u64) -> Result<(), String> {
         for entry in entries {
             self.ledger.commit(entry.index, entry.term, in_term)?;
@@ -82,14 +82,14 @@ impl World {
         list.voters.iter().filter(holds).count() > list.voters.len() / 2
     }
 
-    /// What is, or was until it was lost, on the disk of a raft id.
+    /// Returns the durable log of a raft ID, even if its disk has been wiped since.
     fn log_of(&self, raft_id: u64) -> Option<&DurableLog> {
         let disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
         let mut disks = disks.filter(|disk| disk.raft_id == raft_id);
         disks.next().map(|disk| &disk.durable).or_else(|| self.ledger.grave(raft_id))
     }
 
-    /// A batch of this host is durable.
+    /// Checks a batch that has just become durable.
     pub(crate) fn became_durable(&mut self, host: HostId, batch: &Batch) {
         let World { hosts, ledger, .. } = self;
         let Some(disk) = &hosts[host.0].disk else { return };
@@ -97,12 +97,12 @@ impl World {
         self.require(check);
     }
 
-    /// Invariant 4: nothing leaves before what it depends on is durable.
+    /// Invariant 4: no message is sent before the state behind it is durable.
     pub(crate) fn check_outgoing(&mut self, host: HostId, message: &Message) {
         let Some(disk) = &self.host(host).disk else { return };
         let (log, state) = (&disk.durable, &disk.durable.hard_state);
         let holds = match message.get_msg_type() {
-            // Of an older term than the durable one: it is never given to anybody else.
+            // With a later term on disk, the node can never vote in this one again.
             _ if message.term < state.term => true,
             MessageType::MsgAppendResponse if !message.reject => message.index <= log.last_index(),
             MessageType::MsgRequestVoteResponse if !message.reject => {
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// The state of a daemon moved on.
+    /// Checks and traces a daemon's new state.
     pub(crate) fn state_changed(&mut self, host: HostId) {
         let now = self.true_time();
         let World { hosts, ledger, trace, .. } = self;
@@ -135,7 +135,7 @@ impl World {
         self.require(check);
     }
 
-    /// A state is shown to readers: nobody sees the past again.
+    /// Invariant 107: the published state never moves backwards.
     pub(crate) fn check_publication(&mut self, host: HostId, state: &State) {
         let shown = self.host(host).running().and_then(|process| process.published.as_ref());
         if shown.is_some_and(|shown| shown.applied_index > state.applied_index) {
@@ -144,7 +144,7 @@ impl World {
         }
     }
 
-    /// An answer leaves: what it tells of is committed and can be read here.
+    /// Checks that a response depends only on entries that are committed and readable on this host.
     pub(crate) fn check_answer(&mut self, host: HostId, index: u64) {
         let shown = self.host(host).running().and_then(|process| process.published.as_ref());
         let shown = shown.map_or(0, |state| state.applied_index);
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// Invariant 17: one container per instance, where the instance is.
+    /// Invariant 17: an instance never has containers on two hosts.
     pub(crate) fn check_order(&mut self, order: &Order) {
         let RuntimeEffect::Create { plan, .. } = &order.effect else { return };
         let id = &plan.instance;

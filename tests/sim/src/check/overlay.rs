@@ -1,4 +1,4 @@
-//! What must hold of the containers' network once the cluster has come to rest.
+//! Checks of the firewall, the mesh and DNS in a converged cluster.
 
 use crate::host::{Host, Process};
 use ipnet::Ipv4Net;
@@ -9,9 +9,9 @@ use jaco_state::State;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// The filter in the kernel is the one that the state asks for, the tunnel leads to every other
-/// member's addresses and packets get there and back, and every running container is
-/// told of the ready replicas of its deployment's services, of all of them and of nobody else.
+/// Checks that the kernel has the desired ruleset, that the mesh reaches every peer's addresses,
+/// and that each running container resolves its deployment's services to exactly their ready
+/// replicas.
 pub(super) fn check(host: &Host, process: &Process, state: &State) -> Result<(), String> {
     check_filter(host, process)?;
     check_mesh(host, process, state)?;
@@ -25,14 +25,14 @@ pub(super) fn check(host: &Host, process: &Process, state: &State) -> Result<(),
 
 fn check_filter(host: &Host, process: &Process) -> Result<(), String> {
     if !process.firewall.is_settled() {
-        return Err(format!("{}: the filter is {:?}", host.id, process.firewall.isolation()));
+        return Err(format!("{}: the firewall is {:?}", host.id, process.firewall.isolation()));
     }
     let Some(policy) = process.firewall.policy() else {
-        return Err(format!("{}: the filter has no policy", host.id));
+        return Err(format!("{}: the firewall has no policy", host.id));
     };
     match host.kernel.table() == Some(&jaco_firewall_core::ruleset(policy)) {
         true => Ok(()),
-        false => Err(format!("{}: the filter in the kernel is another one", host.id)),
+        false => Err(format!("{}: the kernel's ruleset differs from the policy", host.id)),
     }
 }
 
@@ -88,15 +88,16 @@ fn check_names(
         let told: BTreeSet<Ipv4Addr> = match answer(&process.zones, source, question) {
             Answer::Addresses(addresses) => addresses.iter().copied().collect(),
             Answer::Empty { .. } => BTreeSet::new(),
-            other => return Err(format!("{} is told {other:?} of {service}", asker.id)),
+            other => return Err(format!("{} resolves {service} to {other:?}", asker.id)),
         };
+        // DNS may return slot addresses, which the firewall translates to container addresses.
         let targets = process.firewall.policy().map(|policy| &policy.slot_targets);
         let reached =
             |address| targets.and_then(|all| all.get(&address)).copied().unwrap_or(address);
         let told: BTreeSet<Ipv4Addr> = told.into_iter().map(reached).collect();
         if told != expected {
             return Err(format!(
-                "{} on {} is told {told:?} of {service}, which is at {expected:?}",
+                "{} on {} resolves {service} to {told:?}, expected {expected:?}",
                 asker.id, host.id
             ));
         }

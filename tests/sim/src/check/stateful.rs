@@ -1,5 +1,5 @@
-//! The promises to services with state: a singleton never runs twice, and a replica never starts
-//! away from its data.
+//! Invariants of stateful services: a singleton never runs twice, and a replica never starts on a
+//! node without its data.
 
 use crate::event::HostId;
 use crate::host::Host;
@@ -25,7 +25,7 @@ impl World {
         }
     }
 
-    /// Hosts that were removed do not count: forcing that is the operator's word that they are off.
+    /// Ignores removed hosts, because a forced removal asserts that the host is powered off.
     fn hosts_running(&self, replica: &str) -> Vec<HostId> {
         let members = &self.ledger.newest.nodes;
         let is_member =

@@ -1,4 +1,4 @@
-//! What clients did and saw, in the form that the checker of linearizability takes.
+//! The history of client operations, as input for the linearizability checker.
 
 use super::linear;
 use crate::queue::Micros;
@@ -9,25 +9,25 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
     pub(crate) begin: Micros,
-    /// `None`: nobody knows whether it happened.
+    /// `None` if the outcome is unknown.
     pub(crate) end: Option<Micros>,
     /// The value written.
     pub(crate) value: u64,
-    /// Written only over this revision; 0: only if there is none.
+    /// Required current revision of a conditional write; 0 means that none may exist.
     pub(crate) expected: Option<u64>,
     pub(crate) outcome: Outcome,
 }
 
-/// How it ended.
+/// The result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// Written as this revision.
     Written { revision: u64 },
-    /// Another revision was expected.
+    /// The expected revision did not match.
     Conflict,
     /// A read saw revision and value, or no deployment.
     Seen(Option<(u64, u64)>),
-    /// A write without an answer.
+    /// A write without a response.
     Unknown,
 }
 
@@ -47,10 +47,7 @@ impl History {
         self.operations.values().map(Vec::len).sum()
     }
 
-    /// Whether it is right so far, with these writes still under way.
-    ///
-    /// # Errors
-    /// As [`History::check`].
+    /// Like [`History::check`], including the `open` writes that are still in flight.
     pub(crate) fn check_with(
         &self,
         open: impl Iterator<Item = (DeploymentName, Operation)>,
@@ -60,10 +57,8 @@ impl History {
         so_far.check()
     }
 
-    /// Whether each deployment behaved as if all happened one after another.
-    ///
-    /// # Errors
-    /// Names the first deployment that did not.
+    /// Checks that each deployment's history is linearizable. The error names the first that is
+    /// not.
     pub(crate) fn check(&self) -> Result<(), String> {
         for (name, operations) in &self.operations {
             linear::check(operations)

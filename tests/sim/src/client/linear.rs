@@ -1,10 +1,9 @@
-//! Whether operations on one deployment could have happened one after another, each between its
-//! begin and its end.
+//! Linearizability checker for the operations on one deployment.
 //!
-//! The search of Wing and Gong with the memory of Lowe (2017): take an operation that nothing
-//! unfinished precedes, see whether it fits the state, go on; when stuck, take back the last one.
-//! States that were reached with the same operations done are not tried again. A write without an
-//! answer may have happened at any time after its begin, or never.
+//! Uses the Wing and Gong search with Lowe's memoization (2017): pick an operation that no
+//! remaining one precedes, apply it if it fits the state, and backtrack when stuck. Each pair of
+//! completed set and state is visited once. A write without a response may take effect at any time
+//! after its start, or never.
 
 use super::history::{Operation, Outcome};
 use crate::queue::Micros;
@@ -13,19 +12,16 @@ use std::collections::{BTreeSet, HashSet};
 /// Revision and value; `None` while there is no deployment.
 type Value = Option<(u64, u64)>;
 
-/// Searches that take longer say nothing; a run of the simulator never comes near.
+/// The search gives up after this many steps. Simulator runs stay far below it.
 const STEPS_MAX: u64 = 5_000_000;
 
-/// Checks one deployment.
-///
-/// # Errors
-/// Says how far the search came.
+/// Checks one deployment. The error describes the longest valid prefix.
 pub(crate) fn check(operations: &[Operation]) -> Result<(), String> {
     let mut operations: Vec<&Operation> = operations.iter().collect();
     operations.sort_by_key(|operation| (operation.begin, operation.end));
     let owned: BTreeSet<u64> = operations.iter().filter_map(|op| revision(op)).collect();
     if owned.len() < operations.iter().filter(|op| revision(op).is_some()).count() {
-        return Err("two writes were told the same revision".to_owned());
+        return Err("two writes got the same revision".to_owned());
     }
     let mut search = Search::new(&operations, owned);
     if search.run()? { Ok(()) } else { Err(search.explain()) }
@@ -40,7 +36,7 @@ fn revision(operation: &Operation) -> Option<u64> {
 
 struct Search<'a> {
     operations: &'a [&'a Operation],
-    /// Revisions that known writes made.
+    /// Revisions of acknowledged writes.
     owned: BTreeSet<u64>,
     done: Vec<bool>,
     /// Operations in order, with the state before each.
@@ -105,12 +101,12 @@ impl<'a> Search<'a> {
         left().filter(move |at| self.operations[*at].begin <= first_end)
     }
 
-    /// The next one from a position on that fits, and the state after it.
+    /// Returns the first candidate at or after `from` that fits `state`, and the resulting state.
     fn next(&self, from: usize, state: Value) -> Option<(usize, Value)> {
         let later = self.candidates().filter(|at| *at >= from);
         let mut fitting = later.filter_map(|at| {
             let next = self.apply(self.operations[at], state)?;
-            // A write that nobody waits for and that changes nothing need not be placed.
+            // An unacknowledged write that changes nothing need not be placed.
             (self.operations[at].end.is_some() || next != state).then_some((at, next))
         });
         fitting.next()
@@ -133,7 +129,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Which operations are done, as bits.
+    /// Returns the completed operations as a bit set.
     fn key(&self) -> Vec<u64> {
         let bits = |chunk: &[bool]| {
             chunk.iter().enumerate().fold(0, |word, (bit, done)| word | u64::from(*done) << bit)

@@ -1,4 +1,4 @@
-//! Clients: each does one thing after another, anywhere, and writes down what it saw.
+//! Simulated clients. Each sends one request at a time to any node and records the result.
 
 pub(crate) mod history;
 pub(crate) mod linear;
@@ -17,12 +17,12 @@ use std::collections::BTreeMap;
 
 pub(crate) use spec::{door, stateful, touch, value_of};
 
-/// Deployments whose history is checked: nobody but clients changes their revision.
+/// Deployments checked for linearizability. Only clients change their revision.
 const REGISTERS: [&str; 2] = ["alpha", "beta"];
-/// One that comes and goes.
+/// A deployment that is repeatedly created, scaled, restarted and deleted.
 const CHURN: &str = "churn";
 
-/// All clients and what they saw.
+/// State and history of all clients.
 #[derive(Debug)]
 pub(crate) struct Clients {
     random: Random,
@@ -44,7 +44,7 @@ impl Clients {
 }
 
 impl World {
-    /// A client does the next thing.
+    /// Starts a client's next request.
     pub(crate) fn client_acts(&mut self, client: usize) {
         if !matches!(self.phase, Phase::Setup | Phase::Chaos | Phase::Heal { clients: true, .. }) {
             return;
@@ -66,7 +66,7 @@ impl World {
         let seen = self.clients.seen.get(&(client, name.clone())).copied();
         let random = &mut self.clients.random;
         let expected = random.chance(600).then_some(Revision(seen.unwrap_or(0)));
-        // Most revisions differ in their documents alone and move no container.
+        // Most revisions change only the documents and replace no container.
         let image = if random.chance(150) { value } else { 0 };
         Command::Apply(Box::new(spec::apply(&name, value, image, 2, expected)))
     }
@@ -128,7 +128,7 @@ impl World {
         self.clients.history.add(name.clone(), operation);
     }
 
-    /// Looks at what clients saw so far; writes under way may have happened or not.
+    /// Checks the history so far, treating writes in flight as having an unknown outcome.
     pub(crate) fn check_history(&self) -> Result<(), String> {
         let open = self.asks.open().filter_map(|ask| {
             let What::Command(Command::Apply(wish)) = &ask.what else { return None };
@@ -152,7 +152,7 @@ impl World {
     }
 }
 
-/// Whether a client is one of those that only read, where there are such.
+/// Returns true if the client only reads in plans with `has_readers`.
 fn is_reader(client: usize) -> bool {
     client % 2 == 1
 }

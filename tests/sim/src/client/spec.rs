@@ -12,7 +12,7 @@ use jaco_model::spec::{
 use jaco_model::{DeploymentName, Millis, Revision, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A new revision with one service `web`. `image` is what runs, `value` what the documents say.
+/// Builds a revision with one service, `web`. `image` is its tag; `value` goes into the documents.
 pub(super) fn apply(
     name: &DeploymentName,
     value: u64,
@@ -46,13 +46,13 @@ pub(super) fn apply(
     }
 }
 
-/// A write that changes nothing but the log: it asks whether writing works.
+/// A trivial write that tests whether writing works.
 pub(crate) fn touch() -> Command {
     let name = DeploymentName::from("touch");
     Command::Apply(Box::new(apply(&name, 0, 0, 0, None)))
 }
 
-/// A deployment with nothing but routes, for which certificates are wanted.
+/// A deployment that has only routes, each of which needs a certificate.
 pub(crate) fn door() -> Command {
     let redirect =
         Redirect { to: "/".to_owned(), status: 308, keep_path: false, keep_query: false };
@@ -137,7 +137,7 @@ fn service(image: u64, replicas: u32) -> ServiceSpec {
     }
 }
 
-/// Nothing but a client makes a revision: a failed rollout waits for an operator.
+/// Failed rollouts pause, because an automatic rollback would add a revision that no client wrote.
 fn policy() -> UpdatePolicy {
     UpdatePolicy {
         parallelism: 2,

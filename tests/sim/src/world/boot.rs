@@ -1,4 +1,4 @@
-//! Daemons begin and end: from the first snapshot of a cluster, from a disk, and by kill -9.
+//! Daemon lifecycle: start from disk, pause, resume, kill and removal.
 
 use super::World;
 use super::mesh::WIREGUARD_PORT;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl World {
-    /// systemd starts the daemon again after a while.
+    /// Schedules a restart after a random delay, as systemd would.
     pub(crate) fn boot_later(&mut self, host: HostId) {
         let delay = self.random.between(SECOND / 2, 4 * SECOND);
         self.boot_after(host, delay);
@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// kill -9, or the end of a process by its own will.
+    /// Ends the daemon's process, for both SIGKILL and a voluntary exit.
     pub(crate) fn kill(&mut self, host: HostId) {
         if self.host(host).process.is_none() {
             return;
@@ -217,7 +217,7 @@ impl World {
         let alarm = this.process.take().and_then(|process| process.alarm);
         this.life += 1;
         this.paused_until = None;
-        // Calls that wait for it in vain time out.
+        // The senders of these events will time out.
         this.parked.clear();
         if let Some(alarm) = alarm {
             self.queue.cancel(alarm);
@@ -227,7 +227,7 @@ impl World {
         }
     }
 
-    /// The daemon does nothing for so long.
+    /// Pauses the daemon for `time`, unless it is already paused for longer.
     pub(crate) fn pause(&mut self, host: HostId, time: Micros) {
         let until = self.now + time;
         let this = self.host_mut(host);
@@ -236,7 +236,7 @@ impl World {
         }
         this.paused_until = Some(until);
         let at = self.now;
-        self.trace.note(at, &[10, host.number()], || format!("{host} stands still for {time} us"));
+        self.trace.note(at, &[10, host.number()], || format!("{host} pauses for {time} us"));
         self.after(time, Event::Resume(host));
     }
 
@@ -248,23 +248,22 @@ impl World {
         }
         this.paused_until = None;
         this.kernel.wakes(now);
-        // What waited comes first, in its order, and before anything new. Requests of clients come
-        // in on another way than messages of peers: they may overtake them.
+        // Replay deferred events in order. Client requests use a different socket than peer
+        // messages, so they may overtake them.
         let parked = std::mem::take(&mut this.parked);
         let count = parked.len();
         let overtakes = self.random.chance(500);
         let (first, second): (Vec<Event>, Vec<Event>) = parked
             .into_iter()
             .partition(|event| overtakes && matches!(event, Event::AskArrives { .. }));
-        self.trace.note(now, &[11, host.number()], || format!("{host} goes on, {count} wait"));
+        self.trace.note(now, &[11, host.number()], || format!("{host} resumes, {count} deferred"));
         for event in first.into_iter().chain(second) {
             self.queue.push(now, event);
         }
         self.work(host);
     }
 
-    /// A leader says that this node was removed, which it believes when its own log says so too, or
-    /// when it follows that leader.
+    /// Accepts a removal notice if the local log shows the node leaving, or its leader sent it.
     pub(crate) fn hears_removal(&mut self, life: Life, by: HostId) {
         let leader = self.host(by).node.clone();
         let Some(process) = self.process_mut(life.host) else { return };
@@ -275,7 +274,7 @@ impl World {
         }
     }
 
-    /// A node was told that it is no member any more: it leaves nothing behind.
+    /// Stops a removed node and resets its host to a spare.
     pub(crate) fn removed(&mut self, life: Life) {
         let host = life.host;
         self.kill(host);
@@ -292,7 +291,7 @@ impl World {
         self.trace.note(at, &[5, host.number()], || format!("{host} was removed"));
     }
 
-    /// Ends a planned stop: by now leadership is handed over, or will be lost.
+    /// Completes a graceful stop, whether or not leadership has been transferred.
     pub(crate) fn stopped(&mut self, life: Life) {
         self.kill(life.host);
         self.boot_later(life.host);

@@ -1,4 +1,4 @@
-//! Calls between daemons: forwarded commands, questions how far the log is, and probes.
+//! RPCs between daemons: forwarded commands, read index requests, member lists and probes.
 
 use super::World;
 use crate::event::{Call, Event, HostId, Life, OpenCall, Return};
@@ -9,10 +9,9 @@ use jaco_liveness_core::Word;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_wiring::Delivery;
 
-/// How long a caller waits.
 const PATIENCE: Micros = 2 * SECOND;
 
-/// What becomes of a call of which nobody knows how far it came.
+/// The error of a call whose outcome is unknown.
 fn unknown() -> Fault {
     Fault::new(ErrorCode::NoLeader, "the leader did not answer").with("outcome", "unknown")
 }
@@ -34,7 +33,7 @@ impl World {
         }
     }
 
-    /// A call has arrived; members alone are listened to.
+    /// Handles an incoming call. Calls from non-members are rejected.
     pub(crate) fn call_arrives(&mut self, from: Life, to: HostId, op: OpId, call: Call) {
         let sender = self.host(from.host).node.clone();
         let now = self.clock(to);
@@ -75,7 +74,7 @@ impl World {
         }
     }
 
-    /// The connection is refused, which the caller notices soon.
+    /// Simulates a refused connection, which the caller detects without a timeout.
     fn refuse_call(&mut self, by: HostId, caller: Life, op: OpId, call: &Call) {
         let answer = match call {
             Call::Forward(_) => Return::Forwarded(Err(unknown())),
@@ -86,7 +85,6 @@ impl World {
         self.reply(by, caller, op, answer);
     }
 
-    /// Sends an answer back.
     pub(crate) fn reply(&mut self, from: HostId, to: Life, op: OpId, answer: Return) {
         if self.passes(from, to.host) {
             let delay = self.delay();
@@ -95,7 +93,7 @@ impl World {
         }
     }
 
-    /// The daemon that served these callers is gone; some of them notice at once.
+    /// Resets the connections of an exiting daemon. Half of the callers notice; the rest time out.
     pub(crate) fn reset_connections(&mut self, host: HostId) {
         let Some(process) = self.process_mut(host) else { return };
         let callers: Vec<Caller> = std::mem::take(&mut process.callers).into_values().collect();
@@ -151,7 +149,7 @@ impl World {
         self.tell(host, Delivery::Liveness(jaco_liveness_core::Input::Answered { op, word }));
     }
 
-    /// A leader has told a node that it was removed, or gave up.
+    /// Reports to the leader that its removal notice was delivered or timed out.
     pub(crate) fn told(&mut self, host: HostId, node: NodeId) {
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return };

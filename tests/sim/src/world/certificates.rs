@@ -1,5 +1,5 @@
-//! The ways to the certificate authority and back: requests and answers are late, are lost and are
-//! refused, and a daemon that has asked may have ended before the authority hears of it.
+//! The network path to the ACME CA. Requests and responses can be delayed, lost or rejected, and
+//! the sending daemon may exit while its request is in flight.
 
 use super::World;
 use crate::authority::Arrived;
@@ -15,24 +15,24 @@ use jaco_state::State;
 use jaco_wiring::Delivery;
 use std::time::Duration;
 
-/// A request on its way.
+/// A request in flight.
 #[derive(Debug)]
 pub(crate) struct Petition {
     op: OpId,
-    /// Cluster time of who asks.
+    /// The sender's cluster time.
     at: WallMs,
     term: u64,
     call: Call,
     fate: Fate,
 }
 
-/// What becomes of a request.
+/// The fault injected into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Fine,
-    /// It does not arrive.
+    /// The request is lost.
     Lost,
-    /// It is carried out, and nobody hears of it.
+    /// The request is executed, but the response is lost.
     Unheard,
     /// 503.
     Busy,
@@ -43,7 +43,7 @@ enum Fate {
 }
 
 impl World {
-    /// A request of a daemon sets out.
+    /// Sends a daemon's request to the CA.
     pub(crate) fn petition(&mut self, life: Life, op: OpId, at: WallMs, call: Call) {
         let fates = [Fate::Fine, Fate::Lost, Fate::Unheard, Fate::Busy, Fate::Nonce, Fate::Limited];
         let fate = match self.phase {
@@ -56,7 +56,7 @@ impl World {
         self.after(delay, Event::Petition(life, Box::new(petition)));
     }
 
-    /// A request arrives, whether or not who sent it still lives.
+    /// Handles a request at the CA, even if its sender has exited.
     pub(crate) fn petition_arrives(&mut self, life: Life, petition: Petition) {
         let Petition { op, at, term, call, fate } = petition;
         let now = WallMs(START + self.now / MILLI);
@@ -74,7 +74,7 @@ impl World {
         };
         let number = u64::from(result.is_ok());
         self.trace.note(self.now, &[13, life.host.number(), op.0, number], || {
-            format!("{}   authority ({fate:?}): {call:?}: {result:?}", life.host)
+            format!("{}   CA ({fate:?}): {call:?}: {result:?}", life.host)
         });
         let delay = match &result {
             Err(CallFailure::Transport { detail, .. }) if *detail == SILENCE => 10 * SECOND,
@@ -84,13 +84,13 @@ impl World {
         self.after(delay, Event::Tell(life, Box::new(Delivery::Acme(input))));
     }
 
-    /// How long a request or an answer is on its way.
+    /// Draws the one-way latency to the CA.
     fn way(&mut self) -> Micros {
         let is_slow = self.phase == Phase::Chaos && self.random.chance(400);
         self.random.between(MILLI, if is_slow { 4 * SECOND } else { 400 * MILLI })
     }
 
-    /// Whether a node that the authority happens to reach answers its challenge.
+    /// Returns true if a randomly chosen node serves the challenge token.
     fn is_answered(&mut self, call: &Call) -> bool {
         let Some(key) = self.authority.token_of(call) else { return false };
         let shown = |host: &Host| Some((host.id, host.running()?.published.clone()?));
@@ -99,7 +99,7 @@ impl World {
         looked_at.is_some_and(|(_, state)| state.challenge_tokens.contains_key(&key))
     }
 
-    /// Once all is well there is a certificate of each domain, or a reason to wait for one.
+    /// Checks that each domain has a certificate, or a recorded reason for the delay.
     pub(crate) fn check_certificates(&self, state: &State) -> Result<(), String> {
         let mut standings = state.acme_standings.values();
         let is_off = standings.any(|known| known.failure.is_some() || known.clock.is_some());
@@ -116,7 +116,7 @@ impl World {
     }
 }
 
-/// What a lost request looks like.
+/// Error detail of a lost request or response.
 const SILENCE: &str = "no answer";
 
 fn silence() -> CallFailure {

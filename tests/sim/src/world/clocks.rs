@@ -1,4 +1,4 @@
-//! Wall clocks that somebody sets, and that are put right again.
+//! Wall clock jumps and their correction.
 
 use super::World;
 use crate::event::{Event, HostId, Recovery};
@@ -12,19 +12,19 @@ use jaco_raft_core::Input;
 use jaco_wiring::{ClockSettings, Delivery};
 use std::time::Duration;
 
-/// The largest error of many wall clocks at a time, in milliseconds: what is kept for minutes would be
-/// forgotten if cluster time followed them further.
+/// Maximum skew that many clocks may have at once, in milliseconds. If cluster time followed them
+/// further, records that are kept for minutes would expire early.
 const NEAR: i64 = 90_000;
 
 const HOUR: i64 = 3_600_000;
 const YEAR: i64 = 365 * 24 * HOUR;
 
-/// As in the product, but for short runs.
+/// The product's settings, scaled down for short runs.
 pub(crate) const SETTINGS: ClockSettings =
     ClockSettings { synchronised: Duration::from_secs(2), other: Duration::from_secs(20) };
 
 impl World {
-    /// Somebody sets a wall clock: a little wrong, or by an hour or ten years.
+    /// Steps a wall clock by up to [`NEAR`], or by an hour or ten years.
     pub(crate) fn jump_clock(&mut self, host: HostId) {
         let is_synchronised = self.random.chance(500);
         if self.may_run_off(host) && self.random.chance(700) {
@@ -37,7 +37,8 @@ impl World {
         self.set_wall(host, i64::try_from(off).unwrap_or(0) - NEAR, is_synchronised);
     }
 
-    /// One clock among three voters or more. Members of the first release stamp by their own clocks.
+    /// Allows a large jump for only one clock among three or more voters. Excludes hosts of the
+    /// first release, which stamp entries with their own clock.
     fn may_run_off(&self, host: HostId) -> bool {
         let is_quiet = self.ledger.newest.nodes.values().all(|node| node.leaving.is_none());
         is_quiet
@@ -46,12 +47,12 @@ impl World {
             && self.ledger.members().voters.len() >= 3
     }
 
-    /// Finds a host that lives in another time.
+    /// Returns true if any wall clock is off by more than [`NEAR`].
     pub(crate) fn has_wrong_clock(&self) -> bool {
         self.hosts.iter().any(|host| host.clock.wall_offset().abs() > NEAR)
     }
 
-    /// Clocks that are far off are put right.
+    /// Corrects all clocks that are off by more than [`NEAR`].
     pub(crate) fn set_clocks_right(&mut self) {
         for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
             let off = self.host(host).clock.wall_offset();
@@ -68,7 +69,7 @@ impl World {
         self.tell_clock(host);
     }
 
-    /// A daemon reads its clocks.
+    /// Passes the host's current clock to its daemon.
     pub(crate) fn tell_clock(&mut self, host: HostId) {
         let now = self.clock(host);
         let Host { clock, process, .. } = self.host_mut(host);
@@ -83,7 +84,7 @@ impl World {
     }
 }
 
-/// The other ways of members of the first release: they know no clock but their own.
+/// Emulation of the first release, which uses only the local clock.
 impl Process {
     pub(crate) fn cluster_now(&self, now: Now) -> Now {
         if self.is_old { now } else { self.member.cluster_now(now) }
@@ -94,7 +95,7 @@ impl Process {
         if self.is_old { Word { clock: None, ..word } } else { word }
     }
 
-    /// A delivery as that release makes it.
+    /// Restamps a proposal with the local clock if this daemon runs the first release.
     pub(crate) fn stamp(&self, now: Now, delivery: Delivery) -> Delivery {
         let Delivery::Raft(Input::Propose { op, data }) = &delivery else { return delivery };
         let own = jaco_wiring::decode(data).ok().filter(|_| self.is_old);

@@ -1,5 +1,4 @@
-//! Inputs into the cores of one daemon, and their effects through the wiring, as the daemon's hub
-//! does it.
+//! Drives one daemon's cores and routes their effects through the wiring, like the daemon's hub.
 
 use super::World;
 use crate::event::{Event, HostId};
@@ -9,14 +8,14 @@ use jaco_kit_core::{Core, Now};
 use jaco_raft_core::Effect;
 use jaco_wiring::{Delivery, Step};
 
-/// Steps between two looks at the invariants that take time.
+/// Steps between two runs of the expensive raft invariant checks.
 const CHECK_EVERY: u64 = 16;
 
-/// Timers that may come at one moment without anything else happening.
+/// More timer wakeups than this at one instant count as a busy loop.
 const WAKES_MAX: u32 = 100;
 
 impl World {
-    /// Puts an input into a core's mailbox and lets the daemon work.
+    /// Queues an input for a core and runs the daemon.
     pub(crate) fn tell(&mut self, host: HostId, delivery: Delivery) {
         if let Some(process) = self.process_mut(host) {
             process.mail.push(delivery);
@@ -24,11 +23,11 @@ impl World {
         self.work(host);
     }
 
-    /// Lets a daemon work until its mailboxes are empty and its timers lie ahead.
+    /// Runs a daemon until its mailboxes are empty and no timer is due.
     pub(crate) fn work(&mut self, host: HostId) {
         let mut wakes = 0;
         while self.violation.is_none() && self.host(host).paused_until.is_none() {
-            // Now and then something else gets the processor.
+            // Occasionally simulate preemption by another process.
             if self.random.chance(1) && self.random.chance(300) {
                 let pause = self.random.between(1, 40) * MILLI;
                 self.pause(host, pause);
@@ -52,9 +51,9 @@ impl World {
 
     fn step(&mut self, host: HostId, delivery: Delivery) {
         let now = self.clock(host);
-        let words = words::delivery(&delivery);
+        let number = words::delivery_number(&delivery);
         let at = self.now;
-        self.trace.note(at, &[1, host.number(), words.number], || {
+        self.trace.note(at, &[1, host.number(), number], || {
             format!("{host} {}", words::describe(&delivery))
         });
         let Some(process) = self.process_mut(host) else { return };
@@ -99,7 +98,7 @@ impl World {
         }
     }
 
-    /// Serves the timers that have come; `false` when there was none.
+    /// Wakes the first core whose timer is due. Returns false if there is none.
     fn wake(&mut self, host: HostId) -> bool {
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return false };
@@ -140,7 +139,7 @@ impl World {
         true
     }
 
-    /// A timer that has passed must lie ahead once it was served, or the daemon would spin.
+    /// Reports a timer that is still due after its wakeup, which would make a real daemon spin.
     fn blame_timer(&mut self, host: HostId) {
         let now = self.clock(host).mono;
         let Some(process) = self.process_mut(host) else { return };
@@ -157,10 +156,10 @@ impl World {
             ("member", process.member.deadline()),
         ];
         let late = timers.iter().find(|(_, at)| at.is_some_and(|at| at <= now));
-        self.violate(format!("{host}: a timer stands still at {now:?}: {late:?}"));
+        self.violate(format!("{host}: a timer is stuck at {now:?}: {late:?}"));
     }
 
-    /// One timer for all cores of the daemon.
+    /// Schedules one alarm for the earliest deadline of all cores.
     fn arm(&mut self, host: HostId) {
         let from = self.now;
         let this = self.host_mut(host);
@@ -318,11 +317,11 @@ impl World {
         }
     }
 
-    /// Takes the steps that the wiring asks for, in order. A delivery only fills a mailbox.
+    /// Executes the wiring's steps in order. A delivery is only queued.
     pub(crate) fn take(&mut self, host: HostId, now: Now, steps: Vec<Step>) {
         let life = self.host(host).alive();
         for step in steps {
-            // It may stop itself in between.
+            // An earlier step may have stopped the daemon.
             let Some(process) = self.alive_mut(life) else { return };
             match step {
                 Step::Deliver(delivery) => {

@@ -1,5 +1,5 @@
-//! Orders to the engines and what engines say: each order is answered once, unless the connection
-//! over which it was sent is gone.
+//! The simulated engine driver. Each operation gets exactly one reply, unless its connection is
+//! lost.
 
 use super::World;
 use crate::engine::{Mode, refusal};
@@ -13,17 +13,17 @@ use jaco_runtime_core::{
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
 
-/// A daemon notices after so long that its engine hangs.
+/// Time after which a daemon detects a hung engine.
 const PING_LIMIT: Micros = 10 * SECOND;
 
-/// How an order was carried out.
+/// The reply to an operation, and the engine event that it caused.
 struct Done {
     input: Input,
     event: Option<(String, EngineEvent)>,
 }
 
 impl World {
-    /// An order leaves the daemon.
+    /// Sends an operation to the engine.
     pub(crate) fn order(&mut self, life: Life, effect: Effect) {
         self.check_guarded(life.host, &effect);
         let delay = self.engine_delay(&effect);
@@ -48,14 +48,15 @@ impl World {
         }
     }
 
-    /// An order takes effect, whether or not the daemon that gave it still lives.
+    /// Executes an operation, even if the daemon that sent it has exited.
     pub(crate) fn carry_out(&mut self, order: Box<Order>) {
         let host = order.life.host;
         match self.host(host).engine.mode {
             Mode::Hung => self.host_mut(host).hung.push(*order),
             Mode::Down => self.answer_order(&order, true),
             Mode::Up if order.connection != self.host(host).connection => {
-                // It was on its way when the engine or the daemon went.
+                // The connection is gone. The operation still runs if it was the daemon that
+                // exited.
                 if self.host(host).life != order.life.number {
                     self.answer_order(&order, false);
                 }
@@ -120,7 +121,7 @@ impl World {
         self.plan.bug.is_none_or(|bug| bug.name() != "no-watchdog")
     }
 
-    /// The daemon hears of an event over the present connection.
+    /// Sends an engine event to the daemon.
     pub(crate) fn announce(&mut self, host: HostId, container: String, event: EngineEvent) {
         if self.host(host).engine.mode != Mode::Up {
             return;
@@ -203,7 +204,7 @@ impl World {
         Done { input: finished(number(effect), result), event }
     }
 
-    /// A daemon reaches its engine a moment after its start, if it answers.
+    /// Connects a daemon to its engine after a short delay, or reports that the engine is down.
     pub(crate) fn connect_engine(&mut self, host: HostId) {
         let this = self.host_mut(host);
         this.connection += 1;
@@ -214,20 +215,20 @@ impl World {
         if is_up {
             self.after(delay, Event::EngineReached { life, connection });
         } else {
-            // At once: what comes later may be the word that it is up.
+            // No delay, so that this cannot arrive after a later `EngineUp`.
             let input = Input::EngineDown { reason: "no answer".to_owned() };
             self.after(0, Event::Tell(life, Box::new(Delivery::Runtime(input))));
         }
     }
 
-    /// The daemon has reached its engine, unless that went in between.
+    /// Completes a connection attempt, unless the connection was lost in the meantime.
     pub(crate) fn engine_reached(&mut self, host: HostId, connection: u64) {
         if self.host(host).connection == connection {
             self.tell(host, Delivery::Runtime(Input::EngineUp(facts())));
         }
     }
 
-    /// The engine restarts: its containers end unless it leaves them running.
+    /// Restarts the engine, with live-restore half of the time.
     pub(crate) fn restart_engine(&mut self, host: HostId, time: Micros) {
         let ends = self.random.chance(500);
         let this = self.host_mut(host);
@@ -245,7 +246,7 @@ impl World {
         self.after(time, Event::EngineTurn { host, serial, turn: Turn::Up });
     }
 
-    /// The engine takes orders and says nothing for a while.
+    /// Makes the engine queue operations without responding for `time`.
     pub(crate) fn hang_engine(&mut self, host: HostId, time: Micros) {
         let this = self.host_mut(host);
         this.engine.mode = Mode::Hung;
@@ -283,16 +284,16 @@ impl World {
     }
 }
 
-/// Orders without an answer never come this way.
+/// Returns the operation's ID. Effects without one are never sent to the engine.
 fn number(effect: &Effect) -> OpId {
-    effect.op().expect("an order of the engine")
+    effect.op().expect("every engine effect has an operation ID")
 }
 
 fn finished(op: OpId, result: Result<(), jaco_runtime_core::EngineFault>) -> Input {
     Input::Finished { op, result }
 }
 
-/// What every engine says about itself.
+/// Returns the facts that every simulated engine reports.
 pub(crate) fn facts() -> EngineFacts {
     EngineFacts {
         version: "20.10.24".to_owned(),

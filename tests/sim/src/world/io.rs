@@ -1,4 +1,4 @@
-//! What a daemon's wiring asks of the outside.
+//! Executes the I/O requested by a daemon's wiring.
 
 use super::World;
 use crate::event::{Attempt, Call, Event, Heard, HostId, Life, Return};
@@ -93,7 +93,7 @@ impl World {
         self.after(patience, Event::Told(life, node));
     }
 
-    /// The daemon must stop. That is right after a failed write and wrong otherwise.
+    /// Restarts a daemon after a fatal error. Any cause other than a failed write is a violation.
     fn fatal(&mut self, host: HostId, _now: Now, error: &Error) {
         if !matches!(error, Error::Raft(RaftError::StorageFailed(_))) {
             self.violate(format!("{host} stops: {error}: {error:?}"));
@@ -102,7 +102,7 @@ impl World {
         self.boot_later(host);
     }
 
-    /// A batch is durable or will never be; the core hears of it a little later.
+    /// Completes a disk write and reports the result to the raft core after a short delay.
     pub(crate) fn batch_done(&mut self, life: Life) {
         let World { hosts, random, .. } = self;
         let disk = hosts[life.host.0].disk.as_mut();

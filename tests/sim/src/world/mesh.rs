@@ -1,5 +1,4 @@
-//! The mesh: a tunnel that is what the mesh's core makes of it, and probes that travel where both
-//! ends of a tunnel agree.
+//! The simulated mesh driver. Probes are delivered only if both WireGuard configurations match.
 
 use super::World;
 use crate::event::{Event, HostId, Life};
@@ -16,7 +15,7 @@ pub(crate) const WIREGUARD_PORT: u16 = 51820;
 const UNDERLAY: u32 = 1500;
 
 impl World {
-    /// An order of the mesh's core.
+    /// Handles an effect of the mesh core.
     pub(crate) fn mesh_order(&mut self, life: Life, effect: Effect) {
         match effect {
             Effect::Observe { .. } | Effect::Apply { .. } | Effect::Listen { .. } => {
@@ -44,7 +43,7 @@ impl World {
         }
     }
 
-    /// The key of a data directory.
+    /// Derives the key from the raft ID, so that it changes when the disk is wiped.
     fn mesh_key(&self, host: HostId) -> Option<PublicKey> {
         let disk = self.host(host).disk.as_ref()?;
         let mut bytes = [0; 32];
@@ -54,7 +53,7 @@ impl World {
         Some(PublicKey(bytes))
     }
 
-    /// The kernel carries out an order of a daemon that still lives.
+    /// Executes a mesh operation in the kernel.
     pub(crate) fn tunnel_works(&mut self, life: Life, effect: &Effect) {
         let refuses = self.random.chance(self.plan.engine_faults);
         let fault = || MeshFault { op: "order", reason: "no memory".to_owned() };
@@ -66,7 +65,7 @@ impl World {
                 Input::Observed { op: *op, result }
             }
             Effect::Apply { op, changes } => {
-                // One that is refused leaves those before it done.
+                // A failure leaves the preceding changes applied.
                 let count = if refuses { changes.len() / 2 } else { changes.len() };
                 let mut applied = changes.iter().take(count).map(|change| tunnel.apply(change));
                 let result = match applied.find_map(Result::err) {
@@ -86,8 +85,8 @@ impl World {
         self.after(delay, Event::Tell(life, Box::new(Delivery::Netmesh(input))));
     }
 
-    /// A probe arrives when the sender's tunnel leads there, the network passes it, and the
-    /// receiver's tunnel takes its source from the sender.
+    /// Delivers a probe if the sender has a peer for the target, the network does not drop it, and
+    /// the receiver's allowed IPs include the source.
     fn send_probe(&mut self, from: HostId, to: Ipv4Addr, probe: Probe) {
         let Some(own) = self.mesh_key(from) else { return };
         let tunnel = &self.host(from).kernel.tunnel;
@@ -116,7 +115,7 @@ impl World {
         self.after(delay, Event::Tell(life, Box::new(input)));
     }
 
-    /// Somebody deletes the interface.
+    /// Simulates another process deleting the WireGuard interface.
     pub(crate) fn drop_tunnel(&mut self, host: HostId) {
         let life = self.host(host).alive();
         self.host_mut(host).kernel.tunnel.lose_device();

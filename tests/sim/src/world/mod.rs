@@ -1,8 +1,7 @@
-//! The world: hosts, a network, clients, one true clock, and the queue of what happens next.
+//! The simulation's state and event loop: hosts, network, clients, true time and the event queue.
 //!
-//! Files by what happens: daemons start and end (`boot`), cores take inputs (`cores`), their wishes
-//! meet the outside (`io`), messages travel (`network`, `calls`), engines work (`engine`), kernels filter (`overlay`)
-//! and tunnel (`mesh`), an authority certifies (`certificates`), clocks are set (`clocks`).
+//! `lifecycle` starts and stops daemons, `cores` steps them, and `io` dispatches their I/O to the
+//! simulated drivers in the other modules.
 
 mod boot;
 mod calls;
@@ -45,7 +44,7 @@ pub(crate) struct World {
     pub(crate) cluster: ClusterId,
     pub(crate) hosts: Vec<Host>,
     pub(crate) weather: Weather,
-    /// Directions in which nothing passes.
+    /// Blocked directions, as (from, to).
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
     pub(crate) ledger: Ledger,
     pub(crate) asks: Asks,
@@ -53,27 +52,27 @@ pub(crate) struct World {
     pub(crate) admin: Admin,
     pub(crate) authority: Authority,
     pub(crate) phase: Phase,
-    /// When the last fault happens.
+    /// End of the chaos phase.
     pub(crate) chaos_ends: Micros,
     /// The host that is cut off until all faults end.
     pub(crate) outage: Option<HostId>,
     /// The host on which the database first ran.
     pub(crate) data_home: Option<HostId>,
-    /// Since when the members are the same, and who they are.
+    /// Time of the last change to `last_members`.
     pub(crate) stable_since: Micros,
     pub(crate) last_members: Vec<u64>,
-    /// Members that an operator had to join again because they knew nobody any more.
+    /// Number of members that had to rejoin because they did not recognize the leader.
     pub(crate) stranded: u64,
-    /// The first promise that was broken.
+    /// The first invariant violation.
     pub(crate) violation: Option<String>,
 }
 
 impl World {
-    /// Lets things happen until the run is over or a promise is broken.
+    /// Processes events until the run is over or an invariant is violated.
     pub(crate) fn run(&mut self) {
         while self.violation.is_none() && self.phase != Phase::Over {
             let Some((at, event)) = self.queue.pop() else {
-                self.violate("nothing is going to happen any more".to_owned());
+                self.violate("the event queue is empty".to_owned());
                 return;
             };
             self.now = at.max(self.now);
@@ -149,7 +148,7 @@ impl World {
         self.host_mut(id).process.as_deref_mut()
     }
 
-    /// The daemon of that life, if it still runs.
+    /// Returns the daemon if this incarnation is still running.
     pub(crate) fn alive_mut(&mut self, life: Life) -> Option<&mut Process> {
         let is_same = self.host(life.host).life == life.number;
         self.process_mut(life.host).filter(|_| is_same)
@@ -165,7 +164,7 @@ impl World {
         self.host(id).clock.now(self.now)
     }
 
-    /// Notes a broken promise; the first one counts.
+    /// Records an invariant violation. Only the first is kept.
     pub(crate) fn violate(&mut self, what: String) {
         if self.violation.is_none() {
             self.trace.note(self.now, &[99], || format!("VIOLATION {what}"));
@@ -173,7 +172,7 @@ impl World {
         }
     }
 
-    /// Notes what a check found.
+    /// Records a failed check as a violation.
     pub(crate) fn require(&mut self, check: Result<(), String>) {
         if let Err(what) = check {
             self.violate(what);

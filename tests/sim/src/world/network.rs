@@ -1,4 +1,4 @@
-//! Raft messages on their way: lost, late, doubled, out of order, cut off.
+//! The simulated raft transport, with loss, delay, duplication, reordering and partitions.
 
 use super::World;
 use crate::event::{Event, HostId, Life};
@@ -7,17 +7,17 @@ use jaco_raft_core::Input;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_wiring::Delivery;
 
-/// After so long without an installed snapshot the sender takes it for failed.
+/// Maximum time after a transfer until the sender treats a snapshot as failed.
 const SNAPSHOT_PATIENCE: Micros = 4 * SECOND;
 
 impl World {
-    /// Whether something sent now arrives.
+    /// Decides whether a message survives partitions and random loss.
     pub(crate) fn passes(&mut self, from: HostId, to: HostId) -> bool {
         let loss = self.weather.loss;
         !self.cuts.contains(&(from, to)) && !self.random.chance(loss)
     }
 
-    /// How long something takes that arrives.
+    /// Draws a message's latency.
     pub(crate) fn delay(&mut self) -> Micros {
         let (low, high) = self.weather.delay;
         if self.random.chance(self.weather.slow) {
@@ -64,7 +64,7 @@ impl World {
         self.after(delay, Event::Raft { from, to, message: Box::new(message) });
     }
 
-    /// A snapshot takes a while, and whoever sent it hears how it ended, sometimes late.
+    /// Starts a snapshot transfer. The sender gets a confirmation or, later, a timeout.
     fn send_snapshot(&mut self, from: HostId, to: HostId, message: Message) {
         let (life, peer) = (self.host(from).alive(), message.to);
         let Some(process) = self.process_mut(from) else { return };
@@ -89,7 +89,7 @@ impl World {
         self.tell(life.host, Delivery::Raft(input));
     }
 
-    /// A message has arrived: the transport lets through what a member says under its own id.
+    /// Delivers a message if its sender is a member and uses its own raft ID.
     pub(crate) fn message_arrives(&mut self, from: HostId, to: HostId, message: Box<Message>) {
         let sender = self.host(from).node.clone();
         let alive = self.host(from).alive();
@@ -108,13 +108,13 @@ impl World {
         let Some(process) = self.process_mut(to) else { return };
         let is_buried = process.member.state().tombstones.contains_key(&message.from);
         if is_buried {
-            let text = format!("invariant 7: {to} hears the tombstoned raft id {}", message.from);
+            let text = format!("invariant 7: {to} accepts the tombstoned raft id {}", message.from);
             return self.violate(text);
         }
         self.tell(to, Delivery::Raft(Input::PeerMessage(message)));
     }
 
-    /// A snapshot is durable and in force: its sender may hear of it.
+    /// Confirms an installed snapshot to its sender. The confirmation may be lost.
     pub(crate) fn snapshot_installed(&mut self, host: HostId, index: u64) {
         let Some(process) = self.process_mut(host) else { return };
         let Some((life, peer, of)) = process.snapshot_in.take() else { return };

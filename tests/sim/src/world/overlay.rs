@@ -1,5 +1,4 @@
-//! The containers' network: a kernel carries out what the packet filter's core orders, and a
-//! responder answers from the tables of the names' core.
+//! Simulated drivers of the firewall, DNS and ingress cores.
 
 use super::World;
 use crate::event::{Event, HostId, Life};
@@ -8,11 +7,11 @@ use jaco_firewall_core::{Effect, Fault, FaultKind, Input};
 use jaco_runtime_core::Effect as RuntimeEffect;
 use jaco_wiring::Delivery;
 
-/// How often the filter's core reads the table by itself, and a little more.
+/// Slightly more than the interval at which the firewall core reads the table back.
 const READ_EVERY: Micros = 31 * SECOND;
 
 impl World {
-    /// An order of the packet filter's core goes to the kernel.
+    /// Sends a firewall operation to the kernel.
     pub(crate) fn filter_order(&mut self, life: Life, effect: Effect) {
         if matches!(effect, Effect::Report(_)) {
             return;
@@ -24,7 +23,7 @@ impl World {
         self.after(delay, Event::Kernel(life, Box::new(effect)));
     }
 
-    /// The kernel carries out an order of a daemon that still lives.
+    /// Executes a firewall operation in the kernel.
     pub(crate) fn kernel_works(&mut self, life: Life, effect: &Effect) {
         let refuses = self.random.chance(self.plan.engine_faults);
         let refused = || Fault { kind: FaultKind::Refused, message: "no memory".to_owned() };
@@ -52,8 +51,8 @@ impl World {
         self.after(delay, Event::Tell(life, Box::new(Delivery::Firewall(input))));
     }
 
-    /// Somebody deletes the filter's table. Mostly the kernel says so; else it is found missing
-    /// when it is read the next time.
+    /// Simulates another process deleting the firewall table. If the notification is lost, the next
+    /// periodic read detects it.
     pub(crate) fn flush_filter(&mut self, host: HostId) {
         let is_told = self.random.chance(900);
         let told = self.now + if is_told { 0 } else { READ_EVERY };
@@ -66,11 +65,11 @@ impl World {
         }
     }
 
-    /// Invariant 114: nothing is started without the packet filter.
+    /// Invariant 114: no container starts without the firewall.
     pub(crate) fn check_guarded(&mut self, host: HostId, effect: &RuntimeEffect) {
         let RuntimeEffect::Start { container, .. } = effect else { return };
         if !self.host(host).kernel.guards(self.now) {
-            self.violate(format!("invariant 114: {host} starts {container} without its filter"));
+            self.violate(format!("invariant 114: {host} starts {container} without its firewall"));
         }
     }
 
@@ -84,7 +83,7 @@ impl World {
         false
     }
 
-    /// An order of the front door's core.
+    /// Handles an effect of the ingress core.
     pub(crate) fn door_order(&mut self, life: Life, effect: jaco_ingress_core::Effect) {
         let jaco_ingress_core::Effect::Listen { op, .. } = effect else { return };
         let is_open = !self.random.chance(self.plan.engine_faults);
@@ -97,7 +96,7 @@ impl World {
         self.after(delay, Event::Tell(life, Box::new(Delivery::Ingress(input))));
     }
 
-    /// An order of the names' core.
+    /// Handles an effect of the DNS core.
     pub(crate) fn names_order(&mut self, life: Life, effect: jaco_dns_core::Effect) {
         match effect {
             jaco_dns_core::Effect::Serve(_) if self.loses_tables() => {}

@@ -1,5 +1,5 @@
-//! How a member that hears no leader finds out who the members are by now, as the daemon does it:
-//! it asks those whom it knows, and believes the newest answer until its own log is as new.
+//! Member discovery, as in the daemon. A member without a leader requests the member list from its
+//! known peers, and uses the newest reply until its own log has caught up.
 
 use super::World;
 use crate::event::{Call, Event, HostId, Life};
@@ -10,13 +10,13 @@ use jaco_model::NodeId;
 use jaco_wiring::Peer;
 use std::collections::BTreeMap;
 
-/// Pause between two rounds of questions.
+/// Interval between discovery rounds.
 const PAUSE: Micros = 3 * SECOND;
 
 impl World {
-    /// The wiring says who the members are by the own log.
+    /// Stores the member list from the local log.
     pub(crate) fn set_roster(&mut self, host: HostId, roster: Vec<Peer>) {
-        // While the log is still read, the file may know more than it.
+        // During log replay, the stored list may be newer than the state.
         let is_current = roster.iter().all(|peer| peer.is_current);
         let this = self.host_mut(host);
         if is_current {
@@ -28,7 +28,7 @@ impl World {
         }
     }
 
-    /// A daemon begins with what it knew when it last ran.
+    /// Loads the stored member list at startup and schedules discovery.
     pub(crate) fn introduce(&mut self, host: HostId) {
         let known = self.host(host).known_peers.clone();
         let life = self.host(host).alive();
@@ -40,7 +40,7 @@ impl World {
         self.after(delay, Event::Seek(life));
     }
 
-    /// Asks everybody, if there is no leader or nothing may be shown yet.
+    /// Queries all peers if there is no leader or the daemon has not caught up.
     pub(crate) fn seek(&mut self, life: Life) {
         self.after(PAUSE, Event::Seek(life));
         let Some(process) = self.process_mut(life.host) else { return };
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// Another member says who the members are.
+    /// Adopts a peer's member list if it is newer than anything known locally.
     pub(crate) fn hear_of(&mut self, host: HostId, heard: Hearsay) {
         let Some(process) = self.process_mut(host) else { return };
         let applied = process.member.state().applied_index;
@@ -66,14 +66,14 @@ impl World {
 }
 
 impl Process {
-    /// The members as this one shows them.
+    /// Returns the members in the published state.
     pub(crate) fn tell_members(&self) -> Hearsay {
         let Some(state) = &self.published else { return Hearsay::default() };
         let peers = state.nodes.values().map(|node| (node.id.clone(), node.raft_id)).collect();
         Hearsay { applied_index: state.applied_index, peers }
     }
 
-    /// The own log is as new as what others said.
+    /// Drops the reported list once the local log has caught up with it.
     pub(crate) fn forget_hearsay(&mut self) {
         let is_known = self.hearsay.applied_index <= self.member.state().applied_index;
         if is_known && !self.hearsay.peers.is_empty() {
@@ -82,8 +82,7 @@ impl Process {
         }
     }
 
-    /// Whom the transport lets in: the members by the own log, and what others say while they know
-    /// more.
+    /// Recomputes the transport's peers from the local log and any newer reported list.
     fn show_transport(&mut self) {
         let own = self.roster.iter().map(|peer| (peer.node.clone(), peer.raft_id));
         let mut entries: BTreeMap<NodeId, u64> = own.collect();
