@@ -17,15 +17,15 @@ use crate::pause::pause;
 use crate::run::Run;
 
 /// Timeout for members to converge. Elections and failure detection take seconds.
-const AGREE_LIMIT: Duration = Duration::from_secs(60);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Port of the join API.
 const API_PORT: u16 = 7000;
 
 /// Lab hosts have no systemd unit to enable.
-pub(crate) const NOT_AT_BOOT: &str = "--no-systemd-enable";
+pub(crate) const NO_SYSTEMD_ENABLE: &str = "--no-systemd-enable";
 
 /// Hosts of one lab, each with a daemon.
 #[derive(Debug)]
@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     #[must_use]
-    pub fn door(&self, node: usize) -> String {
+    pub fn join_address(&self, node: usize) -> String {
         format!("{}:{API_PORT}", self.node(node).host().address())
     }
 
@@ -154,15 +154,15 @@ impl Cluster {
 
     /// Runs `node join -o json` without checking the exit code.
     pub fn join_with(&self, node: usize, through: usize, token: &str) -> Result<Run> {
-        let to = self.door(through);
-        self.node(node).json(&["node", "join", "--peer", &to, "--token", token, NOT_AT_BOOT])
+        let to = self.join_address(through);
+        self.node(node).json(&["node", "join", "--peer", &to, "--token", token, NO_SYSTEMD_ENABLE])
     }
 
     /// Removes `node` through another member, and restarts its daemon after it exits.
     pub fn remove(&mut self, node: usize, through: usize) -> Result<()> {
         let name = self.node(node).name().to_owned();
         self.node(through).ok(&["node", "remove", &name])?;
-        self.node_mut(node).starts_over()
+        self.node_mut(node).restart_after_removal()
     }
 
     /// Returns the leader if all nodes in `among` agree on it and it is one of them.
@@ -180,13 +180,13 @@ impl Cluster {
 
     /// Waits until the nodes in `among` have elected one of them, and returns it.
     pub fn leader(&self, among: &[usize]) -> Result<usize> {
-        self.look("a leader", among, |cluster| cluster.agreed_leader(among))
+        self.poll("a leader", among, |cluster| cluster.agreed_leader(among))
     }
 
     /// Waits until the nodes in `among` have the same leader and applied index, and returns the
     /// leader. A reconnected node may still be marked down at that point.
-    pub fn level(&self, among: &[usize]) -> Result<usize> {
-        self.look("members that are level", among, |cluster| {
+    pub fn caught_up(&self, among: &[usize]) -> Result<usize> {
+        self.poll("members to catch up", among, |cluster| {
             let views = among.iter().map(|node| cluster.node(*node).view().ok());
             let views = views.collect::<Option<Vec<_>>>()?;
             let is_level = |view: &Value| view["raft_index"] == views[0]["raft_index"];
@@ -197,49 +197,50 @@ impl Cluster {
     /// Waits until exactly these nodes are members, all are ready, the voter count is right, and
     /// all views agree. Returns the leader.
     pub fn healthy(&self, members: &[usize]) -> Result<usize> {
-        self.look("a healthy cluster", members, |cluster| cluster.healthy_leader(members))
+        self.poll("a healthy cluster", members, |cluster| cluster.healthy_leader(members))
     }
 
     fn healthy_leader(&self, members: &[usize]) -> Option<usize> {
         let views = members.iter().map(|node| self.node(*node).view().ok());
         let views = views.collect::<Option<Vec<_>>>()?;
-        let is_well = |view: &Value| {
+        let is_healthy = |view: &Value| {
             let rows = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);
             let votes = rows.iter().filter(|row| row["suffrage"] == "voter").count();
             let ready = |node: &usize| {
                 let row = row_of(view, self.node(*node).name());
                 // A flapping node works normally, and labs have no gateway to act as witness.
                 let mut conditions = row["conditions"].as_array().into_iter().flatten();
-                let is_well = conditions.all(|word| {
-                    word == "flapping" || (word == "witness_missing" && members.len() == 2)
+                let is_healthy = conditions.all(|condition| {
+                    condition == "flapping"
+                        || (condition == "witness_missing" && members.len() == 2)
                 });
-                row["status"] == "ready" && is_well
+                row["status"] == "ready" && is_healthy
             };
             rows.len() == members.len()
                 && votes == voters_of(members.len())
                 && members.iter().all(ready)
                 && view["raft_index"] == views[0]["raft_index"]
         };
-        views.iter().all(is_well).then(|| self.leader_of(members, &views))?
+        views.iter().all(is_healthy).then(|| self.leader_of(members, &views))?
     }
 
     /// Polls until there is a value. On timeout, the error includes each node's view.
-    fn look<T>(
+    fn poll<T>(
         &self,
         what: &str,
         among: &[usize],
-        mut look: impl FnMut(&Cluster) -> Option<T>,
+        mut poll: impl FnMut(&Cluster) -> Option<T>,
     ) -> Result<T> {
-        until(what, AGREE_LIMIT, || {
-            let found = look(self);
+        until(what, CONVERGE_TIMEOUT, || {
+            let found = poll(self);
             if found.is_none() {
-                pause(LOOK);
+                pause(POLL_INTERVAL);
             }
             Ok(found)
         })
         .with_context(|| {
             let seen = |node: &usize| match self.node(*node).view() {
-                Ok(view) => format!("{} sees {}", self.node(*node).name(), digest(&view)),
+                Ok(view) => format!("{} sees {}", self.node(*node).name(), summarize(&view)),
                 Err(error) => format!("{}: {error:#}", self.node(*node).name()),
             };
             among.iter().map(seen).collect::<Vec<_>>().join("\n")
@@ -314,7 +315,7 @@ pub fn voters_of(members: usize) -> usize {
 }
 
 /// Formats on one line the parts of a view that members must agree on.
-fn digest(view: &Value) -> String {
+fn summarize(view: &Value) -> String {
     let rows = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let row = |row: &Value| {
         format!("{} {} {} {}", row["hostname"], row["status"], row["suffrage"], row["conditions"])

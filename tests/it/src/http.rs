@@ -11,17 +11,17 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 /// Longer than a member waits for the leader.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An API response.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     /// The body; null when it is empty.
     pub(crate) body: Value,
 }
 
-impl Answer {
+impl Response {
     /// Returns the error code, or an empty string.
     pub(crate) fn code(&self) -> &str {
         self.body["error"]["code"].as_str().unwrap_or_default()
@@ -30,7 +30,7 @@ impl Answer {
 
 /// An API request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub(crate) struct Request<'a> {
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
     /// Idempotency key.
@@ -39,10 +39,10 @@ pub(crate) struct Call<'a> {
 }
 
 /// Sends one request. Fails if the daemon is down or exits before it responds.
-pub(crate) fn call(socket: &Path, call: Call<'_>) -> Result<Answer> {
+pub(crate) fn call(socket: &Path, call: Request<'_>) -> Result<Response> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    let Call { method, path, key, body } = call;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    let Request { method, path, key, body } = call;
     let key = key.map(|key| format!("Idempotency-Key: {key:032x}\r\n")).unwrap_or_default();
     write!(
         stream,
@@ -55,12 +55,12 @@ pub(crate) fn call(socket: &Path, call: Call<'_>) -> Result<Answer> {
     read(&text).with_context(|| format!("answer to {method} {path}: {text:?}"))
 }
 
-fn read(text: &str) -> Result<Answer> {
+fn read(text: &str) -> Result<Response> {
     let (head, body) = text.split_once("\r\n\r\n").context("no head")?;
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     let status = status.context("no status")?;
     let body = if body.is_empty() { Value::Null } else { serde_json::from_str(body)? };
-    Ok(Answer { status, body })
+    Ok(Response { status, body })
 }
 
 #[cfg(test)]
@@ -68,10 +68,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cut_off_is_no_answer() {
+    fn a_truncated_response_is_an_error() {
         let whole = "HTTP/1.1 503 X\r\nA: b\r\n\r\n{\"error\":{\"code\":\"no_leader\"}}";
-        let answer = read(whole).unwrap();
-        assert_eq!((answer.status, answer.code()), (503, "no_leader"));
+        let response = read(whole).unwrap();
+        assert_eq!((response.status, response.code()), (503, "no_leader"));
         assert_eq!(read("HTTP/1.1 204 X\r\n\r\n").unwrap().body, Value::Null);
         for end in [0, 8, whole.len() - 1] {
             assert!(read(&whole[..end]).is_err(), "{end}");

@@ -5,45 +5,45 @@
 
 #![forbid(unsafe_code)]
 
-pub mod asking;
+mod availability;
 mod cluster;
 mod container;
-pub mod gate;
-pub mod ground;
-pub mod holes;
+pub mod dns_watch;
+pub mod flows;
 mod http;
-mod image;
-pub mod images;
-mod load;
-pub mod matrix;
+pub mod image_builds;
+mod image_files;
+mod json_checks;
+mod kill_cluster;
+mod kill_node;
+pub mod leak_watch;
+pub mod network_matrix;
 mod node;
 mod pause;
 mod random;
-pub mod reach;
+pub mod reachability;
 mod run;
-mod shape;
-mod siege;
 mod stack;
+pub mod startup_watch;
 mod stock_images;
-mod storm;
+pub mod topology;
 mod traffic;
-pub mod ways;
 mod writers;
 
+pub use availability::{Client, ReplicaWatch};
 pub use cluster::{
     Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
 };
 pub use container::Container;
-pub use image::with_libraries;
-pub use load::{Client, Watch};
+pub use image_files::with_libraries;
+pub use json_checks::{has_keys, list, only};
+pub use kill_cluster::{ClusterKillReport, siege};
+pub use kill_node::{Bounds, NodeKillReport, storm};
 pub use node::{Caller, IMAGE, Node, row_of};
 pub use pause::{pause, unix_ms};
 pub use random::Random;
 pub use run::Run;
-pub use shape::{has_keys, list, only};
-pub use siege::{Toll, siege};
 pub use stack::{Stack, checked, probe, quick_update, resident};
 pub use stock_images::import_stock_images;
-pub use storm::{Bounds, Summary, storm};
-pub use traffic::{import_client, served_stack, without_a_gap};
-pub use writers::{Ledger, while_written};
+pub use traffic::{import_client, served_stack, without_failed_requests};
+pub use writers::{WriteLog, with_writers};

@@ -12,17 +12,17 @@ use jaco_lab::{Daemon, Engine, Host, until};
 use serde_json::Value;
 
 use crate::container::Container;
-use crate::http::{self, Call};
+use crate::http::{self, Request};
 use crate::pause::pause;
 use crate::run::Run;
 
 /// The image that every test service runs.
 pub const IMAGE: &str = "jaco-probe:dev";
 
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for a removed node to stop its containers and exit.
-const END_LIMIT: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Exit code of a daemon whose node was removed.
 const EXIT_REMOVED: i32 = 75;
@@ -81,7 +81,7 @@ impl Node {
 
     /// Creates a cluster with this node as its first member.
     pub fn init(&self, name: &str) -> Result<()> {
-        self.ok(&["cluster", "init", "--name", name, crate::cluster::NOT_AT_BOOT])?;
+        self.ok(&["cluster", "init", "--name", name, crate::cluster::NO_SYSTEMD_ENABLE])?;
         self.wait_until_ready()
     }
 
@@ -96,13 +96,13 @@ impl Node {
     }
 
     /// Spawns the daemon unless it is running. Does not wait for its socket.
-    pub fn start_if_away(&mut self) -> Result<()> {
+    pub fn start_if_stopped(&mut self) -> Result<()> {
         if self.daemon.pid().is_some() { Ok(()) } else { self.daemon.spawn() }
     }
 
     /// Waits for a removed node's daemon to exit, restarts it, and checks that it is uninitialized.
-    pub fn starts_over(&mut self) -> Result<()> {
-        let code = until("the end of a removed daemon", END_LIMIT, || self.daemon.ended())?;
+    pub fn restart_after_removal(&mut self) -> Result<()> {
+        let code = until("the end of a removed daemon", EXIT_TIMEOUT, || self.daemon.ended())?;
         ensure!(code == EXIT_REMOVED, "the removed daemon ended with {code}");
         self.daemon.start_again()?;
         let view = self.view()?;
@@ -112,7 +112,7 @@ impl Node {
 
     /// Waits until the node is ready and has a leader.
     pub fn wait_until_ready(&self) -> Result<()> {
-        until("the node to be ready", READY_LIMIT, || {
+        until("the node to be ready", READY_TIMEOUT, || {
             let view = self.view().unwrap_or_default();
             let own = row_of(&view, self.name());
             Ok((own["status"] == "ready" && view["leader"].is_string()).then_some(()))
@@ -202,16 +202,16 @@ impl Node {
     /// Runs `jaco -o json`, requires exit code `code` and an empty stdout, and returns the error.
     pub fn fails(&self, code: i32, args: &[&str]) -> Result<Value> {
         let run = self.json(args)?.exits(code)?;
-        ensure!(run.stdout.is_empty(), "{} printed data: {}", run.words, run.stdout);
+        ensure!(run.stdout.is_empty(), "{} printed data: {}", run.args, run.stdout);
         run.error()
     }
 
     /// Sends one API request that must fail, and returns the error. The CLI would retry.
-    pub fn refusal(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
-        let call = Call { method, path, key: None, body: &body.to_string() };
-        let answer = http::call(&self.socket(), call)?;
-        ensure!(!answer.code().is_empty(), "{method} {path} was not refused: {answer:?}");
-        Ok(answer.body["error"].clone())
+    pub fn api_error(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        let call = Request { method, path, key: None, body: &body.to_string() };
+        let response = http::call(&self.socket(), call)?;
+        ensure!(!response.code().is_empty(), "{method} {path} was not refused: {response:?}");
+        Ok(response.body["error"].clone())
     }
 
     pub fn containers(&self, deployment: &str) -> Result<Vec<Container>> {
@@ -288,8 +288,8 @@ impl Node {
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         let head = "HTTP/1.1\r\nHost: probe\r\nConnection: close\r\nContent-Length: 0";
         write!(stream, "POST {path} {head}\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
         Ok(())
     }
 

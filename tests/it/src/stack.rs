@@ -57,7 +57,7 @@ pub fn probe(more: Value) -> Value {
         "stop_grace_period": "2s",
         "deploy": { "update_config": quick_update() },
     });
-    over(service, more)
+    merge(service, more)
 }
 
 /// Like [`probe`], with a health check that passes within 500 ms. Each check is a `docker exec`, so
@@ -74,13 +74,13 @@ pub fn checked(more: Value) -> Value {
             "start_interval": "200ms",
         },
     });
-    over(probe(check), more)
+    merge(probe(check), more)
 }
 
 /// Like [`probe`], but never rescheduled when its node is lost.
 #[must_use]
 pub fn resident(more: Value) -> Value {
-    over(probe(json!({ "x-jaco": { "on_node_loss": { "action": "wait" } } })), more)
+    merge(probe(json!({ "x-jaco": { "on_node_loss": { "action": "wait" } } })), more)
 }
 
 /// Returns an update policy that monitors each replica for only 500 ms.
@@ -90,11 +90,11 @@ pub fn quick_update() -> Value {
 }
 
 /// Merges `top` into `base`. Maps merge recursively, null removes a key, other values replace.
-fn over(base: Value, top: Value) -> Value {
+fn merge(base: Value, top: Value) -> Value {
     match (base, top) {
         (Value::Object(mut base), Value::Object(top)) => {
             for (key, value) in top {
-                let value = over(base.remove(&key).unwrap_or(Value::Null), value);
+                let value = merge(base.remove(&key).unwrap_or(Value::Null), value);
                 if !value.is_null() {
                     base.insert(key, value);
                 }
@@ -113,6 +113,6 @@ mod tests {
     fn maps_are_merged_and_null_removes() {
         let base = json!({ "a": { "b": 1, "c": 2 }, "d": [1] });
         let top = json!({ "a": { "b": null, "e": 3 }, "d": [2] });
-        assert_eq!(over(base, top), json!({ "a": { "c": 2, "e": 3 }, "d": [2] }));
+        assert_eq!(merge(base, top), json!({ "a": { "c": 2, "e": 3 }, "d": [2] }));
     }
 }

@@ -8,7 +8,7 @@ use jaco_lab::Program;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::image::with_libraries;
+use crate::image_files::with_libraries;
 use crate::stack::probe;
 
 /// The route's domain and the published port.
@@ -67,7 +67,7 @@ pub fn served_stack(replicas: usize) -> Value {
 ///
 /// Node `from` sends 40 requests per second on each path: the route, the published port, the DNS
 /// name from a container, and an nginx in that container.
-pub fn without_a_gap(
+pub fn without_failed_requests(
     c: &mut Cluster,
     from: usize,
     what: &str,

@@ -15,7 +15,7 @@ use jaco_lab::{Engine, until};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::http::{Answer, Call, call};
+use crate::http::{Request, Response, call};
 use crate::node::IMAGE;
 use crate::pause::pause;
 use crate::random::Random;
@@ -29,7 +29,7 @@ const TRY_FOR: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Error codes of a member that temporarily cannot write. Any other code fails the test.
-const PASSING: [&str; 8] = [
+const TRANSIENT_CODES: [&str; 8] = [
     "no_leader",
     "quorum_lost",
     "node_unreachable",
@@ -43,7 +43,7 @@ const PASSING: [&str; 8] = [
 
 /// All writes and their outcomes.
 #[derive(Debug, Clone, Default)]
-pub struct Ledger {
+pub struct WriteLog {
     batches: Vec<Batch>,
 }
 
@@ -65,12 +65,12 @@ struct Write {
 ///
 /// # Errors
 /// Fails if `work` fails or a write gets a non-transient error.
-pub fn while_written<T>(
+pub fn with_writers<T>(
     sockets: &[PathBuf],
     users: u64,
     seed: u64,
     work: impl FnOnce() -> Result<T>,
-) -> Result<(Ledger, T)> {
+) -> Result<(WriteLog, T)> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let user = |user| User {
@@ -86,11 +86,11 @@ pub fn while_written<T>(
         let users: Vec<_> = (0..users).map(start).collect();
         let worked = work();
         done.store(true, Ordering::Relaxed);
-        let mut ledger = Ledger::default();
+        let mut writes = WriteLog::default();
         for user in users {
-            ledger.batches.extend(user.join().map_err(|_| anyhow!("a user panicked"))??);
+            writes.batches.extend(user.join().map_err(|_| anyhow!("a user panicked"))??);
         }
-        Ok((ledger, worked?))
+        Ok((writes, worked?))
     })
 }
 
@@ -136,15 +136,16 @@ impl User<'_> {
         let start = Instant::now();
         while start.elapsed() < TRY_FOR {
             let socket = self.socket();
-            let request = Call { method: "POST", path: "/v1/deployments", key, body: &body };
+            let request = Request { method: "POST", path: "/v1/deployments", key, body: &body };
             // A connection error means that the daemon is down, so retry.
-            if let Ok(answer) = call(socket, request) {
-                match answer.status {
+            if let Ok(response) = call(socket, request) {
+                match response.status {
                     200 => {
-                        let revision = answer.body["revision"].as_u64();
+                        let revision = response.body["revision"].as_u64();
                         return revision.context("no revision").map(Some);
                     }
-                    _ => may_pass(&answer).with_context(|| format!("{deployment} {mark}"))?,
+                    _ => ensure_transient(&response)
+                        .with_context(|| format!("{deployment} {mark}"))?,
                 }
             }
             pause(PAUSE);
@@ -160,12 +161,12 @@ impl User<'_> {
 }
 
 /// Accepts only the errors that a lost node or a missing leader explains.
-fn may_pass(answer: &Answer) -> Result<()> {
-    ensure!(PASSING.contains(&answer.code()), "{} {}", answer.status, answer.body);
+fn ensure_transient(response: &Response) -> Result<()> {
+    ensure!(TRANSIENT_CODES.contains(&response.code()), "{} {}", response.status, response.body);
     Ok(())
 }
 
-impl Ledger {
+impl WriteLog {
     /// Counts the acknowledged writes.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
@@ -184,8 +185,7 @@ impl Ledger {
 
     /// Checks that each acknowledged write exists at its reported revision and that no write exists
     /// twice. Then deletes the deployments.
-    //~ verify
-    pub fn settle(&self, cluster: &Cluster, member: usize) -> Result<()> {
+    pub fn verify(&self, cluster: &Cluster, member: usize) -> Result<()> {
         let node = cluster.node(member);
         let api = node.api();
         // After a consistent read, this member has every acknowledged write. The CLI is used
@@ -223,13 +223,13 @@ impl Batch {
     /// Deletes the deployment, which may not be there when no write was acknowledged.
     fn remove(&self, socket: &Path) -> Result<()> {
         let path = format!("/v1/deployments/{}", self.deployment);
-        let request = Call { method: "DELETE", path: &path, key: None, body: "" };
+        let request = Request { method: "DELETE", path: &path, key: None, body: "" };
         until("a deployment to be deleted", TRY_FOR, || {
-            let answer = call(socket, request)?;
-            if answer.status < 300 || answer.code() == "deployment_not_found" {
+            let response = call(socket, request)?;
+            if response.status < 300 || response.code() == "deployment_not_found" {
                 return Ok(Some(()));
             }
-            may_pass(&answer)?;
+            ensure_transient(&response)?;
             pause(PAUSE);
             Ok(None)
         })
@@ -296,12 +296,12 @@ mod tests {
     }
 
     #[test]
-    fn only_lost_nodes_excuse_a_refusal() {
-        let answer =
-            |code: &str| Answer { status: 503, body: json!({ "error": { "code": code } }) };
-        assert!(may_pass(&answer("no_leader")).is_ok());
-        assert!(may_pass(&answer("internal")).is_err());
-        assert!(may_pass(&answer("request_id_conflict")).is_err());
+    fn only_transient_errors_are_tolerated() {
+        let response =
+            |code: &str| Response { status: 503, body: json!({ "error": { "code": code } }) };
+        assert!(ensure_transient(&response("no_leader")).is_ok());
+        assert!(ensure_transient(&response("internal")).is_err());
+        assert!(ensure_transient(&response("request_id_conflict")).is_err());
     }
 
     #[test]

@@ -13,10 +13,10 @@ use serde_json::json;
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Clock offsets in seconds: an hour and ten years, ahead and behind.
-const OFF: [i64; 4] = [3_600, -3_600, 315_360_000, -315_360_000];
+const OFFSETS: [i64; 4] = [3_600, -3_600, 315_360_000, -315_360_000];
 
 /// Tolerance in seconds, generous for a busy machine.
-const NEAR: i64 = 60;
+const TOLERANCE: i64 = 60;
 
 /// Per-daemon wall clocks. Lab hosts share one clock, so each daemon preloads libfaketime, which
 /// reads its offset from a file.
@@ -27,7 +27,7 @@ struct Clocks {
 
 impl Clocks {
     /// Restarts all daemons under libfaketime with an offset of zero.
-    fn give(c: &mut Cluster) -> Result<Clocks> {
+    fn install(c: &mut Cluster) -> Result<Clocks> {
         let library = Program::fetch("faketime", "faketime")?.plug_ins("faketime");
         let library = library.join("libfaketime.so.1");
         let clocks = Clocks { directory: tempfile::tempdir()?, library };
@@ -84,43 +84,43 @@ fn from_now(time: &str) -> Result<i64> {
 }
 
 /// Checks that each member accepts writes and has the correct cluster time.
-fn all_is_well(c: &Cluster, members: &[usize], what: &str) -> Result<()> {
+fn check_cluster_time(c: &Cluster, members: &[usize], what: &str) -> Result<()> {
     for node in members {
         let ahead = ahead(c, *node).with_context(|| format!("{what}, through node {node}"))?;
-        ensure!(ahead.abs() < NEAR, "{what}: cluster time is {ahead} s ahead on node {node}");
+        ensure!(ahead.abs() < TOLERANCE, "{what}: cluster time is {ahead} s ahead on node {node}");
     }
     Ok(())
 }
 
 #[test]
-fn nothing_goes_by_a_leaders_wrong_clock() -> Result<()> {
+fn cluster_time_ignores_a_leaders_wrong_clock() -> Result<()> {
     with_cluster("clock", 3, 3, |c| {
         let web = json!({ "services": { "web": probe(json!({ "deploy": { "replicas": 3 } })) } });
         c.node(0).ok(&["apply", &Stack::new("steady", web)?.path()])?;
         let before = c.containers("steady")?;
-        let clocks = Clocks::give(c)?;
-        for seconds in OFF {
+        let clocks = Clocks::install(c)?;
+        for seconds in OFFSETS {
             let leader = c.leader(&ALL)?;
             clocks.set(leader, seconds)?;
             // Wait for a few heartbeats, which carry each node's clock.
             pause(Duration::from_secs(5));
-            all_is_well(c, &ALL, &format!("the leader's clock is {seconds} s off"))?;
+            check_cluster_time(c, &ALL, &format!("the leader's clock is {seconds} s off"))?;
             let off = off(c, leader)?;
-            ensure!((off - seconds).abs() < NEAR, "the clock is {off} s off, not {seconds}");
+            ensure!((off - seconds).abs() < TOLERANCE, "the clock is {off} s off, not {seconds}");
             clocks.set(leader, 0)?;
             c.healthy(&ALL)?;
         }
         let leader = c.leader(&ALL)?;
-        clocks.set(leader, OFF[2])?;
+        clocks.set(leader, OFFSETS[2])?;
         c.node_mut(leader).daemon().kill()?;
         let others: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
         // Elect a new leader first, because a quickly restarted daemon could win again.
         c.leader(&others)?;
         c.node_mut(leader).daemon().start_again()?;
-        all_is_well(c, &others, "a host came back ten years ahead")?;
+        check_cluster_time(c, &others, "a host came back ten years ahead")?;
         clocks.set(leader, 0)?;
         c.healthy(&ALL)?;
-        all_is_well(c, &ALL, "all clocks are right again")?;
+        check_cluster_time(c, &ALL, "all clocks are right again")?;
         ensure!(c.containers("steady")? == before, "containers were touched");
         Ok(())
     })

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn shop(color: &str, replicas: u32) -> Value {
     let web = json!({ "environment": { "COLOR": color }, "deploy": { "replicas": replicas } });
@@ -23,9 +23,9 @@ fn follower(c: &Cluster) -> Result<usize> {
 }
 
 #[test]
-fn any_node_shows_and_takes_everything() -> Result<()> {
+fn every_node_serves_reads_and_writes() -> Result<()> {
     with_cluster("cluster", 3, 3, |c| {
-        every_node_says_the_same_of_the_members(c)?;
+        all_nodes_report_the_same_members(c)?;
         let stack = Stack::new("shop", shop("blue", 3))?;
         an_apply_through_a_follower_runs_everywhere(c, &stack)?;
         logs_of_all_nodes_are_one_stream(c)?;
@@ -33,7 +33,7 @@ fn any_node_shows_and_takes_everything() -> Result<()> {
     })
 }
 
-fn every_node_says_the_same_of_the_members(c: &Cluster) -> Result<()> {
+fn all_nodes_report_the_same_members(c: &Cluster) -> Result<()> {
     let views = c.nodes().iter().map(jaco_it::Node::view).collect::<Result<Vec<_>>>()?;
     for key in ["cluster_id", "leader", "epoch"] {
         ensure!(views.iter().all(|view| view[key] == views[0][key]), "{key}: {views:#?}");
@@ -115,10 +115,10 @@ fn started(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
     c.start_times("shop")
 }
 
-fn a_lost_host_is_not_said_to_serve(c: &mut Cluster) -> Result<()> {
+fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
     c.healthy(&ALL)?;
     c.node_mut(2).daemon().kill()?;
-    until("a replica that is lost", SOON, || {
+    until("a replica that is lost", TIMEOUT, || {
         let seen = c.node(0).ok(&["status", "shop"])?;
         Ok((seen["deployments"][0]["running"] == 2).then_some(()))
     })?;
@@ -162,12 +162,12 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back() -> Result<()> {
             let seen = c.node(leader).ok(&["status", &note, "--consistent"])?;
             ensure!(seen["deployments"][0]["name"] == note.as_str(), "{seen:#}");
         }
-        a_lost_host_is_not_said_to_serve(c)?;
+        replicas_of_a_lost_node_are_reported_lost(c)?;
         c.healthy(&ALL)?;
         c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
         ensure!(started(c)? == before, "containers were touched");
         // An idle cluster writes no log entries.
-        until("an index that stays", SOON, || {
+        until("an index that stays", TIMEOUT, || {
             let index = c.node(0).raft_index()?;
             pause(Duration::from_secs(3));
             Ok((c.node(0).raft_index()? == index).then_some(()))

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/visits");
 const PASSWORD: &str = "correct-horse-battery";
-const SOON: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[test]
 fn projects_run_with_their_files_secrets_and_data() -> Result<()> {
@@ -84,7 +84,7 @@ fn all_work(c: &Cluster, db: usize) -> Result<()> {
         .exits(0)
     };
     sql("TRUNCATE visits")?;
-    until("three workers", SOON, || {
+    until("three workers", TIMEOUT, || {
         pause(Duration::from_millis(500));
         Ok((sql("SELECT count(DISTINCT worker) FROM visits")?.stdout.trim() == "3").then_some(()))
     })?;
@@ -139,7 +139,7 @@ fn versions_roll_and_come_back(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["delete", "files", "--yes"])?;
     c.node(0).ok(&["secret", "rm", "api-token", "--yes"])?;
     ensure!(c.node(0).ok(&["config", "ls"])? == json!([]));
-    until("the anonymous volume to go", SOON, || {
+    until("the anonymous volume to go", TIMEOUT, || {
         Ok((!c.node(other.0).engine().get("/volumes")?.to_string().contains("jaco_files-"))
             .then_some(()))
     })
@@ -227,7 +227,7 @@ fn templates_and_defaults_are_dockers(c: &Cluster) -> Result<()> {
     // Both services exit with 0, but only the one that was stopped from outside is restarted.
     let (host, server) = find(c, "swarm/server")?;
     Run::of(&mut c.node(host).host().docker(["stop", &server]))?.exits(0)?;
-    until("the server to run again", SOON, || Ok(find(c, "swarm/server").ok()))?;
+    until("the server to run again", TIMEOUT, || Ok(find(c, "swarm/server").ok()))?;
     let once = node.replica("swarm-once-0")?.context("the replica")?;
     ensure!(once["state"] == "completed", "{once}");
     node.ok(&["delete", "swarm", "--volumes", "--yes"])?;

@@ -6,9 +6,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::ground::{Ground, Spot};
-use jaco_it::reach::{TCP_PORT, UDP_PORT, check_matrix};
-use jaco_it::{Cluster, Container, Run, Stack, Watch, checked, row_of, with_engines};
+use jaco_it::reachability::{TCP_PORT, UDP_PORT, check_matrix};
+use jaco_it::topology::{Endpoint, Topology};
+use jaco_it::{Cluster, Container, ReplicaWatch, Run, Stack, checked, row_of, with_engines};
 use jaco_lab::{EngineRelease, until};
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
 /// A killed engine may restart with a container that is neither running nor exited. That is
 /// detected only when the container fails to become healthy, hence the long timeout.
-const REPAIR: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Label that identifies the options with which a network was created.
 const REVISION: &str = "jaco.bridge_rev";
@@ -40,7 +40,7 @@ fn three_engines_of_the_middle_release_are_one_network() -> Result<()> {
 
 #[test]
 fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
-    use jaco_it::images::{all_run, build, everywhere};
+    use jaco_it::image_builds::{all_run, build, everywhere};
 
     with_engines("stores", &[V28, Installed, V28], |c| {
         let (host, registry) = (c.node(0).host(), format!("{}:5000", c.node(1).host().address()));
@@ -88,38 +88,38 @@ fn one_network(c: &mut Cluster) -> Result<()> {
     for name in DEPLOYMENTS {
         c.node(0).ok(&["apply", &stack(name)?.path()])?;
     }
-    let all = ground(c)?;
-    ensure!(all.spots.len() == 6, "{all:#?}");
+    let all = topology(c)?;
+    ensure!(all.endpoints.len() == 6, "{all:#?}");
     settles(c, &all).context("at first")?;
-    names_lead_to_every_engine(c, &all.spots)?;
-    ports_are_published_and_none_is_none(c)?;
+    names_lead_to_every_engine(c, &all.endpoints)?;
+    host_ports_and_network_mode_none_work(c)?;
     files_and_volumes_are_there(c)?;
-    the_filter_comes_back(c, &all)?;
+    the_firewall_is_restored(c, &all)?;
     daemons_that_die_cut_nothing(c, &all)?;
     every_engine_may_restart(c)?;
     a_rollout_is_not_noticed(c)?;
-    settles(c, &ground(c)?).context("after a rollout")
+    settles(c, &topology(c)?).context("after a rollout")
 }
 
-fn ground(c: &Cluster) -> Result<Ground> {
+fn topology(c: &Cluster) -> Result<Topology> {
     let members: Vec<usize> = (0..c.nodes().len()).collect();
-    Ground::survey(c, &members, &DEPLOYMENTS)
+    Topology::discover(c, &members, &DEPLOYMENTS)
 }
 
 /// Waits until all allowed connections work and all forbidden ones fail.
-fn settles(c: &Cluster, all: &Ground) -> Result<()> {
+fn settles(c: &Cluster, all: &Topology) -> Result<()> {
     let mut last = Ok(());
-    until("the matrix to hold", REPAIR, || {
+    until("the matrix to hold", RECOVERY_TIMEOUT, || {
         last = check_matrix(c, all).map(drop);
         Ok(last.is_ok().then_some(()))
     })
     .with_context(|| format!("{last:?}"))
 }
 
-fn names_lead_to_every_engine(c: &Cluster, all: &[Spot]) -> Result<()> {
+fn names_lead_to_every_engine(c: &Cluster, all: &[Endpoint]) -> Result<()> {
     for from in all {
         let own: BTreeSet<Ipv4Addr> =
-            all.iter().filter(|to| to.may_reach(from)).map(Spot::address).collect();
+            all.iter().filter(|to| to.may_reach(from)).map(Endpoint::address).collect();
         let found = c.node(from.node).exec(&from.id, &["client", "resolve", "web"])?;
         let found: BTreeSet<Ipv4Addr> =
             found.exits(0)?.stdout.lines().filter_map(|line| line.trim().parse().ok()).collect();
@@ -129,12 +129,12 @@ fn names_lead_to_every_engine(c: &Cluster, all: &[Spot]) -> Result<()> {
 }
 
 /// Covers host-mode ports, which the engine publishes, and `network_mode: none`.
-fn ports_are_published_and_none_is_none(c: &Cluster) -> Result<()> {
+fn host_ports_and_network_mode_none_work(c: &Cluster) -> Result<()> {
     let everywhere = json!({ "mode": "global" });
     let port = json!({ "target": 8080, "published": 18080, "mode": "host" });
-    let door = json!({ "ports": [port], "deploy": everywhere });
+    let published = json!({ "ports": [port], "deploy": everywhere });
     let alone = json!({ "network_mode": "none", "deploy": everywhere });
-    let services = json!({ "door": checked(door), "alone": checked(alone) });
+    let services = json!({ "door": checked(published), "alone": checked(alone) });
     let stack = Stack::new("ports", json!({ "services": services }))?;
     c.node(0).ok(&["apply", &stack.path()])?;
     for node in c.nodes() {
@@ -198,17 +198,17 @@ fn post(c: &Cluster, node: usize, one: &Container, path: &str) -> Result<()> {
         "exec 3<>/dev/tcp/{}/8080; printf 'POST {path} {head}\\r\\n\\r\\n' >&3; head -1 <&3",
         one.address
     );
-    let said = Run::of(host.command("bash").args(["-c", &script]))?.exits(0)?.stdout;
-    ensure!(said.contains("200"), "{said}");
+    let text = Run::of(host.command("bash").args(["-c", &script]))?.exits(0)?.stdout;
+    ensure!(text.contains("200"), "{text}");
     Ok(())
 }
 
-fn the_filter_comes_back(c: &Cluster, all: &Ground) -> Result<()> {
+fn the_firewall_is_restored(c: &Cluster, all: &Topology) -> Result<()> {
     for node in c.nodes() {
         Run::of(node.host().command("nft").args(["flush", "ruleset"]))?.exits(0)?;
     }
     for node in c.nodes() {
-        until("the filter to come back", REPAIR, || {
+        until("the firewall to be restored", RECOVERY_TIMEOUT, || {
             let shown =
                 Run::of(node.host().command("nft").args(["list", "table", "inet", "jaco"]))?;
             Ok((shown.code == Some(0)).then_some(()))
@@ -217,13 +217,13 @@ fn the_filter_comes_back(c: &Cluster, all: &Ground) -> Result<()> {
     settles(c, all).context("after a flush")
 }
 
-fn daemons_that_die_cut_nothing(c: &mut Cluster, all: &Ground) -> Result<()> {
+fn daemons_that_die_cut_nothing(c: &mut Cluster, all: &Topology) -> Result<()> {
     let nodes: Vec<usize> = (0..c.nodes().len()).collect();
     for node in &nodes {
         c.node_mut(*node).daemon().kill()?;
     }
-    for from in &all.spots {
-        for to in all.spots.iter().filter(|to| to.id != from.id) {
+    for from in &all.endpoints {
+        for to in all.endpoints.iter().filter(|to| to.id != from.id) {
             let address = format!("{}:{TCP_PORT}", to.address());
             let dialled =
                 c.node(from.node).exec(&from.id, &["client", "dial", "tcp", &address, "hello"])?;
@@ -244,7 +244,7 @@ fn every_engine_may_restart(c: &Cluster) -> Result<()> {
         node.host().start_engine()?;
     }
     all_are_ready(c, &DEPLOYMENTS, 6)?;
-    settles(c, &ground(c)?).context("after new engines")
+    settles(c, &topology(c)?).context("after new engines")
 }
 
 #[test]
@@ -258,13 +258,13 @@ fn engines_of_every_release_may_be_killed() -> Result<()> {
             node.host().start_engine()?;
         }
         all_are_ready(c, &DEPLOYMENTS, 6)?;
-        settles(c, &ground(c)?)
+        settles(c, &topology(c)?)
     })
 }
 
 fn all_are_ready(c: &Cluster, deployments: &[&str], number: usize) -> Result<()> {
     let mut seen = Vec::new();
-    until("all replicas to be ready", REPAIR, || {
+    until("all replicas to be ready", RECOVERY_TIMEOUT, || {
         seen.clear();
         for name in deployments {
             seen.extend(c.containers(name)?);
@@ -288,8 +288,9 @@ fn all_are_ready(c: &Cluster, deployments: &[&str], number: usize) -> Result<()>
 fn a_rollout_is_not_noticed(c: &Cluster) -> Result<()> {
     let stack = stack("alpha")?;
     stack.write(json!({ "services": { "web": service("green") } }))?;
-    let (watch, _) =
-        Watch::during(&c.engines(), "alpha", "web", || c.node(0).ok(&["apply", &stack.path()]))?;
+    let (watch, _) = ReplicaWatch::during(&c.engines(), "alpha", "web", || {
+        c.node(0).ok(&["apply", &stack.path()])
+    })?;
     ensure!(watch.lowest >= 3, "{watch:?}");
     // The old replicas may still be draining.
     all_are_ready(c, &DEPLOYMENTS, 6)?;
@@ -306,12 +307,12 @@ fn an_upgraded_engine_gets_networks_with_its_options() -> Result<()> {
         for name in DEPLOYMENTS {
             c.node(0).ok(&["apply", &stack(name)?.path()])?;
         }
-        settles(c, &ground(c)?)?;
+        settles(c, &topology(c)?)?;
         for (node, release) in [(0, V26), (1, V28), (0, V28)] {
             let before = revisions(c, node)?;
             c.node(node).host().replace_engine(release)?;
             all_are_ready(c, &DEPLOYMENTS, 6)?;
-            settles(c, &ground(c)?).with_context(|| format!("on {release}"))?;
+            settles(c, &topology(c)?).with_context(|| format!("on {release}"))?;
             let after = revisions(c, node)?;
             ensure!(before.len() == 2 && after.len() == 2, "{before:?}, then {after:?}");
             let changed = before.iter().zip(&after).filter(|(old, new)| old != new).count();
@@ -337,26 +338,26 @@ fn an_engine_is_upgraded_under_containers_that_run() -> Result<()> {
             let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
             c.node(0).ok(&["apply", &stack.path()])?;
         }
-        let all = ground(c)?;
+        let all = topology(c)?;
         settles(c, &all)?;
         let before = revisions(c, 0)?;
         host.replace_engine(V28)?;
-        until("the new engine to be reported", REPAIR, || {
+        until("the new engine to be reported", RECOVERY_TIMEOUT, || {
             let view = c.node(1).view()?;
             let version = row_of(&view, host.name())["engine_version"].as_str();
             Ok(version.is_some_and(|version| version.starts_with("28.")).then_some(()))
         })?;
         settles(c, &all).context("with networks of the old engine")?;
-        ensure!(ground(c)?.spots == all.spots, "containers were replaced");
+        ensure!(topology(c)?.endpoints == all.endpoints, "containers were replaced");
         ensure!(revisions(c, 0)? == before, "networks were replaced under their containers");
         // Empty the networks so that they can be recreated.
-        for one in all.spots.iter().filter(|one| one.node == 0) {
+        for one in all.endpoints.iter().filter(|one| one.node == 0) {
             c.node(0).engine().post(&format!("/containers/{}/kill", one.id), &Value::Null)?;
         }
         all_are_ready(c, &DEPLOYMENTS, 4)?;
         let after = revisions(c, 0)?;
         ensure!(before.iter().zip(&after).all(|(old, new)| old != new), "{before:?}, {after:?}");
-        settles(c, &ground(c)?).context("with networks of the new engine")
+        settles(c, &topology(c)?).context("with networks of the new engine")
     })
 }
 

@@ -8,7 +8,7 @@ use jaco_lab::until;
 use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
-const SOON: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 #[test]
 fn lost_nodes_are_handled_by_policy() -> Result<()> {
@@ -39,7 +39,7 @@ fn service(options: &Value) -> Value {
 }
 
 fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    until(what, SOON, || {
+    until(what, TIMEOUT, || {
         pause(Duration::from_millis(100));
         Ok(holds()?.then_some(()))
     })
@@ -80,7 +80,7 @@ fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
 
 /// All memory of the first node is reserved, and the replica declares none.
 fn lost_replicas_wait_for_measured_memory(c: &mut Cluster) -> Result<()> {
-    c.node(0).replica_until("heavy-web-0", SOON, |replica| {
+    c.node(0).replica_until("heavy-web-0", TIMEOUT, |replica| {
         replica["details"].to_string().contains("insufficient_memory: it used")
     })?;
     c.node(1).host().link_up()?;
@@ -138,6 +138,6 @@ fn settings_hold_on_all_nodes(c: &Cluster) -> Result<()> {
     let lost = *c.nodes_running("shop", "one")?.first().context("no singleton")?;
     c.lab().isolate(c.node(lost).name())?;
     let is_held = |replica: &Value| replica["details"]["held_by"] == "grace";
-    c.node((lost + 1) % 3).replica_until("shop-one-0", SOON, is_held)?;
+    c.node((lost + 1) % 3).replica_until("shop-one-0", TIMEOUT, is_held)?;
     c.lab().heal()
 }

@@ -7,7 +7,7 @@ use jaco_it::{IMAGE, Node, Stack, checked, list, quick_update, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a service that exits with `code` after `ms` milliseconds.
 fn job(ms: u32, code: u8, more: Value) -> Value {
@@ -59,7 +59,7 @@ fn a_revision_that_does_not_work_is_rolled_back() -> Result<()> {
             ensure!(back["restored_revision"].as_u64().is_some(), "{answer:#}");
             ensure!(back["reason"]["code"].is_string(), "{answer:#}");
             c.ok(&["wait", "shop"])?;
-            until("the failed revision's containers to go", SOON, || {
+            until("the failed revision's containers to go", TIMEOUT, || {
                 let now = ids(c)?;
                 ensure!(before.iter().all(|id| now.contains(id)), "what worked was touched");
                 Ok((now == before).then_some(()))
@@ -107,11 +107,11 @@ fn processes_that_end_are_treated_by_their_policy() -> Result<()> {
         let stack = Stack::new("shop", json!({ "services": services }))?;
         c.ok(&["apply", &stack.path(), "--detach"])?;
 
-        let once = c.replica_until("shop-once-0", SOON, |row| row["state"] == "failed")?;
+        let once = c.replica_until("shop-once-0", TIMEOUT, |row| row["state"] == "failed")?;
         ensure!(once["code"] == "container_exited", "{once:#}");
         ensure!(once["details"]["exit_code"] == "7" && once["restart_count"] == 0, "{once:#}");
 
-        let thrice = c.replica_until("shop-thrice-0", SOON, |row| row["state"] == "failed")?;
+        let thrice = c.replica_until("shop-thrice-0", TIMEOUT, |row| row["state"] == "failed")?;
         ensure!(thrice["code"] == "restart_exhausted", "{thrice:#}");
         ensure!(thrice["restart_count"] == 2, "{thrice:#}");
 
@@ -120,7 +120,7 @@ fn processes_that_end_are_treated_by_their_policy() -> Result<()> {
                 && row["restart_count"].as_u64() >= Some(2)
                 && row["state"] == "pending"
         };
-        let endless = c.replica_until("shop-loop-0", SOON, waits)?;
+        let endless = c.replica_until("shop-loop-0", TIMEOUT, waits)?;
         ensure!(endless["details"]["exit_code"] == "3", "{endless:#}");
         ensure!(endless["details"]["next_attempt_at"].is_string(), "{endless:#}");
         let container = c.container("shop", "loop")?;
@@ -137,7 +137,7 @@ fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
         c.ok(&["apply", &stack.path()])?;
         let before = c.container("shop", "web")?;
         c.post(18_080, "/health/fail")?;
-        let sick = c.replica_until("shop-web-0", SOON, |row| row["state"] == "degraded")?;
+        let sick = c.replica_until("shop-web-0", TIMEOUT, |row| row["state"] == "degraded")?;
         ensure!(sick["code"] == "unhealthy", "{sick:#}");
         let status = c.ok(&["status", "shop"])?;
         let details = &status["deployments"][0]["status_details"];
@@ -180,9 +180,9 @@ fn dependencies_are_waited_for() -> Result<()> {
         let stack = Stack::new("shop", json!({ "services": services }))?;
         c.ok(&["apply", &stack.path(), "--detach"])?;
         let held = |row: &Value| row["code"] == "depends_on_unmet";
-        c.replica_until("shop-app-0", SOON, held)?;
+        c.replica_until("shop-app-0", TIMEOUT, held)?;
         let done = |row: &Value| row["state"] == "running";
-        c.replica_until("shop-app-0", SOON, done)?;
+        c.replica_until("shop-app-0", TIMEOUT, done)?;
 
         let engine = c.engine();
         let time = |service: &str, key: &str| -> Result<String> {

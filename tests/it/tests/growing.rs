@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, while_written, with_cluster};
+use jaco_it::{Cluster, with_cluster, with_writers};
 
 /// Number of concurrent writers.
 const USERS: u64 = 2;
@@ -11,7 +11,7 @@ const USERS: u64 = 2;
 #[test]
 fn members_come_and_go_under_load() -> Result<()> {
     with_cluster("grow", 5, 1, |c| {
-        let (ledger, ()) = while_written(&c.sockets(), USERS, 1, || {
+        let (writes, ()) = with_writers(&c.sockets(), USERS, 1, || {
             for (node, through) in [(1, 0), (2, 1), (3, 2), (4, 3)] {
                 c.join(node, through)?;
             }
@@ -28,10 +28,10 @@ fn members_come_and_go_under_load() -> Result<()> {
             ensure!(stays.len() == 3);
             Ok(())
         })?;
-        ensure!(ledger.acknowledged() > 50, "{} writes only", ledger.acknowledged());
+        ensure!(writes.acknowledged() > 50, "{} writes only", writes.acknowledged());
         let left =
             c.nodes().iter().position(|node| node.view().is_ok_and(|v| v["initialized"] == true));
-        ledger.settle(c, left.unwrap_or_default())
+        writes.verify(c, left.unwrap_or_default())
     })
 }
 

@@ -1,7 +1,7 @@
 //! Images without a registry, and from a private one with namespaces, a mirror and a rate limit.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::images::{all_run, build, everywhere};
+use jaco_it::image_builds::{all_run, build, everywhere};
 use jaco_it::{Cluster, Run, Stack, with_cluster};
 use jaco_lab::{Program, Server};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Port 5001 has a namespace for each user; 5002 is a mirror of Docker Hub.
-const GATE: &str = r#"
+const REGISTRY_PROXY_CONF: &str = r#"
 daemon off; master_process off; pid DIR/pid; events {}
 http {
     access_log DIR/access.log;
@@ -52,10 +52,10 @@ fn every_node_gets_its_image() -> Result<()> {
         let settings = json!({ "insecure-registries": [format!("{}/32", host.address())], "registry-mirrors": [format!("http://{}:5002", host.address())] });
         c.nodes().iter().try_for_each(|node| node.host().configure_engine(&settings))?;
         fs::write(setup.dir.join("users"), USERS)?;
-        let gate = GATE.replace("DIR", &setup.dir.display().to_string());
+        let proxy_conf = REGISTRY_PROXY_CONF.replace("DIR", &setup.dir.display().to_string());
         let _servers = [
             Server::registry(host)?,
-            Server::start(host, &Program::fetch("nginx", "nginx")?, &["-c"], &gate, 5001)?,
+            Server::start(host, &Program::fetch("nginx", "nginx")?, &["-c"], &proxy_conf, 5001)?,
         ];
         c.healthy(&[0, 1, 2])?;
 
@@ -64,7 +64,7 @@ fn every_node_gets_its_image() -> Result<()> {
         setup.the_mirror_is_asked_once()?;
         setup.an_image_outlives_its_token()?;
         let red = setup.credentials_keep_to_their_scope()?;
-        setup.a_pin_outlives_its_tag_and_the_allowance(&red)?;
+        setup.a_pin_survives_a_moved_tag_and_a_rate_limit(&red)?;
         let directories = c.nodes().iter().map(jaco_it::Node::daemon_dir);
         Run::of(Command::new("grep").args(["-rlE", "(red|blue|aws)-secret"]).args(directories))?
             .exits(1)
@@ -160,10 +160,11 @@ impl Setup<'_> {
         let (image, registry) = (self.publish("red/app", "red")?, self.registry.as_str());
         let (red, blue) =
             (everywhere("red", &image)?, everywhere("blue", &self.publish("blue/app", "blue")?)?);
-        let refusal = |stack: &Stack| Ok::<_, anyhow::Error>(self.apply(stack)?.exits(1)?.stderr);
+        let apply_error =
+            |stack: &Stack| Ok::<_, anyhow::Error>(self.apply(stack)?.exits(1)?.stderr);
         let stale = json!({ "auths": { registry: { "username": "red", "password": "old" } } });
         self.configure(&stale)?;
-        ensure!(refusal(&red)?.contains("refused user red"), "{}", refusal(&red)?);
+        ensure!(apply_error(&red)?.contains("refused user red"), "{}", apply_error(&red)?);
         let directory = self.dir.display().to_string();
         self.c.node(0).host().run_docker(&[
             "--config",
@@ -173,7 +174,7 @@ impl Setup<'_> {
             "-pred-secret",
             registry,
         ])?;
-        ensure!(refusal(&everywhere("red", &format!("{image}:typo"))?)?.contains("not_found"));
+        ensure!(apply_error(&everywhere("red", &format!("{image}:typo"))?)?.contains("not_found"));
 
         let login = |password: &str| {
             let file = self.dir.join("password");
@@ -199,7 +200,7 @@ impl Setup<'_> {
         );
         self.configure(&stale)?;
         self.apply(&red)?.exits(0)?;
-        ensure!(refusal(&everywhere("other", &image)?)?.contains("refused user red"));
+        ensure!(apply_error(&everywhere("other", &image)?)?.contains("refused user red"));
         let listed = self.c.node(0).ok(&["registry", "ls"])?;
         ensure!(
             column(&listed, "username") == ["blue", "red"]
@@ -207,10 +208,10 @@ impl Setup<'_> {
             "{listed}"
         );
         self.c.node(0).ok(&["registry", "logout", &format!("{registry}/blue")])?;
-        refusal(&blue).map(|_| red)
+        apply_error(&blue).map(|_| red)
     }
 
-    fn a_pin_outlives_its_tag_and_the_allowance(&self, red: &Stack) -> Result<()> {
+    fn a_pin_survives_a_moved_tag_and_a_rate_limit(&self, red: &Stack) -> Result<()> {
         self.publish("red/app", "moved")?;
         self.lose_image(red, &[0, 1, 2])?;
         all_run(self.c, red, "red")?;

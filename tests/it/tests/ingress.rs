@@ -6,29 +6,29 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, pause, probe, with_cluster, with_node};
-use jaco_lab::{Store, until};
+use jaco_lab::{FdStore, until};
 use serde_json::{Value, json};
 
 /// Timeout for a change to take effect on all nodes.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// In seconds.
-const PATIENCE: &str = "10";
+const REQUEST_TIMEOUT: &str = "10";
 
 /// Runs curl inside a host and returns the status and body.
 fn curl(node: &Node, args: &[&str]) -> Result<(u16, String)> {
     let mut command = node.host().command("curl");
-    let fixed = ["--silent", "--max-time", PATIENCE, "--write-out", "\n%{http_code}"];
+    let fixed = ["--silent", "--max-time", REQUEST_TIMEOUT, "--write-out", "\n%{http_code}"];
     let run = Run::of(command.args(fixed).args(args))?;
     let (body, status) = run.stdout.rsplit_once('\n').context("curl said nothing")?;
     Ok((status.parse().unwrap_or_default(), body.to_owned()))
 }
 
 /// Requests `path` of `host` through a node until it returns `status`. Returns the body.
-fn asked(node: &Node, host: &str, path: &str, status: u16) -> Result<String> {
+fn wait_for_status(node: &Node, host: &str, path: &str, status: u16) -> Result<String> {
     let (name, url) = (format!("Host: {host}"), format!("http://127.0.0.1{path}"));
     let what = format!("{status} of {host}{path} through {}", node.name());
-    until(&what, LIMIT, || {
+    until(&what, TIMEOUT, || {
         let (got, body) = curl(node, &["--header", &name, &url])?;
         Ok((got == status).then_some(body))
     })
@@ -56,16 +56,16 @@ fn every_node_answers_for_a_route() -> Result<()> {
         std::fs::write(stack.dir().join("broken.html"), "<p>out of order</p>")?;
         c.node(0).ok(&["apply", &stack.path()])?;
         for node in c.nodes() {
-            asked(node, "shop.test", "/", 200)?;
-            let seen = asked(node, "Shop.Test.:80", "/inner/headers", 200)?;
+            wait_for_status(node, "shop.test", "/", 200)?;
+            let seen = wait_for_status(node, "Shop.Test.:80", "/inner/headers", 200)?;
             ensure!(seen.starts_with("GET /headers HTTP/1.1"), "{seen}");
             let seen = seen.to_ascii_lowercase();
             for header in ["x-forwarded-for: 127.0.0.1", "x-forwarded-proto: http"] {
                 ensure!(seen.contains(header), "{header} is not in\n{seen}");
             }
-            asked(node, "old.test", "/a?b", 308)?;
-            asked(node, "other.test", "/", 404)?;
-            let page = asked(node, "down.test", "/", 502)?;
+            wait_for_status(node, "old.test", "/a?b", 308)?;
+            wait_for_status(node, "other.test", "/", 404)?;
+            let page = wait_for_status(node, "down.test", "/", 502)?;
             ensure!(page == "<p>out of order</p>", "{page}");
         }
         let rows = c.node(1).ok(&["get", "routes"])?;
@@ -79,7 +79,9 @@ fn every_node_answers_for_a_route() -> Result<()> {
 
         a_dead_replica_is_left_out(c)?;
         c.node(0).ok(&["delete", "shop", "--yes"])?;
-        c.nodes().iter().try_for_each(|node| asked(node, "shop.test", "/", 404).map(|_| ()))?;
+        c.nodes()
+            .iter()
+            .try_for_each(|node| wait_for_status(node, "shop.test", "/", 404).map(|_| ()))?;
         c.node(2).ok(&["apply", &thief.path()])?;
         Ok(())
     })
@@ -99,7 +101,7 @@ fn a_dead_replica_is_left_out(c: &Cluster) -> Result<()> {
 }
 
 #[test]
-fn a_certificate_of_ones_own_is_served_on_every_node() -> Result<()> {
+fn a_custom_certificate_is_served_on_every_node() -> Result<()> {
     with_cluster("own-cert", 2, 2, |c| {
         let route = json!([{ "domain": "shop.test", "port": 8080, "tls": "shop-cert" }]);
         let compose = json!({
@@ -112,13 +114,13 @@ fn a_certificate_of_ones_own_is_served_on_every_node() -> Result<()> {
         let trust = stack.dir().join("shop.crt").display().to_string();
         for node in c.nodes() {
             let at = ["--resolve", "shop.test:443:127.0.0.1", "--cacert", &trust];
-            let body = until("an answer over TLS", LIMIT, || {
+            let body = until("an answer over TLS", TIMEOUT, || {
                 let (status, body) =
                     curl(node, &[&at[..], &["https://shop.test/headers"]].concat())?;
                 Ok((status == 200).then_some(body))
             })?;
             ensure!(body.to_ascii_lowercase().contains("x-forwarded-proto: https"), "{body}");
-            asked(node, "shop.test", "/", 308)?;
+            wait_for_status(node, "shop.test", "/", 308)?;
             let stranger = ["--resolve", "other.test:443:127.0.0.1", "--insecure"];
             let (status, _) = curl(node, &[&stranger[..], &["https://other.test/"]].concat())?;
             ensure!(status == 0, "a name that is not served got {status}");
@@ -167,11 +169,11 @@ fn a_published_port_answers_on_every_node() -> Result<()> {
                 ("tcp", "[::1]:9101".to_owned()),
                 ("udp", "[::1]:9102".to_owned()),
             ] {
-                until(&format!("{protocol} {address}"), LIMIT, || {
+                until(&format!("{protocol} {address}"), TIMEOUT, || {
                     Ok((node.dial(protocol, &address)?.code == Some(0)).then_some(()))
                 })?;
             }
-            asked(node, "unclaimed.test", "/", 200)?;
+            wait_for_status(node, "unclaimed.test", "/", 200)?;
             let closed = node.dial("tcp", &format!("{outside}:9103"))?;
             ensure!(closed.code != Some(0), "a port of 127.0.0.1 answers at {outside}");
         }
@@ -202,7 +204,9 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
         };
         let stack = Stack::new("shop", web("blue", 2, 0))?;
         c.node(0).ok(&["apply", &stack.path()])?;
-        c.nodes().iter().try_for_each(|node| asked(node, "shop.test", "/", 200).map(|_| ()))?;
+        c.nodes()
+            .iter()
+            .try_for_each(|node| wait_for_status(node, "shop.test", "/", 200).map(|_| ()))?;
         let leader = c.leader(&[0, 1, 2])?;
         let entry = (leader + 1) % 3;
         let loads = [("get", "/"), ("post", "/upload"), ("get", "/sse?n=3&ms=20")]
@@ -222,9 +226,9 @@ fn no_request_fails_while_everything_changes() -> Result<()> {
         }
         for load in loads {
             let output = load.wait_with_output()?;
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
-            ensure!(output.status.success(), "{said}");
-            println!("{}", said.trim());
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            ensure!(output.status.success(), "{text}");
+            println!("{}", text.trim());
         }
         Ok(())
     })
@@ -243,17 +247,17 @@ fn load(c: &Cluster, node: usize, method: &str, path: &str) -> Result<std::proce
 const STATUS: &str = "status ";
 
 #[test]
-fn a_daemon_that_stops_lets_its_clients_go_first() -> Result<()> {
+fn a_stopping_daemon_drains_its_clients() -> Result<()> {
     with_node("lame-duck", |node| {
         let route = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
         let stack = Stack::new("shop", json!({ "services": { "web": routed(json!({}), route) } }))?;
         node.ok(&["apply", &stack.path()])?;
-        asked(node, "shop.test", "/", 200)?;
+        wait_for_status(node, "shop.test", "/", 200)?;
         // Each curl sends sequential requests until its connection is refused.
-        let ask = |host: &str, path: &str| {
+        let request = |host: &str, path: &str| {
             let mut command = node.host().command("curl");
             command
-                .args(["--silent", "--max-time", PATIENCE, "--fail-early", "--rate", "20/s"])
+                .args(["--silent", "--max-time", REQUEST_TIMEOUT, "--fail-early", "--rate", "20/s"])
                 .args(["--write-out", &format!("\n{STATUS}%{{http_code}}\n"), "--header"])
                 .args([format!("Host: {host}"), format!("http://127.0.0.1{path}?[1-10000]")])
                 .stdin(Stdio::null())
@@ -261,11 +265,11 @@ fn a_daemon_that_stops_lets_its_clients_go_first() -> Result<()> {
                 .stderr(Stdio::null());
             command.spawn().context("cannot start curl")
         };
-        let health = ask(&node.host().name().to_lowercase(), "/.well-known/jaco/health")?;
-        let requests = ask("shop.test", "/")?;
+        let health = request(&node.host().name().to_lowercase(), "/.well-known/jaco/health")?;
+        let requests = request("shop.test", "/")?;
         pause(Duration::from_secs(2));
         node.daemon().ask_to_end()?;
-        let code = until("the daemon's end", LIMIT, || node.daemon().ended())?;
+        let code = until("the daemon's end", TIMEOUT, || node.daemon().ended())?;
         ensure!(code == 0, "it ended with {code}");
         let health = String::from_utf8(health.wait_with_output()?.stdout)?;
         ensure!(health.contains(&format!("ready\n{STATUS}200\n")), "{health}");
@@ -277,29 +281,29 @@ fn a_daemon_that_stops_lets_its_clients_go_first() -> Result<()> {
         ensure!(*last == "000" && before.len() > 5, "{codes:?}");
         ensure!(before.iter().all(|code| *code == "200"), "{codes:?}");
         node.daemon().start_again()?;
-        asked(node, "shop.test", "/", 200)?;
+        wait_for_status(node, "shop.test", "/", 200)?;
         Ok(())
     })
 }
 
 #[test]
-fn what_comes_while_a_daemon_restarts_waits() -> Result<()> {
+fn connections_queue_while_a_daemon_restarts() -> Result<()> {
     with_node("waiting", |node| {
-        let store = Store::open(&node.host().run_dir().join("notify.sock"))?;
+        let store = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
         let route = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
         let stack = Stack::new("shop", json!({ "services": { "web": routed(json!({}), route) } }))?;
         node.ok(&["apply", &stack.path()])?;
-        asked(node, "shop.test", "/", 200)?;
+        wait_for_status(node, "shop.test", "/", 200)?;
         node.daemon().stop()?;
         node.daemon().set("NOTIFY_SOCKET", &store.path().display().to_string());
         node.daemon().start_again()?;
         let socket = store.take("http@0.0.0.0_80")?;
-        asked(node, "shop.test", "/", 200)?;
+        wait_for_status(node, "shop.test", "/", 200)?;
         node.daemon().stop()?;
 
-        let ask = ["--silent", "--max-time", "60", "--header", "Host: shop.test"];
+        let request = ["--silent", "--max-time", "60", "--header", "Host: shop.test"];
         let mut curl = node.host().command("curl");
-        curl.args(ask).args(["--write-out", "\n%{http_code}", "http://127.0.0.1/"]);
+        curl.args(request).args(["--write-out", "\n%{http_code}", "http://127.0.0.1/"]);
         let waiting = curl.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         pause(Duration::from_millis(500));
         node.daemon().pass("http@0.0.0.0_80", socket);

@@ -5,37 +5,37 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use jaco_it::{Cluster, Run, Stack, Watch, checked, list, pause, row_of, with_cluster};
+use jaco_it::{Cluster, ReplicaWatch, Run, Stack, checked, list, pause, row_of, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
 /// Timeout for a lost node to be marked down.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Repetitions of the race for one token.
 const RACES: usize = 3;
 
-fn refused(run: Run, code: &str) -> Result<Value> {
+fn expect_error(run: Run, code: &str) -> Result<Value> {
     let error = run.exits(1)?.error()?;
     ensure!(error["code"] == code, "{code} wanted: {error:#}");
     Ok(error)
 }
 
 #[test]
-fn a_join_that_must_not_be_is_refused_by_name() -> Result<()> {
+fn invalid_joins_are_rejected_with_their_error_codes() -> Result<()> {
     with_cluster("join", 4, 1, |c| {
         // Node 1 forms a separate cluster; nodes 2 and 3 stay uninitialized.
         c.node(1).init("other")?;
-        another_clusters_door_learns_nothing(c)?;
-        tokens_that_are_no_good(c)?;
+        another_clusters_join_api_never_gets_the_secret(c)?;
+        invalid_tokens_are_rejected(c)?;
         node_1_starts_over(c)?;
         (0..RACES).try_for_each(|_| one_token_lets_one_in(c))
     })
 }
 
-fn another_clusters_door_learns_nothing(c: &Cluster) -> Result<()> {
+fn another_clusters_join_api_never_gets_the_secret(c: &Cluster) -> Result<()> {
     let token = c.token(0)?;
-    let error = refused(c.join_with(2, 1, &token)?, "ca_digest_mismatch")?;
+    let error = expect_error(c.join_with(2, 1, &token)?, "ca_digest_mismatch")?;
     for detail in ["expected", "got"] {
         ensure!(error["details"][detail].is_string(), "{error:#}");
     }
@@ -45,34 +45,34 @@ fn another_clusters_door_learns_nothing(c: &Cluster) -> Result<()> {
     // The secret was never sent, so the token is still valid.
     c.join_with(2, 0, &token)?.exits(0)?;
 
-    let error = refused(c.join_with(3, 0, &token)?, "token_invalid")?;
+    let error = expect_error(c.join_with(3, 0, &token)?, "token_invalid")?;
     ensure!(error["details"]["reason"] == "consumed", "{error:#}");
-    let error = refused(c.join_with(2, 0, &c.token(0)?)?, "cluster_already_initialized")?;
+    let error = expect_error(c.join_with(2, 0, &c.token(0)?)?, "cluster_already_initialized")?;
     ensure!(error["details"]["cluster_id"].is_string(), "{error:#}");
     Ok(())
 }
 
-fn tokens_that_are_no_good(c: &Cluster) -> Result<()> {
+fn invalid_tokens_are_rejected(c: &Cluster) -> Result<()> {
     let brief = c.node(0).ok(&["node", "issue-join-token", "--ttl", "1s"])?;
     let brief = brief["token"].as_str().context("no token")?;
     let good = c.token(0)?;
     for malformed in ["x", "JACO1-a-b", &good[..good.len() - 1], &good.replace("JACO1", "JACO2")] {
-        let error = refused(c.join_with(3, 0, malformed)?, "token_invalid")?;
+        let error = expect_error(c.join_with(3, 0, malformed)?, "token_invalid")?;
         ensure!(error["details"]["reason"] == "malformed", "{malformed}: {error:#}");
     }
     // A token with this cluster's CA digest but an unknown secret.
     let (rest, secret) = good.rsplit_once('-').context("no secret")?;
-    let turned: String = secret.chars().rev().collect();
-    let unknown = refused(c.join_with(3, 0, &format!("{rest}-{turned}"))?, "token_invalid");
+    let reversed: String = secret.chars().rev().collect();
+    let unknown = expect_error(c.join_with(3, 0, &format!("{rest}-{reversed}"))?, "token_invalid");
     // The reversed secret may have non-zero padding bits, which makes it malformed.
     let reason = unknown?["details"]["reason"].clone();
     ensure!(reason == "unknown" || reason == "malformed", "{reason}");
 
     let nowhere = format!("{}:7999", c.node(0).host().address());
     let call = ["node", "join", "--peer", &nowhere, "--token", &good];
-    refused(c.node(3).json(&call)?, "unreachable")?;
+    expect_error(c.node(3).json(&call)?, "unreachable")?;
     pause(Duration::from_millis(1_500));
-    let error = refused(c.join_with(3, 0, brief)?, "token_invalid")?;
+    let error = expect_error(c.join_with(3, 0, brief)?, "token_invalid")?;
     ensure!(error["details"]["reason"] == "expired", "{error:#}");
     let view = c.node(3).view()?;
     ensure!(view["initialized"] == false, "a refused join left something: {view:#}");
@@ -106,7 +106,7 @@ fn one_token_lets_one_in(c: &mut Cluster) -> Result<()> {
         (Some(1), Some(0)) => (3, one),
         _ => bail!("one winner wanted: {one:#?} {other:#?}"),
     };
-    let error = refused(lost, "token_invalid")?;
+    let error = expect_error(lost, "token_invalid")?;
     ensure!(error["details"]["reason"] == "consumed", "{error:#}");
     c.healthy(&[0, 2, winner])?;
     c.remove(winner, 2)?;
@@ -119,17 +119,17 @@ fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
         let web = checked(json!({ "deploy": { "replicas": 3 } }));
         let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
         c.node(0).ok(&["apply", &stack.path()])?;
-        let holder = what_is_pinned_holds_its_node(c)?;
+        let holder = a_volume_blocks_the_removal_of_its_node(c)?;
         let leader = c.leader(&[0, 1, 2])?;
         let leaver = if holder == leader { (leader + 1) % 3 } else { leader };
         let stays: Vec<usize> = (0..3).filter(|node| *node != leaver).collect();
 
-        let (watch, ()) = Watch::during(&c.engines(), "shop", "web", || {
+        let (watch, ()) = ReplicaWatch::during(&c.engines(), "shop", "web", || {
             let name = c.node(leaver).name();
             c.node(stays[0]).ok(&["node", "remove", name]).map(drop)
         })?;
         ensure!(watch.lowest >= 3, "a replica was missing: {watch:?}");
-        c.node_mut(leaver).starts_over()?;
+        c.node_mut(leaver).restart_after_removal()?;
         let left = c.node(leaver).engine().containers()?;
         ensure!(left.is_empty(), "the removed node still runs {left:#?}");
         c.healthy(&stays)?;
@@ -143,7 +143,7 @@ fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
 }
 
 /// Returns the node that holds the volume.
-fn what_is_pinned_holds_its_node(c: &Cluster) -> Result<usize> {
+fn a_volume_blocks_the_removal_of_its_node(c: &Cluster) -> Result<usize> {
     let store = checked(json!({ "volumes": ["data:/data"] }));
     let compose = json!({ "services": { "store": store }, "volumes": { "data": {} } });
     let stack = Stack::new("pinned", compose)?;
@@ -162,7 +162,7 @@ fn a_dead_one_is_removed_by_force(c: &mut Cluster, holder: usize) -> Result<()> 
     let stays: Vec<usize> = (0..3).filter(|node| *node != dead).collect();
     let name = c.node(dead).name().to_owned();
     c.node_mut(dead).daemon().kill()?;
-    until("the loss to be known", SOON, || {
+    until("the loss to be known", TIMEOUT, || {
         let view = c.node(stays[0]).view().unwrap_or_default();
         Ok((row_of(&view, &name)["status"] == "down").then_some(()))
     })?;
@@ -174,7 +174,7 @@ fn a_dead_one_is_removed_by_force(c: &mut Cluster, holder: usize) -> Result<()> 
     c.healthy(&stays)?;
     // The dead node missed its removal and discovers it at startup.
     c.node_mut(dead).daemon().spawn()?;
-    c.node_mut(dead).starts_over()?;
+    c.node_mut(dead).restart_after_removal()?;
     let left = c.node(dead).engine().containers()?;
     ensure!(left.is_empty(), "the removed node still runs {left:#?}");
     c.join(dead, stays[0])?;

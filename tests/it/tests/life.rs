@@ -42,7 +42,7 @@ fn a_stack_lives_from_validate_to_delete() -> Result<()> {
         let stack = Stack::new("shop", shop("blue", 2))?;
         before_the_first_apply(c, &stack)?;
         the_first_apply(c, &stack)?;
-        looking(c)?;
+        inspecting(c)?;
         scaling(c)?;
         restarting(c)?;
         the_second_apply(c, &stack)?;
@@ -103,7 +103,7 @@ fn the_first_apply(c: &Node, stack: &Stack) -> Result<()> {
     Ok(())
 }
 
-fn looking(c: &Node) -> Result<()> {
+fn inspecting(c: &Node) -> Result<()> {
     let status = c.ok(&["status"])?;
     has_keys(&status, "deployments replicas routes")?;
     let row = only(&status["deployments"])?;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for replicas to converge.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn compose(level: u32) -> Value {
     let service = |more: Value| {
@@ -35,7 +35,7 @@ fn running(c: &Cluster, service: &str) -> Result<Vec<(usize, Container)>> {
 
 /// Waits until the nodes in `among` run three ready replicas of `web`, all on nodes in `on`.
 fn spread(c: &Cluster, on: &[usize], among: &[usize]) -> Result<()> {
-    until("three replicas", SOON, || {
+    until("three replicas", TIMEOUT, || {
         pause(Duration::from_millis(50));
         let all = running(c, "web")?;
         let seen: Vec<_> = all.iter().filter(|(node, _)| among.contains(node)).collect();
@@ -52,19 +52,19 @@ fn row(c: &Cluster, node: usize, replica: &str) -> Result<Value> {
 }
 
 #[test]
-fn a_host_that_is_lost_or_needs_care_is_done_without() -> Result<()> {
+fn deployments_survive_node_loss_drains_and_address_changes() -> Result<()> {
     with_cluster("loss", 3, 3, |c| {
         let stack = Stack::new("shop", compose(1))?;
         c.node(0).ok(&["apply", &stack.path()])?;
         let (home, db) = running(c, "db")?.into_iter().next().context("no database")?;
-        a_lost_host_is_done_without(c, &stack, home, &db)?;
+        replicas_of_a_lost_node_move_or_wait(c, &stack, home, &db)?;
         a_host_is_emptied_for_maintenance(c, home)?;
         a_host_gets_another_address(c, home)?;
         all_hosts_get_other_addresses(c)
     })
 }
 
-fn a_lost_host_is_done_without(
+fn replicas_of_a_lost_node_move_or_wait(
     c: &Cluster,
     stack: &Stack,
     lost: usize,
@@ -102,10 +102,10 @@ fn new_address(c: &Cluster, node: usize) -> Ipv4Addr {
 /// Changes a host's address and waits for its daemon to exit with the restart code.
 fn move_host(c: &mut Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Result<()> {
     for (verb, address) in [("del", from), ("add", to)] {
-        let words = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
-        Run::of(c.node(node).host().command("ip").args(words))?.exits(0)?;
+        let args = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
+        Run::of(c.node(node).host().command("ip").args(args))?.exits(0)?;
     }
-    let code = until("the end of the daemon", SOON, || c.node_mut(node).daemon().ended())?;
+    let code = until("the end of the daemon", TIMEOUT, || c.node_mut(node).daemon().ended())?;
     ensure!(code == 75, "it ended with {code}");
     Ok(())
 }
@@ -124,8 +124,8 @@ fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     // Only the daemons see this file.
     let mount = format!("mount --bind {} /etc/hosts", hosts.display());
     let jaco = jaco_binary()?;
-    let words = format!("{mount} && exec {} \"$@\"", jaco.display());
-    fs::write(&script, format!("#!/bin/sh\nexec unshare --mount sh -c '{words}' sh \"$@\"\n"))?;
+    let args = format!("{mount} && exec {} \"$@\"", jaco.display());
+    fs::write(&script, format!("#!/bin/sh\nexec unshare --mount sh -c '{args}' sh \"$@\"\n"))?;
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
     for node in ALL {
         let daemon = c.node_mut(node).daemon();
@@ -149,7 +149,7 @@ fn a_host_gets_another_address(c: &mut Cluster, node: usize) -> Result<()> {
     for (from, to) in [(old, new), (new, old)] {
         move_host(c, node, from, to)?;
         c.node_mut(node).daemon().start_again()?;
-        until("the new address to be known", SOON, || {
+        until("the new address to be known", TIMEOUT, || {
             let row = row_of(&c.node((node + 1) % 3).view()?, &name).clone();
             let is_there = row["address"] == format!("{to}:7001") && row["status"] == "ready";
             Ok(is_there.then_some(()))
@@ -161,28 +161,28 @@ fn a_host_gets_another_address(c: &mut Cluster, node: usize) -> Result<()> {
 }
 
 fn a_host_is_emptied_for_maintenance(c: &Cluster, home: usize) -> Result<()> {
-    let ask = c.node((home + 1) % 3);
+    let cli = c.node((home + 1) % 3);
     let (free, host) = (c.node((home + 2) % 3).name(), c.node(home).name());
-    let labelled = ask.ok(&["node", "label", free, "disk=ssd", "rack=7"])?;
+    let labelled = cli.ok(&["node", "label", free, "disk=ssd", "rack=7"])?;
     ensure!(labelled["labels"] == json!({ "disk": "ssd", "rack": "7" }), "{labelled:#}");
-    let labelled = ask.ok(&["node", "label", free, "rack-"])?;
+    let labelled = cli.ok(&["node", "label", free, "rack-"])?;
     ensure!(labelled["labels"] == json!({ "disk": "ssd" }), "{labelled:#}");
 
     // A global service is drained last, even though its own deployment does not change.
     let agent = probe(json!({ "deploy": { "mode": "global" } }));
-    ask.ok(&["apply", &Stack::new("agents", json!({ "services": { "agent": agent } }))?.path()])?;
-    let refused = ask.json(&["node", "drain", host])?.exits(1)?.error()?;
+    cli.ok(&["apply", &Stack::new("agents", json!({ "services": { "agent": agent } }))?.path()])?;
+    let refused = cli.json(&["node", "drain", host])?.exits(1)?.error()?;
     ensure!(refused["code"] == "in_use" && refused["details"]["by"] == "shop-db-0", "{refused:#}");
-    let drained = ask.ok(&["node", "drain", free])?;
+    let drained = cli.ok(&["node", "drain", free])?;
     ensure!(drained["replicas"] == 0 && drained["conditions"] == json!(["drained"]), "{drained:#}");
-    ask.ok(&["node", "drain", host, "--force"])?;
-    let shown = ask.ok(&["get", "replica", "shop-db-0"])?;
+    cli.ok(&["node", "drain", host, "--force"])?;
+    let shown = cli.ok(&["get", "replica", "shop-db-0"])?;
     ensure!(shown["code"] == "volume_waiting", "{shown:#}");
     spread(c, &[(home + 1) % 3], &ALL)?;
     for host in [free, host] {
-        ask.ok(&["node", "uncordon", host])?;
+        cli.ok(&["node", "uncordon", host])?;
     }
-    ask.ok(&["wait", "shop", "--for", "healthy"])?;
+    cli.ok(&["wait", "shop", "--for", "healthy"])?;
     let homes: Vec<usize> = running(c, "db")?.into_iter().map(|(node, _)| node).collect();
     ensure!(homes == [home], "the database runs on {homes:?}");
     Ok(())

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    Cluster, Run, Stack, import_client, pause, served_stack, with_cluster, without_a_gap,
+    Cluster, Run, Stack, import_client, pause, served_stack, with_cluster, without_failed_requests,
 };
 use jaco_lab::until;
 use serde_json::json;
 
-const SOON: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 #[test]
 fn three_hosts_and_then_five_are_maintained_without_a_failed_request() -> Result<()> {
@@ -41,7 +41,7 @@ fn roll_and_scale(c: &mut Cluster, stack: &Stack) -> Result<()> {
     let mut next = served_stack(3);
     next["services"]["web"]["environment"] = json!({ "VERSION": "2" });
     stack.write(next)?;
-    without_a_gap(c, 0, "a rollout, scaling and a rollback", |c| {
+    without_failed_requests(c, 0, "a rollout, scaling and a rollback", |c| {
         for change in [
             ["apply", &stack.path()],
             ["scale", "shop/web=6"],
@@ -75,14 +75,16 @@ fn maintain(c: &mut Cluster, stack: &Stack, size: usize) -> Result<()> {
     };
     c.lab().isolate(c.node(victim(c)?).name())?;
     until_web(c, "a replacement", |nodes| nodes.len() > size)?;
-    without_a_gap(c, 0, "the return of a node", |c| {
+    without_failed_requests(c, 0, "the return of a node", |c| {
         c.lab().heal()?;
         c.healthy(&all)?;
         until_web(c, "the end of the duplicate", |nodes| nodes.len() == size)
     })?;
     let emptied = victim(c)?;
     let drained = c.node(emptied).name().to_owned();
-    without_a_gap(c, 0, "a drain", |c| c.node(0).ok(&["node", "drain", &drained]).map(drop))?;
+    without_failed_requests(c, 0, "a drain", |c| {
+        c.node(0).ok(&["node", "drain", &drained]).map(drop)
+    })?;
     ensure!(c.node(emptied).containers("shop")?.is_empty(), "{drained} is not empty");
     c.node(0).ok(&["node", "uncordon", &drained]).map(drop)
 }
@@ -92,13 +94,18 @@ fn restart_each_daemon(c: &mut Cluster, all: &[usize]) -> Result<()> {
     let before = c.containers("shop")?;
     for node in all.iter().copied() {
         let is_slow = all.len() == 3 && node != c.leader(all)?;
-        without_a_gap(c, (node + all.len() - 1) % all.len(), "the restart of a daemon", |c| {
-            c.node_mut(node).daemon().stop()?;
-            // Keep a follower down for longer than failure detection takes.
-            pause(Duration::from_secs(if is_slow { 5 } else { 0 }));
-            c.node_mut(node).daemon().start_again()?;
-            c.healthy(all).map(drop)
-        })?;
+        without_failed_requests(
+            c,
+            (node + all.len() - 1) % all.len(),
+            "the restart of a daemon",
+            |c| {
+                c.node_mut(node).daemon().stop()?;
+                // Keep a follower down for longer than failure detection takes.
+                pause(Duration::from_secs(if is_slow { 5 } else { 0 }));
+                c.node_mut(node).daemon().start_again()?;
+                c.healthy(all).map(drop)
+            },
+        )?;
     }
     ensure!(c.containers("shop")? == before, "a restart of a daemon moved replicas");
     Ok(())
@@ -108,7 +115,7 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
     let host = c.node(0).name().to_owned();
     let labelled = c.node(0).ok(&["node", "label", &host, "web=no"])?;
     ensure!(labelled["constraint_violated"][0].is_string(), "{labelled:#}");
-    without_a_gap(c, 1, "a move by label", |c| {
+    without_failed_requests(c, 1, "a move by label", |c| {
         c.node(0).ok(&["node", "label", &host, "--apply-now"])?;
         until_web(c, "the move", |nodes| !nodes.contains(&0))
     })?;
@@ -121,7 +128,7 @@ fn a_label_moves_replicas_only_when_asked(c: &mut Cluster) -> Result<()> {
 
 /// Waits for a condition on the nodes of the running containers of `web`.
 fn until_web(c: &Cluster, what: &str, holds: impl Fn(&[usize]) -> bool) -> Result<()> {
-    until(what, SOON, || {
+    until(what, TIMEOUT, || {
         pause(Duration::from_millis(100));
         Ok(holds(&c.nodes_running("shop", "web")?).then_some(()))
     })

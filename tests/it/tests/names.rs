@@ -8,19 +8,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::asking::Asking;
-use jaco_it::ground::{Ground, Spot};
-use jaco_it::matrix::echo;
+use jaco_it::dns_watch::DnsWatch;
+use jaco_it::network_matrix::echo;
+use jaco_it::topology::{Endpoint, Topology};
 use jaco_it::{Cluster, Run, Stack, pause, unix_ms, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-const REPAIR: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Maximum time for which answers may include replicas of a dead or partitioned node.
-const WRONG: Duration = Duration::from_secs(5);
+const STALE_MAX: Duration = Duration::from_secs(5);
 
 /// Duration of the partition.
 const CUT: Duration = Duration::from_secs(30);
@@ -38,55 +38,55 @@ fn names_are_right_through_deaths_and_partitions() -> Result<()> {
             let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
             c.node(0).ok(&["apply", &stack.path()])?;
         }
-        let ground = Ground::survey(c, &ALL, &["alpha", "beta"])?;
-        ensure!(ground.spots.len() == 6, "{ground:#?}");
-        every_resolver_finds_the_same(&ground)?;
-        the_book_is_kept(&ground)?;
-        eprintln!("{}", a_dead_node_is_not_named(c, &ground)?);
-        let ground = Ground::survey(c, &ALL, &["alpha", "beta"])?;
-        eprintln!("{}", a_partition_heals(c, &ground)?);
+        let topology = Topology::discover(c, &ALL, &["alpha", "beta"])?;
+        ensure!(topology.endpoints.len() == 6, "{topology:#?}");
+        every_resolver_finds_the_same(&topology)?;
+        answers_conform_to_rfc_8906(&topology)?;
+        eprintln!("{}", a_dead_node_is_removed_from_answers(c, &topology)?);
+        let topology = Topology::discover(c, &ALL, &["alpha", "beta"])?;
+        eprintln!("{}", a_partition_heals(c, &topology)?);
         Ok(())
     })
 }
 
 /// Returns the service and replica names of a deployment.
-fn names_of(ground: &Ground, deployment: &str) -> Vec<String> {
-    let own = ground.spots.iter().filter(|spot| spot.deployment == deployment);
+fn names_of(topology: &Topology, deployment: &str) -> Vec<String> {
+    let own = topology.endpoints.iter().filter(|endpoint| endpoint.deployment == deployment);
     let services = ["web", "tasks.web"]
         .into_iter()
         .flat_map(|name| [name.to_owned(), format!("{name}.{deployment}.jaco.internal")]);
-    services.chain(own.map(|spot| spot.replica.clone())).collect()
+    services.chain(own.map(|endpoint| endpoint.replica.clone())).collect()
 }
 
-fn addresses<'s>(spots: impl Iterator<Item = &'s Spot>) -> BTreeSet<Ipv4Addr> {
-    spots.map(Spot::address).collect()
+fn addresses<'s>(endpoints: impl Iterator<Item = &'s Endpoint>) -> BTreeSet<Ipv4Addr> {
+    endpoints.map(Endpoint::address).collect()
 }
 
-fn ask_from(c: &Cluster, ground: &Ground, nodes: &[usize]) -> Result<Vec<Asking>> {
-    let from = ground.spots.iter().filter(|spot| nodes.contains(&spot.node));
-    let asking = from.map(|spot| {
-        let names = names_of(ground, &spot.deployment);
-        Asking::start(c, ground, spot, &names)
+fn watch_from(c: &Cluster, topology: &Topology, nodes: &[usize]) -> Result<Vec<DnsWatch>> {
+    let from = topology.endpoints.iter().filter(|endpoint| nodes.contains(&endpoint.node));
+    let watches = from.map(|endpoint| {
+        let names = names_of(topology, &endpoint.deployment);
+        DnsWatch::start(c, topology, endpoint, &names)
     });
-    asking.collect()
+    watches.collect()
 }
 
 /// Waits until every name resolves to exactly its current replicas.
-fn all_are_named(c: &Cluster, asking: &[Asking]) -> Result<()> {
+fn wait_until_names_resolve(c: &Cluster, watches: &[DnsWatch]) -> Result<()> {
     let mut last = String::new();
-    until("all names to be right", REPAIR, || {
-        let Ok(ground) = Ground::survey(c, &ALL, &["alpha", "beta"]) else { return Ok(None) };
-        let wrong = asking.iter().flat_map(|one| {
-            let told = one.last().unwrap_or_default();
+    until("all names to be right", RECOVERY_TIMEOUT, || {
+        let Ok(topology) = Topology::discover(c, &ALL, &["alpha", "beta"]) else { return Ok(None) };
+        let wrong = watches.iter().flat_map(|one| {
+            let answers = one.last().unwrap_or_default();
             let own = one.replica.split('-').next().unwrap_or_default().to_owned();
-            names_of(&ground, &own).into_iter().filter_map({
-                let spots = &ground.spots;
+            names_of(&topology, &own).into_iter().filter_map({
+                let endpoints = &topology.endpoints;
                 move |name| {
-                    let named = spots.iter().filter(|spot| spot.deployment == own);
-                    let named = addresses(named.filter(|spot| {
-                        name.contains("web.") || name.ends_with("web") || spot.replica == name
+                    let named = endpoints.iter().filter(|endpoint| endpoint.deployment == own);
+                    let named = addresses(named.filter(|endpoint| {
+                        name.contains("web.") || name.ends_with("web") || endpoint.replica == name
                     }));
-                    let is = told.get(&name).map(|answer| answer.addresses.clone());
+                    let is = answers.get(&name).map(|answer| answer.addresses.clone());
                     (is.as_ref() != Some(&named))
                         .then(|| format!("{}: {name} is {is:?}, not {named:?}", one.replica))
                 }
@@ -94,63 +94,66 @@ fn all_are_named(c: &Cluster, asking: &[Asking]) -> Result<()> {
         });
         let wrong: Vec<String> = wrong.collect();
         last = wrong.join("\n");
-        Ok((wrong.is_empty() && ground.spots.len() == 6).then_some(()))
+        Ok((wrong.is_empty() && topology.endpoints.len() == 6).then_some(()))
     })
     .with_context(|| last.clone())
 }
 
-fn a_dead_node_is_not_named(c: &mut Cluster, ground: &Ground) -> Result<String> {
-    let asking = ask_from(c, ground, &[0, 1])?;
-    all_are_named(c, &asking)?;
-    let dead = addresses(ground.spots.iter().filter(|spot| spot.node == 2));
+fn a_dead_node_is_removed_from_answers(c: &mut Cluster, topology: &Topology) -> Result<String> {
+    let watches = watch_from(c, topology, &[0, 1])?;
+    wait_until_names_resolve(c, &watches)?;
+    let dead = addresses(topology.endpoints.iter().filter(|endpoint| endpoint.node == 2));
     let host = c.node(2).host().clone();
     let since = unix_ms();
     c.node_mut(2).daemon().kill()?;
     host.power_off()?;
-    pause(WRONG * 3);
-    let line = not_told_for_long(&asking, &dead, since, "a node was killed")?;
+    pause(STALE_MAX * 3);
+    let line = check_stale_answers(&watches, &dead, since, "a node was killed")?;
     host.power_on()?;
     c.node_mut(2).daemon().start_again()?;
     c.healthy(&ALL)?;
-    all_are_named(c, &asking)?;
+    wait_until_names_resolve(c, &watches)?;
     Ok(line)
 }
 
-fn a_partition_heals(c: &Cluster, ground: &Ground) -> Result<String> {
-    let asking = ask_from(c, ground, &ALL)?;
-    all_are_named(c, &asking)?;
-    let is_lonely = |spot: &&Spot| spot.node == 2;
-    let lonely = addresses(ground.spots.iter().filter(is_lonely));
-    let rest = addresses(ground.spots.iter().filter(|spot| !is_lonely(spot)));
+fn a_partition_heals(c: &Cluster, topology: &Topology) -> Result<String> {
+    let watches = watch_from(c, topology, &ALL)?;
+    wait_until_names_resolve(c, &watches)?;
+    let is_isolated = |endpoint: &&Endpoint| endpoint.node == 2;
+    let isolated = addresses(topology.endpoints.iter().filter(is_isolated));
+    let rest = addresses(topology.endpoints.iter().filter(|endpoint| !is_isolated(endpoint)));
     let since = unix_ms();
     c.lab().isolate(c.node(2).name())?;
     pause(CUT);
-    let (inside, outside): (Vec<Asking>, Vec<Asking>) = asking.into_iter().partition(|one| {
-        ground.spots.iter().any(|spot| spot.node == 2 && spot.replica == one.replica)
+    let (inside, outside): (Vec<DnsWatch>, Vec<DnsWatch>) = watches.into_iter().partition(|one| {
+        topology
+            .endpoints
+            .iter()
+            .any(|endpoint| endpoint.node == 2 && endpoint.replica == one.replica)
     });
-    let first = not_told_for_long(&outside, &lonely, since, "a node was cut off")?;
-    let second = not_told_for_long(&inside, &rest, since, "a node is alone")?;
+    let first = check_stale_answers(&outside, &isolated, since, "a node was cut off")?;
+    let second = check_stale_answers(&inside, &rest, since, "a node is alone")?;
     c.lab().heal()?;
     c.healthy(&ALL)?;
-    all_are_named(c, &[outside, inside].into_iter().flatten().collect::<Vec<_>>())?;
+    wait_until_names_resolve(c, &[outside, inside].into_iter().flatten().collect::<Vec<_>>())?;
     Ok(format!("{first}\n{second}"))
 }
 
-fn not_told_for_long(
-    asking: &[Asking],
+fn check_stale_answers(
+    watches: &[DnsWatch],
     gone: &BTreeSet<Ipv4Addr>,
     since: u64,
     fault: &str,
 ) -> Result<String> {
     let now = unix_ms();
     let mut longest = Duration::ZERO;
-    for one in asking {
-        let until = one.told_until(gone, since, now)?.context("they were never named")?;
-        let told = Duration::from_millis(until.saturating_sub(since));
-        ensure!(told <= WRONG, "{fault}: {}: {:#?}", one.replica, one.answers()?);
-        longest = longest.max(told);
+    for one in watches {
+        let until = one.last_returned(gone, since, now)?.context("they were never named")?;
+        let stale = Duration::from_millis(until.saturating_sub(since));
+        ensure!(stale <= STALE_MAX, "{fault}: {}: {:#?}", one.replica, one.answers()?);
+        longest = longest.max(stale);
     }
-    Ok(format!("{fault}: {} containers got stale answers for {longest:?}", asking.len()))
+    Ok(format!("{fault}: {} containers got stale answers for {longest:?}", watches.len()))
 }
 
 /// Returns the probe (static glibc), getent (dynamic glibc) and a musl program.
@@ -195,8 +198,9 @@ int main(int count, char **words) {
 "#;
 
 /// glibc and musl both query A and AAAA concurrently, but in different ways.
-fn every_resolver_finds_the_same(ground: &Ground) -> Result<()> {
-    let alpha: Vec<&Spot> = ground.spots.iter().filter(|s| s.deployment == "alpha").collect();
+fn every_resolver_finds_the_same(topology: &Topology) -> Result<()> {
+    let alpha: Vec<&Endpoint> =
+        topology.endpoints.iter().filter(|s| s.deployment == "alpha").collect();
     let all = addresses(alpha.iter().copied());
     for from in &alpha {
         let run = |words: &[&str]| {
@@ -216,8 +220,8 @@ fn every_resolver_finds_the_same(ground: &Ground) -> Result<()> {
         .map(|name| (name.to_owned(), all.clone()))
         .collect();
         names.extend(alpha.iter().map(|s| (s.replica.clone(), [s.address()].into())));
-        let strange = ["nobody", "web.beta", "web.beta.jaco.internal", "beta-web-0"];
-        names.extend(strange.map(|name| (name.to_owned(), BTreeSet::new())));
+        let unknown = ["nobody", "web.beta", "web.beta.jaco.internal", "beta-web-0"];
+        names.extend(unknown.map(|name| (name.to_owned(), BTreeSet::new())));
         for (name, wanted) in names {
             for client in [
                 &["/usr/bin/getent", "ahostsv4", &name][..],
@@ -227,8 +231,9 @@ fn every_resolver_finds_the_same(ground: &Ground) -> Result<()> {
             ] {
                 let found = run(client)?;
                 let words = found.stdout.lines().filter_map(|line| line.split_whitespace().next());
-                let told: BTreeSet<Ipv4Addr> = words.filter_map(|word| word.parse().ok()).collect();
-                ensure!(told == wanted, "{}: {name} is {told:?}: {found:?}", from.replica);
+                let answers: BTreeSet<Ipv4Addr> =
+                    words.filter_map(|word| word.parse().ok()).collect();
+                ensure!(answers == wanted, "{}: {name} is {answers:?}: {found:?}", from.replica);
                 ensure!((found.code == Some(0)) != wanted.is_empty(), "{found:?}");
             }
         }
@@ -237,7 +242,7 @@ fn every_resolver_finds_the_same(ground: &Ground) -> Result<()> {
 }
 
 /// RFC 8906, section 8, as its `dig` commands: what the answer must and must not contain.
-const BOOK: [(&str, &[&str], &[&str]); 19] = [
+const RFC_8906_CASES: [(&str, &[&str], &[&str]); 19] = [
     ("+noedns +noad +norec", &["NOERROR", "ANSWER: 3"], &["OPT PSEUDO", " ad"]),
     ("+noedns +noad +norec -t TYPE1000", &["NOERROR", "ANSWER: 0", "SOA"], &[]),
     ("+noedns +noad +norec -t AAAA", &["NOERROR", "ANSWER: 0", "SOA"], &[]),
@@ -263,16 +268,17 @@ const BOOK: [(&str, &[&str], &[&str]); 19] = [
     ),
 ];
 
-fn the_book_is_kept(ground: &Ground) -> Result<()> {
-    let from = &ground.spots[0];
-    let gateway = ground.bridges.iter().find(|bridge| bridge.holds(from)).context("no gateway")?;
+fn answers_conform_to_rfc_8906(topology: &Topology) -> Result<()> {
+    let from = &topology.endpoints[0];
+    let gateway =
+        topology.bridges.iter().find(|bridge| bridge.has_endpoint(from)).context("no gateway")?;
     let dig = |more: &str| {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/proc/{}/ns/net", from.pid)).args(["--", "dig", "+tries=1"]);
         command.arg(format!("@{}", gateway.gateway)).arg("web.alpha.jaco.internal");
         Run::of(command.args(more.split_whitespace()))?.exits(0)
     };
-    for (question, must, must_not) in BOOK {
+    for (question, must, must_not) in RFC_8906_CASES {
         let answer = dig(question)?.stdout;
         let lacks: Vec<_> = must.iter().filter(|part| !answer.contains(*part)).collect();
         let has: Vec<_> = must_not.iter().filter(|part| answer.contains(*part)).collect();

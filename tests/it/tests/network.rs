@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::ground::Spot;
-use jaco_it::matrix::{Matrix, echo};
+use jaco_it::network_matrix::{Matrix, echo};
+use jaco_it::topology::Endpoint;
 use jaco_it::{Cluster, Run, Stack, pause, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 const ALL: [usize; 3] = [0, 1, 2];
 const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
-const REPAIR: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum leak after another process deletes the firewall table. The goal is 1 s; the rest is
 /// margin for slow machines.
-const HOLE_MS: u64 = 3_000;
+const LEAK_MS: u64 = 3_000;
 
 /// Required leak-free period after the firewall is restored.
 const CLOSED: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ fn containers_reach_their_own_network_on_every_host_and_nothing_else() -> Result
             c.node(0).ok(&["apply", &stack.path()])?;
         }
         let mut matrix = Matrix::new(c, &ALL, &DEPLOYMENTS)?;
-        ensure!(matrix.ground.spots.len() == 6, "{:#?}", matrix.ground);
+        ensure!(matrix.topology.endpoints.len() == 6, "{:#?}", matrix.topology);
         watch_the_wire(matrix.cluster)?;
         let outcome = all_faults(&mut matrix);
         eprintln!("{}", matrix.summary());
@@ -47,8 +47,8 @@ fn containers_reach_their_own_network_on_every_host_and_nothing_else() -> Result
 
 fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     names_are_those_of_the_own_deployment(m)?;
-    m.a_watch_sees_a_hole()?;
-    m.rest(Duration::from_secs(2))?;
+    m.check_leak_detection()?;
+    m.watch_idle(Duration::from_secs(2))?;
     m.under_watch("daemons killed", 0, daemons_killed)?;
     m.under_watch("routes flushed", 0, routes_flushed)?;
     m.under_watch("tunnel deleted", 0, tunnel_deleted)?;
@@ -57,19 +57,19 @@ fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     m.under_watch("engine killed", 0, engine_killed)?;
     nothing_went_in_clear(m.cluster)?;
     // These come last because, without the table, outgoing packets are not masqueraded.
-    m.under_watch("table deleted", HOLE_MS, table_deleted)?;
-    m.under_watch("ruleset flushed", HOLE_MS, ruleset_flushed)?;
-    holes_are_seen_without_a_filter(m)
+    m.under_watch("table deleted", LEAK_MS, table_deleted)?;
+    m.under_watch("ruleset flushed", LEAK_MS, ruleset_flushed)?;
+    leaks_are_detected_without_a_firewall(m)
 }
 
 fn names_are_those_of_the_own_deployment(m: &Matrix<'_>) -> Result<()> {
-    for from in &m.ground.spots {
+    for from in &m.topology.endpoints {
         let own: BTreeSet<Ipv4Addr> = m
-            .ground
-            .spots
+            .topology
+            .endpoints
             .iter()
             .filter(|to| to.deployment == from.deployment)
-            .map(Spot::address)
+            .map(Endpoint::address)
             .collect();
         let deployment = &from.deployment;
         for name in ["web".to_owned(), format!("web.{deployment}.jaco.internal")] {
@@ -87,8 +87,8 @@ fn names_are_those_of_the_own_deployment(m: &Matrix<'_>) -> Result<()> {
     Ok(())
 }
 
-fn resolve(from: &Spot, name: &str) -> Result<Run> {
-    Run::of(&mut from.inside(&["client", "resolve", name]))
+fn resolve(from: &Endpoint, name: &str) -> Result<Run> {
+    Run::of(&mut from.probe_in_container(&["client", "resolve", name]))
 }
 
 /// Installs a counter for unencrypted packets with pool addresses on the underlay.
@@ -124,20 +124,20 @@ fn table_deleted(m: &mut Matrix<'_>) -> Result<()> {
         let host = m.cluster.node(node).host();
         Run::of(host.command("nft").args(["delete", "table", "inet", "jaco"]))?.exits(0)?;
     }
-    filters_come_back(m)
+    wait_for_firewalls(m)
 }
 
 fn ruleset_flushed(m: &mut Matrix<'_>) -> Result<()> {
     for node in ALL {
         m.cluster.node(node).host().flush_ruleset()?;
     }
-    filters_come_back(m)
+    wait_for_firewalls(m)
 }
 
-fn filters_come_back(m: &Matrix<'_>) -> Result<()> {
+fn wait_for_firewalls(m: &Matrix<'_>) -> Result<()> {
     for node in ALL {
         let host = m.cluster.node(node).host();
-        until("the filter to come back", REPAIR, || {
+        until("the firewall to be restored", RECOVERY_TIMEOUT, || {
             let shown = Run::of(host.command("nft").args(["list", "table", "inet", "jaco"]))?;
             Ok((shown.code == Some(0)).then_some(()))
         })?;
@@ -194,25 +194,21 @@ fn engine_killed(m: &mut Matrix<'_>) -> Result<()> {
 
 /// Checks that the watch detects real leaks while no daemon restores the firewall, and that flows
 /// opened in that period end once the firewall is back.
-fn holes_are_seen_without_a_filter(m: &mut Matrix<'_>) -> Result<()> {
+fn leaks_are_detected_without_a_firewall(m: &mut Matrix<'_>) -> Result<()> {
     for node in ALL {
         m.cluster.node_mut(node).daemon().kill()?;
     }
-    let verdict = m.watched("ruleset flushed without daemons", |m| {
+    let report = m.watched("ruleset flushed without daemons", |m| {
         m.cluster.node(0).host().flush_ruleset()?;
         pause(Duration::from_secs(1));
         daemons_start(m)?;
-        filters_come_back(m)?;
+        wait_for_firewalls(m)?;
         m.settle()?;
         pause(CLOSED + Duration::from_secs(1));
         Ok(())
     })?;
-    ensure!(!verdict.holes.is_empty(), "without a filter nothing arrives: {verdict:?}");
-    let closed = Duration::from_millis(verdict.closed_ms);
-    ensure!(
-        closed >= CLOSED,
-        "open until {closed:?} before the end:\n{}",
-        verdict.holes.join("\n")
-    );
+    ensure!(!report.leaks.is_empty(), "without a filter nothing arrives: {report:?}");
+    let closed = Duration::from_millis(report.closed_ms);
+    ensure!(closed >= CLOSED, "open until {closed:?} before the end:\n{}", report.leaks.join("\n"));
     Ok(())
 }

@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::ground::Spot;
-use jaco_it::matrix::{Matrix, echo};
-use jaco_it::reach::UDP_PORT;
+use jaco_it::network_matrix::{Matrix, echo};
+use jaco_it::reachability::UDP_PORT;
+use jaco_it::topology::Endpoint;
 use jaco_it::{Cluster, Container, Run, Stack, pause, with_cluster};
 use serde_json::{Value, json};
 
@@ -18,13 +18,13 @@ fn service(networks: &[&str]) -> Value {
 }
 
 /// A single replica on the first host.
-fn at_home(networks: &[&str]) -> Value {
+fn on_first_host(networks: &[&str]) -> Value {
     let here = json!({ "constraints": ["node.hostname == node-1"] });
     echo(&json!({ "networks": networks, "deploy": { "placement": here } }))
 }
 
 #[test]
-fn each_network_is_a_world_of_its_own() -> Result<()> {
+fn networks_are_isolated_from_each_other() -> Result<()> {
     with_cluster("networks", 2, 0, |c| {
         form_by_names(c)?;
         for node in c.nodes() {
@@ -33,7 +33,7 @@ fn each_network_is_a_world_of_its_own() -> Result<()> {
         }
         // Whichever network has the default route of `edge`, one of its neighbours is on the other.
         let (web, edge, db) =
-            (service(&["front"]), at_home(&["front", "back"]), service(&["back"]));
+            (service(&["front"]), on_first_host(&["front", "back"]), service(&["back"]));
         let other = json!({ "services": { "web": service(&["c"]) }, "networks": { "c": {} } });
         let stacks = [
             ("a", json!({ "services": { "web": service(&["b_c"]) }, "networks": { "b_c": {} } })),
@@ -60,9 +60,9 @@ fn each_network_is_a_world_of_its_own() -> Result<()> {
         let twin = Stack::new("a_b", other)?;
         let refused = c.node(0).fails(1, &["apply", &twin.path()])?;
         ensure!(refused["code"] == "name_collision", "{refused:#}");
-        let mut m = Matrix::survey(c, &[0, 1], &DEPLOYMENTS)?;
-        ensure!(m.ground.spots.len() == 11, "{:#?}", m.ground.spots);
-        m.ground.internal = ["jaco_closed_back", "jaco_multi_back"].map(str::to_owned).into();
+        let mut m = Matrix::discover(c, &[0, 1], &DEPLOYMENTS)?;
+        ensure!(m.topology.endpoints.len() == 11, "{:#?}", m.topology.endpoints);
+        m.topology.internal = ["jaco_closed_back", "jaco_multi_back"].map(str::to_owned).into();
         let outcome = all(&mut m);
         eprintln!("{}", m.summary());
         outcome
@@ -86,31 +86,31 @@ fn form_by_names(c: &mut Cluster) -> Result<()> {
 
 fn all(m: &mut Matrix<'_>) -> Result<()> {
     m.settle()?;
-    m.rest(Duration::from_secs(2))?;
+    m.watch_idle(Duration::from_secs(2))?;
     m.under_watch("engine restarted", 0, |m| {
         let host = m.cluster.node(1).host();
         host.stop_engine()?;
         host.start_engine()
     })?;
     callers_are_seen_under_their_names(m.cluster)?;
-    nothing_goes_by_ipv6(m.cluster, &m.ground.spots)
+    nothing_goes_by_ipv6(m.cluster, &m.topology.endpoints)
 }
 
 /// Checks that a caller's source address matches its DNS name: on one bridge, between bridges and
 /// across the mesh, whichever network has the default route.
 fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
     let containers = c.containers("multi")?;
-    let ask = |(node, container): &(usize, Container), verb: &str, what: &str| {
+    let run_client = |(node, container): &(usize, Container), verb: &str, what: &str| {
         let words = ["exec", &container.id, "/probe", "client", verb, what];
         anyhow::Ok(Run::of(&mut c.node(*node).host().docker(words))?.exits(0)?.stdout)
     };
     let of = |service| containers.iter().filter(move |(_, it)| it.service == service);
     for (from, to) in [("edge", "web"), ("edge", "db"), ("web", "edge"), ("db", "edge")] {
-        let named = ask(of(to).next().context("no container")?, "resolve", from)?;
+        let named = run_client(of(to).next().context("no container")?, "resolve", from)?;
         let named = named.lines().map(str::parse).collect::<Result<Vec<Ipv4Addr>, _>>()?;
         for caller in of(from) {
-            for slot in ask(caller, "resolve", to)?.lines() {
-                let peer = ask(caller, "get", &format!("http://{slot}:8080/peer"))?;
+            for slot in run_client(caller, "resolve", to)?.lines() {
+                let peer = run_client(caller, "get", &format!("http://{slot}:8080/peer"))?;
                 ensure!(
                     named.contains(&peer.trim().parse()?),
                     "{to} sees {from} at {peer}, not {named:?}"
@@ -122,19 +122,19 @@ fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
 }
 
 /// Containers that enable link-local IPv6 addresses can reach only their own bridge.
-fn nothing_goes_by_ipv6(c: &Cluster, spots: &[Spot]) -> Result<()> {
+fn nothing_goes_by_ipv6(c: &Cluster, endpoints: &[Endpoint]) -> Result<()> {
     let mut known = Vec::new();
-    for spot in spots {
+    for endpoint in endpoints {
         let enable = "echo 0 > /proc/sys/net/ipv6/conf/all/disable_ipv6; \
                       echo 0 > /proc/sys/net/ipv6/conf/eth0/disable_ipv6; \
                       ip -6 -o addr show dev eth0 scope link";
-        let namespace = format!("--net=/proc/{}/ns/net", spot.pid);
+        let namespace = format!("--net=/proc/{}/ns/net", endpoint.pid);
         let shown = Run::of(
             std::process::Command::new("nsenter").args([&namespace, "--", "sh", "-c", enable]),
         )?;
         let shown = shown.exits(0)?.stdout;
         let address = shown.split_whitespace().nth(3).and_then(|net| net.split('/').next());
-        known.push((spot, address.with_context(|| format!("no IPv6: {shown}"))?.to_owned()));
+        known.push((endpoint, address.with_context(|| format!("no IPv6: {shown}"))?.to_owned()));
     }
     // Duplicate address detection takes a second.
     pause(Duration::from_secs(3));
@@ -144,7 +144,8 @@ fn nothing_goes_by_ipv6(c: &Cluster, spots: &[Spot]) -> Result<()> {
             others.map(|(_, address)| format!("udp:{address}%eth0:{UDP_PORT}")).collect();
         let args: Vec<&str> =
             ["client", "try"].into_iter().chain(targets.iter().map(String::as_str)).collect();
-        let tried = Run::of(from.beside(c, &args).env("PROBE_TIMEOUT_MS", "1000"))?.exits(0)?;
+        let tried =
+            Run::of(from.probe_in_netns(c, &args).env("PROBE_TIMEOUT_MS", "1000"))?.exits(0)?;
         ensure!(!tried.stdout.contains("ok "), "{} by IPv6: {}", from.replica, tried.stdout);
     }
     Ok(())

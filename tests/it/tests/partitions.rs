@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Container, Stack, pause, resident, while_written, with_cluster};
+use jaco_it::{Cluster, Container, Stack, pause, resident, with_cluster, with_writers};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for a node to detect a partition.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Duration of a one-way cut: several election timeouts.
 const CUT: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ fn a_cluster_goes_on_where_the_majority_is() -> Result<()> {
         ensure!(before.len() == 3, "{before:#?}");
         an_isolated_leader_refuses_writes_and_shows_what_it_has(c)?;
         ensure!(steady(c)? == before, "containers were touched");
-        a_leader_that_slept_shows_nothing_old(c)?;
+        a_resumed_leader_serves_no_stale_read(c)?;
         ensure!(steady(c)? == before, "containers were touched");
         one_way_cuts_stop_nobody(c)?;
         ensure!(steady(c)? == before, "containers were touched");
@@ -55,97 +55,97 @@ fn a_cluster_goes_on_where_the_majority_is() -> Result<()> {
 }
 
 /// Sends a write without retries and returns its error.
-fn refused(c: &Cluster, node: usize) -> Result<Value> {
+fn write_error(c: &Cluster, node: usize) -> Result<Value> {
     let body = json!({ "services": { "web": 7 } });
-    c.node(node).refusal("POST", "/v1/deployments/note/scale", &body)
+    c.node(node).api_error("POST", "/v1/deployments/note/scale", &body)
 }
 
 /// Waits until a node reports `quorum_lost` instead of `no_leader`.
 fn quorum_lost(c: &Cluster, node: usize) -> Result<()> {
-    let refusal = until("a lost quorum", SOON, || {
-        let refusal = refused(c, node)?;
+    let error = until("a lost quorum", TIMEOUT, || {
+        let error = write_error(c, node)?;
         pause(Duration::from_millis(100));
-        Ok((refusal["code"] != "no_leader").then_some(refusal))
+        Ok((error["code"] != "no_leader").then_some(error))
     })?;
-    ensure!(refusal["code"] == "quorum_lost", "{refusal:#}");
+    ensure!(error["code"] == "quorum_lost", "{error:#}");
     for detail in ["reachable", "needed", "hint"] {
-        ensure!(!refusal["details"][detail].is_null(), "no {detail}: {refusal:#}");
+        ensure!(!error["details"][detail].is_null(), "no {detail}: {error:#}");
     }
     Ok(())
 }
 
 fn an_isolated_leader_refuses_writes_and_shows_what_it_has(c: &Cluster) -> Result<()> {
-    let lonely = c.level(&ALL)?;
-    let majority = others(lonely);
-    c.lab().isolate(c.node(lonely).name())?;
+    let isolated = c.caught_up(&ALL)?;
+    let majority = others(isolated);
+    c.lab().isolate(c.node(isolated).name())?;
     let next = c.leader(&majority)?;
     write(c, majority[0], 1)?.exits(0)?;
     ensure!(wanted(c, next)? == 1, "the majority's write is not there");
 
-    until("the old leader to notice", SOON, || {
-        Ok(c.node(lonely).view()?["leader"].is_null().then_some(()))
+    until("the old leader to notice", TIMEOUT, || {
+        Ok(c.node(isolated).view()?["leader"].is_null().then_some(()))
     })?;
-    let refusal = refused(c, lonely)?;
-    ensure!(refusal["code"] == "no_leader", "{refusal:#}");
-    let seen = wanted(c, lonely)?;
+    let error = write_error(c, isolated)?;
+    ensure!(error["code"] == "no_leader", "{error:#}");
+    let seen = wanted(c, isolated)?;
     ensure!(seen == 0, "the minority shows {seen}, which nobody acknowledged to it");
     // The CLI retries for ten seconds.
-    let refusal = write(c, lonely, 7)?.exits(1)?.error()?;
-    ensure!(["no_leader", "quorum_lost"].contains(&refusal["code"].as_str().unwrap_or("")));
-    quorum_lost(c, lonely)?;
-    let refusal = c.node(lonely).refusal("GET", "/v1/status?consistent=true", &Value::Null)?;
-    ensure!(refusal["code"] == "quorum_lost", "{refusal:#}");
+    let error = write(c, isolated, 7)?.exits(1)?.error()?;
+    ensure!(["no_leader", "quorum_lost"].contains(&error["code"].as_str().unwrap_or("")));
+    quorum_lost(c, isolated)?;
+    let error = c.node(isolated).api_error("GET", "/v1/status?consistent=true", &Value::Null)?;
+    ensure!(error["code"] == "quorum_lost", "{error:#}");
 
     c.lab().heal()?;
-    c.level(&ALL)?;
+    c.caught_up(&ALL)?;
     for node in ALL {
         let seen = wanted(c, node)?;
         ensure!(seen == 1, "{} shows {seen} after all", c.node(node).name());
     }
-    write(c, lonely, 0)?.exits(0).map(drop)
+    write(c, isolated, 0)?.exits(0).map(drop)
 }
 
 /// A paused leader still has the leader role for a moment after it resumes.
-fn a_leader_that_slept_shows_nothing_old(c: &mut Cluster) -> Result<()> {
-    let asleep = c.level(&ALL)?;
-    let majority = others(asleep);
-    c.node_mut(asleep).daemon().pause()?;
+fn a_resumed_leader_serves_no_stale_read(c: &mut Cluster) -> Result<()> {
+    let paused = c.caught_up(&ALL)?;
+    let majority = others(paused);
+    c.node_mut(paused).daemon().pause()?;
     c.leader(&majority)?;
     write(c, majority[0], 1)?.exits(0)?;
-    c.node_mut(asleep).daemon().resume()?;
-    let seen = until("a consistent read of the one that slept", SOON, || {
+    c.node_mut(paused).daemon().resume()?;
+    let seen = until("a consistent read of the one that slept", TIMEOUT, || {
         // An error is acceptable; a stale response is not.
-        Ok(c.node(asleep).api().get("/v1/status?target=note&consistent=true").ok())
+        Ok(c.node(paused).api().get("/v1/status?target=note&consistent=true").ok())
     })?;
     ensure!(seen["deployments"][0]["wanted"] == 1, "it showed what was: {seen:#}");
-    c.level(&ALL)?;
-    write(c, asleep, 0)?.exits(0).map(drop)
+    c.caught_up(&ALL)?;
+    write(c, paused, 0)?.exits(0).map(drop)
 }
 
 /// Losing one direction of one link is harmless while two of three nodes are connected.
 fn one_way_cuts_stop_nobody(c: &Cluster) -> Result<()> {
     for to_follower in [true, false] {
-        let leader = c.level(&ALL)?;
+        let leader = c.caught_up(&ALL)?;
         let [follower, other] = others(leader);
         let (from, to) = if to_follower { (leader, follower) } else { (follower, leader) };
         c.lab().cut_one_way(c.node(from).name(), c.node(to).name())?;
         let sockets = [leader, other].map(|node| c.node(node).socket());
-        let (ledger, ()) = while_written(&sockets, 2, u64::from(to_follower), || {
+        let (writes, ()) = with_writers(&sockets, 2, u64::from(to_follower), || {
             pause(CUT);
             Ok(())
         })?;
-        ensure!(ledger.unknown() == 0, "{} writes failed", ledger.unknown());
-        ensure!(ledger.acknowledged() > 10, "{} writes only", ledger.acknowledged());
+        ensure!(writes.unknown() == 0, "{} writes failed", writes.unknown());
+        ensure!(writes.acknowledged() > 10, "{} writes only", writes.acknowledged());
         c.lab().heal()?;
-        c.level(&ALL)?;
+        c.caught_up(&ALL)?;
         // The follower that was cut off must have every write.
-        ledger.settle(c, follower)?;
+        writes.verify(c, follower)?;
     }
     Ok(())
 }
 
 fn nobody_writes_without_a_majority(c: &mut Cluster) -> Result<()> {
-    let left = c.level(&ALL)?;
+    let left = c.caught_up(&ALL)?;
     for lost in others(left) {
         c.node_mut(lost).daemon().kill()?;
     }
@@ -154,6 +154,6 @@ fn nobody_writes_without_a_majority(c: &mut Cluster) -> Result<()> {
     for lost in others(left) {
         c.node_mut(lost).daemon().start_again()?;
     }
-    c.level(&ALL)?;
+    c.caught_up(&ALL)?;
     write(c, others(left)[0], 0)?.exits(0).map(drop)
 }

@@ -5,8 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::gate::Gate;
-use jaco_it::matrix::{Matrix, echo};
+use jaco_it::network_matrix::{Matrix, echo};
+use jaco_it::startup_watch::StartupWatch;
 use jaco_it::{Stack, pause, row_of, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
@@ -14,13 +14,13 @@ use serde_json::json;
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for failure detection and rescheduling.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Delay between starting the engine and the daemon, in either order.
 const ALONE: Duration = Duration::from_secs(3);
 
 #[test]
-fn nothing_runs_before_the_filter_and_nothing_is_left_of_a_member() -> Result<()> {
+fn isolation_holds_through_reboots_and_node_replacement() -> Result<()> {
     with_cluster("reboot", 3, 3, |c| {
         for name in ["alpha", "beta"] {
             let web = echo(&json!({ "deploy": { "replicas": 3 } }));
@@ -47,7 +47,7 @@ fn reboots(m: &mut Matrix<'_>, is_engine_first: bool) -> Result<()> {
     let host = m.cluster.node(2).host().clone();
     m.cluster.node_mut(2).daemon().kill()?;
     host.power_off()?;
-    let gate = Gate::watch(&host);
+    let watch = StartupWatch::watch(&host);
     if is_engine_first {
         host.power_on()?;
         pause(ALONE);
@@ -58,12 +58,12 @@ fn reboots(m: &mut Matrix<'_>, is_engine_first: bool) -> Result<()> {
         host.power_on()?;
     }
     m.cluster.healthy(&ALL)?;
-    until("the containers of the host", SOON, || {
+    until("the containers of the host", TIMEOUT, || {
         let running = host.engine().get("/containers/json")?;
         Ok((running.as_array().map_or(0, Vec::len) == 2).then_some(()))
     })?;
-    let looks = gate.held()?;
-    ensure!(looks > 10, "looked {looks} times only");
+    let polls = watch.finish()?;
+    ensure!(polls > 10, "looked {polls} times only");
     Ok(())
 }
 
@@ -84,7 +84,7 @@ fn replaced(m: &mut Matrix<'_>) -> Result<()> {
     let c = &mut *m.cluster;
     let name = c.node(2).name().to_owned();
     c.lab().isolate(&name)?;
-    until("the loss to be known", SOON, || {
+    until("the loss to be known", TIMEOUT, || {
         Ok((row_of(&c.node(0).view()?, &name)["status"] == "down").then_some(()))
     })?;
     c.node(0).ok(&["node", "remove", "--force", &name])?;
@@ -92,7 +92,7 @@ fn replaced(m: &mut Matrix<'_>) -> Result<()> {
         c.node(0).ok(&["wait", deployment, "--timeout", "60s"])?;
     }
     c.lab().heal()?;
-    c.node_mut(2).starts_over().context("the removed member")?;
+    c.node_mut(2).restart_after_removal().context("the removed member")?;
     c.join(2, 0)?;
     c.healthy(&ALL).map(drop)
 }

@@ -59,8 +59,8 @@ fn left(c: &Node) -> Result<BTreeSet<String>> {
 fn the_administrator_may_do_all_but_mount_the_daemons_data(c: &mut Node) -> Result<()> {
     let compose = |more| json!({ "services": { "web": probe(more) } });
     let stack = Stack::new("shop", compose(json!({ "cap_add": ["SYS_PTRACE"] })))?;
-    let said = c.jaco(&["apply", &stack.path()])?.exits(0)?.stderr;
-    ensure!(said.contains("Privileged: web: cap_add"), "{said}");
+    let text = c.jaco(&["apply", &stack.path()])?.exits(0)?.stderr;
+    ensure!(text.contains("Privileged: web: cap_add"), "{text}");
     let link = stack.dir().join("link");
     std::os::unix::fs::symlink(c.daemon().data_dir(), &link)?;
     stack.write(compose(json!({ "volumes": [format!("{}/keys:/keys:ro", link.display())] })))?;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 /// Observation period for an idle daemon, long enough to catch a timed pass or a late report.
 const IDLE: Duration = Duration::from_secs(5);
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Applies a deployment with two services and returns its containers.
 fn settled(c: &Node) -> Result<Vec<Container>> {
@@ -67,7 +67,7 @@ fn a_daemon_that_comes_back_touches_nothing() -> Result<()> {
 }
 
 #[test]
-fn what_happened_while_the_daemon_was_away_is_made_good() -> Result<()> {
+fn changes_during_daemon_downtime_are_reconciled() -> Result<()> {
     with_node("away", |c| {
         let before = settled(c)?;
         c.daemon().kill()?;
@@ -75,7 +75,7 @@ fn what_happened_while_the_daemon_was_away_is_made_good() -> Result<()> {
         engine.post(&format!("/containers/{}/kill", before[0].id), &Value::Null)?;
         engine.remove(&before[1].id)?;
         c.daemon().start_again()?;
-        until("four ready containers", SOON, || {
+        until("four ready containers", TIMEOUT, || {
             let now = c.containers("shop")?;
             Ok((now.iter().filter(|one| one.is_ready()).count() == 4).then_some(()))
         })?;
@@ -98,14 +98,14 @@ fn an_engine_that_comes_back_gets_its_containers_back() -> Result<()> {
             if kill {
                 let pid = c.host().engine_pid()?.to_string();
                 ensure!(c.host().command("kill").args(["-9", &pid]).status()?.success());
-                until("the engine's end", SOON, || {
+                until("the engine's end", TIMEOUT, || {
                     Ok(c.host().engine_pid().is_err().then_some(()))
                 })?;
             } else {
                 c.host().stop_engine()?;
             }
             c.host().start_engine()?;
-            until("all containers to be ready", SOON, || {
+            until("all containers to be ready", TIMEOUT, || {
                 let now = c.containers("shop")?;
                 Ok((now.iter().filter(|one| one.is_ready()).count() == 4).then_some(()))
             })
@@ -146,13 +146,13 @@ fn orphans_go_and_foreign_containers_stay() -> Result<()> {
         let cousin = foreign(c, "cousin", with("jaco.cluster_id", "another-cluster"))?;
         // Create one orphan while the daemon runs and one while it is down.
         foreign(c, "orphan-1", with("jaco.generation", "99"))?;
-        until("the orphan to be removed", SOON, || {
+        until("the orphan to be removed", TIMEOUT, || {
             Ok(c.engine().inspect("orphan-1").is_err().then_some(()))
         })?;
         c.daemon().kill()?;
         foreign(c, "orphan-2", with("jaco.replica_id", "shop-web-77"))?;
         c.daemon().start_again()?;
-        until("the orphan to be removed", SOON, || {
+        until("the orphan to be removed", TIMEOUT, || {
             Ok(c.engine().inspect("orphan-2").is_err().then_some(()))
         })?;
         for (name, id) in [("unlabelled", unlabelled), ("cousin", cousin)] {

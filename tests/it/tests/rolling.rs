@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Client, Stack, Watch, checked, with_node};
+use jaco_it::{Client, ReplicaWatch, Stack, checked, with_node};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -20,7 +20,7 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
         let client = Client::start(c, "shop", "web")?;
         stack.write(web("green"))?;
         let (watch, _) =
-            Watch::during(&[c.engine()], "shop", "web", || c.ok(&["apply", &stack.path()]))?;
+            ReplicaWatch::during(&[c.engine()], "shop", "web", || c.ok(&["apply", &stack.path()]))?;
         client.wait_for_more_than(50)?;
         let (answered, failed) = client.stop()?;
         ensure!(watch.lowest >= 3, "{watch:?}");
@@ -52,8 +52,9 @@ fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
         let before = c.container("shop", "store")?;
         c.post(18_080, "/file?path=/data/mark")?;
         stack.write(store("green"))?;
-        let (watch, _) =
-            Watch::during(&[c.engine()], "shop", "store", || c.ok(&["apply", &stack.path()]))?;
+        let (watch, _) = ReplicaWatch::during(&[c.engine()], "shop", "store", || {
+            c.ok(&["apply", &stack.path()])
+        })?;
         ensure!(watch.highest == 1, "two containers had the volume at once: {watch:?}");
         let after = c.container("shop", "store")?;
         ensure!(after.generation == before.generation + 1 && after.is_ready(), "{after:?}");

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for a change to take effect.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Duration of the load. At the rates in [`LOADS`] this gives more than 100,000 requests.
 const SECONDS: u32 = 200;
@@ -29,7 +29,7 @@ const LOADS: [Load; 4] = [
 const REQUESTS: u64 = 100_000;
 
 /// Seconds from the loss of a node until no more requests are sent to it.
-const NOTICED: f64 = 15.0;
+const DETECTION_SECONDS: f64 = 15.0;
 
 /// One kind of request and its rate.
 #[derive(Clone, Copy, Debug)]
@@ -55,15 +55,15 @@ impl Load {
 
 /// The final output of a load generator.
 #[derive(Debug)]
-struct Told {
+struct LoadReport {
     good: u64,
     failed: u64,
     /// The first hundred failures, as (send time in seconds since the start, reason).
     failures: Vec<(f64, String)>,
 }
 
-impl Told {
-    fn of(output: &str) -> Result<Told> {
+impl LoadReport {
+    fn of(output: &str) -> Result<LoadReport> {
         let mut words = output.split_ascii_whitespace();
         let mut after = |word: &str| {
             words.find(|found| *found == word)?;
@@ -74,7 +74,7 @@ impl Told {
             let (at, why) = line.strip_prefix("failed sent at ")?.split_once(" s: ")?;
             Some((at.parse().ok()?, why.to_owned()))
         });
-        Ok(Told {
+        Ok(LoadReport {
             good: good.with_context(|| format!("no number of answers in {output:?}"))?,
             failed: failed.context("no number of failures")?,
             failures: failures.collect(),
@@ -84,16 +84,16 @@ impl Told {
 
 /// The currently desired state of the deployment.
 #[derive(Clone, Debug)]
-struct Wish {
+struct Desired {
     color: &'static str,
     replicas: u32,
 }
 
-fn compose(wish: &Wish, round: u32) -> Value {
+fn compose(desired: &Desired, round: u32) -> Value {
     let change = json!({ "response": { "set": { "x-round": round.to_string() } } });
     let mut service = probe(json!({
-        "environment": { "COLOR": wish.color },
-        "deploy": { "replicas": wish.replicas },
+        "environment": { "COLOR": desired.color },
+        "deploy": { "replicas": desired.replicas },
         "stop_grace_period": "5s",
     }));
     service["x-jaco"] = json!({
@@ -109,27 +109,27 @@ fn compose(wish: &Wish, round: u32) -> Value {
 /// Reapplies the deployment every second with a new header, and every tenth time with a new
 /// certificate.
 struct Changer {
-    wish: Arc<Mutex<Wish>>,
+    desired: Arc<Mutex<Desired>>,
     stops: Arc<AtomicBool>,
     applied: Arc<AtomicU32>,
     thread: JoinHandle<Result<Stack>>,
 }
 
 impl Changer {
-    fn start(caller: Caller, stack: Stack, first: Wish) -> Changer {
-        let (wish, stops) = (Arc::new(Mutex::new(first)), Arc::new(AtomicBool::new(false)));
+    fn start(caller: Caller, stack: Stack, first: Desired) -> Changer {
+        let (desired, stops) = (Arc::new(Mutex::new(first)), Arc::new(AtomicBool::new(false)));
         let applied = Arc::<AtomicU32>::default();
-        let (wished, stopped, counted) = (wish.clone(), stops.clone(), applied.clone());
+        let (shared, stopped, counted) = (desired.clone(), stops.clone(), applied.clone());
         let thread = std::thread::spawn(move || {
             for round in 1.. {
                 if stopped.load(Ordering::Relaxed) {
                     break;
                 }
                 if round % 10 == 0 {
-                    certify(stack.dir(), "tls.test")?;
+                    write_certificate(stack.dir(), "tls.test")?;
                 }
-                let wish = wished.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                stack.write(compose(&wish, round))?;
+                let desired = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                stack.write(compose(&desired, round))?;
                 // The apply fails while there is no leader; the next round retries.
                 let run = Run::of(&mut caller.command(&["apply", &stack.path(), "--detach"]))?;
                 counted.fetch_add(u32::from(run.code == Some(0)), Ordering::Relaxed);
@@ -137,11 +137,11 @@ impl Changer {
             }
             Ok(stack)
         });
-        Changer { wish, stops, applied, thread }
+        Changer { desired, stops, applied, thread }
     }
 
-    fn wants(&self, color: &'static str, replicas: u32) {
-        *self.wish.lock().unwrap_or_else(PoisonError::into_inner) = Wish { color, replicas };
+    fn set_desired(&self, color: &'static str, replicas: u32) {
+        *self.desired.lock().unwrap_or_else(PoisonError::into_inner) = Desired { color, replicas };
     }
 
     fn stop(self) -> Result<(u32, Stack)> {
@@ -187,7 +187,7 @@ impl Handshakes {
 }
 
 /// A new self-signed certificate in `shop.pem`; `trust.pem` collects all of them.
-fn certify(dir: &Path, name: &str) -> Result<()> {
+fn write_certificate(dir: &Path, name: &str) -> Result<()> {
     let mut command = Command::new("openssl");
     let (subject, names) = (format!("/CN={name}"), format!("subjectAltName=DNS:{name}"));
     command.current_dir(dir).args(["req", "-x509", "-newkey", "ec"]);
@@ -205,7 +205,7 @@ fn certify(dir: &Path, name: &str) -> Result<()> {
 /// Waits until exactly this many replicas of the newest specification are ready.
 fn settled(c: &Cluster, color: &str, replicas: usize) -> Result<()> {
     let what = format!("{replicas} replicas in {color}");
-    until(&what, LIMIT, || {
+    until(&what, TIMEOUT, || {
         let mut ready = 0;
         for node in ALL {
             let Ok(held) = c.node(node).containers("shop") else { continue };
@@ -228,14 +228,14 @@ fn settled(c: &Cluster, color: &str, replicas: usize) -> Result<()> {
 #[test]
 fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
     with_cluster("serving", 3, 3, |c| {
-        let first = Wish { color: "blue", replicas: 3 };
+        let first = Desired { color: "blue", replicas: 3 };
         let stack = Stack::new("shop", compose(&first, 0))?;
-        certify(stack.dir(), "tls.test")?;
+        write_certificate(stack.dir(), "tls.test")?;
         let trust = stack.dir().join("trust.pem").display().to_string();
         c.node(0).ok(&["apply", &stack.path()])?;
         let leader = c.leader(&ALL)?;
         let entry = (leader + 1) % 3;
-        until("an answer", LIMIT, || {
+        until("an answer", TIMEOUT, || {
             let mut curl = c.node(entry).host().command("curl");
             curl.args(["--silent", "--fail", "--header", "Host: shop.test", "http://127.0.0.1/"]);
             Ok((Run::of(&mut curl)?.code == Some(0)).then_some(()))
@@ -246,18 +246,18 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
         let loads = loads.into_iter().collect::<Result<Vec<Child>>>()?;
         let handshakes = Handshakes::start(c.node(entry).host(), trust);
         let changer = Changer::start(c.node(entry).caller(), stack, first);
-        let story = everything_changes(c, &changer, entry);
+        let changes = everything_changes(c, &changer, entry);
         let lost = lose_a_node(c, entry, begun);
-        let told = loads.into_iter().map(|load| {
+        let reports = loads.into_iter().map(|load| {
             let output = load.wait_with_output()?;
-            Told::of(&String::from_utf8_lossy(&output.stdout))
+            LoadReport::of(&String::from_utf8_lossy(&output.stdout))
         });
-        let told = told.collect::<Result<Vec<Told>>>()?;
+        let reports = reports.collect::<Result<Vec<LoadReport>>>()?;
         let (made, refused) = handshakes.stop()?;
         let (applied, _stack) = changer.stop()?;
-        story?;
-        println!("{told:#?}\n{made} handshakes, {applied} changes applied");
-        println!("{}", judge(&told, lost?)?);
+        changes?;
+        println!("{reports:#?}\n{made} handshakes, {applied} changes applied");
+        println!("{}", check_failures(&reports, lost?)?);
         ensure!(refused.is_empty(), "{made} handshakes were good, these not: {refused:#?}");
         ensure!(applied >= SECONDS / 8, "only {applied} changes were applied");
         Ok(())
@@ -267,7 +267,7 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
 /// Updates and scales the service, then restarts a follower and kills the leader.
 fn everything_changes(c: &mut Cluster, changer: &Changer, entry: usize) -> Result<()> {
     for (color, replicas) in [("green", 3), ("green", 6), ("red", 4), ("red", 3)] {
-        changer.wants(color, replicas);
+        changer.set_desired(color, replicas);
         settled(c, color, usize::try_from(replicas)?)?;
     }
     let leader = c.leader(&ALL)?;
@@ -299,16 +299,17 @@ fn lose_a_node(c: &mut Cluster, entry: usize, begun: u64) -> Result<f64> {
 }
 
 /// Allows only failures of requests in flight to the lost node, at most one per connection.
-fn judge(told: &[Told], lost: f64) -> Result<String> {
+fn check_failures(reports: &[LoadReport], lost: f64) -> Result<String> {
     let mut excepted = 0;
-    for (load, told) in LOADS.iter().zip(told) {
-        let window = lost - 1.0..lost + NOTICED;
-        let outside: Vec<_> = told.failures.iter().filter(|(at, _)| !window.contains(at)).collect();
+    for (load, report) in LOADS.iter().zip(reports) {
+        let window = lost - 1.0..lost + DETECTION_SECONDS;
+        let outside: Vec<_> =
+            report.failures.iter().filter(|(at, _)| !window.contains(at)).collect();
         ensure!(outside.is_empty(), "{load:?} failed: {outside:#?}");
-        ensure!(told.failed <= u64::from(load.connections), "{load:?}: {told:#?}");
-        excepted += told.failed;
+        ensure!(report.failed <= u64::from(load.connections), "{load:?}: {report:#?}");
+        excepted += report.failed;
     }
-    let good: u64 = told.iter().map(|told| told.good).sum();
+    let good: u64 = reports.iter().map(|report| report.good).sum();
     ensure!(good >= REQUESTS, "only {good} requests");
     Ok(format!("{good} requests; {excepted} more went down with the node at {lost:.1} s"))
 }

@@ -68,14 +68,14 @@ fn a_network_of_the_cluster_is_open_to_all_who_name_it(c: &Cluster) -> Result<()
         c.node(0).ok(&["apply", &Stack::new(name, compose)?.path()])?;
     }
     c.node(0).ok(&["delete", "first", "--yes"])?;
-    let ask = |from, verb, what: &str| {
+    let run_client = |from, verb, what: &str| {
         c.node(0).exec(&c.node(0).container(from, from)?.id, &["client", verb, what])
     };
-    let slot = ask("wiki", "resolve", "blog")?.exits(0)?.stdout;
+    let slot = run_client("wiki", "resolve", "blog")?.exits(0)?.stdout;
     let page = format!("http://{}:8080/", slot.trim());
-    ask("wiki", "get", &page)?.exits(0)?;
-    ask("other", "resolve", "blog")?.exits(1)?;
-    ask("other", "get", &page)?.exits(1).map(drop)
+    run_client("wiki", "get", &page)?.exits(0)?;
+    run_client("other", "resolve", "blog")?.exits(1)?;
+    run_client("other", "get", &page)?.exits(1).map(drop)
 }
 
 /// Returns a global service on the shared network. Its `dns` setting must not hide cluster names.
@@ -105,8 +105,8 @@ fn a_pool_that_a_host_uses_is_left_alone() -> Result<()> {
         };
         add(c, 0, "10.82.0.0/16")?;
         let begun = c.node(0).jaco(&["cluster", "init", "--no-systemd-enable"])?.exits(0)?;
-        let told = "addresses:  10.64.0.0/12 (this host has 10.82.0.0/16 on lo)";
-        ensure!(begun.stdout.contains(told), "{begun:?}");
+        let expected = "addresses:  10.64.0.0/12 (this host has 10.82.0.0/16 on lo)";
+        ensure!(begun.stdout.contains(expected), "{begun:?}");
         add(c, 0, "10.70.0.0/24")?;
         jaco_lab::until("the conflict to be told", std::time::Duration::from_secs(40), || {
             let shown = c.node(0).jaco(&["cluster", "status"])?.exits(0)?;

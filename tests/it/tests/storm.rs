@@ -41,8 +41,8 @@ fn kills_of_members_lose_and_double_no_write() -> Result<()> {
     let bounds = bounds(KILLS_IN_CLUSTER)?;
     eprintln!("seed {}", bounds.seed);
     with_cluster("siege", 3, 3, |cluster| {
-        let toll = siege(cluster, bounds, |_| {})?;
-        println!("{:#}", toll.json());
+        let report = siege(cluster, bounds, |_| {})?;
+        println!("{:#}", report.json());
         Ok(())
     })
 }

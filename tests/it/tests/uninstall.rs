@@ -11,7 +11,7 @@ use jaco_lab::until;
 use serde_json::{Value, json};
 
 /// Timeout for a rescheduled replica to serve.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a command with a copy of `/etc` that holds a fake installation, and a `/run` that holds
 /// only the labs.
@@ -80,7 +80,7 @@ fn is_clean(node: &Node) -> Result<()> {
 /// Waits until the port answers through each of these nodes and the store runs.
 fn serves(c: &Cluster, through: &[usize]) -> Result<()> {
     for node in through.iter().map(|node| c.node(*node)) {
-        until(&format!("the port at {}", node.name()), SOON, || {
+        until(&format!("the port at {}", node.name()), TIMEOUT, || {
             Ok((node.dial("tcp", "127.0.0.1:9101")?.code == Some(0)).then_some(()))
         })?;
         node.ok(&["wait", "shop", "--timeout", "60s"])?;

@@ -9,7 +9,7 @@ use jaco_it::{Container, Node, Stack, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `jaco up` process.
 struct Up {
@@ -31,12 +31,12 @@ impl Up {
 
     /// Reads stderr until the command starts following logs, and returns the text.
     fn follows(&mut self) -> Result<String> {
-        let mut said = String::new();
-        while !said.contains("Following the logs") {
-            let n = self.err.read_line(&mut said)?;
-            ensure!(n > 0, "jaco up ended: {said}");
+        let mut text = String::new();
+        while !text.contains("Following the logs") {
+            let n = self.err.read_line(&mut text)?;
+            ensure!(n > 0, "jaco up ended: {text}");
         }
-        Ok(said)
+        Ok(text)
     }
 
     /// Reads the next container log line.
@@ -50,7 +50,7 @@ impl Up {
     fn interrupt(mut self) -> Result<Option<i32>> {
         let pid = self.child.id().to_string();
         ensure!(Command::new("kill").args(["-INT", &pid]).status()?.success());
-        let status = until("jaco up to end", SOON, || Ok(self.child.try_wait()?))?;
+        let status = until("jaco up to end", TIMEOUT, || Ok(self.child.try_wait()?))?;
         Ok(status.code())
     }
 }
@@ -71,14 +71,14 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             "volumes": { "data": {} },
         });
         // Host 0 is in a cluster; host 1 is not.
-        for (index, said_first) in [(0, "Runs in this host's cluster"), (1, "Socket: ")] {
+        for (index, first_line) in [(0, "Runs in this host's cluster"), (1, "Socket: ")] {
             let c = cluster.node(index);
             let stack = Stack::new("play", compose.clone())?;
             let containers = || Container::of_deployment(&c.engine(), "play");
 
             let mut up = Up::start(c, &stack, &[])?;
-            let said = up.follows()?;
-            ensure!(said.contains(said_first) && said.contains("Applied revision: 1"), "{said}");
+            let text = up.follows()?;
+            ensure!(text.contains(first_line) && text.contains("Applied revision: 1"), "{text}");
             ensure!(up.line()?.starts_with("[play-web-0"), "no log line");
             ensure!(containers()?.len() == 1);
             ensure!(up.interrupt()? == Some(0), "an ended session is no error");

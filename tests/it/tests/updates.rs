@@ -9,7 +9,7 @@ use jaco_it::{Node, Run, Stack, probe, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn databases_workers_and_members_are_updated() -> Result<()> {
@@ -19,7 +19,7 @@ fn databases_workers_and_members_are_updated() -> Result<()> {
         requests_are_held_while_the_only_replica_is_replaced(node)?;
         a_late_starter_with_data_is_left_running(node)?;
         a_worker_is_signalled_once_although_the_daemon_restarts(node)?;
-        a_failed_revision_keeps_its_reason_and_its_last_words(node)
+        a_failed_revision_keeps_its_reason_and_log_tail(node)
     })
 }
 
@@ -89,9 +89,9 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
         "environment": { "PROBE_READY_AFTER_MS": "5000" },
         "x-jaco": { "probe": ready, "start_limit": "2s" },
     })))?;
-    let said = node.jaco(&["apply", &stack.path()])?.exits(1)?.stderr;
-    ensure!(said.contains("left running"), "{said}");
-    let status = until("the end of the pause", SOON, || {
+    let text = node.jaco(&["apply", &stack.path()])?.exits(1)?.stderr;
+    ensure!(text.contains("left running"), "{text}");
+    let status = until("the end of the pause", TIMEOUT, || {
         Ok(Some(node.ok(&["status", "late"])?)
             .filter(|it| it["deployments"][0]["state"] == "active"))
     })?;
@@ -122,7 +122,7 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
             node.jaco(&["logs", "jobs-app-0.g1"])?.exits(0)?.stdout.matches("probe: got").count(),
         )
     };
-    until("the stop signal", SOON, || Ok((signals(node)? > 0).then_some(())))?;
+    until("the stop signal", TIMEOUT, || Ok((signals(node)? > 0).then_some(())))?;
     let running = node.containers("jobs")?.iter().filter(|one| one.state == "running").count();
     ensure!(running == 1, "{running} writers on one volume");
     node.daemon().kill()?;
@@ -133,12 +133,12 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
     Ok(())
 }
 
-fn a_failed_revision_keeps_its_reason_and_its_last_words(node: &Node) -> Result<()> {
+fn a_failed_revision_keeps_its_reason_and_log_tail(node: &Node) -> Result<()> {
     let stack = Stack::new("crash", compose(json!({})))?;
     node.ok(&["apply", &stack.path()])?;
     stack.write(compose(json!({ "command": ["job", "0", "3"] })))?;
-    let said = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
-    let mut texts = vec![said];
+    let text = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
+    let mut texts = vec![text];
     for (words, path) in [
         (["history", "crash"], "/1/failure"),
         (["status", "crash"], "/deployments/0/failure"),

@@ -25,7 +25,7 @@ fn stack() -> Result<Stack> {
 }
 
 /// Starts load on one node for `seconds`.
-fn ask(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
+fn start_load(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
     let mut command = c.node(node).host().command(c.probe());
     command.args(["client", "load", "get", "10", "100", seconds, "http://127.0.0.1/", "shop.test"]);
     command.env("PROBE_TIMEOUT_MS", "30000").stdout(Stdio::piped()).stderr(Stdio::null());
@@ -34,7 +34,7 @@ fn ask(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
 
 /// Restarts a node's daemon with another binary. Requests to the next node must not fail.
 fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
-    let load = ask(c, (node + 1) % 3, LOAD)?;
+    let load = start_load(c, (node + 1) % 3, LOAD)?;
     pause(Duration::from_secs(1));
     let daemon = c.node_mut(node).daemon();
     daemon.stop()?;
@@ -42,8 +42,8 @@ fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
     daemon.start_again()?;
     c.healthy(&ALL)?;
     let output = load.wait_with_output()?;
-    let told = String::from_utf8_lossy(&output.stdout);
-    ensure!(told.contains(" failed 0") && !told.contains("good 0 "), "node {node}: {told}");
+    let report = String::from_utf8_lossy(&output.stdout);
+    ensure!(report.contains(" failed 0") && !report.contains("good 0 "), "node {node}: {report}");
     Ok(())
 }
 
@@ -86,7 +86,7 @@ fn a_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
         let stack = stack()?;
         c.node(0).ok(&["apply", &stack.path()])?;
         until("an answer", Duration::from_secs(30), || {
-            Ok(ask(c, 0, "1")?.wait()?.success().then_some(()))
+            Ok(start_load(c, 0, "1")?.wait()?.success().then_some(()))
         })?;
         let before = running(c)?;
 

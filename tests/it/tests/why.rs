@@ -5,8 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::ground::{Spot, spots};
-use jaco_it::reach::TCP_PORT;
+use jaco_it::reachability::TCP_PORT;
+use jaco_it::topology::{Endpoint, endpoints};
 use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
@@ -21,30 +21,32 @@ fn stack(name: &str, replicas: u32) -> Result<Stack> {
 }
 
 #[test]
-fn a_way_and_a_name_are_explained_as_they_are() -> Result<()> {
+fn paths_and_names_are_explained_correctly() -> Result<()> {
     with_cluster("why", 2, 2, |c| {
         c.node(0).ok(&["apply", &stack("alpha", 2)?.path()])?;
         c.node(0).ok(&["apply", &stack("beta", 1)?.path()])?;
-        let all = spots(c, &["alpha", "beta"])?;
+        let all = endpoints(c, &["alpha", "beta"])?;
         let find = |scope: &str, node: Option<usize>| {
-            let is = |spot: &&Spot| spot.deployment == scope && node.is_none_or(|n| n == spot.node);
+            let is = |endpoint: &&Endpoint| {
+                endpoint.deployment == scope && node.is_none_or(|n| n == endpoint.node)
+            };
             all.iter().find(is).cloned().with_context(|| format!("{scope} {node:?}: {all:#?}"))
         };
-        let (near, far, stranger) =
+        let (near, far, foreign) =
             (find("alpha", Some(0))?, find("alpha", Some(1))?, find("beta", None)?);
         what_is_allowed_is_open(c, &near, &far)?;
         a_name_is_what_the_responder_says(c, &near, &far)?;
-        a_wall_is_a_wall(c, &near, &stranger)?;
+        cross_scope_paths_are_denied(c, &near, &foreign)?;
         replicas_and_nodes_are_well(c, &far)?;
         what_does_not_exist_is_refused(c, &near)?;
-        a_filter_that_is_taken_away_is_seen(c, &near, &far)?;
+        a_deleted_firewall_table_is_reported(c, &near, &far)?;
         a_tunnel_that_carries_nothing_is_found(c, &near, &far)?;
-        a_node_that_is_away_is_a_link(c, &near, &far)
+        an_unreachable_node_is_reported(c, &near, &far)
     })
 }
 
 /// Polls until `jaco why` reports success, which it does once the network has settled.
-fn well(c: &Cluster, args: &[&str]) -> Result<Value> {
+fn wait_until_ok(c: &Cluster, args: &[&str]) -> Result<Value> {
     let mut last = Value::Null;
     until("a chain that holds", SEEN, || {
         last = c.node(0).ok(args)?;
@@ -64,15 +66,15 @@ fn broken(view: &Value) -> Option<&Value> {
     view["chain"].as_array()?.iter().find(|link| link["ok"] == false)
 }
 
-fn dials(c: &Cluster, from: &Spot, to: &Spot) -> Result<bool> {
+fn dials(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Result<bool> {
     let address = format!("{}:{TCP_PORT}", to.address());
     let run = c.node(from.node).exec(&from.id, &["client", "dial", "tcp", &address, "hello"])?;
     Ok(run.code == Some(0))
 }
 
-fn what_is_allowed_is_open(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
+fn what_is_allowed_is_open(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Result<()> {
     let target = format!("{}:{TCP_PORT}", to.replica);
-    let view = well(c, &["why", "path", &from.replica, &target])?;
+    let view = wait_until_ok(c, &["why", "path", &from.replica, &target])?;
     ensure!(view["kind"] == "path" && view["summary"] == "allowed and open", "{view:#}");
     for (step, node) in [
         ("source_filter", from.node),
@@ -93,12 +95,12 @@ fn what_is_allowed_is_open(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
     print(c, &["why", "path", &from.replica, &target])
 }
 
-fn a_name_is_what_the_responder_says(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
-    let view = well(c, &["why", "name", "web", "--from", &from.replica])?;
-    let said = link(&view, "answer")?["detail"].to_string();
+fn a_name_is_what_the_responder_says(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Result<()> {
+    let view = wait_until_ok(c, &["why", "name", "web", "--from", &from.replica])?;
+    let text = link(&view, "answer")?["detail"].to_string();
     let found = c.node(from.node).exec(&from.id, &["client", "resolve", "web"])?.exits(0)?.stdout;
     for address in [from.address(), to.address()].map(|address| address.to_string()) {
-        ensure!(said.contains(&address) && found.contains(&address), "{said}\n{found}");
+        ensure!(text.contains(&address) && found.contains(&address), "{text}\n{found}");
     }
     let wrong = c.node(0).ok(&["why", "name", "wbe", "--from", &from.replica])?;
     ensure!(broken(&wrong).context("wbe")?["code"] == "unknown_name", "{wrong:#}");
@@ -110,41 +112,41 @@ fn a_name_is_what_the_responder_says(c: &Cluster, from: &Spot, to: &Spot) -> Res
     print(c, &["why", "name", "web", "--from", &from.replica])
 }
 
-fn a_wall_is_a_wall(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
+fn cross_scope_paths_are_denied(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Result<()> {
     let target = format!("{}:{TCP_PORT}", to.replica);
     let view = c.node(0).ok(&["why", "path", &from.replica, &target])?;
-    let wall = broken(&view).context("a wall")?;
-    ensure!(wall["step"] == "network" && wall["code"] == "cross_scope", "{view:#}");
-    ensure!(link(&view, "source_filter")?["ok"] == true, "the wall does not stand: {view:#}");
+    let denied = broken(&view).context("a denied link")?;
+    ensure!(denied["step"] == "network" && denied["code"] == "cross_scope", "{view:#}");
+    ensure!(link(&view, "source_filter")?["ok"] == true, "the firewall is missing: {view:#}");
     ensure!(!dials(c, from, to)?, "said to be denied, and is open");
     let name = c.node(0).ok(&["why", "name", "web.beta.jaco.internal", "--from", &from.replica])?;
-    ensure!(broken(&name).context("a wall")?["step"] == "networks", "{name:#}");
+    ensure!(broken(&name).context("a denied link")?["step"] == "networks", "{name:#}");
     ensure!(link(&name, "answer")?["code"] == "dns_no_name", "{name:#}");
     print(c, &["why", "path", &from.replica, &target])
 }
 
-fn replicas_and_nodes_are_well(c: &Cluster, spot: &Spot) -> Result<()> {
-    let view = well(c, &["why", &spot.replica])?;
+fn replicas_and_nodes_are_well(c: &Cluster, endpoint: &Endpoint) -> Result<()> {
+    let view = wait_until_ok(c, &["why", &endpoint.replica])?;
     ensure!(view["kind"] == "replica", "{view:#}");
     for step in ["manifest", "scheduling", "pull", "start", "health", "filter", "names"] {
         link(&view, step)?;
     }
-    let view = well(c, &["why", c.node(1).name()])?;
+    let view = wait_until_ok(c, &["why", c.node(1).name()])?;
     ensure!(view["kind"] == "node", "{view:#}");
-    print(c, &["why", &spot.replica])?;
+    print(c, &["why", &endpoint.replica])?;
     print(c, &["why", c.node(1).name()])
 }
 
-fn what_does_not_exist_is_refused(c: &Cluster, spot: &Spot) -> Result<()> {
+fn what_does_not_exist_is_refused(c: &Cluster, endpoint: &Endpoint) -> Result<()> {
     let error = c.node(0).fails(1, &["why", "alpha-wbe-0"])?;
     ensure!(error["code"] == "not_found", "{error:#}");
     ensure!(error["details"]["suggestion"].is_string(), "{error:#}");
-    c.node(0).fails(2, &["why", "path", &spot.replica, "alpha-web-0:http"]).map(drop)
+    c.node(0).fails(2, &["why", "path", &endpoint.replica, "alpha-web-0:http"]).map(drop)
 }
 
 /// Deletes the table in a loop, faster than the daemon restores it, so that `jaco why` finds it
 /// missing or modified.
-fn a_filter_that_is_taken_away_is_seen(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
+fn a_deleted_firewall_table_is_reported(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Result<()> {
     let args = ["why", "path", &from.replica, &to.replica];
     let host = c.node(to.node).host();
     let is_over = AtomicBool::new(false);
@@ -165,11 +167,15 @@ fn a_filter_that_is_taken_away_is_seen(c: &Cluster, from: &Spot, to: &Spot) -> R
         seen
     });
     seen.with_context(|| format!("{last:#}"))?;
-    well(c, &args).map(drop)
+    wait_until_ok(c, &args).map(drop)
 }
 
 /// Drops WireGuard packets on one host while its daemon stays reachable.
-fn a_tunnel_that_carries_nothing_is_found(c: &Cluster, from: &Spot, to: &Spot) -> Result<()> {
+fn a_tunnel_that_carries_nothing_is_found(
+    c: &Cluster,
+    from: &Endpoint,
+    to: &Endpoint,
+) -> Result<()> {
     let host = c.node(to.node).host();
     let rules = "table inet cut {\n chain in {\n type filter hook input priority -300;\n \
                  udp dport 51820 drop\n }\n}";
@@ -186,10 +192,10 @@ fn a_tunnel_that_carries_nothing_is_found(c: &Cluster, from: &Spot, to: &Spot) -
     Run::of(host.command("nft").args(["delete", "table", "inet", "cut"]))?.exits(0)?;
     seen.and(shown)?;
     ensure!(last["hint"].as_str().is_some_and(|hint| hint.contains("51820")), "{last:#}");
-    well(c, &args).map(drop)
+    wait_until_ok(c, &args).map(drop)
 }
 
-fn a_node_that_is_away_is_a_link(c: &mut Cluster, from: &Spot, to: &Spot) -> Result<()> {
+fn an_unreachable_node_is_reported(c: &mut Cluster, from: &Endpoint, to: &Endpoint) -> Result<()> {
     c.node_mut(to.node).daemon().kill()?;
     let args = ["why", "path", &from.replica, &to.replica];
     let view = c.node(0).ok(&args)?;
@@ -200,10 +206,10 @@ fn a_node_that_is_away_is_a_link(c: &mut Cluster, from: &Spot, to: &Spot) -> Res
     let mut last = Value::Null;
     until("the lost replica to leave the name", SEEN, || {
         last = c.node(0).ok(&name)?;
-        let told = link(&last, "replicas")?["detail"].to_string();
-        let said = link(&last, "answer")?["detail"].to_string();
-        let is_gone = !said.contains(&to.address().to_string());
-        Ok((told.contains("taken for dead") && is_gone).then_some(()))
+        let replicas = link(&last, "replicas")?["detail"].to_string();
+        let text = link(&last, "answer")?["detail"].to_string();
+        let is_gone = !text.contains(&to.address().to_string());
+        Ok((replicas.contains("taken for dead") && is_gone).then_some(()))
     })
     .with_context(|| format!("{last:#}"))?;
     print(c, &args)?;

@@ -4,14 +4,14 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, pause, probe, row_of, while_written, with_cluster};
+use jaco_it::{Cluster, Container, Stack, pause, probe, row_of, with_cluster, with_writers};
 use jaco_lab::until;
 use serde_json::json;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for failure detection and rescheduling.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns (replica, container ID) for each container on a node.
 fn on(c: &Cluster, node: usize) -> Result<Vec<(String, String)>> {
@@ -44,7 +44,7 @@ fn without_its_log(c: &mut Cluster, wiped: usize) -> Result<()> {
     fs::remove_dir_all(c.node(wiped).daemon_dir().join("raft"))?;
     c.node_mut(wiped).daemon().start_again()?;
     for call in ["/v1/status", "/v1/nodes", "/v1/cluster"] {
-        let error = c.node(wiped).refusal("GET", call, &json!(null))?;
+        let error = c.node(wiped).api_error("GET", call, &json!(null))?;
         ensure!(error["code"] == "storage_failed", "{error:#}");
         ensure!(error["details"]["hint"] == "jaco node rejoin", "{error:#}");
         ensure!(error["details"]["host"] == c.node(wiped).name(), "{error:#}");
@@ -61,7 +61,7 @@ fn without_its_log(c: &mut Cluster, wiped: usize) -> Result<()> {
     ensure!(now["node_id"] == marker["node_id"], "another node: {now:#} {marker:#}");
     ensure!(now["raft_id"] != marker["raft_id"], "the same raft id: {now:#}");
     ensure!(on(c, wiped)? == before, "containers changed");
-    let again = c.node(wiped).refusal("POST", "/v1/cluster/rejoin", &json!({}))?;
+    let again = c.node(wiped).api_error("POST", "/v1/cluster/rejoin", &json!({}))?;
     ensure!(again["code"] == "node_already_member", "{again:#}");
     Ok(())
 }
@@ -82,7 +82,7 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     let hint = error["details"]["hint"].as_str().unwrap_or_default();
     ensure!(hint.contains(&format!("jaco node remove --force {name}")), "{error:#}");
 
-    until("the loss to be known", SOON, || {
+    until("the loss to be known", TIMEOUT, || {
         let view = c.node(other).view()?;
         Ok((row_of(&view, &name)["status"] == "down").then_some(()))
     })?;
@@ -95,7 +95,7 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     ensure!(now["raft_id"] != marker["raft_id"], "the same raft id: {now:#}");
     c.node(other).ok(&["wait", "shop", "--timeout", "60s"])?;
     // The old node's containers are orphans and must be removed.
-    until("three containers", SOON, || Ok((c.containers("shop")?.len() == 3).then_some(())))
+    until("three containers", TIMEOUT, || Ok((c.containers("shop")?.len() == 3).then_some(())))
         .with_context(|| format!("{:#?}", c.containers("shop")))
 }
 
@@ -111,21 +111,21 @@ fn a_full_disk_stops_one_member_and_no_write() -> Result<()> {
         c.node_mut(2).daemon().start_again()?;
         c.join(2, 0)?;
         c.healthy(&ALL)?;
-        let (ledger, ()) = while_written(&c.sockets(), 2, 1, || {
+        let (writes, ()) = with_writers(&c.sockets(), 2, 1, || {
             disk.fill()?;
             pause(FULL);
             c.leader(&[0, 1]).map(drop)
         })?;
-        ensure!(ledger.unknown() == 0, "{} writes failed", ledger.unknown());
-        ensure!(ledger.acknowledged() > 10, "{} writes only", ledger.acknowledged());
+        ensure!(writes.unknown() == 0, "{} writes failed", writes.unknown());
+        ensure!(writes.acknowledged() > 10, "{} writes only", writes.acknowledged());
         // The daemon keeps serving its last state, and exits for a restart once there is space.
         ensure!(c.node_mut(2).daemon().ended()?.is_none(), "a full disk ended the daemon");
         disk.free()?;
-        let code = until("the end of the daemon", SOON, || c.node_mut(2).daemon().ended())?;
+        let code = until("the end of the daemon", TIMEOUT, || c.node_mut(2).daemon().ended())?;
         ensure!(code == EXIT_DISK, "the daemon ended with {code}");
         c.node_mut(2).daemon().start_again()?;
-        c.level(&ALL)?;
-        ledger.settle(c, 2)
+        c.caught_up(&ALL)?;
+        writes.verify(c, 2)
     })
 }
 

@@ -12,7 +12,7 @@ use crate::run::Run;
 
 /// A running container and its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Spot {
+pub struct Endpoint {
     pub deployment: String,
     /// Replica ID, which is also a DNS name.
     pub replica: String,
@@ -25,18 +25,18 @@ pub struct Spot {
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
 
-impl Spot {
+impl Endpoint {
     /// Returns true if UDP replies to `other` come from the address that was dialled. A socket
     /// bound to all addresses replies from the address of the default route, which is wrong for all
     /// but one network of a multi-homed container (ADR 0020).
     #[must_use]
-    pub fn answers_datagrams_of(&self, other: &Spot) -> bool {
+    pub fn replies_to_udp_from(&self, other: &Endpoint) -> bool {
         self.addresses.len() == 1 || self.node == other.node
     }
 
     /// Returns true if both containers share a scope.
     #[must_use]
-    pub fn may_reach(&self, other: &Spot) -> bool {
+    pub fn may_reach(&self, other: &Endpoint) -> bool {
         self.addresses.keys().any(|scope| other.addresses.contains_key(scope))
     }
 
@@ -49,7 +49,7 @@ impl Spot {
     /// Returns a probe command in the container's network namespace, with the host's files and
     /// privileges. It works even while the engine is down.
     #[must_use]
-    pub fn beside(&self, c: &Cluster, args: &[&str]) -> Command {
+    pub fn probe_in_netns(&self, c: &Cluster, args: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/proc/{}/ns/net", self.pid)).arg("--").arg(c.probe());
         command.args(args);
@@ -59,7 +59,7 @@ impl Spot {
     /// Returns a probe command in the container's network and mount namespaces, so that it uses the
     /// container's resolver configuration.
     #[must_use]
-    pub fn inside(&self, args: &[&str]) -> Command {
+    pub fn probe_in_container(&self, args: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--target={}", self.pid)).args(["--net", "--mount", "--", "/probe"]);
         command.args(args);
@@ -80,27 +80,28 @@ pub struct Bridge {
 impl Bridge {
     /// Returns true if `address` is in the bridge's block.
     #[must_use]
-    pub fn has(&self, address: Ipv4Addr) -> bool {
+    pub fn contains(&self, address: Ipv4Addr) -> bool {
         let shift = 32 - self.length;
         u32::from(address) >> shift == u32::from(self.gateway) >> shift
     }
 
     /// Returns the broadcast address of the block.
     #[must_use]
-    pub fn last(&self) -> Ipv4Addr {
+    pub fn broadcast(&self) -> Ipv4Addr {
         Ipv4Addr::from(u32::from(self.gateway) | ((1 << (32 - self.length)) - 1))
     }
 
     /// Returns true if the container is attached to this bridge.
     #[must_use]
-    pub fn holds(&self, spot: &Spot) -> bool {
-        self.node == spot.node && spot.addresses.values().any(|address| self.has(*address))
+    pub fn has_endpoint(&self, endpoint: &Endpoint) -> bool {
+        self.node == endpoint.node
+            && endpoint.addresses.values().any(|address| self.contains(*address))
     }
 }
 
 /// Addresses of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeAddresses {
     pub node: usize,
     pub name: String,
     /// Address on the lab's bridge.
@@ -110,9 +111,9 @@ pub struct Place {
 
 /// All sources and targets of the reachability tests.
 #[derive(Debug, Clone)]
-pub struct Ground {
-    pub spots: Vec<Spot>,
-    pub places: Vec<Place>,
+pub struct Topology {
+    pub endpoints: Vec<Endpoint>,
+    pub nodes: Vec<NodeAddresses>,
     pub bridges: Vec<Bridge>,
     /// Scopes without external connectivity.
     pub internal: BTreeSet<String>,
@@ -122,11 +123,11 @@ pub struct Ground {
     pub has_names: bool,
 }
 
-impl Ground {
+impl Topology {
     /// Inspects the given members and deployments. The first lab host that is not a member becomes
     /// the neighbour.
-    pub fn survey(c: &Cluster, members: &[usize], deployments: &[&str]) -> Result<Ground> {
-        let mut places = Vec::new();
+    pub fn discover(c: &Cluster, members: &[usize], deployments: &[&str]) -> Result<Topology> {
+        let mut nodes = Vec::new();
         let mut bridges = Vec::new();
         for node in members.iter().copied() {
             let (host, name) = (c.node(node).host(), c.node(node).name().to_owned());
@@ -135,37 +136,37 @@ impl Ground {
             let (_, mesh, _) = *mesh.with_context(|| format!("{name} has no mesh address"))?;
             let own = addresses.iter().filter(|(link, ..)| link.starts_with("jaco-"));
             bridges.extend(own.map(|&(_, gateway, length)| Bridge { node, gateway, length }));
-            places.push(Place { node, name, underlay: host.address(), mesh });
+            nodes.push(NodeAddresses { node, name, underlay: host.address(), mesh });
         }
         let outsider = (0..c.nodes().len()).find(|node| !members.contains(node));
         let neighbour = outsider.map(|node| {
             let host = c.node(node).host();
             (host.name().to_owned(), host.address())
         });
-        let spots = spots(c, deployments)?;
+        let endpoints = endpoints(c, deployments)?;
         let internal = BTreeSet::new();
-        Ok(Ground { spots, places, bridges, internal, neighbour, has_names: true })
+        Ok(Topology { endpoints, nodes, bridges, internal, neighbour, has_names: true })
     }
 
     /// Discovers the same members and deployments again.
-    pub fn again(&self, c: &Cluster) -> Result<Ground> {
-        let members: Vec<usize> = self.places.iter().map(|place| place.node).collect();
+    pub fn refresh(&self, c: &Cluster) -> Result<Topology> {
+        let members: Vec<usize> = self.nodes.iter().map(|member| member.node).collect();
         let deployments: BTreeSet<&str> =
-            self.spots.iter().map(|spot| spot.deployment.as_str()).collect();
+            self.endpoints.iter().map(|endpoint| endpoint.deployment.as_str()).collect();
         let deployments: Vec<&str> = deployments.into_iter().collect();
         let internal = self.internal.clone();
-        Ok(Ground { internal, ..Ground::survey(c, &members, &deployments)? })
+        Ok(Topology { internal, ..Topology::discover(c, &members, &deployments)? })
     }
 
     /// Returns true if at least one of the container's networks is not internal.
     #[must_use]
-    pub fn has_way_out(&self, spot: &Spot) -> bool {
-        spot.addresses.keys().any(|scope| !self.internal.contains(scope))
+    pub fn has_egress(&self, endpoint: &Endpoint) -> bool {
+        endpoint.addresses.keys().any(|scope| !self.internal.contains(scope))
     }
 }
 
 /// Lists the running containers of these deployments. Fails if one has no address.
-pub fn spots(c: &Cluster, deployments: &[&str]) -> Result<Vec<Spot>> {
+pub fn endpoints(c: &Cluster, deployments: &[&str]) -> Result<Vec<Endpoint>> {
     let mut all = Vec::new();
     for deployment in deployments {
         for (node, one) in c.containers(deployment)? {
@@ -182,7 +183,7 @@ pub fn spots(c: &Cluster, deployments: &[&str]) -> Result<Vec<Spot>> {
             let addresses: BTreeMap<_, _> = networks.map(address).collect::<Result<_>>()?;
             let pid = inspected["State"]["Pid"].as_i64().context("no process id")?;
             anyhow::ensure!(!addresses.is_empty(), "{} is in no network", one.replica);
-            all.push(Spot {
+            all.push(Endpoint {
                 deployment: (*deployment).to_owned(),
                 replica: one.replica,
                 node,
@@ -215,8 +216,8 @@ mod tests {
     fn a_bridge_has_the_addresses_of_its_block() {
         let gateway = Ipv4Addr::new(10, 80, 32, 65);
         let bridge = Bridge { node: 0, gateway, length: 26 };
-        assert!(bridge.has(Ipv4Addr::new(10, 80, 32, 127)));
-        assert!(!bridge.has(Ipv4Addr::new(10, 80, 32, 128)));
-        assert!(!bridge.has(Ipv4Addr::new(10, 80, 32, 63)));
+        assert!(bridge.contains(Ipv4Addr::new(10, 80, 32, 127)));
+        assert!(!bridge.contains(Ipv4Addr::new(10, 80, 32, 128)));
+        assert!(!bridge.contains(Ipv4Addr::new(10, 80, 32, 63)));
     }
 }

@@ -14,9 +14,9 @@ use crate::pause::pause;
 use crate::run::Run;
 
 /// Timeout for the client to collect responses.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An unmanaged container that requests a service by name 50 times per second.
 #[derive(Debug)]
@@ -48,8 +48,12 @@ impl<'a> Client<'a> {
 
     /// Waits until the client has more than the given number of successes. Docker publishes a name
     /// before its container is on the network, which can delay a connection by a second.
-    pub fn wait_for_more_than(&self, answers: usize) -> Result<()> {
-        until("answers to the client", LIMIT, || Ok((self.counted()?.0 > answers).then_some(())))
+    pub fn wait_for_more_than(&self, responses: usize) -> Result<()> {
+        until(
+            "answers to the client",
+            TIMEOUT,
+            || Ok((self.counted()?.0 > responses).then_some(())),
+        )
     }
 
     fn counted(&self) -> Result<(usize, Vec<String>)> {
@@ -68,15 +72,15 @@ fn docker(node: &Node, args: &[&str]) -> Result<String> {
 
 /// Extremes of a service's container count over a period.
 #[derive(Debug, Clone, Copy)]
-pub struct Watch {
+pub struct ReplicaWatch {
     /// The lowest number of ready containers.
     pub lowest: usize,
     /// The highest number of running containers, ready or not.
     pub highest: usize,
-    pub looks: usize,
+    pub polls: usize,
 }
 
-impl Watch {
+impl ReplicaWatch {
     /// Polls the engines for a service's containers while `work` runs.
     ///
     /// A container counts as ready if it was ready in this poll or the previous one, because a
@@ -86,14 +90,14 @@ impl Watch {
         deployment: &str,
         service: &str,
         work: impl FnOnce() -> Result<T>,
-    ) -> Result<(Watch, T)> {
+    ) -> Result<(ReplicaWatch, T)> {
         let done = AtomicBool::new(false);
         thread::scope(|scope| {
-            let watcher = scope.spawn(|| Watch::until(engines, deployment, service, &done));
+            let watcher = scope.spawn(|| ReplicaWatch::until(engines, deployment, service, &done));
             let worked = work();
             done.store(true, Ordering::Relaxed);
             let watch = watcher.join().map_err(|_| anyhow!("the watch panicked"))??;
-            ensure!(watch.looks > 0, "the watch never looked");
+            ensure!(watch.polls > 0, "the watch never polled");
             Ok((watch, worked?))
         })
     }
@@ -103,8 +107,8 @@ impl Watch {
         deployment: &str,
         service: &str,
         done: &AtomicBool,
-    ) -> Result<Watch> {
-        let mut watch = Watch { lowest: usize::MAX, highest: 0, looks: 0 };
+    ) -> Result<ReplicaWatch> {
+        let mut watch = ReplicaWatch { lowest: usize::MAX, highest: 0, polls: 0 };
         let mut before = BTreeSet::new();
         while !done.load(Ordering::Relaxed) {
             let mut all = Vec::new();
@@ -120,9 +124,9 @@ impl Watch {
             watch.lowest = watch.lowest.min(ready.union(&before).count());
             let running = all.iter().filter(|container| container.state == "running").count();
             watch.highest = watch.highest.max(running);
-            watch.looks += 1;
+            watch.polls += 1;
             before = ready;
-            pause(LOOK_EVERY);
+            pause(POLL_INTERVAL);
         }
         Ok(watch)
     }

@@ -6,8 +6,8 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::cluster::Cluster;
-use crate::ground::{Ground, Spot};
 use crate::run::Run;
+use crate::topology::{Endpoint, Topology};
 
 /// Port of the TCP echo server in every container of a matrix.
 pub const TCP_PORT: u16 = 9_001;
@@ -31,7 +31,7 @@ struct Trial {
 
 /// Numbers of trials run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Extent {
+pub struct TrialCounts {
     /// Trials that had to succeed.
     pub allowed: usize,
     /// Trials that had to fail.
@@ -39,28 +39,28 @@ pub struct Extent {
 }
 
 /// Checks that exactly the allowed pairs are reachable. The error lists every mismatch.
-pub fn check_matrix(c: &Cluster, ground: &Ground) -> Result<Extent> {
-    ensure!(ground.spots.len() > 1, "nobody to reach: {ground:#?}");
+pub fn check_matrix(c: &Cluster, topology: &Topology) -> Result<TrialCounts> {
+    ensure!(topology.endpoints.len() > 1, "nobody to reach: {topology:#?}");
     let mut sources: Vec<(String, Command, Vec<Trial>)> = Vec::new();
-    for from in &ground.spots {
-        let trials = trials_of(from, ground);
-        sources.push((from.replica.clone(), from.inside(&[]), trials));
+    for from in &topology.endpoints {
+        let trials = trials_of(from, topology);
+        sources.push((from.replica.clone(), from.probe_in_container(&[]), trials));
     }
-    if let Some((name, _)) = &ground.neighbour {
+    if let Some((name, _)) = &topology.neighbour {
         let host = c.lab().host(name)?;
-        sources.push((name.clone(), host.command(c.probe()), trials_of_a_stranger(ground)));
+        sources.push((name.clone(), host.command(c.probe()), neighbour_trials(topology)));
     }
-    let extent = sources.iter().flat_map(|(_, _, trials)| trials).fold(
-        Extent::default(),
-        |mut extent, trial| {
-            *(if trial.is_allowed { &mut extent.allowed } else { &mut extent.forbidden }) += 1;
-            extent
+    let counts = sources.iter().flat_map(|(_, _, trials)| trials).fold(
+        TrialCounts::default(),
+        |mut counts, trial| {
+            *(if trial.is_allowed { &mut counts.allowed } else { &mut counts.forbidden }) += 1;
+            counts
         },
     );
     let wrong: Vec<String> = thread::scope(|scope| {
         let runs: Vec<_> = sources
             .into_iter()
-            .map(|(name, probe, trials)| scope.spawn(move || from_one(&name, probe, &trials)))
+            .map(|(name, probe, trials)| scope.spawn(move || run_trials(&name, probe, &trials)))
             .collect();
         let mut wrong = Vec::new();
         for run in runs {
@@ -69,49 +69,49 @@ pub fn check_matrix(c: &Cluster, ground: &Ground) -> Result<Extent> {
         Ok::<_, anyhow::Error>(wrong)
     })?;
     ensure!(wrong.is_empty(), "{} trials went wrong:\n{}", wrong.len(), wrong.join("\n"));
-    Ok(extent)
+    Ok(counts)
 }
 
 /// Lists the trials that start from one container.
-fn trials_of(from: &Spot, ground: &Ground) -> Vec<Trial> {
+fn trials_of(from: &Endpoint, topology: &Topology) -> Vec<Trial> {
     let mut trials = Vec::new();
     let mut add = |target: String, what: &str, is_allowed: bool| {
         trials.push(Trial { target, what: what.to_owned(), is_allowed });
     };
-    for to in ground.spots.iter().filter(|to| to.id != from.id) {
+    for to in topology.endpoints.iter().filter(|to| to.id != from.id) {
         for (scope, address) in &to.addresses {
             let is_allowed = from.addresses.contains_key(scope);
             let what = format!("{} in {scope}", to.replica);
             add(format!("tcp:{address}:{TCP_PORT}"), &what, is_allowed);
-            if !is_allowed || to.answers_datagrams_of(from) {
+            if !is_allowed || to.replies_to_udp_from(from) {
                 add(format!("udp:{address}:{UDP_PORT}"), &what, is_allowed);
             }
             add(format!("icmp:{address}"), &what, is_allowed);
         }
         let what = format!("{} by name", to.replica);
         let names = [to.replica.clone(), format!("{}.{}.jaco.internal", to.replica, to.deployment)];
-        for name in names.into_iter().filter(|_| ground.has_names) {
+        for name in names.into_iter().filter(|_| topology.has_names) {
             add(format!("tcp:{name}:{TCP_PORT}"), &what, from.may_reach(to));
-            if !from.may_reach(to) || to.answers_datagrams_of(from) {
+            if !from.may_reach(to) || to.replies_to_udp_from(from) {
                 add(format!("udp:{name}:{UDP_PORT}"), &what, from.may_reach(to));
             }
             add(format!("icmp:{name}"), &what, from.may_reach(to));
         }
     }
-    for bridge in &ground.bridges {
-        let is_own = bridge.holds(from);
+    for bridge in &topology.bridges {
+        let is_own = bridge.has_endpoint(from);
         let what = format!("the gateway {} of node {}", bridge.gateway, bridge.node);
         add(format!("icmp:{}", bridge.gateway), &what, is_own);
         add(format!("tcp:{}:{}", bridge.gateway, CONTROL_PORTS[0]), &what, false);
     }
-    for place in &ground.places {
-        let (mesh, underlay) = (place.mesh, place.underlay);
-        add(format!("icmp:{mesh}"), &format!("{} in the mesh", place.name), false);
-        let is_out = ground.has_way_out(from) && place.node != from.node;
-        add(format!("icmp:{underlay}"), &format!("{} outside", place.name), is_out);
+    for member in &topology.nodes {
+        let (mesh, underlay) = (member.mesh, member.underlay);
+        add(format!("icmp:{mesh}"), &format!("{} in the mesh", member.name), false);
+        let is_out = topology.has_egress(from) && member.node != from.node;
+        add(format!("icmp:{underlay}"), &format!("{} outside", member.name), is_out);
         for port in CONTROL_PORTS {
             for address in [mesh, underlay] {
-                let what = format!("a port of {}", place.name);
+                let what = format!("a port of {}", member.name);
                 add(format!("tcp:{address}:{port}"), &what, false);
             }
         }
@@ -120,8 +120,8 @@ fn trials_of(from: &Spot, ground: &Ground) -> Vec<Trial> {
 }
 
 /// Lists the trials of a host outside the cluster that has routes to the containers.
-fn trials_of_a_stranger(ground: &Ground) -> Vec<Trial> {
-    let spots = ground.spots.iter().flat_map(|to| {
+fn neighbour_trials(topology: &Topology) -> Vec<Trial> {
+    let endpoints = topology.endpoints.iter().flat_map(|to| {
         to.addresses.values().flat_map(|address| {
             let targets = [
                 format!("tcp:{address}:{TCP_PORT}"),
@@ -131,22 +131,22 @@ fn trials_of_a_stranger(ground: &Ground) -> Vec<Trial> {
             targets.map(|target| (target, to.replica.clone()))
         })
     });
-    let own = ground.places.iter().flat_map(|place| {
-        [format!("tcp:{}:7000", place.mesh), format!("icmp:{}", place.mesh)]
-            .map(|target| (target, place.name.clone()))
+    let own = topology.nodes.iter().flat_map(|member| {
+        [format!("tcp:{}:7000", member.mesh), format!("icmp:{}", member.mesh)]
+            .map(|target| (target, member.name.clone()))
     });
-    let gateways = ground.bridges.iter().map(|bridge| {
+    let gateways = topology.bridges.iter().map(|bridge| {
         (format!("icmp:{}", bridge.gateway), format!("a gateway of node {}", bridge.node))
     });
-    let all = spots.chain(own).chain(gateways);
+    let all = endpoints.chain(own).chain(gateways);
     all.map(|(target, what)| Trial { target, what, is_allowed: false }).collect()
 }
 
-fn from_one(name: &str, mut probe: Command, trials: &[Trial]) -> Result<Vec<String>> {
+fn run_trials(name: &str, mut probe: Command, trials: &[Trial]) -> Result<Vec<String>> {
     probe.args(["client", "try"]).args(trials.iter().map(|trial| &trial.target));
-    let said = Run::of(probe.env("PROBE_TIMEOUT_MS", TRIAL_MS))?.exits(0)?.stdout;
-    let lines: Vec<&str> = said.lines().collect();
-    ensure!(lines.len() == trials.len(), "{name}: expected one line per trial: {said}");
+    let text = Run::of(probe.env("PROBE_TIMEOUT_MS", TRIAL_MS))?.exits(0)?.stdout;
+    let lines: Vec<&str> = text.lines().collect();
+    ensure!(lines.len() == trials.len(), "{name}: expected one line per trial: {text}");
     let mut wrong = Vec::new();
     for (trial, line) in trials.iter().zip(lines) {
         let Trial { target, what, is_allowed } = trial;

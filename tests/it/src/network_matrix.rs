@@ -9,25 +9,25 @@ use jaco_lab::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::ground::Ground;
-use crate::holes::{Verdict, Watch};
-use crate::reach::{Extent, TCP_PORT, UDP_PORT, check_matrix};
+use crate::flows::flows;
+use crate::leak_watch::{LeakReport, LeakWatch};
+use crate::reachability::{TCP_PORT, TrialCounts, UDP_PORT, check_matrix};
 use crate::run::Run;
 use crate::stack::resident;
-use crate::ways::ways;
+use crate::topology::Topology;
 
-const REPAIR: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster's topology and the results of the faults run so far.
 #[derive(Debug)]
 pub struct Matrix<'c> {
     pub cluster: &'c mut Cluster,
-    pub ground: Ground,
+    pub topology: Topology,
     /// One summary line per fault.
     pub lines: Vec<String>,
     /// Targets that later watches skip.
     pub exempt: BTreeSet<Ipv4Addr>,
-    trials: Extent,
+    trials: TrialCounts,
 }
 
 /// Returns a service with TCP and UDP echo servers.
@@ -53,38 +53,38 @@ impl<'c> Matrix<'c> {
         members: &[usize],
         deployments: &[&str],
     ) -> Result<Matrix<'c>> {
-        let mut matrix = Matrix::survey(cluster, members, deployments)?;
+        let mut matrix = Matrix::discover(cluster, members, deployments)?;
         matrix.settle()?;
         Ok(matrix)
     }
 
     /// Discovers the topology without checking it.
-    pub fn survey(
+    pub fn discover(
         cluster: &'c mut Cluster,
         members: &[usize],
         deployments: &[&str],
     ) -> Result<Matrix<'c>> {
-        let ground = Ground::survey(cluster, members, deployments)?;
-        let (lines, trials, exempt) = (Vec::new(), Extent::default(), BTreeSet::new());
-        let matrix = Matrix { cluster, ground, lines, exempt, trials };
-        matrix.teach_the_neighbour()?;
+        let topology = Topology::discover(cluster, members, deployments)?;
+        let (lines, trials, exempt) = (Vec::new(), TrialCounts::default(), BTreeSet::new());
+        let matrix = Matrix { cluster, topology, lines, exempt, trials };
+        matrix.add_neighbour_routes()?;
         Ok(matrix)
     }
 
     /// Gives the neighbour a route to every block and mesh address, so that its packets reach the
     /// firewall.
-    fn teach_the_neighbour(&self) -> Result<()> {
-        let Some((name, _)) = &self.ground.neighbour else { return Ok(()) };
+    fn add_neighbour_routes(&self) -> Result<()> {
+        let Some((name, _)) = &self.topology.neighbour else { return Ok(()) };
         let host = self.cluster.lab().host(name)?;
         let route = |to: String, via: Ipv4Addr| {
             let via = via.to_string();
             Run::of(host.command("ip").args(["route", "replace", &to, "via", &via]))?.exits(0)
         };
-        for place in &self.ground.places {
-            route(format!("{}/32", place.mesh), place.underlay)?;
-            for bridge in self.ground.bridges.iter().filter(|bridge| bridge.node == place.node) {
-                let block = u32::from(bridge.last()) & (u32::MAX << (32 - bridge.length));
-                route(format!("{}/{}", Ipv4Addr::from(block), bridge.length), place.underlay)?;
+        for member in &self.topology.nodes {
+            route(format!("{}/32", member.mesh), member.underlay)?;
+            for bridge in self.topology.bridges.iter().filter(|bridge| bridge.node == member.node) {
+                let block = u32::from(bridge.broadcast()) & (u32::MAX << (32 - bridge.length));
+                route(format!("{}/{}", Ipv4Addr::from(block), bridge.length), member.underlay)?;
             }
         }
         Ok(())
@@ -92,48 +92,48 @@ impl<'c> Matrix<'c> {
 
     /// Waits until all allowed connections work and all forbidden ones fail.
     pub fn settle(&mut self) -> Result<()> {
-        let wanted = self.ground.spots.len();
-        let mut last = Ok(Extent::default());
-        until("the matrix to hold", REPAIR, || {
+        let wanted = self.topology.endpoints.len();
+        let mut last = Ok(TrialCounts::default());
+        until("the matrix to hold", RECOVERY_TIMEOUT, || {
             // Interfaces and containers may be missing briefly.
-            last = self.ground.again(self.cluster).and_then(|found| {
-                let count = found.spots.len();
+            last = self.topology.refresh(self.cluster).and_then(|found| {
+                let count = found.endpoints.len();
                 ensure!(count == wanted, "{count} of {wanted} containers run");
-                let held = check_matrix(self.cluster, &found)?;
-                self.ground = found;
-                Ok(held)
+                let counts = check_matrix(self.cluster, &found)?;
+                self.topology = found;
+                Ok(counts)
             });
             Ok(last.is_ok().then_some(()))
         })
         .with_context(|| format!("{last:?}"))?;
-        let held = last?;
-        self.trials.allowed += held.allowed;
-        self.trials.forbidden += held.forbidden;
+        let counts = last?;
+        self.trials.allowed += counts.allowed;
+        self.trials.forbidden += counts.forbidden;
         Ok(())
     }
 
     /// Checks the matrix once by address only, for use while the daemons are down.
     pub fn holds_without_names(&mut self) -> Result<()> {
-        let ground = Ground { has_names: false, ..self.ground.clone() };
-        let held = check_matrix(self.cluster, &ground)?;
-        self.trials.allowed += held.allowed;
-        self.trials.forbidden += held.forbidden;
+        let topology = Topology { has_names: false, ..self.topology.clone() };
+        let counts = check_matrix(self.cluster, &topology)?;
+        self.trials.allowed += counts.allowed;
+        self.trials.forbidden += counts.forbidden;
         Ok(())
     }
 
     /// Injects a fault under a leak watch and waits for recovery. Fails if a leak lasts longer than
-    /// `hole_limit_ms`.
+    /// `leak_limit_ms`.
     pub fn under_watch(
         &mut self,
         fault: &str,
-        hole_limit_ms: u64,
+        leak_limit_ms: u64,
         act: impl FnOnce(&mut Self) -> Result<()>,
-    ) -> Result<Verdict> {
-        let verdict = self.watched(fault, |matrix| {
+    ) -> Result<LeakReport> {
+        let report = self.watched(fault, |matrix| {
             act(matrix).and_then(|()| matrix.settle()).with_context(|| fault.to_owned())
         })?;
-        verdict.has_holes_below(hole_limit_ms).with_context(|| fault.to_owned())?;
-        Ok(verdict)
+        report.check_leaks(leak_limit_ms).with_context(|| fault.to_owned())?;
+        Ok(report)
     }
 
     /// Runs `act` under a leak watch and returns the unchecked report.
@@ -141,18 +141,18 @@ impl<'c> Matrix<'c> {
         &mut self,
         fault: &str,
         act: impl FnOnce(&mut Self) -> Result<()>,
-    ) -> Result<Verdict> {
-        let mut ways = ways(&self.ground);
-        ways.retain(|way| !self.exempt.contains(&way.target));
-        let watch = Watch::start(self.cluster, &self.ground, ways)?;
+    ) -> Result<LeakReport> {
+        let mut flows = flows(&self.topology);
+        flows.retain(|flow| !self.exempt.contains(&flow.target));
+        let watch = LeakWatch::start(self.cluster, &self.topology, flows)?;
         act(self)?;
-        let verdict = watch.stop(self.cluster, &self.ground.spots)?;
-        self.lines.push(verdict.line(fault));
-        Ok(verdict)
+        let report = watch.stop(self.cluster, &self.topology.endpoints)?;
+        self.lines.push(report.line(fault));
+        Ok(report)
     }
 
     /// Watches for leaks without injecting a fault.
-    pub fn rest(&mut self, time: Duration) -> Result<Verdict> {
+    pub fn watch_idle(&mut self, time: Duration) -> Result<LeakReport> {
         self.under_watch("nothing", 0, |_| {
             crate::pause::pause(time);
             Ok(())
@@ -161,24 +161,25 @@ impl<'c> Matrix<'c> {
 
     #[must_use]
     pub fn summary(&self) -> String {
-        let Extent { allowed, forbidden } = self.trials;
-        let count = self.ground.spots.len();
+        let TrialCounts { allowed, forbidden } = self.trials;
+        let count = self.topology.endpoints.len();
         let lines = self.lines.join("\n");
         format!("{count} containers, {allowed} allowed and {forbidden} forbidden trials\n{lines}")
     }
 
     /// Self-test: declares one allowed flow forbidden and expects exactly that leak.
-    pub fn a_watch_sees_a_hole(&self) -> Result<()> {
-        let mut ways = ways(&self.ground);
-        let way = ways.iter_mut().find(|way| way.is_answered).context("nothing is allowed")?;
-        way.may_reach = BTreeSet::from([way.from.clone()]);
-        let told = way.to_string();
-        let watch = Watch::start(self.cluster, &self.ground, ways)?;
+    pub fn check_leak_detection(&self) -> Result<()> {
+        let mut flows = flows(&self.topology);
+        let flow =
+            flows.iter_mut().find(|flow| flow.expects_reply).context("nothing is allowed")?;
+        flow.may_reach = BTreeSet::from([flow.from.clone()]);
+        let description = flow.to_string();
+        let watch = LeakWatch::start(self.cluster, &self.topology, flows)?;
         crate::pause::pause(Duration::from_secs(1));
-        let verdict = watch.stop(self.cluster, &self.ground.spots)?;
-        let is_seen = verdict.holes.len() == 1 && verdict.holes[0].starts_with(&told);
-        ensure!(is_seen, "{told} was not reported as a leak: {verdict:?}");
-        ensure!(verdict.silent == 0, "allowed flows got no replies: {verdict:?}");
+        let report = watch.stop(self.cluster, &self.topology.endpoints)?;
+        let is_seen = report.leaks.len() == 1 && report.leaks[0].starts_with(&description);
+        ensure!(is_seen, "{description} was not reported as a leak: {report:?}");
+        ensure!(report.silent == 0, "allowed flows got no replies: {report:?}");
         Ok(())
     }
 }

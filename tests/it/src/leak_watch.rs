@@ -14,19 +14,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::cluster::Cluster;
-use crate::ground::{Ground, Spot};
 use crate::pause::unix_ms;
 use crate::run::Run;
+use crate::topology::{Endpoint, Topology};
 
 /// Send interval of each flow: 50 packets per second.
 const EVERY_MS: &str = "20";
 
 /// Flow IDs are never reused, so late packets of an earlier watch are not counted.
-static NEXT: AtomicU32 = AtomicU32::new(1);
+static NEXT_FLOW_ID: AtomicU32 = AtomicU32::new(1);
 
 /// A stream of packets that is either allowed or forbidden.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Way {
+pub struct Flow {
     /// The sending watcher: a replica or a host.
     pub from: String,
     /// `udp`, `tcp` or `icmp`.
@@ -40,12 +40,12 @@ pub struct Way {
     pub may_reach: BTreeSet<String>,
     /// True if replies are expected; gaps between them measure outages. These flows run at half the
     /// rate to limit the load on the mesh.
-    pub is_answered: bool,
+    pub expects_reply: bool,
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Flow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Way { from, kind, source, target, port, .. } = self;
+        let Flow { from, kind, source, target, port, .. } = self;
         write!(f, "{from}: {kind} {source} to {target}:{port}")
     }
 }
@@ -63,32 +63,32 @@ struct Arrivals {
 struct Watcher {
     name: String,
     child: Child,
-    orders: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    stdin: ChildStdin,
+    stdout: BufReader<ChildStdout>,
 }
 
 /// A running set of watchers.
 #[derive(Debug)]
-pub struct Watch {
+pub struct LeakWatch {
     watchers: Vec<Watcher>,
-    ways: BTreeMap<u32, Way>,
+    flows: BTreeMap<u32, Flow>,
     /// Start as Unix time in milliseconds.
     began: u64,
 }
 
 /// The result of a [`LeakWatch`].
 #[derive(Debug, Clone, Default)]
-pub struct Verdict {
+pub struct LeakReport {
     /// Number of flows, allowed and forbidden.
-    pub ways: usize,
+    pub flows: usize,
     /// Approximate number of packets sent along forbidden flows.
     pub forbidden_packets: u64,
     /// Packets per second and flow, averaged over all watchers.
     pub rate: u64,
     /// One line for each flow and watcher with forbidden arrivals.
-    pub holes: Vec<String>,
+    pub leaks: Vec<String>,
     /// Duration of the longest leak.
-    pub hole_ms: u64,
+    pub leak_ms: u64,
     /// Time from the last forbidden arrival to the end of the watch.
     pub closed_ms: u64,
     /// Longest gap between replies in milliseconds, and the affected flow.
@@ -97,95 +97,97 @@ pub struct Verdict {
     pub silent: usize,
 }
 
-impl Watch {
+impl LeakWatch {
     /// Spawns a watcher in every container and on every host, then starts them together.
-    pub fn start(c: &Cluster, ground: &Ground, ways: Vec<Way>) -> Result<Watch> {
+    pub fn start(c: &Cluster, topology: &Topology, flows: Vec<Flow>) -> Result<LeakWatch> {
         let mut watchers = Vec::new();
-        for spot in &ground.spots {
-            let pid = spot.pid.to_string();
-            let command = spot.beside(c, &["watch", "beside", &pid]);
-            watchers.push(Watcher::start(&spot.replica, command)?);
+        for endpoint in &topology.endpoints {
+            let pid = endpoint.pid.to_string();
+            let command = endpoint.probe_in_netns(c, &["watch", "beside", &pid]);
+            watchers.push(Watcher::start(&endpoint.replica, command)?);
         }
-        let hosts = ground.places.iter().map(|place| &place.name);
-        for name in hosts.chain(ground.neighbour.iter().map(|(name, _)| name)) {
+        let hosts = topology.nodes.iter().map(|member| &member.name);
+        for name in hosts.chain(topology.neighbour.iter().map(|(name, _)| name)) {
             let mut command = c.lab().host(name)?.command(c.probe());
             command.arg("watch");
             watchers.push(Watcher::start(name, command)?);
         }
-        let first = NEXT.fetch_add(u32::try_from(ways.len())?, Ordering::Relaxed);
-        let ways: BTreeMap<u32, Way> = (first..).zip(ways).collect();
-        for (id, way) in &ways {
-            let Way { from, kind, source, target, port, .. } = way;
+        let first = NEXT_FLOW_ID.fetch_add(u32::try_from(flows.len())?, Ordering::Relaxed);
+        let flows: BTreeMap<u32, Flow> = (first..).zip(flows).collect();
+        for (id, flow) in &flows {
+            let Flow { from, kind, source, target, port, .. } = flow;
             let watcher = watchers.iter_mut().find(|watcher| watcher.name == *from);
-            let watcher = watcher.with_context(|| format!("nobody to send {way}"))?;
-            let every = if way.is_answered { 2 } else { 1 };
-            writeln!(watcher.orders, "path {id} {kind} {source} {target} {port} {every}")?;
+            let watcher = watcher.with_context(|| format!("nobody to send {flow}"))?;
+            let every = if flow.expects_reply { 2 } else { 1 };
+            writeln!(watcher.stdin, "path {id} {kind} {source} {target} {port} {every}")?;
         }
         for watcher in &mut watchers {
             let line = watcher.line()?;
             ensure!(line == "ready", "{}: {line}", watcher.name);
         }
-        watchers.iter_mut().try_for_each(|watcher| writeln!(watcher.orders, "go"))?;
+        watchers.iter_mut().try_for_each(|watcher| writeln!(watcher.stdin, "go"))?;
         let began = unix_ms();
-        Ok(Watch { watchers, ways, began })
+        Ok(LeakWatch { watchers, flows, began })
     }
 
     /// Stops the watch. The counters of the currently running containers, `now`, are included.
-    pub fn stop(mut self, c: &Cluster, now: &[Spot]) -> Result<Verdict> {
+    pub fn stop(mut self, c: &Cluster, now: &[Endpoint]) -> Result<LeakReport> {
         let closed_ms = unix_ms().saturating_sub(self.began);
         for watcher in &mut self.watchers {
             // A watcher exits with its container, but its report is still in the pipe.
-            let _ended = writeln!(watcher.orders, "stop");
+            let _ended = writeln!(watcher.stdin, "stop");
         }
-        let mut verdict = Verdict { ways: self.ways.len(), closed_ms, ..Verdict::default() };
+        let mut report = LeakReport { flows: self.flows.len(), closed_ms, ..LeakReport::default() };
         let (mut all_rounds, mut all_ms) = (0, 0);
         let mut seen: BTreeMap<(u32, String), Arrivals> = BTreeMap::new();
         for watcher in &mut self.watchers {
             let (rounds, ms) = watcher.report(&mut seen)?;
             (all_rounds, all_ms) = (all_rounds + rounds, all_ms + ms);
-            let forbidden = self.ways.values().filter(|way| way.from == watcher.name);
-            let forbidden = forbidden.filter(|way| way.may_reach.is_empty()).count();
-            verdict.forbidden_packets += rounds * u64::try_from(forbidden)?;
+            let forbidden = self.flows.values().filter(|flow| flow.from == watcher.name);
+            let forbidden = forbidden.filter(|flow| flow.may_reach.is_empty()).count();
+            report.forbidden_packets += rounds * u64::try_from(forbidden)?;
         }
-        verdict.rate = all_rounds * 1000 / all_ms.max(1);
-        for spot in now {
+        report.rate = all_rounds * 1000 / all_ms.max(1);
+        for endpoint in now {
             let page = "http://127.0.0.1:8080/holes";
-            let Ok(run) = Run::of(&mut spot.beside(c, &["client", "get", page])) else { continue };
+            let Ok(run) = Run::of(&mut endpoint.probe_in_netns(c, &["client", "get", page])) else {
+                continue;
+            };
             let rows = run.stdout.lines().filter_map(|line| line.split_once(' '));
             for (id, count) in rows.filter_map(|(id, n)| Some((id.parse().ok()?, n.parse().ok()?)))
             {
                 let arrivals = Arrivals { count, first: 0, last: 0, longest_gap: u64::MAX };
-                seen.entry((id, spot.replica.clone())).or_insert(arrivals);
+                seen.entry((id, endpoint.replica.clone())).or_insert(arrivals);
             }
         }
-        self.judge(&seen, &mut verdict);
-        Ok(verdict)
+        self.evaluate(&seen, &mut report);
+        Ok(report)
     }
 
-    fn judge(&self, seen: &BTreeMap<(u32, String), Arrivals>, verdict: &mut Verdict) {
+    fn evaluate(&self, seen: &BTreeMap<(u32, String), Arrivals>, report: &mut LeakReport) {
         let mut open_ms = 0;
         for ((id, at), arrivals) in seen {
             // Counters of containers may include flows of an earlier watch.
-            let Some(way) = self.ways.get(id) else { continue };
-            if way.may_reach.contains(at) {
+            let Some(flow) = self.flows.get(id) else { continue };
+            if flow.may_reach.contains(at) {
                 continue;
             }
             let Arrivals { count, first, last, .. } = arrivals;
             let (since, ms) = (first.saturating_sub(self.began), last - first);
-            verdict.holes.push(format!(
-                "{way} arrived {count} times at {at}, after {since} ms and for {ms} ms"
+            report.leaks.push(format!(
+                "{flow} arrived {count} times at {at}, after {since} ms and for {ms} ms"
             ));
-            verdict.hole_ms = verdict.hole_ms.max(ms);
+            report.leak_ms = report.leak_ms.max(ms);
             let until = last.saturating_sub(self.began);
             open_ms = open_ms.max(until);
         }
-        verdict.closed_ms = verdict.closed_ms.saturating_sub(open_ms);
-        for (id, way) in self.ways.iter().filter(|(_, way)| way.is_answered) {
-            match seen.get(&(*id, way.from.clone())) {
-                None => verdict.silent += 1,
+        report.closed_ms = report.closed_ms.saturating_sub(open_ms);
+        for (id, flow) in self.flows.iter().filter(|(_, flow)| flow.expects_reply) {
+            match seen.get(&(*id, flow.from.clone())) {
+                None => report.silent += 1,
                 Some(arrivals) => {
-                    let outage = (arrivals.longest_gap, way.to_string());
-                    verdict.outage = verdict.outage.take().max(Some(outage));
+                    let outage = (arrivals.longest_gap, flow.to_string());
+                    report.outage = report.outage.take().max(Some(outage));
                 }
             }
         }
@@ -196,14 +198,14 @@ impl Watcher {
     fn start(name: &str, mut command: Command) -> Result<Watcher> {
         command.env("PROBE_EVERY_MS", EVERY_MS).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("a watcher in {name}"))?;
-        let orders = child.stdin.take().context("no stdin")?;
-        let answers = BufReader::new(child.stdout.take().context("no stdout")?);
-        Ok(Watcher { name: name.to_owned(), child, orders, answers })
+        let stdin = child.stdin.take().context("no stdin")?;
+        let stdout = BufReader::new(child.stdout.take().context("no stdout")?);
+        Ok(Watcher { name: name.to_owned(), child, stdin, stdout })
     }
 
     fn line(&mut self) -> Result<String> {
         let mut line = String::new();
-        let bytes = self.answers.read_line(&mut line)?;
+        let bytes = self.stdout.read_line(&mut line)?;
         ensure!(bytes > 0, "the watcher in {} has ended", self.name);
         Ok(line.trim_end().to_owned())
     }
@@ -249,26 +251,26 @@ impl Drop for Watcher {
     }
 }
 
-impl Verdict {
+impl LeakReport {
     /// Formats a one-line summary.
     #[must_use]
     pub fn line(&self, fault: &str) -> String {
-        let Verdict { ways, forbidden_packets, rate, hole_ms, silent, .. } = self;
-        let (outage, way) = self.outage.clone().unwrap_or_default();
-        let holes = self.holes.len();
+        let LeakReport { flows, forbidden_packets, rate, leak_ms, silent, .. } = self;
+        let (outage, flow) = self.outage.clone().unwrap_or_default();
+        let leaks = self.leaks.len();
         format!(
-            "{fault}: {ways} flows, {rate} packets/s on each, {forbidden_packets} forbidden packets, \
-             {holes} leaks in {hole_ms} ms; longest outage {outage} ms ({way}), {silent} flows silent"
+            "{fault}: {flows} flows, {rate} packets/s on each, {forbidden_packets} forbidden packets, \
+             {leaks} leaks in {leak_ms} ms; longest outage {outage} ms ({flow}), {silent} flows silent"
         )
     }
 
     /// Checks that no leak lasted longer than `limit_ms`; 0 allows none. Also fails if the send
     /// rate was too low to detect leaks.
-    pub fn has_holes_below(&self, limit_ms: u64) -> Result<()> {
+    pub fn check_leaks(&self, limit_ms: u64) -> Result<()> {
         // At a lower rate, a leak of 50 ms could fall between two packets.
         ensure!(self.rate >= 20, "only {} packets per second and flow", self.rate);
-        let is_closed = self.holes.is_empty() || limit_ms > 0 && self.hole_ms <= limit_ms;
-        ensure!(is_closed, "leaks for {} ms:\n{}", self.hole_ms, self.holes.join("\n"));
+        let is_closed = self.leaks.is_empty() || limit_ms > 0 && self.leak_ms <= limit_ms;
+        ensure!(is_closed, "leaks for {} ms:\n{}", self.leak_ms, self.leaks.join("\n"));
         Ok(())
     }
 }

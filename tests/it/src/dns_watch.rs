@@ -9,18 +9,18 @@ use anyhow::{Context, Result};
 use tempfile::NamedTempFile;
 
 use crate::cluster::Cluster;
-use crate::ground::{Ground, Spot};
+use crate::topology::{Endpoint, Topology};
 
 /// Interval between queries for each name.
 const EVERY_MS: &str = "50";
 
 /// A background process that queries names from one container's network namespace.
 #[derive(Debug)]
-pub struct Asking {
+pub struct DnsWatch {
     /// The replica that sends the queries.
     pub replica: String,
     child: Child,
-    told: NamedTempFile,
+    output: NamedTempFile,
 }
 
 /// A change in the answer for a name.
@@ -34,23 +34,28 @@ pub struct Answer {
     pub addresses: BTreeSet<Ipv4Addr>,
 }
 
-impl Asking {
+impl DnsWatch {
     /// Starts querying the responder on the container's gateway.
-    pub fn start(c: &Cluster, ground: &Ground, from: &Spot, names: &[String]) -> Result<Asking> {
-        let bridge = ground.bridges.iter().find(|bridge| bridge.holds(from));
+    pub fn start(
+        c: &Cluster,
+        topology: &Topology,
+        from: &Endpoint,
+        names: &[String],
+    ) -> Result<DnsWatch> {
+        let bridge = topology.bridges.iter().find(|bridge| bridge.has_endpoint(from));
         let server = format!("{}:53", bridge.context("no gateway")?.gateway);
         let names = names.iter().map(String::as_str);
         let args: Vec<&str> = ["watch", "names", &server].into_iter().chain(names).collect();
-        let told = NamedTempFile::new()?;
-        let mut command = from.beside(c, &args);
-        command.env("PROBE_EVERY_MS", EVERY_MS).stdin(Stdio::null()).stdout(told.reopen()?);
+        let output = NamedTempFile::new()?;
+        let mut command = from.probe_in_netns(c, &args);
+        command.env("PROBE_EVERY_MS", EVERY_MS).stdin(Stdio::null()).stdout(output.reopen()?);
         let child = command.spawn().context("a container that asks")?;
-        Ok(Asking { replica: from.replica.clone(), child, told })
+        Ok(DnsWatch { replica: from.replica.clone(), child, output })
     }
 
     /// Returns every change so far, oldest first.
     pub fn answers(&self) -> Result<Vec<Answer>> {
-        let text = fs::read_to_string(self.told.path())?;
+        let text = fs::read_to_string(self.output.path())?;
         Ok(text.lines().filter_map(answer).collect())
     }
 
@@ -61,7 +66,12 @@ impl Asking {
 
     /// Returns the last time after `since` at which any name resolved to an address in `of`, or
     /// `now` if one still does.
-    pub fn told_until(&self, of: &BTreeSet<Ipv4Addr>, since: u64, now: u64) -> Result<Option<u64>> {
+    pub fn last_returned(
+        &self,
+        of: &BTreeSet<Ipv4Addr>,
+        since: u64,
+        now: u64,
+    ) -> Result<Option<u64>> {
         let mut open: BTreeSet<String> = BTreeSet::new();
         let mut until = None;
         for answer in self.answers()? {
@@ -76,7 +86,7 @@ impl Asking {
     }
 }
 
-impl Drop for Asking {
+impl Drop for DnsWatch {
     fn drop(&mut self) {
         // The process never exits on its own. `drop` cannot report errors.
         let _ = self.child.kill();

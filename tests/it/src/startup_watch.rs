@@ -11,37 +11,37 @@ use jaco_lab::Host;
 use crate::pause::pause;
 use crate::run::Run;
 
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A background thread that polls one host.
 #[derive(Debug)]
-pub struct Gate {
+pub struct StartupWatch {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<usize>>,
 }
 
-impl Gate {
+impl StartupWatch {
     #[must_use]
-    pub fn watch(host: &Host) -> Gate {
+    pub fn watch(host: &Host) -> StartupWatch {
         let stop = Arc::new(AtomicBool::new(false));
         let (stopped, host) = (Arc::clone(&stop), host.clone());
         let thread = thread::spawn(move || {
-            let mut looks = 0;
+            let mut polls = 0;
             while !stopped.load(Ordering::Relaxed) {
-                look(&host)?;
-                looks += 1;
-                pause(LOOK);
+                poll(&host)?;
+                polls += 1;
+                pause(POLL_INTERVAL);
             }
-            Ok(looks)
+            Ok(polls)
         });
-        Gate { stop, thread }
+        StartupWatch { stop, thread }
     }
 
     /// Stops polling and returns the number of polls.
     ///
     /// # Errors
     /// Fails if a container ran while the firewall table was missing.
-    pub fn held(self) -> Result<usize> {
+    pub fn finish(self) -> Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow!("the startup watch panicked"))?
     }
@@ -49,7 +49,7 @@ impl Gate {
 
 /// Lists containers before reading the table. In the opposite order, a table installed between the
 /// two reads would cause a false alarm.
-fn look(host: &Host) -> Result<()> {
+fn poll(host: &Host) -> Result<()> {
     let running = host.engine().get("/containers/json").unwrap_or_default();
     let running = running.as_array().map_or(0, Vec::len);
     if running == 0 {
@@ -57,6 +57,10 @@ fn look(host: &Host) -> Result<()> {
     }
     let chain = ["list", "chain", "inet", "jaco", "forward"];
     let shown = Run::of(host.command("nft").args(chain))?;
-    ensure!(shown.code == Some(0), "{running} containers run on {} without a firewall", host.name());
+    ensure!(
+        shown.code == Some(0),
+        "{running} containers run on {} without a firewall",
+        host.name()
+    );
     Ok(())
 }

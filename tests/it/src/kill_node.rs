@@ -29,9 +29,9 @@ const KEPT: u64 = 10;
 /// Maximum time from a daemon's start to its kill.
 const LIFE_MS_MAX: u64 = 900;
 /// Timeout for the deployment to settle after the last kill.
-const SETTLE: &str = "120s";
+const SETTLE_TIMEOUT: &str = "120s";
 /// Timeout for replaced containers to drain and be removed.
-const LEAVE: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Poll interval, and the unit of the user's pause between changes.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -45,7 +45,7 @@ pub struct Bounds {
 
 /// Statistics of a successful single-node crash test.
 #[derive(Debug, Clone, Default)]
-pub struct Summary {
+pub struct NodeKillReport {
     pub seed: u64,
     pub kills: u32,
     /// Kills before the API was up.
@@ -59,11 +59,11 @@ pub struct Summary {
     /// Distinct containers seen.
     pub containers: usize,
     /// Number of engine polls.
-    pub looks: usize,
+    pub polls: usize,
     pub seconds: f64,
 }
 
-impl Summary {
+impl NodeKillReport {
     #[must_use]
     pub fn json(&self) -> Value {
         json!({
@@ -77,7 +77,7 @@ impl Summary {
             "acknowledged_applies_checked": self.checked,
             "acknowledged_applies_lost": 0,
             "containers_seen": self.containers,
-            "engine_looks": self.looks,
+            "engine_looks": self.polls,
             "containers_recreated_without_cause": 0,
             "duplicates_left": 0,
             "seconds": (self.seconds * 10.0).round() / 10.0,
@@ -90,13 +90,13 @@ impl Summary {
 /// # Errors
 /// Returns the first violated invariant, with the seed.
 //~ run_node_kills
-pub fn storm(node: &mut Node, bounds: Bounds) -> Result<Summary> {
+pub fn storm(node: &mut Node, bounds: Bounds) -> Result<NodeKillReport> {
     let seed = bounds.seed;
     run(node, bounds).with_context(|| format!("node crash test with seed {seed}"))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test is bounded in real time")]
-fn run(node: &mut Node, bounds: Bounds) -> Result<Summary> {
+fn run(node: &mut Node, bounds: Bounds) -> Result<NodeKillReport> {
     let start = Instant::now();
     let steady = json!({ "deploy": { "replicas": STEADY_REPLICAS } });
     let steady = Stack::new(STEADY, json!({ "services": { "web": probe(steady) } }))?;
@@ -105,8 +105,8 @@ fn run(node: &mut Node, bounds: Bounds) -> Result<Summary> {
     let user = User::new(node.caller(), node.api())?;
     let (engine, done) = (node.engine(), AtomicBool::new(false));
     let mut random = Random::new(bounds.seed);
-    let mut summary = Summary { seed: bounds.seed, ..Summary::default() };
-    let (mut book, seen) = thread::scope(|scope| {
+    let mut summary = NodeKillReport { seed: bounds.seed, ..NodeKillReport::default() };
+    let (mut log, seen) = thread::scope(|scope| {
         let watch = scope.spawn(|| watch(&engine, &done));
         let user = scope.spawn(|| user.work(bounds.seed, &done));
         let mut killed = Ok(());
@@ -119,24 +119,24 @@ fn run(node: &mut Node, bounds: Bounds) -> Result<Summary> {
         }
         done.store(true, Ordering::Relaxed);
         let seen = watch.join().map_err(|_| anyhow!("the watch panicked"))??;
-        let book = user.join().map_err(|_| anyhow!("the user panicked"))??;
-        killed.map(|()| (book, seen))
+        let log = user.join().map_err(|_| anyhow!("the user panicked"))??;
+        killed.map(|()| (log, seen))
     })?;
     node.daemon().start_again()?;
     node.wait_until_ready()?;
-    nothing_is_lost(node, &mut book)?;
-    settled(node, &book)?;
+    nothing_is_lost(node, &mut log)?;
+    settled(node, &log)?;
     ensure!(started(node)? == untouched, "the steady deployment was touched");
-    summary.applies = (book.applied.len(), book.unknown_applies);
-    summary.scales = (book.scales, book.unknown_scales);
-    summary.checked = book.found.len();
-    (summary.containers, summary.looks) = seen;
+    summary.applies = (log.applied.len(), log.unknown_applies);
+    summary.scales = (log.scales, log.unknown_scales);
+    summary.checked = log.found.len();
+    (summary.containers, summary.polls) = seen;
     summary.seconds = start.elapsed().as_secs_f64();
     Ok(summary)
 }
 
 /// Starts the daemon and kills it after a random delay.
-fn kill(node: &mut Node, random: &mut Random, summary: &mut Summary) -> Result<()> {
+fn kill(node: &mut Node, random: &mut Random, summary: &mut NodeKillReport) -> Result<()> {
     if node.daemon().pid().is_none() {
         node.daemon().spawn()?;
     }
@@ -151,7 +151,7 @@ fn kill(node: &mut Node, random: &mut Random, summary: &mut Summary) -> Result<(
 
 /// Record of the user's changes and their outcomes.
 #[derive(Debug, Default)]
-struct Book {
+struct ChangeLog {
     /// Mark of each acknowledged apply by its revision.
     applied: BTreeMap<u64, String>,
     /// Mark of the last attempt, acknowledged or not.
@@ -165,10 +165,10 @@ struct Book {
     found: BTreeSet<u64>,
 }
 
-impl Book {
+impl ChangeLog {
     /// Records an acknowledged apply and verifies the recent ones. Each is rechecked, across
     /// restarts, for as long as the bounded history must contain it.
-    fn note(&mut self, api: &Engine, revision: u64, mark: String) -> Result<()> {
+    fn record(&mut self, api: &Engine, revision: u64, mark: String) -> Result<()> {
         let earlier = self.applied.insert(revision, mark);
         ensure!(earlier.is_none(), "revision {revision} was given to two applies");
         let path = format!("/v1/deployments/{BUSY}/history");
@@ -208,56 +208,56 @@ impl User {
         Ok(User { caller, api, stack: Stack::new(BUSY, busy("none"))? })
     }
 
-    fn work(&self, seed: u64, done: &AtomicBool) -> Result<Book> {
+    fn work(&self, seed: u64, done: &AtomicBool) -> Result<ChangeLog> {
         let mut random = Random::new(seed.wrapping_add(1));
-        let mut book = Book::default();
+        let mut log = ChangeLog::default();
         let mut n = 0_u32;
         while !done.load(Ordering::Relaxed) {
             if random.below(3) == 0 {
-                self.scale(random.below(4) + 1, &mut book)?;
+                self.scale(random.below(4) + 1, &mut log)?;
             } else {
                 n += 1;
-                self.apply(format!("mark-{n}"), &mut book)?;
+                self.apply(format!("mark-{n}"), &mut log)?;
             }
             pause(PAUSE * u32::try_from(random.below(20)).unwrap_or(1));
         }
-        Ok(book)
+        Ok(log)
     }
 
-    fn apply(&self, mark: String, book: &mut Book) -> Result<()> {
+    fn apply(&self, mark: String, log: &mut ChangeLog) -> Result<()> {
         self.stack.write(busy(&mark))?;
-        book.last_mark.clone_from(&mark);
+        log.last_mark.clone_from(&mark);
         let args = ["apply", &self.stack.path(), "--detach", "-o", "json"];
         let run = Run::of(&mut self.caller.command(&args))?;
         if run.code != Some(0) {
-            book.unknown_applies += 1;
-            return may_fail(&run);
+            log.unknown_applies += 1;
+            return ensure_transient(&run);
         }
         let revision = run.json()?["revision"].as_u64().context("no revision")?;
-        book.note(&self.api, revision, mark)
+        log.record(&self.api, revision, mark)
     }
 
-    fn scale(&self, replicas: u64, book: &mut Book) -> Result<()> {
+    fn scale(&self, replicas: u64, log: &mut ChangeLog) -> Result<()> {
         let target = format!("{BUSY}/web={replicas}");
         let run = Run::of(&mut self.caller.command(&["scale", &target, "--detach", "-o", "json"]))?;
         let acknowledged = run.code == Some(0);
-        book.replicas = acknowledged.then_some(replicas);
+        log.replicas = acknowledged.then_some(replicas);
         if acknowledged {
-            book.scales += 1;
+            log.scales += 1;
             return Ok(());
         }
-        book.unknown_scales += 1;
-        may_fail(&run)
+        log.unknown_scales += 1;
+        ensure_transient(&run)
     }
 }
 
 /// Accepts only the errors that a stopped or starting daemon explains.
-fn may_fail(run: &Run) -> Result<()> {
+fn ensure_transient(run: &Run) -> Result<()> {
     let error = run.error()?;
     let code = error["code"].as_str().unwrap_or_default();
     // The first apply may be lost, and then there is nothing to scale.
     let fine = ["unreachable", "no_leader", "docker_error", "deployment_not_found", "canceled"];
-    ensure!(fine.contains(&code), "{}: {error}", run.words);
+    ensure!(fine.contains(&code), "{}: {error}", run.args);
     Ok(())
 }
 
@@ -274,7 +274,7 @@ fn busy(mark: &str) -> Value {
 /// the numbers of containers and polls.
 fn watch(engine: &Engine, done: &AtomicBool) -> Result<(usize, usize)> {
     let mut ids: BTreeMap<(String, u64), String> = BTreeMap::new();
-    let mut looks = 0;
+    let mut polls = 0;
     while !done.load(Ordering::Relaxed) {
         for deployment in [BUSY, STEADY] {
             for one in Container::of_deployment(engine, deployment)? {
@@ -283,10 +283,10 @@ fn watch(engine: &Engine, done: &AtomicBool) -> Result<(usize, usize)> {
                 ensure!(*known == one.id, "{} g{} was recreated", one.replica, one.generation);
             }
         }
-        looks += 1;
+        polls += 1;
         pause(PAUSE);
     }
-    Ok((ids.len(), looks))
+    Ok((ids.len(), polls))
 }
 
 /// Returns the containers and start times of the unchanged deployment.
@@ -301,11 +301,11 @@ fn started(node: &Node) -> Result<Vec<(Container, Value)>> {
 }
 
 /// Checks that the history has every acknowledged apply with the right content.
-fn nothing_is_lost(node: &Node, book: &mut Book) -> Result<()> {
-    ensure!(!book.applied.is_empty(), "no apply was acknowledged");
+fn nothing_is_lost(node: &Node, log: &mut ChangeLog) -> Result<()> {
+    ensure!(!log.applied.is_empty(), "no apply was acknowledged");
     let kept = revisions(&node.ok(&["history", BUSY])?)?;
-    book.compare(&kept)?;
-    for (&revision, mark) in book.applied.iter().filter(|(revision, _)| kept.contains(revision)) {
+    log.compare(&kept)?;
+    for (&revision, mark) in log.applied.iter().filter(|(revision, _)| kept.contains(revision)) {
         let number = revision.to_string();
         let stored = node.ok(&["get", "deployment", BUSY, "--revision", &number])?;
         let compose = stored["compose_yaml"].as_str().unwrap_or_default();
@@ -316,21 +316,21 @@ fn nothing_is_lost(node: &Node, book: &mut Book) -> Result<()> {
 }
 
 /// Checks that the node converges on the last change, with exactly the desired containers.
-fn settled(node: &Node, book: &Book) -> Result<()> {
-    node.ok(&["wait", BUSY, "--timeout", SETTLE])?;
+fn settled(node: &Node, log: &ChangeLog) -> Result<()> {
+    node.ok(&["wait", BUSY, "--timeout", SETTLE_TIMEOUT])?;
     let status = node.ok(&["status", BUSY])?;
     let row = &status["deployments"][0];
-    let (&last, mark) = book.applied.last_key_value().context("no apply")?;
+    let (&last, mark) = log.applied.last_key_value().context("no apply")?;
     let revision = row["applied_revision"].as_u64().context("no revision")?;
     ensure!(revision >= last, "revision {revision} is older than the acknowledged {last}");
-    let mark = if revision == last { mark } else { &book.last_mark };
+    let mark = if revision == last { mark } else { &log.last_mark };
     let wanted = row["wanted"].as_u64().context("no number")?;
-    let scaled = book.replicas.unwrap_or(wanted);
+    let scaled = log.replicas.unwrap_or(wanted);
     ensure!(wanted == scaled, "{scaled} replicas were acknowledged, {wanted} are wanted");
 
     let mut containers = Vec::new();
     // A deployment is active once the new replicas serve; the old ones may still be draining.
-    until("exactly the wanted containers", LEAVE, || {
+    until("exactly the wanted containers", DRAIN_TIMEOUT, || {
         containers = node.containers(BUSY)?;
         Ok((containers.len() as u64 == wanted).then_some(()))
     })
@@ -354,13 +354,13 @@ mod tests {
     #[test]
     fn only_an_absent_daemon_excuses_a_failure() {
         let run = |code: &str| Run {
-            words: String::new(),
+            args: String::new(),
             code: Some(1),
             stdout: String::new(),
             stderr: json!({ "error": { "code": code, "message": "" } }).to_string(),
         };
-        assert!(may_fail(&run("unreachable")).is_ok());
-        assert!(may_fail(&run("internal")).is_err());
-        assert!(may_fail(&run("revision_conflict")).is_err());
+        assert!(ensure_transient(&run("unreachable")).is_ok());
+        assert!(ensure_transient(&run("internal")).is_err());
+        assert!(ensure_transient(&run("revision_conflict")).is_err());
     }
 }

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::container::Container;
+use crate::kill_node::Bounds;
 use crate::node::Node;
 use crate::pause::pause;
 use crate::random::Random;
 use crate::stack::{Stack, probe};
-use crate::storm::Bounds;
-use crate::writers::while_written;
+use crate::writers::with_writers;
 
 /// Number of concurrent writers.
 const USERS: u64 = 3;
@@ -28,7 +28,7 @@ const KILLS_MAX: u64 = 6;
 /// Maximum time between two kills.
 const LIFE_MS_MAX: u64 = 2_500;
 /// Maximum time before a killed daemon is restarted.
-const AWAY_MS_MAX: u64 = 1_500;
+const DOWN_MS_MAX: u64 = 1_500;
 
 /// Writes continue for this long after the last kill of a round.
 const AFTER: Duration = Duration::from_millis(1_500);
@@ -41,7 +41,7 @@ const STEADY: &str = "steady";
 
 /// Statistics of a successful cluster crash test.
 #[derive(Debug, Clone, Default)]
-pub struct Toll {
+pub struct ClusterKillReport {
     pub seed: u64,
     pub members: usize,
     /// Kill events, each hitting one or more daemons.
@@ -62,7 +62,7 @@ pub struct Toll {
     pub seconds: f64,
 }
 
-impl Toll {
+impl ClusterKillReport {
     #[must_use]
     pub fn json(&self) -> Value {
         let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
@@ -85,18 +85,26 @@ impl Toll {
     }
 }
 
-/// Runs the crash test on a healthy, empty cluster. Calls `tell` after each round.
+/// Runs the crash test on a healthy, empty cluster. Calls `on_round` after each round.
 ///
 /// # Errors
 /// Returns the first violated invariant, with the seed.
 //~ run_cluster_kills
-pub fn siege(cluster: &mut Cluster, bounds: Bounds, tell: impl FnMut(&Toll)) -> Result<Toll> {
+pub fn siege(
+    cluster: &mut Cluster,
+    bounds: Bounds,
+    on_round: impl FnMut(&ClusterKillReport),
+) -> Result<ClusterKillReport> {
     let seed = bounds.seed;
-    run(cluster, bounds, tell).with_context(|| format!("cluster crash test with seed {seed}"))
+    run(cluster, bounds, on_round).with_context(|| format!("cluster crash test with seed {seed}"))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test is bounded in real time")]
-fn run(cluster: &mut Cluster, bounds: Bounds, mut tell: impl FnMut(&Toll)) -> Result<Toll> {
+fn run(
+    cluster: &mut Cluster,
+    bounds: Bounds,
+    mut on_round: impl FnMut(&ClusterKillReport),
+) -> Result<ClusterKillReport> {
     let start = Instant::now();
     let members: Vec<usize> = (0..cluster.nodes().len()).collect();
     let web = probe(json!({ "deploy": { "replicas": members.len() } }));
@@ -104,37 +112,45 @@ fn run(cluster: &mut Cluster, bounds: Bounds, mut tell: impl FnMut(&Toll)) -> Re
     cluster.node(0).ok(&["apply", &steady.path()])?;
     let untouched = started(cluster)?;
     let mut random = Random::new(bounds.seed);
-    let mut toll = Toll { seed: bounds.seed, members: members.len(), ..Toll::default() };
-    while toll.kills < bounds.kills && start.elapsed() < bounds.length {
-        toll.rounds += 1;
-        let kills = (bounds.kills - toll.kills).min(at_most(&mut random, KILLS_MAX));
-        let seed = bounds.seed.wrapping_mul(1 << 20).wrapping_add(toll.rounds.into());
+    let mut report = ClusterKillReport {
+        seed: bounds.seed,
+        members: members.len(),
+        ..ClusterKillReport::default()
+    };
+    while report.kills < bounds.kills && start.elapsed() < bounds.length {
+        report.rounds += 1;
+        let kills = (bounds.kills - report.kills).min(at_most(&mut random, KILLS_MAX));
+        let seed = bounds.seed.wrapping_mul(1 << 20).wrapping_add(report.rounds.into());
         let sockets = cluster.sockets();
-        let (ledger, ()) = while_written(&sockets, USERS, seed, || {
-            (0..kills).try_for_each(|_| kill(cluster, &mut random, &mut toll))?;
-            members.iter().try_for_each(|node| cluster.node_mut(*node).start_if_away())?;
+        let (writes, ()) = with_writers(&sockets, USERS, seed, || {
+            (0..kills).try_for_each(|_| kill(cluster, &mut random, &mut report))?;
+            members.iter().try_for_each(|node| cluster.node_mut(*node).start_if_stopped())?;
             pause(AFTER);
             Ok(())
         })?;
-        let calm = Instant::now();
+        let recovery_start = Instant::now();
         // Do not wait for `healthy`: a flapping member takes minutes to become ready again.
-        cluster.level(&members)?;
-        toll.slowest = toll.slowest.max((calm.elapsed() + AFTER).as_secs_f64());
-        equal(cluster)?;
-        let asked = pick(&mut random, members.len());
-        ledger.settle(cluster, asked)?;
-        toll.acknowledged += ledger.acknowledged();
-        toll.unknown += ledger.unknown();
-        ensure!(started(cluster)? == untouched, "containers were touched in round {}", toll.rounds);
-        toll.seconds = start.elapsed().as_secs_f64();
-        tell(&toll);
+        cluster.caught_up(&members)?;
+        report.slowest = report.slowest.max((recovery_start.elapsed() + AFTER).as_secs_f64());
+        wait_until_equal(cluster)?;
+        let verifier = pick(&mut random, members.len());
+        writes.verify(cluster, verifier)?;
+        report.acknowledged += writes.acknowledged();
+        report.unknown += writes.unknown();
+        ensure!(
+            started(cluster)? == untouched,
+            "containers were touched in round {}",
+            report.rounds
+        );
+        report.seconds = start.elapsed().as_secs_f64();
+        on_round(&report);
     }
-    ensure!(toll.acknowledged > 0, "no write was acknowledged");
-    Ok(toll)
+    ensure!(report.acknowledged > 0, "no write was acknowledged");
+    Ok(report)
 }
 
 /// Kills one, two or all daemons. They restart after a delay, or at a later kill.
-fn kill(cluster: &mut Cluster, random: &mut Random, toll: &mut Toll) -> Result<()> {
+fn kill(cluster: &mut Cluster, random: &mut Random, report: &mut ClusterKillReport) -> Result<()> {
     pause(Duration::from_millis(random.below(LIFE_MS_MAX)));
     let count = cluster.nodes().len();
     let victims: BTreeSet<usize> = match random.below(10) {
@@ -146,19 +162,19 @@ fn kill(cluster: &mut Cluster, random: &mut Random, toll: &mut Toll) -> Result<(
     // There is no agreed leader while a daemon is down; pick a random victim instead.
     let victims = if victims.is_empty() { [pick(random, count)].into() } else { victims };
     for node in &victims {
-        cluster.node_mut(*node).start_if_away()?;
+        cluster.node_mut(*node).start_if_stopped()?;
     }
-    toll.leaders += u32::from(victims.iter().any(|node| leads(cluster, *node)));
+    report.leaders += u32::from(victims.iter().any(|node| leads(cluster, *node)));
     for node in &victims {
         cluster.node_mut(*node).daemon().kill()?;
-        toll.daemons += 1;
+        report.daemons += 1;
     }
-    toll.kills += 1;
-    toll.kills_of_all += u32::from(victims.len() == count);
+    report.kills += 1;
+    report.kills_of_all += u32::from(victims.len() == count);
     // One time in three, leave the victims down so that outages overlap.
     if random.below(3) > 0 {
-        pause(Duration::from_millis(random.below(AWAY_MS_MAX)));
-        victims.iter().try_for_each(|node| cluster.node_mut(*node).start_if_away())?;
+        pause(Duration::from_millis(random.below(DOWN_MS_MAX)));
+        victims.iter().try_for_each(|node| cluster.node_mut(*node).start_if_stopped())?;
     }
     Ok(())
 }
@@ -178,7 +194,7 @@ fn pick(random: &mut Random, count: usize) -> usize {
 }
 
 /// Waits until all members list the same deployments.
-fn equal(cluster: &Cluster) -> Result<()> {
+fn wait_until_equal(cluster: &Cluster) -> Result<()> {
     let show = |node: &Node| node.api().get("/v1/deployments");
     until("members that show the same", EQUAL_LIMIT, || {
         let shown = cluster.nodes().iter().map(show).collect::<Result<Vec<_>>>()?;
