@@ -17,7 +17,7 @@ use crate::host::Host;
 use crate::wait::until;
 
 /// Timeout for a daemon to open its socket, or to exit after SIGTERM.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A daemon process on a host. Dropping it stops the process but keeps its data directory.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Daemon {
     /// Starts the daemon again after [`Daemon::kill`] or [`Daemon::stop`].
     pub fn start_again(&mut self) -> Result<()> {
         self.spawn()?;
-        until("the daemon's socket", LIMIT, || {
+        until("the daemon's socket", TIMEOUT, || {
             let running = self.child.as_mut().map(Child::try_wait).transpose()?;
             ensure!(
                 matches!(running, Some(None)),
@@ -199,7 +199,7 @@ impl Daemon {
         // SIGCONT lets a paused daemon handle SIGTERM. Signals fail only if it has already exited.
         let _ = self.signal(Signal::TERM).and_then(|()| self.signal(Signal::CONT));
         let Some(child) = self.child.as_mut() else { return Ok(()) };
-        let ended = until("the daemon's end", LIMIT, || Ok(child.try_wait()?));
+        let ended = until("the daemon's end", TIMEOUT, || Ok(child.try_wait()?));
         if ended.is_err() {
             self.kill()?;
         }

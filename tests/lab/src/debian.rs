@@ -9,10 +9,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::apt::Apt;
-use crate::plan::DATA_ROOT;
+use crate::debian_suite::once;
+use crate::layout::DATA_ROOT;
 use crate::report::report;
 use crate::run::run;
-use crate::suite::once;
 
 /// A program and the location of its libraries.
 #[derive(Debug, Clone)]
@@ -65,18 +65,18 @@ impl Program {
     fn of_forky(wanted: &str, file: &str) -> Result<Program> {
         let root = Path::new(DATA_ROOT).join(format!("packages/{wanted}-forky"));
         let path = root.join(file);
-        let make = |trial: &Path| {
-            let apt = Apt::new(trial, "forky")?;
+        let make = |staging: &Path| {
+            let apt = Apt::new(staging, "forky")?;
             apt.run(&["update"])?;
             apt.run(&["install", "--download-only", "--yes", "--no-install-recommends", wanted])?;
             // Skip the dependencies; the machine's libraries are sufficient.
             for package in apt.downloaded()? {
                 let name = package.file_name().unwrap_or_default().to_string_lossy().into_owned();
                 if name.starts_with(&format!("{wanted}_")) {
-                    run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(trial))?;
+                    run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(staging))?;
                 }
             }
-            fs::remove_dir_all(trial.join("apt")).context("what apt downloaded")
+            fs::remove_dir_all(staging.join("apt")).context("what apt downloaded")
         };
         once(&root, &format!("{wanted} of Debian forky"), || path.is_file(), make)?;
         Ok(Program { path, root: None })

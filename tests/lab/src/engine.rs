@@ -10,25 +10,25 @@ use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::api::Engine;
+use crate::engine_api::Engine;
+use crate::engine_release::version_of;
 use crate::host::enter;
-use crate::plan::HostPlan;
+use crate::layout::HostLayout;
 use crate::process::{self, Namespace, Process};
-use crate::release::version_of;
 use crate::run::run;
 use crate::wait::until;
 
 /// dockerd starts in under a second, but takes much longer on a machine busy with builds.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for dockerd to stop its containers.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bytes of a daemon's log that an error shows.
 const LOG_TAIL_BYTES: usize = 2000;
 
 /// Starts a private containerd. Otherwise dockerd would use the machine's.
-pub(crate) fn start_containerd(host: &HostPlan) -> Result<()> {
+pub(crate) fn start_containerd(host: &HostLayout) -> Result<()> {
     let config = host.run_dir.join("containerd.toml");
     let text = format!(
         "version = 2\n\
@@ -49,7 +49,7 @@ pub(crate) fn start_containerd(host: &HostPlan) -> Result<()> {
 }
 
 /// Starts the host's dockerd without waiting for it.
-pub(crate) fn start(host: &HostPlan) -> Result<()> {
+pub(crate) fn start(host: &HostLayout) -> Result<()> {
     // Otherwise dockerd would read the machine's /etc/docker/daemon.json.
     let config = host.run_dir.join("docker.json");
     fs::write(&config, configuration(host)?)?;
@@ -70,7 +70,7 @@ pub(crate) fn start(host: &HostPlan) -> Result<()> {
 }
 
 /// A killed dockerd leaves its PID file, which blocks the next start until the zombie is reaped.
-fn remove_stale_pid_file(host: &HostPlan) -> Result<()> {
+fn remove_stale_pid_file(host: &HostLayout) -> Result<()> {
     match fs::remove_file(host.docker_pid_file()) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context("docker.pid"),
         _ => Ok(()),
@@ -81,7 +81,7 @@ fn remove_stale_pid_file(host: &HostPlan) -> Result<()> {
 ///
 /// Up to 20.10 the engine ID derives from a key in /etc/docker, which all engines on a machine
 /// would share. Later releases store the ID with their data and reject the key setting.
-fn configuration(host: &HostPlan) -> Result<String> {
+fn configuration(host: &HostLayout) -> Result<String> {
     let version = version_of(&mut enter(host, "dockerd"))?;
     let old = major(&version).is_some_and(|major| major <= 20);
     let key = host.data_dir.join("key.json");
@@ -103,7 +103,7 @@ fn major(version: &str) -> Option<u32> {
 }
 
 /// Starts a detached daemon, which outlives this process and is reaped by init.
-fn start_daemon(host: &HostPlan, program: &str, args: &[String]) -> Result<()> {
+fn start_daemon(host: &HostLayout, program: &str, args: &[String]) -> Result<()> {
     let log = File::options().create(true).append(true).open(host.log(program))?;
     let inner = enter(host, program);
     let status = Command::new("setsid")
@@ -142,10 +142,10 @@ fn storage_driver(data_dir: &Path) -> Result<&'static str> {
 }
 
 /// Waits until the engine responds. Fails early if its process exits.
-pub(crate) fn wait_until_ready(host: &HostPlan) -> Result<()> {
+pub(crate) fn wait_until_ready(host: &HostLayout) -> Result<()> {
     let engine = Engine::new(host.docker_socket());
     let mut seen = false;
-    until("Docker Engine to answer", READY_LIMIT, || {
+    until("Docker Engine to answer", READY_TIMEOUT, || {
         if engine.ping().is_ok() {
             return Ok(Some(()));
         }
@@ -160,44 +160,44 @@ pub(crate) fn wait_until_ready(host: &HostPlan) -> Result<()> {
 }
 
 /// Process id of the host's dockerd.
-pub(crate) fn pid(host: &HostPlan) -> Result<i32> {
+pub(crate) fn pid(host: &HostLayout) -> Result<i32> {
     Ok(running(host, "dockerd")?.pid)
 }
 
 /// Sends SIGTERM to dockerd and waits for it to exit.
-pub(crate) fn stop(host: &HostPlan) -> Result<()> {
+pub(crate) fn stop(host: &HostLayout) -> Result<()> {
     stop_program(host, "dockerd")
 }
 
 /// Stops the containerd of a dockerd that was stopped.
-pub(crate) fn stop_containerd(host: &HostPlan) -> Result<()> {
+pub(crate) fn stop_containerd(host: &HostLayout) -> Result<()> {
     stop_program(host, "containerd")
 }
 
-fn stop_program(host: &HostPlan, program: &str) -> Result<()> {
+fn stop_program(host: &HostLayout, program: &str) -> Result<()> {
     process::signal(&running(host, program)?, Signal::TERM);
-    until(&format!("{program} to stop"), STOP_LIMIT, || {
+    until(&format!("{program} to stop"), STOP_TIMEOUT, || {
         Ok(find(host, program).is_none().then_some(()))
     })
 }
 
 /// Kills dockerd and waits for it to exit. Its containers keep running.
-pub(crate) fn kill(host: &HostPlan) -> Result<()> {
+pub(crate) fn kill(host: &HostLayout) -> Result<()> {
     signal(host, Signal::KILL)?;
-    until("dockerd to die", STOP_LIMIT, || Ok(find(host, "dockerd").is_none().then_some(())))
+    until("dockerd to die", STOP_TIMEOUT, || Ok(find(host, "dockerd").is_none().then_some(())))
 }
 
 /// Sends the host's dockerd a signal.
-pub(crate) fn signal(host: &HostPlan, signal: Signal) -> Result<()> {
+pub(crate) fn signal(host: &HostLayout, signal: Signal) -> Result<()> {
     process::signal(&running(host, "dockerd")?, signal);
     Ok(())
 }
 
-fn running(host: &HostPlan, program: &str) -> Result<Process> {
+fn running(host: &HostLayout, program: &str) -> Result<Process> {
     find(host, program).with_context(|| format!("{}: {program} does not run", host.name))
 }
 
-fn find(host: &HostPlan, program: &str) -> Option<Process> {
+fn find(host: &HostLayout, program: &str) -> Option<Process> {
     let namespace = Namespace::mounted_on(&host.net_namespace())?;
     namespace.processes().into_iter().find(|process| process.program == program)
 }
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_number_tells_old_engines() {
+    fn the_major_version_is_parsed() {
         assert_eq!(major("20.10.24+dfsg1"), Some(20));
         assert_eq!(major("28.5.2"), Some(28));
         assert_eq!(major("something else"), None);

@@ -87,7 +87,7 @@ impl Traffic<'_> {
                 "add rule netdev jaco_lab_faults arrive ip saddr {source} {ports} {verdict}"
             )?;
         }
-        run_with_input(enter(&to.plan, "nft").args(["-f", "-"]), &rules)
+        run_with_input(enter(&to.layout, "nft").args(["-f", "-"]), &rules)
     }
 
     /// Returns nftables matches for packets to and from the selected ports.
@@ -134,7 +134,7 @@ impl Lab {
     /// others from being healed.
     pub fn heal(&self) -> Result<()> {
         let healed = self.hosts().iter().map(|host| {
-            let ruled = run_with_input(enter(&host.plan, "nft").args(["-f", "-"]), NO_TABLE);
+            let ruled = run_with_input(enter(&host.layout, "nft").args(["-f", "-"]), NO_TABLE);
             host.link_up().and(ruled)
         });
         healed.fold(Ok(()), Result::and)

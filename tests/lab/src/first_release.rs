@@ -45,9 +45,9 @@ pub fn first_release() -> Result<Option<PathBuf>> {
 }
 
 fn is_in_history(workspace: &Path) -> Result<bool> {
-    let mut look = Command::new("git");
-    look.current_dir(workspace).args(["cat-file", "-e"]).arg(format!("{COMMIT}^{{commit}}"));
-    Ok(look.stderr(Stdio::null()).status().context("cannot start git")?.success())
+    let mut command = Command::new("git");
+    command.current_dir(workspace).args(["cat-file", "-e"]).arg(format!("{COMMIT}^{{commit}}"));
+    Ok(command.stderr(Stdio::null()).status().context("cannot start git")?.success())
 }
 
 fn build(workspace: &Path, source: &Path, to: &Path) -> Result<()> {

@@ -8,65 +8,65 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
-use crate::api::Engine;
 use crate::engine;
-use crate::plan::HostPlan;
-use crate::release::{self, EngineRelease};
+use crate::engine_api::Engine;
+use crate::engine_release::{self, EngineRelease};
+use crate::layout::HostLayout;
 use crate::tar;
 
 /// A network namespace and host name with a Docker Engine in it.
 #[derive(Debug, Clone)]
 pub struct Host {
-    pub(crate) plan: HostPlan,
+    pub(crate) layout: HostLayout,
 }
 
 impl Host {
     /// The host name: `node-1` and so on.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.plan.name
+        &self.layout.name
     }
 
     /// The address on the lab's bridge, reachable from the machine and from all hosts.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
-        self.plan.address
+        self.layout.address
     }
 
     /// The unix socket of the host's Docker Engine.
     #[must_use]
     pub fn docker_socket(&self) -> PathBuf {
-        self.plan.docker_socket()
+        self.layout.docker_socket()
     }
 
     /// Returns the host's directory for persistent data, which is removed with the lab.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
-        &self.plan.data_dir
+        &self.layout.data_dir
     }
 
     /// Returns the data directory of the host's [`Daemon`](crate::Daemon).
     #[must_use]
     pub fn daemon_data_dir(&self) -> PathBuf {
-        self.plan.data_dir.join("jaco")
+        self.layout.data_dir.join("jaco")
     }
 
     /// Returns a directory with a path short enough for sockets, which is removed with the lab.
     #[must_use]
     pub fn run_dir(&self) -> &Path {
-        &self.plan.run_dir
+        &self.layout.run_dir
     }
 
     /// Returns the name of the machine's end of the host's veth pair.
     #[must_use]
     pub fn veth(&self) -> &str {
-        &self.plan.veth
+        &self.layout.veth
     }
 
     /// A command that will run inside the host; its process id is that of `program`.
     #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = enter(&self.plan, program);
+        let mut command = enter(&self.layout, program);
         command.env("DOCKER_HOST", self.docker_host());
         command
     }
@@ -93,36 +93,36 @@ impl Host {
 
     /// Returns the PID of dockerd. Fails if it is not running.
     pub fn engine_pid(&self) -> Result<i32> {
-        engine::pid(&self.plan)
+        engine::pid(&self.layout)
     }
 
     /// Stops dockerd like `systemctl stop docker`, and waits for it to exit.
     pub fn stop_engine(&self) -> Result<()> {
-        engine::stop(&self.plan)
+        engine::stop(&self.layout)
     }
 
     /// Kills dockerd with SIGKILL and waits for it to exit. Its containers keep running.
     pub fn kill_engine(&self) -> Result<()> {
-        engine::kill(&self.plan)
+        engine::kill(&self.layout)
     }
 
     /// Freezes dockerd with SIGSTOP until [`Host::resume_engine`].
     pub fn pause_engine(&self) -> Result<()> {
-        engine::signal(&self.plan, Signal::STOP)
+        engine::signal(&self.layout, Signal::STOP)
     }
 
     pub fn resume_engine(&self) -> Result<()> {
-        engine::signal(&self.plan, Signal::CONT)
+        engine::signal(&self.layout, Signal::CONT)
     }
 
     /// Enables `live-restore` from the engine's next start.
     pub fn keep_containers(&self) -> Result<()> {
-        Ok(std::fs::write(self.plan.engine_settings(), r#"{"live-restore": true}"#)?)
+        Ok(std::fs::write(self.layout.engine_settings(), r#"{"live-restore": true}"#)?)
     }
 
     /// Restarts the engine with these settings in its `daemon.json`.
     pub fn configure_engine(&self, settings: &serde_json::Value) -> Result<()> {
-        std::fs::write(self.plan.engine_settings(), settings.to_string())?;
+        std::fs::write(self.layout.engine_settings(), settings.to_string())?;
         self.stop_engine()?;
         self.start_engine()
     }
@@ -154,31 +154,35 @@ impl Host {
     /// Stops dockerd and containerd and starts another release on the same data, like a package
     /// upgrade. The host must have an entry in `LabOptions::engines`.
     pub fn replace_engine(&self, release: EngineRelease) -> Result<()> {
-        ensure!(release::has_namespace(&self.plan), "{} has no programs of its own", self.name());
-        release::prepare(&[release])?;
-        engine::stop(&self.plan)?;
-        engine::stop_containerd(&self.plan)?;
-        release::install(&self.plan, release)?;
-        engine::start_containerd(&self.plan)?;
+        ensure!(
+            engine_release::has_namespace(&self.layout),
+            "{} has no programs of its own",
+            self.name()
+        );
+        engine_release::prepare(&[release])?;
+        engine::stop(&self.layout)?;
+        engine::stop_containerd(&self.layout)?;
+        engine_release::install(&self.layout, release)?;
+        engine::start_containerd(&self.layout)?;
         self.start_engine()
     }
 
     /// Starts dockerd and waits until it responds. The error includes the tail of its log.
     pub fn start_engine(&self) -> Result<()> {
-        engine::start(&self.plan)?;
-        engine::wait_until_ready(&self.plan)
+        engine::start(&self.layout)?;
+        engine::wait_until_ready(&self.layout)
     }
 }
 
 /// A command that enters the host's namespaces and becomes `program`.
 ///
 /// `ip netns exec` would also mount a new /sys, which hides the control groups from dockerd.
-pub(crate) fn enter(host: &HostPlan, program: impl AsRef<OsStr>) -> Command {
+pub(crate) fn enter(host: &HostLayout, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("nsenter");
     command
         .arg(format!("--net={}", host.net_namespace().display()))
         .arg(format!("--uts={}", host.uts_namespace().display()));
-    if release::has_namespace(host) {
+    if engine_release::has_namespace(host) {
         command.arg(format!("--mount={}", host.mount_namespace().display()));
     }
     command.arg("--").arg(program);

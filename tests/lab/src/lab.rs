@@ -7,11 +7,11 @@ use std::thread;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::engine;
+use crate::engine_release::{self, EngineRelease};
 use crate::host::Host;
+use crate::inventory::{self, Owner, Record};
+use crate::layout::{DATA_ROOT, HOSTS_MAX, LabLayout};
 use crate::network;
-use crate::plan::{DATA_ROOT, HOSTS_MAX, LabPlan};
-use crate::registry::{self, Owner, Record};
-use crate::release::{self, EngineRelease};
 use crate::report::report;
 use crate::teardown;
 
@@ -64,8 +64,8 @@ impl Lab {
             "more engines than hosts: {:?}",
             options.engines
         );
-        release::prepare(&options.engines)?;
-        let record = registry::register(&options.name, options.hosts, &options.data_root)?;
+        engine_release::prepare(&options.engines)?;
+        let record = inventory::register(&options.name, options.hosts, &options.data_root)?;
         // From here on, an early return drops the lab, which cleans up.
         let lab = Self::from_record(record, true);
         lab.build(&options.engines).with_context(|| format!("lab {}", options.name))?;
@@ -74,7 +74,7 @@ impl Lab {
 
     /// Finds a running lab by name. Dropping the result does not remove the lab.
     pub fn attach(name: &str) -> Result<Self> {
-        let found = registry::list().into_iter().find(|lab| lab.name == name);
+        let found = inventory::list().into_iter().find(|lab| lab.name == name);
         match found.filter(|lab| lab.owner.is_alive()) {
             Some(record) => Ok(Self::of(&record)),
             None => bail!("no lab is called {name}; start one with `cargo xtask lab up`"),
@@ -88,16 +88,16 @@ impl Lab {
     }
 
     fn from_record(record: Record, removes_on_drop: bool) -> Self {
-        let hosts = (1..=record.hosts).map(|index| Host { plan: record.plan.host(index) });
+        let hosts = (1..=record.hosts).map(|index| Host { layout: record.layout.host(index) });
         let hosts = hosts.collect();
         Self { record, hosts, removes_on_drop }
     }
 
     fn build(&self, engines: &[EngineRelease]) -> Result<()> {
         // A lab with the same number may have left data before a reboot.
-        teardown::remove_data(self.plan())?;
+        teardown::remove_data(self.layout())?;
         network::open_bridge_filter()?;
-        network::create_bridge(self.plan())?;
+        network::create_bridge(self.layout())?;
         thread::scope(|scope| {
             let releases = engines.iter().map(Some).chain(iter::repeat(None));
             let starts: Vec<_> = self
@@ -114,17 +114,17 @@ impl Lab {
     }
 
     fn build_host(&self, host: &Host, release: Option<&EngineRelease>) -> Result<()> {
-        network::create_host(self.plan(), &host.plan)?;
+        network::create_host(self.layout(), &host.layout)?;
         if let Some(release) = release {
-            release::install(&host.plan, *release)?;
+            engine_release::install(&host.layout, *release)?;
         }
-        engine::start_containerd(&host.plan)?;
-        engine::start(&host.plan)?;
-        engine::wait_until_ready(&host.plan)
+        engine::start_containerd(&host.layout)?;
+        engine::start(&host.layout)?;
+        engine::wait_until_ready(&host.layout)
     }
 
-    fn plan(&self) -> &LabPlan {
-        &self.record.plan
+    fn layout(&self) -> &LabLayout {
+        &self.record.layout
     }
 
     /// The lab's number: its subnet is 10.213.N.0/24, its bridge `jacolabN`.
@@ -155,7 +155,7 @@ impl Lab {
     /// Removes the lab. Fails if a process, mount, link or file remains.
     pub fn down(mut self) -> Result<()> {
         self.removes_on_drop = false;
-        registry::remove(self.plan())
+        inventory::remove(self.layout())
     }
 }
 
@@ -164,7 +164,7 @@ impl Drop for Lab {
         if !self.removes_on_drop {
             return;
         }
-        if let Err(error) = registry::remove(self.plan()) {
+        if let Err(error) = inventory::remove(self.layout()) {
             report(&format!("lab {}: {error:#}", self.record.name));
         }
     }

@@ -11,9 +11,9 @@
 
 // A lab and its parts.
 mod host;
+mod inventory;
 mod lab;
-mod plan;
-mod registry;
+mod layout;
 
 // Fault injection.
 mod disk;
@@ -22,24 +22,24 @@ mod first_release;
 mod reboot;
 
 // Setup and teardown.
+mod debian_suite;
 mod engine;
+mod engine_release;
 mod network;
-mod release;
-mod suite;
 mod teardown;
 
 // Programs that run in a lab.
-mod api;
 mod apt;
 mod artifacts;
 mod daemon;
 mod debian;
+mod engine_api;
+mod fd_store;
 mod image;
-mod names;
+mod mock_dns;
 mod pebble;
 mod server;
 pub mod site;
-mod store;
 mod tar;
 mod tools;
 
@@ -48,23 +48,23 @@ mod report;
 mod run;
 mod wait;
 
-pub use api::{Engine, Response};
 pub use artifacts::{
     Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, cargo, probe_binary, static_flags,
 };
 pub use daemon::Daemon;
 pub use debian::Program;
 pub use disk::SmallDisk;
+pub use engine_api::{Engine, Response};
+pub use engine_release::EngineRelease;
 pub use faults::Traffic;
+pub use fd_store::FdStore;
 pub use first_release::first_release;
 pub use host::Host;
+pub use inventory::{Owner, Record, list};
 pub use lab::{Lab, LabOptions};
-pub use names::{Names, loopback};
+pub use layout::NUMBERS;
+pub use mock_dns::{Names, loopback};
 pub use pebble::{Pebble, PebbleOptions};
-pub use plan::NUMBERS;
-pub use registry::{Owner, Record, list};
-pub use release::EngineRelease;
 pub use server::Server;
-pub use store::Store;
 pub use tools::{ensure_test_tools, ensure_tools};
 pub use wait::until;

@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::host::enter;
-use crate::plan::{HostPlan, LabPlan};
-use crate::registry;
+use crate::inventory;
+use crate::layout::{HostLayout, LabLayout};
 use crate::run::{run, run_with_input};
 
 /// If this sysctl is set, bridged packets pass through iptables. The FORWARD DROP policy that every
@@ -33,7 +33,7 @@ table inet jaco_lab {
 ";
 
 /// Creates the lab's bridge, which also connects the machine to the hosts.
-pub(crate) fn create_bridge(lab: &LabPlan) -> Result<()> {
+pub(crate) fn create_bridge(lab: &LabLayout) -> Result<()> {
     let bridge = lab.bridge();
     let commands = format!(
         "link add {bridge} type bridge\n\
@@ -45,7 +45,7 @@ pub(crate) fn create_bridge(lab: &LabPlan) -> Result<()> {
 }
 
 /// Makes a host's namespaces, its link to the bridge and its name server rules.
-pub(crate) fn create_host(lab: &LabPlan, host: &HostPlan) -> Result<()> {
+pub(crate) fn create_host(lab: &LabLayout, host: &HostLayout) -> Result<()> {
     fs::create_dir_all(&host.run_dir)?;
     fs::create_dir_all(&host.data_dir)?;
     let (net, uts) = (host.net_namespace(), host.uts_namespace());
@@ -71,13 +71,13 @@ pub(crate) fn create_host(lab: &LabPlan, host: &HostPlan) -> Result<()> {
 }
 
 /// Installs [`NAME_SERVER_RULES`]. Must be repeated after a ruleset flush.
-pub(crate) fn refuse_name_servers(host: &HostPlan) -> Result<()> {
+pub(crate) fn refuse_name_servers(host: &HostLayout) -> Result<()> {
     run_with_input(enter(host, "nft").args(["-f", "-"]), NAME_SERVER_RULES)
 }
 
 /// Makes bridged packets bypass iptables, and saves the previous setting.
 pub(crate) fn open_bridge_filter() -> Result<()> {
-    let _lock = registry::lock()?;
+    let _lock = inventory::lock()?;
     let Ok(before) = fs::read_to_string(BRIDGE_FILTER) else { return Ok(()) };
     if before.trim() == "1" {
         fs::write(BRIDGE_FILTER_BEFORE, &before)?;
@@ -108,7 +108,7 @@ pub(crate) fn remove_link(name: &str) -> Result<()> {
 }
 
 /// The lab's links on the machine's side: veth ends first, the bridge last.
-pub(crate) fn links(lab: &LabPlan) -> Vec<String> {
+pub(crate) fn links(lab: &LabLayout) -> Vec<String> {
     let bridge = lab.bridge();
     let prefix = format!("{bridge}-");
     let entries = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();

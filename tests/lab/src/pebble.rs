@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::debian::Program;
 use crate::host::Host;
-use crate::names::{Names, spawn};
+use crate::mock_dns::{Names, spawn};
 use crate::run::output;
 use crate::wait::until;
 
@@ -23,7 +23,7 @@ const DIRECTORY: u16 = 14_000;
 const MANAGEMENT: u16 = 15_000;
 
 /// Startup timeout.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Configuration of Pebble, including its fault injection.
 #[derive(Debug, Clone)]
@@ -80,12 +80,12 @@ impl Pebble {
     /// names resolve to that address.
     pub fn start_here(address: Ipv4Addr, dir: &Path, options: &PebbleOptions) -> Result<Self> {
         let names = Names::start_here(address, Some(address), &dir.join("challtestsrv.log"))?;
-        let authority = Program::pebble()?.command();
-        Self::launch(authority, names, address, dir.to_owned(), options)
+        let command = Program::pebble()?.command();
+        Self::launch(command, names, address, dir.to_owned(), options)
     }
 
     fn launch(
-        mut authority: Command,
+        mut command: Command,
         names: Names,
         address: Ipv4Addr,
         dir: PathBuf,
@@ -111,16 +111,16 @@ impl Pebble {
         }
         let path = dir.join("pebble.json");
         fs::write(&path, config.to_string())?;
-        authority.args(["-strict", "-config", &path.display().to_string()]);
-        authority.args(["-dnsserver", &options.names.unwrap_or(names.server()).to_string()]);
-        authority.env("PEBBLE_WFE_NONCEREJECT", options.bad_nonces.to_string());
-        authority.env("PEBBLE_AUTHZREUSE", "0");
-        authority.env("PEBBLE_VA_NOSLEEP", if options.sleep == 0 { "1" } else { "0" });
-        authority.env("PEBBLE_VA_SLEEPTIME", options.sleep.to_string());
-        let child = spawn(&mut authority, &dir.join("pebble.log"))?;
+        command.args(["-strict", "-config", &path.display().to_string()]);
+        command.args(["-dnsserver", &options.names.unwrap_or(names.server()).to_string()]);
+        command.env("PEBBLE_WFE_NONCEREJECT", options.bad_nonces.to_string());
+        command.env("PEBBLE_AUTHZREUSE", "0");
+        command.env("PEBBLE_VA_NOSLEEP", if options.sleep == 0 { "1" } else { "0" });
+        command.env("PEBBLE_VA_SLEEPTIME", options.sleep.to_string());
+        let child = spawn(&mut command, &dir.join("pebble.log"))?;
         let pebble = Self { address, dir, names, child };
         for port in [DIRECTORY, MANAGEMENT] {
-            until("Pebble", LIMIT, || {
+            until("Pebble", TIMEOUT, || {
                 Ok(TcpStream::connect((address, port)).is_ok().then_some(()))
             })?;
         }
@@ -208,8 +208,8 @@ fn make_certificate(dir: &Path, address: Ipv4Addr) -> Result<()> {
     };
     let root = ["-subj", "/CN=pebble root", "-keyout", "root.key", "-out", "root.crt"];
     openssl(&[&["req", "-x509", "-days", "30"], &curve, &root])?;
-    let wish = ["-subj", "/CN=pebble", "-keyout", "tls.key", "-out", "tls.csr"];
-    openssl(&[&["req", "-new"], &curve, &wish])?;
+    let request = ["-subj", "/CN=pebble", "-keyout", "tls.key", "-out", "tls.csr"];
+    openssl(&[&["req", "-new"], &curve, &request])?;
     let signer = ["-CA", "root.crt", "-CAkey", "root.key", "-CAcreateserial"];
     let leaf = ["x509", "-req", "-in", "tls.csr", "-days", "30", "-extfile", "names"];
     openssl(&[&leaf, &signer, &["-out", "tls.crt"]])

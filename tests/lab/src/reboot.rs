@@ -15,7 +15,7 @@ use crate::teardown::{remove_directory, unmount_below};
 use crate::wait::until;
 
 /// Timeout for killed processes to disappear.
-const KILL_LIMIT: Duration = Duration::from_secs(30);
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Host {
     /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
@@ -24,25 +24,25 @@ impl Host {
     pub fn power_off(&self) -> Result<()> {
         let containers = self.container_processes();
         let mine = std::process::id();
-        until("the host's processes to die", KILL_LIMIT, || {
-            let namespace = Namespace::mounted_on(&self.plan.net_namespace());
+        until("the host's processes to die", KILL_TIMEOUT, || {
+            let namespace = Namespace::mounted_on(&self.layout.net_namespace());
             let mut left = namespace.map(Namespace::processes).unwrap_or_default();
             left.retain(|process| process::parent(process.pid) != Some(mine));
             left.extend(containers.iter().filter(|one| is_alive(one)).cloned());
             left.iter().for_each(|process| process::signal(process, Signal::KILL));
             Ok(left.is_empty().then_some(()))
         })?;
-        for directory in ["exec", "containerd"].map(|name| self.plan.run_dir.join(name)) {
+        for directory in ["exec", "containerd"].map(|name| self.layout.run_dir.join(name)) {
             unmount_below(&directory)?;
             remove_directory(&directory)?;
         }
-        unmount_below(&self.plan.data_dir.join("docker"))?;
-        self.forget_network()
+        unmount_below(&self.layout.data_dir.join("docker"))?;
+        self.reset_network()
     }
 
     /// Starts the engine after [`Host::power_off`] and waits until it responds.
     pub fn power_on(&self) -> Result<()> {
-        engine::start_containerd(&self.plan)?;
+        engine::start_containerd(&self.layout)?;
         self.start_engine()
     }
 
@@ -60,25 +60,25 @@ impl Host {
 
     /// Flushes the host's nftables ruleset, then restores the lab's DNS reject rules.
     pub fn flush_ruleset(&self) -> Result<()> {
-        run(enter(&self.plan, "nft").args(["flush", "ruleset"]))?;
-        network::refuse_name_servers(&self.plan)
+        run(enter(&self.layout, "nft").args(["flush", "ruleset"]))?;
+        network::refuse_name_servers(&self.layout)
     }
 
-    fn forget_network(&self) -> Result<()> {
+    fn reset_network(&self) -> Result<()> {
         for link in self.links()? {
             // Fails for a veth end whose other end was already deleted.
-            let _gone = run(enter(&self.plan, "ip").args(["link", "delete", &link]));
+            let _gone = run(enter(&self.layout, "ip").args(["link", "delete", &link]));
         }
         // Routes through a link were deleted with it. The connected route of `eth0` stays.
         let kept = "route flush proto 201\nroute flush type unreachable\n";
-        run_with_input(enter(&self.plan, "ip").args(["-force", "-batch", "-"]), kept).ok();
-        run(enter(&self.plan, "sh").args(["-c", "echo 0 > /proc/sys/net/ipv4/ip_forward"]))?;
+        run_with_input(enter(&self.layout, "ip").args(["-force", "-batch", "-"]), kept).ok();
+        run(enter(&self.layout, "sh").args(["-c", "echo 0 > /proc/sys/net/ipv4/ip_forward"]))?;
         self.flush_ruleset()
     }
 
     /// Lists all links except `lo` and `eth0`.
     fn links(&self) -> Result<Vec<String>> {
-        let shown = enter(&self.plan, "ip").args(["-j", "link", "show"]).output()?;
+        let shown = enter(&self.layout, "ip").args(["-j", "link", "show"]).output()?;
         let rows: Value = serde_json::from_slice(&shown.stdout)?;
         let names = rows.as_array().into_iter().flatten().filter_map(|row| row["ifname"].as_str());
         let names = names.filter(|name| !["lo", "eth0"].contains(name));

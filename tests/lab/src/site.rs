@@ -17,7 +17,7 @@ use crate::{
 /// The image of the test workload, as the examples name it.
 pub const PROBE_IMAGE: &str = "jaco-probe:dev";
 
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Hosts with an engine, a daemon and the probe image each.
 #[derive(Debug)]
@@ -201,7 +201,7 @@ impl Member {
 
     /// Waits until the node is ready and has a leader.
     pub fn wait_until_ready(&self) -> Result<()> {
-        until("the node", READY_LIMIT, || {
+        until("the node", READY_TIMEOUT, || {
             // The API returns errors during startup.
             let view = self.api().get("/v1/cluster").unwrap_or_default();
             let rows = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);

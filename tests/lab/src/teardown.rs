@@ -14,24 +14,24 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use rustix::process::Signal;
 
+use crate::layout::{LabLayout, NUMBERS, RUN_ROOT};
 use crate::network;
-use crate::plan::{LabPlan, NUMBERS, RUN_ROOT};
 use crate::process::{self, Namespace, Process};
 use crate::run::run;
 use crate::wait::until;
 
 /// Timeout for dockerd or containerd to exit after SIGTERM, with all containers already dead.
-const DAEMON_LIMIT: Duration = Duration::from_secs(10);
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for killed processes to disappear.
-const KILL_LIMIT: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Engine programs, which are stopped after all other processes.
 const ENGINE_PROGRAMS: [&str; 5] =
     ["dockerd", "containerd", "containerd-shim", "docker-proxy", "runc"];
 
 /// Ends the lab's processes and removes its links, mounts, control groups and data.
-pub(crate) fn clear(lab: &LabPlan) -> Result<()> {
+pub(crate) fn clear(lab: &LabLayout) -> Result<()> {
     let steps = [
         end_processes(lab),
         remove_links(lab),
@@ -45,10 +45,10 @@ pub(crate) fn clear(lab: &LabPlan) -> Result<()> {
     if failures.is_empty() { Ok(()) } else { Err(anyhow!("{}", failures.join("; "))) }
 }
 
-/// Unregisters a cleared lab. The caller must hold the registry lock.
+/// Unregisters a cleared lab. The caller must hold the inventory lock.
 ///
 /// A lab that could not be cleared keeps its state file, so that the next sweep tries again.
-pub(crate) fn unregister(lab: &LabPlan) -> Result<()> {
+pub(crate) fn unregister(lab: &LabLayout) -> Result<()> {
     remove_directory(&lab.run_dir())?;
     let mut others = NUMBERS.map(|number| Path::new(RUN_ROOT).join(number.to_string()));
     if others.all(|run_dir| !run_dir.is_dir()) {
@@ -58,12 +58,12 @@ pub(crate) fn unregister(lab: &LabPlan) -> Result<()> {
 }
 
 /// Removes only the data directory, before a lab number is reused.
-pub(crate) fn remove_data(lab: &LabPlan) -> Result<()> {
+pub(crate) fn remove_data(lab: &LabLayout) -> Result<()> {
     unmount_below(&lab.data_dir)?;
     remove_directory(&lab.data_dir)
 }
 
-fn end_processes(lab: &LabPlan) -> Result<()> {
+fn end_processes(lab: &LabLayout) -> Result<()> {
     // Kill the tests' daemons, which would restart containers, and the containers. Stop the engines
     // last, so that they clean up and leave no shim behind.
     kill(lab, |process| !is_engine(process))?;
@@ -74,7 +74,7 @@ fn end_processes(lab: &LabPlan) -> Result<()> {
             // A paused daemon would not see the signal.
             process::signal(daemon, Signal::CONT);
         }
-        if wait_for_end(lab, DAEMON_LIMIT, select).is_err() {
+        if wait_for_end(lab, DAEMON_TIMEOUT, select).is_err() {
             kill(lab, select)?;
         }
     }
@@ -86,8 +86,8 @@ fn is_engine(process: &Process) -> bool {
     ENGINE_PROGRAMS.iter().any(|program| process.program.starts_with(program))
 }
 
-fn kill(lab: &LabPlan, select: impl Fn(&Process) -> bool) -> Result<()> {
-    until("killed processes to end", KILL_LIMIT, || {
+fn kill(lab: &LabLayout, select: impl Fn(&Process) -> bool) -> Result<()> {
+    until("killed processes to end", KILL_TIMEOUT, || {
         let left: Vec<_> = processes(lab).into_iter().filter(&select).collect();
         for process in &left {
             process::signal(process, Signal::KILL);
@@ -96,12 +96,12 @@ fn kill(lab: &LabPlan, select: impl Fn(&Process) -> bool) -> Result<()> {
     })
 }
 
-fn wait_for_end(lab: &LabPlan, limit: Duration, select: impl Fn(&Process) -> bool) -> Result<()> {
+fn wait_for_end(lab: &LabLayout, limit: Duration, select: impl Fn(&Process) -> bool) -> Result<()> {
     until("a daemon to end", limit, || Ok((!processes(lab).iter().any(&select)).then_some(())))
 }
 
 /// All live processes of the lab: by network namespace, and in containers by control group.
-fn processes(lab: &LabPlan) -> BTreeSet<Process> {
+fn processes(lab: &LabLayout) -> BTreeSet<Process> {
     let hosts = process::directories_in(&lab.run_dir());
     let namespaces = hosts.iter().filter_map(|host| Namespace::mounted_on(&host.join("net")));
     let mut found: BTreeSet<Process> = namespaces.flat_map(Namespace::processes).collect();
@@ -111,7 +111,7 @@ fn processes(lab: &LabPlan) -> BTreeSet<Process> {
     found
 }
 
-fn remove_links(lab: &LabPlan) -> Result<()> {
+fn remove_links(lab: &LabLayout) -> Result<()> {
     network::links(lab).iter().try_for_each(|link| network::remove_link(link))
 }
 
@@ -138,22 +138,22 @@ fn mount_points(table: &str) -> impl Iterator<Item = PathBuf> {
     })
 }
 
-fn remove_control_groups(lab: &LabPlan) -> Result<()> {
+fn remove_control_groups(lab: &LabLayout) -> Result<()> {
     process::control_groups(&lab.cgroup()).iter().try_for_each(|group| remove_group(group))
 }
 
 /// Removes cgroups bottom-up with `rmdir`, because their files cannot be deleted.
 fn remove_group(group: &Path) -> Result<()> {
     process::directories_in(group).iter().try_for_each(|child| remove_group(child))?;
-    absent_is_fine(fs::remove_dir(group)).with_context(|| format!("{}", group.display()))
+    ignore_not_found(fs::remove_dir(group)).with_context(|| format!("{}", group.display()))
 }
 
 pub(crate) fn remove_directory(directory: &Path) -> Result<()> {
-    absent_is_fine(fs::remove_dir_all(directory))
+    ignore_not_found(fs::remove_dir_all(directory))
         .with_context(|| format!("{}", directory.display()))
 }
 
-fn absent_is_fine(outcome: std::io::Result<()>) -> std::io::Result<()> {
+fn ignore_not_found(outcome: std::io::Result<()>) -> std::io::Result<()> {
     outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 

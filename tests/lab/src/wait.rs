@@ -6,17 +6,17 @@ use anyhow::{Result, bail};
 
 const POLL: Duration = Duration::from_millis(10);
 
-/// Calls `look` until it returns a value or an error. After `limit`, fails with an error that names
+/// Calls `poll` until it returns a value or an error. After `limit`, fails with an error that names
 /// `what`.
 #[expect(clippy::disallowed_methods, reason = "a test waits for real processes in real time")]
 pub fn until<T>(
     what: &str,
     limit: Duration,
-    mut look: impl FnMut() -> Result<Option<T>>,
+    mut poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
     let start = Instant::now();
     loop {
-        if let Some(value) = look()? {
+        if let Some(value) = poll()? {
             return Ok(value);
         }
         if start.elapsed() > limit {
@@ -32,10 +32,10 @@ mod tests {
 
     #[test]
     fn a_value_ends_the_wait_and_the_limit_names_what_is_missing() {
-        let mut looks = 0;
+        let mut polls = 0;
         let value = until("third look", Duration::from_secs(5), || {
-            looks += 1;
-            Ok((looks == 3).then_some("seen"))
+            polls += 1;
+            Ok((polls == 3).then_some("seen"))
         });
         assert_eq!(value.unwrap(), "seen");
         let error = until("never", Duration::ZERO, || Ok(None::<()>)).unwrap_err();

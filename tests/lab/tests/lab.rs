@@ -108,8 +108,8 @@ fn a_lab_works_and_leaves_nothing() {
     })
     .unwrap();
     let server = Server::start(host);
-    let answer = Command::new(probe_binary().unwrap()).args(["check", &server.url]).status();
-    assert!(answer.unwrap().success());
+    let response = Command::new(probe_binary().unwrap()).args(["check", &server.url]).status();
+    assert!(response.unwrap().success());
     drop(server);
 
     host.stop_engine().unwrap();

@@ -1,4 +1,4 @@
-//! The registry of labs: one directory with a state file per lab number, under /run/jaco-lab.
+//! The inventory of labs: one directory with a state file per lab number, under /run/jaco-lab.
 //!
 //! A file lock guards number allocation and the removal of stale labs, so test processes can start
 //! labs concurrently.
@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-use crate::plan::{LabPlan, NUMBERS, RUN_ROOT};
+use crate::layout::{LabLayout, NUMBERS, RUN_ROOT};
 use crate::process;
 use crate::report::report;
 use crate::teardown;
@@ -49,7 +49,7 @@ impl Owner {
 /// One lab as its state file describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    pub(crate) plan: LabPlan,
+    pub(crate) layout: LabLayout,
     /// Not necessarily unique among process-owned labs.
     pub name: String,
     /// Number of hosts.
@@ -61,7 +61,7 @@ impl Record {
     /// The lab's number, which is the third byte of its subnet 10.213.N.0/24.
     #[must_use]
     pub fn number(&self) -> u8 {
-        self.plan.number
+        self.layout.number
     }
 
     /// Replaces the state file atomically.
@@ -73,10 +73,10 @@ impl Record {
         let text = json!({
             "name": self.name,
             "hosts": self.hosts,
-            "data_dir": self.plan.data_dir,
+            "data_dir": self.layout.data_dir,
             "owner": owner,
         });
-        let path = self.plan.run_dir().join("state.json");
+        let path = self.layout.run_dir().join("state.json");
         let new = path.with_extension("new");
         fs::write(&new, text.to_string()).with_context(|| format!("{}", new.display()))?;
         fs::rename(&new, &path).with_context(|| format!("{}", path.display()))
@@ -94,7 +94,7 @@ impl Record {
             },
         };
         Some(Self {
-            plan: LabPlan { number, data_dir: state.get("data_dir")?.as_str()?.into() },
+            layout: LabLayout { number, data_dir: state.get("data_dir")?.as_str()?.into() },
             name: state.get("name")?.as_str()?.to_owned(),
             hosts: state.get("hosts")?.as_u64()?.try_into().ok()?,
             owner,
@@ -109,13 +109,13 @@ pub fn list() -> Vec<Record> {
 }
 
 /// Removes a lab. Only the last step takes the lock, so labs can be torn down concurrently.
-pub(crate) fn remove(plan: &LabPlan) -> Result<()> {
-    teardown::clear(plan)?;
+pub(crate) fn remove(layout: &LabLayout) -> Result<()> {
+    teardown::clear(layout)?;
     let _lock = lock()?;
-    teardown::unregister(plan)
+    teardown::unregister(layout)
 }
 
-/// Locks the registry until the returned file is dropped.
+/// Locks the inventory until the returned file is dropped.
 pub(crate) fn lock() -> Result<File> {
     fs::create_dir_all(RUN_ROOT).with_context(|| format!("cannot create {RUN_ROOT}"))?;
     let path = Path::new(RUN_ROOT).join("lock");
@@ -133,14 +133,14 @@ pub(crate) fn register(name: &str, hosts: u8, data_root: &Path) -> Result<Record
         sweep(number);
     }
     for number in NUMBERS {
-        let plan = LabPlan { number, data_dir: data_root.join(number.to_string()) };
-        match fs::create_dir(plan.run_dir()) {
+        let layout = LabLayout { number, data_dir: data_root.join(number.to_string()) };
+        match fs::create_dir(layout.run_dir()) {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
-            Err(error) => return Err(error).context(format!("{}", plan.run_dir().display())),
+            Err(error) => return Err(error).context(format!("{}", layout.run_dir().display())),
         }
         let owner = Owner::this_process()?;
-        let record = Record { plan, name: name.to_owned(), hosts, owner };
+        let record = Record { layout, name: name.to_owned(), hosts, owner };
         record.write()?;
         return Ok(record);
     }
@@ -153,13 +153,13 @@ fn sweep(number: u8) {
     if !run_dir.is_dir() {
         return;
     }
-    let plan = match Record::read(number) {
+    let layout = match Record::read(number) {
         Some(record) if record.owner.is_alive() => return,
-        Some(record) => record.plan,
+        Some(record) => record.layout,
         // The owner died between making the directory and writing the state: no data exists.
-        None => LabPlan { number, data_dir: run_dir.join("data") },
+        None => LabLayout { number, data_dir: run_dir.join("data") },
     };
-    if let Err(error) = teardown::clear(&plan).and_then(|()| teardown::unregister(&plan)) {
+    if let Err(error) = teardown::clear(&layout).and_then(|()| teardown::unregister(&layout)) {
         report(&format!("lab {number} of a dead owner: {error:#}"));
     }
 }

@@ -10,8 +10,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::apt::Apt;
-use crate::plan::DATA_ROOT;
-use crate::release::{self, EngineRelease};
+use crate::engine_release::{self, EngineRelease};
+use crate::layout::DATA_ROOT;
 use crate::report::report;
 use crate::run::run;
 
@@ -31,7 +31,7 @@ const PACKAGES: [&str; 11] = [
 ];
 
 /// Increment to invalidate the cache.
-const RECIPE: u32 = 1;
+const CACHE_VERSION: u32 = 1;
 
 /// Symlinks that the iptables package's maintainer script would create.
 const IPTABLES: [&str; 6] = [
@@ -47,13 +47,13 @@ const IPTABLES: [&str; 6] = [
 pub(crate) fn usr(release: EngineRelease) -> Result<Option<PathBuf>> {
     let Some((suite, version)) = release.suite() else { return Ok(None) };
     let parent = Path::new(DATA_ROOT).join("engines");
-    let root = parent.join(format!("{version}-r{RECIPE}"));
+    let root = parent.join(format!("{version}-r{CACHE_VERSION}"));
     let usr = root.join("usr");
-    if release::is_usr(&usr) {
+    if engine_release::is_usr(&usr) {
         return Ok(Some(usr));
     }
     let what = format!("Docker Engine {version} of Debian {suite}");
-    once(&root, &what, || release::is_usr(&usr), |trial| make(trial, suite, version))?;
+    once(&root, &what, || engine_release::is_usr(&usr), |staging| make(staging, suite, version))?;
     Ok(Some(usr))
 }
 
@@ -76,11 +76,11 @@ pub(crate) fn once(
         return Ok(());
     }
     report(&format!("unpacking {what}"));
-    let trial = root.with_extension("new");
-    remove(&trial)?;
-    make(&trial).with_context(|| what.to_owned())?;
+    let staging = root.with_extension("new");
+    remove(&staging)?;
+    make(&staging).with_context(|| what.to_owned())?;
     remove(root)?;
-    fs::rename(&trial, root).with_context(|| root.display().to_string())
+    fs::rename(&staging, root).with_context(|| root.display().to_string())
 }
 
 fn remove(directory: &Path) -> Result<()> {
@@ -108,7 +108,8 @@ fn make(root: &Path, suite: &str, version: &str) -> Result<()> {
     for needless in ["apt", "usr/share/doc", "usr/share/man", "usr/share/locale"] {
         remove(&root.join(needless))?;
     }
-    let found = release::version_of(Command::new("chroot").arg(root).arg("/usr/sbin/dockerd"))?;
+    let found =
+        engine_release::version_of(Command::new("chroot").arg(root).arg("/usr/sbin/dockerd"))?;
     ensure!(found.starts_with(version), "the mirror has {found} instead");
     Ok(())
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 /// Timeout of one read or write. Stopping a container takes up to ten seconds.
-const STEP_LIMIT: Duration = Duration::from_secs(60);
+const IO_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client for the engine on one socket.
 #[derive(Debug, Clone)]
@@ -48,11 +48,12 @@ impl Engine {
     /// Posts JSON and requires a 2xx status. `Value::Null` means an empty body in both directions.
     pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let answer = self.request("POST", path, "application/json", body.as_bytes())?.success()?;
-        if answer.is_empty() {
+        let response =
+            self.request("POST", path, "application/json", body.as_bytes())?.success()?;
+        if response.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&answer).with_context(|| format!("answer to POST {path}"))
+        serde_json::from_slice(&response).with_context(|| format!("answer to POST {path}"))
     }
 
     /// Sends a DELETE and requires a 2xx status.
@@ -96,9 +97,9 @@ impl Engine {
     }
 
     fn upload(&self, path: &str, archive: &[u8]) -> Result<()> {
-        let answer = self.request("POST", path, "application/x-tar", archive)?.success()?;
+        let response = self.request("POST", path, "application/x-tar", archive)?.success()?;
         // Errors arrive inside the JSON progress stream, with status 200.
-        let mut progress = serde_json::Deserializer::from_slice(&answer).into_iter::<Value>();
+        let mut progress = serde_json::Deserializer::from_slice(&response).into_iter::<Value>();
         progress.try_for_each(|step| {
             let step = step.context("import progress")?;
             ensure!(step.get("error").is_none(), "import: {step}");
@@ -110,8 +111,8 @@ impl Engine {
     pub fn request(&self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Response> {
         let at = || format!("{method} {path} at {}", self.socket.display());
         let mut stream = UnixStream::connect(&self.socket).with_context(at)?;
-        stream.set_read_timeout(Some(STEP_LIMIT))?;
-        stream.set_write_timeout(Some(STEP_LIMIT))?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         write!(
             stream,
             "{method} {path} HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\
@@ -195,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_of_every_framing_are_read() {
+    fn responses_of_every_framing_are_read() {
         for (text, status, body) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi"),
             ("HTTP/1.1 201 X\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n", 201, "hi"),

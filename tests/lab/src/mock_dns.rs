@@ -20,7 +20,7 @@ const DNS: u16 = 8_053;
 const MANAGEMENT: u16 = 8_055;
 
 /// Startup timeout.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Counts the addresses that this process has taken.
 static TAKEN: AtomicU32 = AtomicU32::new(0);
@@ -61,7 +61,7 @@ impl Names {
         command.args(["-defaultIPv4", &default, "-defaultIPv6", ""]);
         let child = spawn(&mut command, log)?;
         let names = Self { address, child };
-        until("the name server", LIMIT, || {
+        until("the name server", TIMEOUT, || {
             Ok(TcpStream::connect((address, MANAGEMENT)).is_ok().then_some(()))
         })?;
         Ok(names)
@@ -94,9 +94,9 @@ impl Names {
             "POST /{path} HTTP/1.1\r\nHost: names\r\nConnection: close\r\nContent-Length: {length}\
              \r\n\r\n{body}"
         )?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        ensure!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        ensure!(response.starts_with("HTTP/1.1 200"), "{response}");
         Ok(())
     }
 }

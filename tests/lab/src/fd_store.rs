@@ -12,12 +12,12 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 
 /// Receives a daemon's notifications and the sockets attached to them.
 #[derive(Debug)]
-pub struct Store {
+pub struct FdStore {
     path: PathBuf,
     socket: UnixDatagram,
 }
 
-impl Store {
+impl FdStore {
     /// Listens on `path`, the value for `NOTIFY_SOCKET`.
     pub fn open(path: &Path) -> Result<Self> {
         let socket = UnixDatagram::bind(path).with_context(|| path.display().to_string())?;

@@ -23,12 +23,12 @@ pub(crate) const HOSTS_MAX: u8 = 99;
 
 /// A lab's number and data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LabPlan {
+pub(crate) struct LabLayout {
     pub(crate) number: u8,
     pub(crate) data_dir: PathBuf,
 }
 
-impl LabPlan {
+impl LabLayout {
     pub(crate) fn run_dir(&self) -> PathBuf {
         Path::new(RUN_ROOT).join(self.number.to_string())
     }
@@ -47,9 +47,9 @@ impl LabPlan {
         format!("jacolab{}", self.number)
     }
 
-    pub(crate) fn host(&self, index: u8) -> HostPlan {
+    pub(crate) fn host(&self, index: u8) -> HostLayout {
         let name = format!("node-{index}");
-        HostPlan {
+        HostLayout {
             veth: format!("jacolab{}-{index}", self.number),
             address: Ipv4Addr::new(10, 213, self.number, index),
             run_dir: self.run_dir().join(&name),
@@ -62,7 +62,7 @@ impl LabPlan {
 
 /// Names, address and paths of one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HostPlan {
+pub(crate) struct HostLayout {
     pub(crate) name: String,
     /// The end of the veth pair that is on the bridge.
     pub(crate) veth: String,
@@ -72,7 +72,7 @@ pub(crate) struct HostPlan {
     pub(crate) cgroup: String,
 }
 
-impl HostPlan {
+impl HostLayout {
     pub(crate) fn net_namespace(&self) -> PathBuf {
         self.run_dir.join("net")
     }
@@ -119,9 +119,9 @@ mod tests {
 
     #[test]
     fn the_longest_names_fit_the_kernel() {
-        let plan = LabPlan { number: *NUMBERS.end(), data_dir: DATA_ROOT.into() };
-        let host = plan.host(HOSTS_MAX);
-        assert!(plan.bridge().len() <= 15);
+        let layout = LabLayout { number: *NUMBERS.end(), data_dir: DATA_ROOT.into() };
+        let host = layout.host(HOSTS_MAX);
+        assert!(layout.bridge().len() <= 15);
         assert!(host.veth.len() <= 15);
         assert!(host.docker_socket().as_os_str().len() <= 107);
         assert_eq!(host.address.to_string(), "10.213.250.99");

@@ -12,10 +12,10 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::debian_suite;
 use crate::host::enter;
-use crate::plan::{HostPlan, LAB_DIRECTORIES};
+use crate::layout::{HostLayout, LAB_DIRECTORIES};
 use crate::run::run;
-use crate::suite;
 
 /// A release of Docker Engine that a host may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -69,8 +69,8 @@ impl FromStr for EngineRelease {
 ///
 /// An existing mount namespace is reused, as in a package upgrade, because running containers have
 /// their mounts there.
-pub(crate) fn install(host: &HostPlan, release: EngineRelease) -> Result<()> {
-    let usr = suite::usr(release)?;
+pub(crate) fn install(host: &HostLayout, release: EngineRelease) -> Result<()> {
+    let usr = debian_suite::usr(release)?;
     ensure!(fs::read_link("/bin").is_ok(), "/bin must be a link into /usr, as on Debian 12");
     if !has_namespace(host) {
         make_namespace(host).with_context(|| format!("{}: mount namespace", host.name))?;
@@ -89,7 +89,7 @@ if test -e "$mark"; then umount --lazy /usr; rm "$mark"; fi
 for usr; do mount --bind "$usr" /usr; : >"$mark"; done
 "#;
 
-fn make_namespace(host: &HostPlan) -> Result<()> {
+fn make_namespace(host: &HostLayout) -> Result<()> {
     let directory = host.mount_directory();
     fs::create_dir_all(&directory)?;
     // A mount namespace can be bound only to a file on a mount that does not propagate.
@@ -98,13 +98,13 @@ fn make_namespace(host: &HostPlan) -> Result<()> {
     fs::write(host.mount_namespace(), "")?;
     run(Command::new("unshare")
         .arg(format!("--mount={}", host.mount_namespace().display()))
-        .args(["--propagation", "slave", "sh", "-ec", FORGET, "sh"])
+        .args(["--propagation", "slave", "sh", "-ec", UNMOUNT_LABS, "sh"])
         .args(LAB_DIRECTORIES))
 }
 
 /// Unmounts the new namespace's copies of lab mounts, which would otherwise outlive their labs.
 /// Errors are ignored because nested mounts disappear with their parent.
-const FORGET: &str = r#"
+const UNMOUNT_LABS: &str = r#"
 points=$(cut -d ' ' -f 2 /proc/self/mounts)
 for parent; do
     for point in $points; do
@@ -114,14 +114,14 @@ done
 "#;
 
 /// Returns true if the host has a mount namespace.
-pub(crate) fn has_namespace(host: &HostPlan) -> bool {
+pub(crate) fn has_namespace(host: &HostLayout) -> bool {
     host.mount_namespace().is_file()
 }
 
 /// Downloads the releases in advance, so that a running lab does not have to wait.
 pub(crate) fn prepare(releases: &[EngineRelease]) -> Result<()> {
     for release in releases {
-        suite::usr(*release).with_context(|| format!("Docker Engine {release}"))?;
+        debian_suite::usr(*release).with_context(|| format!("Docker Engine {release}"))?;
     }
     Ok(())
 }
