@@ -14,12 +14,12 @@ const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const DEFAULT_TEXT: &str = "probe";
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -27,29 +27,29 @@ impl Answer {
 
 /// Health check: prints the status, and fails unless it is 2xx.
 pub(crate) fn check(url: &str, timeout: Duration) -> Result<(), String> {
-    let answer = fetch(url, timeout)?;
-    if !answer.is_success() {
-        return Err(format!("{url} answered {}", answer.status));
+    let response = fetch(url, timeout)?;
+    if !response.is_success() {
+        return Err(format!("{url} answered {}", response.status));
     }
-    println!("{url} answered {}", answer.status);
+    println!("{url} answered {}", response.status);
     Ok(())
 }
 
 /// Prints the body, and fails unless the status is 2xx.
 pub(crate) fn get(url: &str, timeout: Duration) -> Result<(), String> {
-    let answer = fetch(url, timeout)?;
-    io::stdout().write_all(&answer.body).map_err(|error| error.to_string())?;
-    if answer.is_success() { Ok(()) } else { Err(format!("{url} answered {}", answer.status)) }
+    let response = fetch(url, timeout)?;
+    io::stdout().write_all(&response.body).map_err(|error| error.to_string())?;
+    if response.is_success() { Ok(()) } else { Err(format!("{url} answered {}", response.status)) }
 }
 
 /// Sends one GET; `timeout` limits each network step.
-pub(crate) fn fetch(url: &str, timeout: Duration) -> Result<Answer, String> {
+pub(crate) fn fetch(url: &str, timeout: Duration) -> Result<Response, String> {
     let url = Url::parse(url)?;
     let stream = connect(&url.authority, timeout)?;
     exchange(stream, &url).map_err(|error| format!("{}: {error}", url.authority))
 }
 
-fn exchange(mut stream: TcpStream, url: &Url) -> io::Result<Answer> {
+fn exchange(mut stream: TcpStream, url: &Url) -> io::Result<Response> {
     stream.write_all(
         format!(
             "GET {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: probe\r\nConnection: close\r\n\r\n",
@@ -57,10 +57,10 @@ fn exchange(mut stream: TcpStream, url: &Url) -> io::Result<Answer> {
         )
         .as_bytes(),
     )?;
-    read_answer(&mut BufReader::new(stream))
+    read_response(&mut BufReader::new(stream))
 }
 
-fn read_answer(reader: &mut impl io::BufRead) -> io::Result<Answer> {
+fn read_response(reader: &mut impl io::BufRead) -> io::Result<Response> {
     let head = Head::read(reader)?.ok_or_else(|| bad("no answer"))?;
     let status = head.first_line.split(' ').nth(1).and_then(|code| code.parse().ok());
     let status = status.ok_or_else(|| bad("wrong status line"))?;
@@ -70,7 +70,7 @@ fn read_answer(reader: &mut impl io::BufRead) -> io::Result<Answer> {
     };
     let mut body = Vec::new();
     Body::new(reader, framing).take(BODY_BYTES_MAX).read_to_end(&mut body)?;
-    Ok(Answer { status, body })
+    Ok(Response { status, body })
 }
 
 /// Connects and returns the peer's address. Expects an echo if `text` is given, and always for UDP.
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_of_every_framing_are_read() {
+    fn responses_of_every_framing_are_read() {
         for (text, status, body) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi-more", 200, "hi"),
             (
@@ -173,10 +173,10 @@ mod tests {
             ("HTTP/1.0 200 OK\r\n\r\nto the end", 200, "to the end"),
             ("HTTP/1.1 204 No Content\r\n\r\n", 204, ""),
         ] {
-            let answer = read_answer(&mut text.as_bytes()).unwrap();
-            assert_eq!((answer.status, answer.body.as_slice()), (status, body.as_bytes()));
+            let response = read_response(&mut text.as_bytes()).unwrap();
+            assert_eq!((response.status, response.body.as_slice()), (status, body.as_bytes()));
         }
-        assert!(read_answer(&mut "nonsense\r\n\r\n".as_bytes()).is_err());
-        assert!(read_answer(&mut "".as_bytes()).is_err());
+        assert!(read_response(&mut "nonsense\r\n\r\n".as_bytes()).is_err());
+        assert!(read_response(&mut "".as_bytes()).is_err());
     }
 }

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Measures monotonic time from its creation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Since(Instant);
+pub(crate) struct Stopwatch(Instant);
 
-impl Since {
+impl Stopwatch {
     #[expect(clippy::disallowed_methods, reason = "a workload measures real time")]
     pub(crate) fn now() -> Self {
         Self(Instant::now())

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::client::connect;
-use crate::clock::{Since, sleep_ms};
+use crate::clock::{Stopwatch, sleep_ms};
 use crate::http::body::{Body, Framing};
 use crate::http::head::{Head, bad};
 use crate::http::url::Url;
@@ -56,7 +56,7 @@ struct Tally {
     /// Idle connections that the server had closed before the next request.
     reopened: u64,
     /// Microseconds from each request's due time to its response.
-    late: Vec<u32>,
+    latency: Vec<u32>,
 }
 
 impl Plan {
@@ -87,10 +87,10 @@ impl Plan {
     /// Runs the load and prints the results. Fails if any request failed.
     pub(crate) fn run(&self, timeout: Duration) -> Result<(), String> {
         let tally: Arc<Mutex<Tally>> = Arc::default();
-        let begin = Since::now();
+        let begin = Stopwatch::now();
         thread::spawn(|| {
-            let is_told = io::stdin().lines().map_while(Result::ok).any(|line| line == "stop");
-            IS_STOPPED.store(is_told, Ordering::Relaxed);
+            let is_stopped = io::stdin().lines().map_while(Result::ok).any(|line| line == "stop");
+            IS_STOPPED.store(is_stopped, Ordering::Relaxed);
         });
         let period = Duration::from_secs(1) * self.connections / self.per_second;
         let each = u64::from(self.per_second) * u64::from(self.seconds);
@@ -99,19 +99,19 @@ impl Plan {
             for one in 0..self.connections {
                 let (tally, first) = (tally.clone(), period * one / self.connections);
                 scope.spawn(move || {
-                    let mut line = Line { plan: self, open: None, timeout };
+                    let mut sender = Sender { plan: self, open: None, timeout };
                     for turn in (0..each).take_while(|_| !IS_STOPPED.load(Ordering::Relaxed)) {
                         let due = first + period * u32::try_from(turn).unwrap_or(u32::MAX);
                         let early = due.saturating_sub(begin.elapsed());
                         sleep_ms(u64::try_from(early.as_millis()).unwrap_or(u64::MAX));
-                        line.turn(due, begin, &tally);
+                        sender.send_and_record(due, begin, &tally);
                     }
                 });
             }
         });
         let mut tally = tally.lock().map_err(|_| "a sender panicked".to_owned())?;
-        tally.late.sort_unstable();
-        let at = |share: usize| tally.late.get(tally.late.len() * share / 1000).unwrap_or(&0);
+        tally.latency.sort_unstable();
+        let at = |share: usize| tally.latency.get(tally.latency.len() * share / 1000).unwrap_or(&0);
         println!(
             "good {} failed {} reopened {} p50 {} p99 {} p999 {} us",
             tally.good,
@@ -127,21 +127,21 @@ impl Plan {
 }
 
 /// Sends requests over one connection, reconnecting when needed.
-struct Line<'a> {
+struct Sender<'a> {
     plan: &'a Plan,
     open: Option<BufReader<TcpStream>>,
     timeout: Duration,
 }
 
-impl Line<'_> {
-    fn turn(&mut self, due: Duration, begin: Since, tally: &Mutex<Tally>) {
+impl Sender<'_> {
+    fn send_and_record(&mut self, due: Duration, begin: Stopwatch, tally: &Mutex<Tally>) {
         let sent = begin.elapsed();
-        let (outcome, reopened) = self.ask();
-        let late = begin.elapsed().saturating_sub(due);
-        let late = u32::try_from(late.as_micros()).unwrap_or(u32::MAX);
+        let (outcome, reopened) = self.request();
+        let latency = begin.elapsed().saturating_sub(due);
+        let latency = u32::try_from(latency.as_micros()).unwrap_or(u32::MAX);
         let Ok(mut tally) = tally.lock() else { return };
         tally.reopened += u64::from(reopened);
-        tally.late.push(late);
+        tally.latency.push(latency);
         match outcome {
             Ok(()) => tally.good += 1,
             Err(why) => {
@@ -156,17 +156,19 @@ impl Line<'_> {
 
     /// Sends one request. The flag is true if the server had closed the idle connection, which is
     /// not a failure.
-    fn ask(&mut self) -> (Result<(), String>, bool) {
+    fn request(&mut self) -> (Result<(), String>, bool) {
         if let Some(open) = self.open.take().filter(|_| self.plan.kind != Kind::Fresh) {
-            match self.turn_on(open) {
-                Err(Fault::Unanswered(_)) => return (self.ask_anew(), true),
-                other => return (other.map_err(Fault::into_text), false),
+            match self.request_on(open) {
+                Err(RequestError::Unanswered(_)) => {
+                    return (self.request_on_new_connection(), true);
+                }
+                other => return (other.map_err(RequestError::into_text), false),
             }
         }
-        (self.ask_anew(), false)
+        (self.request_on_new_connection(), false)
     }
 
-    fn ask_anew(&mut self) -> Result<(), String> {
+    fn request_on_new_connection(&mut self) -> Result<(), String> {
         let stream = connect(&self.plan.url.authority, self.timeout)?;
         let mut open = BufReader::new(stream);
         if self.plan.kind == Kind::Message {
@@ -175,12 +177,12 @@ impl Line<'_> {
             let opened = ws::client::open(&mut open, write, &self.plan.host, &self.plan.url.target);
             opened.map_err(|error| format!("no upgrade: {error}"))?;
         }
-        self.turn_on(open).map_err(Fault::into_text)
+        self.request_on(open).map_err(RequestError::into_text)
     }
 
-    fn turn_on(&mut self, open: BufReader<TcpStream>) -> Result<(), Fault> {
+    fn request_on(&mut self, open: BufReader<TcpStream>) -> Result<(), RequestError> {
         match self.plan.kind {
-            Kind::Message => self.talk(open),
+            Kind::Message => self.exchange_message(open),
             Kind::Get | Kind::Fresh => self.exchange(open, "GET", 0),
             Kind::Post => self.exchange(open, "POST", UPLOAD),
         }
@@ -188,7 +190,7 @@ impl Line<'_> {
 
     /// Sends one WebSocket message. A close instead of the echo leads to a reconnect, because it
     /// may have crossed the message in flight.
-    fn talk(&mut self, mut open: BufReader<TcpStream>) -> Result<(), Fault> {
+    fn exchange_message(&mut self, mut open: BufReader<TcpStream>) -> Result<(), RequestError> {
         let talked = ws::client::send(open.get_mut()).and_then(|()| ws::client::receive(&mut open));
         match talked {
             Ok(()) => {
@@ -198,8 +200,8 @@ impl Line<'_> {
             Err(error) => Err(match error.kind() {
                 io::ErrorKind::UnexpectedEof
                 | io::ErrorKind::ConnectionReset
-                | io::ErrorKind::BrokenPipe => Fault::Unanswered(error.to_string()),
-                _ => Fault::Broken(format!("no echo: {error}")),
+                | io::ErrorKind::BrokenPipe => RequestError::Unanswered(error.to_string()),
+                _ => RequestError::Broken(format!("no echo: {error}")),
             }),
         }
     }
@@ -209,7 +211,7 @@ impl Line<'_> {
         mut open: BufReader<TcpStream>,
         method: &str,
         length: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), RequestError> {
         let Plan { url, host, .. } = self.plan;
         let head = format!(
             "{method} {} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n",
@@ -217,22 +219,26 @@ impl Line<'_> {
         );
         let mut request = head.into_bytes();
         request.resize(request.len() + length, b'x');
-        open.get_mut().write_all(&request).map_err(|error| Fault::Unanswered(error.to_string()))?;
+        open.get_mut()
+            .write_all(&request)
+            .map_err(|error| RequestError::Unanswered(error.to_string()))?;
         let head = match Head::read(&mut open) {
             Ok(Some(head)) => head,
-            Ok(None) => return Err(Fault::Unanswered("closed without an answer".to_owned())),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
-                return Err(Fault::Unanswered(error.to_string()));
+            Ok(None) => {
+                return Err(RequestError::Unanswered("closed without an answer".to_owned()));
             }
-            Err(error) => return Err(Fault::Broken(format!("no answer: {error}"))),
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                return Err(RequestError::Unanswered(error.to_string()));
+            }
+            Err(error) => return Err(RequestError::Broken(format!("no answer: {error}"))),
         };
         let mut read = || -> io::Result<()> {
             let framing = Framing::of(&head)?.ok_or_else(|| bad("an answer without length"))?;
             Body::new(&mut open, Some(framing)).read_to_end(&mut Vec::new()).map(|_| ())
         };
-        read().map_err(|error| Fault::Broken(format!("{}: {error}", head.first_line)))?;
+        read().map_err(|error| RequestError::Broken(format!("{}: {error}", head.first_line)))?;
         if !head.first_line.contains(" 200 ") {
-            return Err(Fault::Broken(head.first_line));
+            return Err(RequestError::Broken(head.first_line));
         }
         if !head.lists("connection", "close") {
             self.open = Some(open);
@@ -241,16 +247,16 @@ impl Line<'_> {
     }
 }
 
-enum Fault {
+enum RequestError {
     /// The connection closed before the first byte of a response.
     Unanswered(String),
     Broken(String),
 }
 
-impl Fault {
+impl RequestError {
     fn into_text(self) -> String {
         match self {
-            Fault::Unanswered(text) | Fault::Broken(text) => text,
+            RequestError::Unanswered(text) | RequestError::Broken(text) => text,
         }
     }
 }

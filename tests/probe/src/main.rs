@@ -15,13 +15,13 @@ mod clock;
 mod echo;
 mod http;
 mod identity;
-mod lines;
 mod load;
+mod log_lines;
+mod reachability;
 mod routes;
 mod serve;
 mod settings;
 mod signals;
-mod trial;
 mod watch;
 mod worker;
 mod ws;
@@ -46,7 +46,7 @@ fn main() -> ExitCode {
 fn run(args: &[&str], settings: &Settings) -> ExitCode {
     match args {
         [] | ["serve"] => finish(serve::run(settings)),
-        ["log", count, rest @ ..] => match lines::Plan::from_args(count, rest) {
+        ["log", count, rest @ ..] => match log_lines::Plan::from_args(count, rest) {
             Ok(plan) => long_lived(settings, || plan.print()),
             Err(error) => usage(&error),
         },
@@ -65,11 +65,11 @@ fn run(args: &[&str], settings: &Settings) -> ExitCode {
             Ok(plan) => finish(plan.run(settings.timeout)),
             Err(error) => usage(&error),
         },
-        ["client", "try", targets @ ..] => finish(trial::run(targets, settings.timeout)),
+        ["client", "try", targets @ ..] => finish(reachability::run(targets, settings.timeout)),
         ["watch"] => finish(watch::run(settings.every_ms, None)),
         ["watch", "beside", pid] => finish(watch::run(settings.every_ms, Some(pid))),
         ["watch", "names", server, names @ ..] => {
-            finish(watch::names::run(server, settings.every_ms, names))
+            finish(watch::dns::run(server, settings.every_ms, names))
         }
         ["client", "resolve", name] => finish(client::resolve(name)),
         ["--help" | "-h" | "help"] => {

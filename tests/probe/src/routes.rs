@@ -11,7 +11,7 @@ use std::thread;
 use crate::clock;
 use crate::http::request::Request;
 use crate::http::response::Response;
-use crate::lines;
+use crate::log_lines;
 use crate::serve::Shared;
 use crate::ws::handshake;
 use crate::ws::sha1::Sha1;
@@ -26,7 +26,7 @@ pub(crate) enum Outcome {
 }
 
 /// Handles a request. Only a broken connection or body is an `Err`; other errors become a status.
-pub(crate) fn answer<R: BufRead>(
+pub(crate) fn handle<R: BufRead>(
     request: &mut Request<'_, R>,
     shared: &Shared,
 ) -> io::Result<Outcome> {
@@ -68,10 +68,10 @@ pub(crate) fn answer<R: BufRead>(
 }
 
 /// A handler's outcome, or the message of a 400 response.
-type Answer = Result<Outcome, String>;
+type RouteResult = Result<Outcome, String>;
 
 #[expect(clippy::unnecessary_wraps, reason = "routes that cannot fail share a match with the rest")]
-fn reply(status: u16, body: impl Into<String>) -> Answer {
+fn reply(status: u16, body: impl Into<String>) -> RouteResult {
     Ok(Outcome::Reply(Response::text(status, body)))
 }
 
@@ -113,7 +113,7 @@ fn upload<R: BufRead>(request: &mut Request<'_, R>, shared: &Shared) -> io::Resu
     Ok(Outcome::Reply(Response::text(200, text)))
 }
 
-fn events<R: BufRead>(request: &Request<'_, R>) -> Answer {
+fn events<R: BufRead>(request: &Request<'_, R>) -> RouteResult {
     Ok(Outcome::Events { count: request.number("n", 3)?, every_ms: request.number("ms", 100)? })
 }
 
@@ -124,7 +124,7 @@ fn web_socket<R: BufRead>(request: &Request<'_, R>) -> Outcome {
     }
 }
 
-fn environment<R: BufRead>(request: &Request<'_, R>) -> Answer {
+fn environment<R: BufRead>(request: &Request<'_, R>) -> RouteResult {
     let name = request.query("name").ok_or("name is missing")?;
     match std::env::var(&name) {
         Ok(value) => reply(200, value),
@@ -132,7 +132,7 @@ fn environment<R: BufRead>(request: &Request<'_, R>) -> Answer {
     }
 }
 
-fn read_file<R: BufRead>(request: &Request<'_, R>) -> Answer {
+fn read_file<R: BufRead>(request: &Request<'_, R>) -> RouteResult {
     let path = request.query("path").ok_or("path is missing")?;
     match fs::read(&path) {
         Ok(body) => Ok(Outcome::Reply(Response { status: 200, body })),
@@ -157,14 +157,14 @@ fn write_file<R: BufRead>(request: &mut Request<'_, R>) -> io::Result<Outcome> {
     }))
 }
 
-fn health(shared: &Shared) -> Answer {
+fn health(shared: &Shared) -> RouteResult {
     if shared.healthy.load(Ordering::Relaxed) {
         return reply(200, "healthy\n");
     }
     reply(503, "unhealthy\n")
 }
 
-fn ready(shared: &Shared) -> Answer {
+fn ready(shared: &Shared) -> RouteResult {
     if shared.started.elapsed() >= shared.settings.ready_after {
         return reply(200, "ready\n");
     }
@@ -194,19 +194,19 @@ fn counters(shared: &Shared) -> String {
     text
 }
 
-fn log<R: BufRead>(request: &Request<'_, R>) -> Answer {
+fn log<R: BufRead>(request: &Request<'_, R>) -> RouteResult {
     let (count, every_ms, to) = (request.query("n"), request.query("ms"), request.query("to"));
-    let plan = lines::Plan::parse(count.as_deref(), every_ms.as_deref(), to.as_deref())?;
+    let plan = log_lines::Plan::parse(count.as_deref(), every_ms.as_deref(), to.as_deref())?;
     thread::Builder::new().spawn(move || plan.print()).map_err(|error| error.to_string())?;
     reply(200, "logging\n")
 }
 
-fn exit<R: BufRead>(request: &Request<'_, R>) -> Answer {
+fn exit<R: BufRead>(request: &Request<'_, R>) -> RouteResult {
     let code = u8::try_from(request.number("code", 0)?).map_err(|_| "code is over 255")?;
     Ok(Outcome::Exit { code })
 }
 
-fn status(code: &str) -> Answer {
+fn status(code: &str) -> RouteResult {
     match code.parse() {
         Ok(status @ 200..=599) => reply(status, format!("status {status}\n")),
         _ => Err(format!("{code:?} is not a status from 200 to 599")),

@@ -6,7 +6,7 @@ use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-use crate::clock::Since;
+use crate::clock::Stopwatch;
 use crate::echo;
 use crate::http;
 use crate::identity::Identity;
@@ -32,7 +32,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) counters: Arc<Counters>,
     pub(crate) healthy: AtomicBool,
-    pub(crate) started: Since,
+    pub(crate) started: Stopwatch,
 }
 
 /// Serves forever. Returns only if setup fails.
@@ -57,7 +57,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
         settings: settings.clone(),
         counters,
         healthy: AtomicBool::new(true),
-        started: Since::now(),
+        started: Stopwatch::now(),
     });
     http::server::serve(&http, &shared);
     Ok(())

@@ -17,13 +17,13 @@ pub(crate) fn handle(behaviour: OnSignal) -> io::Result<()> {
     thread::Builder::new().name("signals".into()).spawn(move || {
         for signal in signals.forever() {
             println!("probe: got {}", name_of(signal));
-            obey(behaviour);
+            react(behaviour);
         }
     })?;
     Ok(())
 }
 
-fn obey(behaviour: OnSignal) {
+fn react(behaviour: OnSignal) {
     match behaviour {
         OnSignal::Ignore => println!("probe: signal ignored"),
         OnSignal::Exit(code) => process::exit(code.into()),

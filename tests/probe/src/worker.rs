@@ -15,7 +15,7 @@ pub(crate) fn run(settings: &Settings) -> ExitCode {
         match &settings.peer {
             None => println!("tick {tick}"),
             Some(url) => match client::fetch(url, settings.timeout) {
-                Ok(answer) => println!("tick {tick} peer {}", answer.status),
+                Ok(response) => println!("tick {tick} peer {}", response.status),
                 Err(error) => println!("tick {tick} peer error: {error}"),
             },
         }

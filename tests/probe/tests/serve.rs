@@ -36,9 +36,9 @@ impl Served {
     fn talk(&self, sent: &str) -> String {
         let mut stream = TcpStream::connect(&self.http).unwrap();
         stream.write_all(sent.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
     }
 
     fn request(&self, method: &str, target: &str, body: &str) -> String {
@@ -77,9 +77,9 @@ fn one_connection_serves_many_requests() {
     let served = Served::start(&[]);
     let get = "GET /status/204 HTTP/1.1\r\nHost: h\r\n\r\n";
     let last = "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
-    let answer = served.talk(&format!("{get}{get}{last}"));
-    assert_eq!(answer.matches("HTTP/1.1 204 No Content").count(), 2, "{answer}");
-    assert!(answer.ends_with("Connection: close\r\n\r\n"), "{answer}");
+    let response = served.talk(&format!("{get}{get}{last}"));
+    assert_eq!(response.matches("HTTP/1.1 204 No Content").count(), 2, "{response}");
+    assert!(response.ends_with("Connection: close\r\n\r\n"), "{response}");
 }
 
 #[test]
@@ -136,10 +136,10 @@ fn a_web_socket_echoes() {
               \x81\x82\x00\x00\x00\x00hi\x88\x80\x00\x00\x00\x00",
         )
         .unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    assert!(answer.starts_with(b"HTTP/1.1 101 "));
-    assert!(answer.ends_with(b"\r\n\r\n\x81\x02hi\x88\x00"), "{answer:?}");
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    assert!(response.starts_with(b"HTTP/1.1 101 "));
+    assert!(response.ends_with(b"\r\n\r\n\x81\x02hi\x88\x00"), "{response:?}");
 }
 
 #[test]

@@ -35,8 +35,8 @@ fn serve_connection(stream: &TcpStream, shared: &Shared) -> io::Result<()> {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                let answer = Response::text(400, format!("{error}\n"));
-                return answer.write(&mut &*stream, false, false);
+                let response = Response::text(400, format!("{error}\n"));
+                return response.write(&mut &*stream, false, false);
             }
             Err(error) => return Err(error),
         }
@@ -58,7 +58,7 @@ fn serve_request(
         "/peer" => {
             Outcome::Reply(Response::text(200, writer.peer_addr()?.ip().to_canonical().to_string()))
         }
-        _ => routes::answer(&mut request, shared)?,
+        _ => routes::handle(&mut request, shared)?,
     };
     let head_only = request.method == "HEAD";
     let drained = drain(&mut request.body)?;

@@ -11,8 +11,9 @@ pub(crate) struct Url {
 
 impl Url {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let rest =
-            text.strip_prefix("http://").ok_or_else(|| format!("{text:?} is not an http:// URL"))?;
+        let rest = text
+            .strip_prefix("http://")
+            .ok_or_else(|| format!("{text:?} is not an http:// URL"))?;
         let split = rest.find(['/', '?']).unwrap_or(rest.len());
         let (host, target) = rest.split_at(split);
         if host.is_empty() || host.contains(['@', ' ']) {

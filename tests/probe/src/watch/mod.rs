@@ -4,7 +4,7 @@
 //! Raw sockets see everything that the firewall admits, even if no program listens. They require
 //! privileges, so tests run the watcher from the host inside a container's network namespace.
 
-pub(crate) mod names;
+pub(crate) mod dns;
 pub(crate) mod packet;
 mod tally;
 
@@ -23,7 +23,7 @@ use rustix::net::{
 };
 use rustix::process::nice;
 
-use crate::clock::{self, Since};
+use crate::clock::{self, Stopwatch};
 use packet::Path;
 use tally::Tally;
 
@@ -34,7 +34,7 @@ const RECEIVE_BYTES: usize = 4 * 1024 * 1024;
 const LATE_MS: u64 = 300;
 
 /// Interval between checks that the container's process is still alive.
-const LOOK_MS: u64 = 5;
+const POLL_MS: u64 = 5;
 
 /// The highest nice value.
 const LOWEST_PRIORITY: i32 = 19;
@@ -47,7 +47,7 @@ struct Sender {
     thread: JoinHandle<()>,
     stops: Arc<AtomicBool>,
     rounds: Arc<AtomicU64>,
-    started: Since,
+    started: Stopwatch,
 }
 
 /// The sender, shared by the two threads that may stop it.
@@ -67,7 +67,7 @@ pub(crate) fn run(every_ms: u64, beside: Option<&str>) -> Result<(), String> {
         let (tally, sender) = (Arc::clone(&tally), Arc::clone(&sender));
         let wait = move || {
             while process.try_exists().unwrap_or(false) {
-                clock::sleep_ms(LOOK_MS);
+                clock::sleep_ms(POLL_MS);
             }
             let reported = report(&tally, &sender, 0);
             std::process::exit(i32::from(reported.is_err()));
@@ -128,7 +128,7 @@ fn send(paths: Vec<Path>, every_ms: u64, tally: &Arc<Tally>) -> io::Result<Sende
     sockopt::set_socket_broadcast(&socket, true)?;
     let (stops, rounds) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let (stop, round, tally) = (Arc::clone(&stops), Arc::clone(&rounds), Arc::clone(tally));
-    let started = Since::now();
+    let started = Stopwatch::now();
     let paths: Vec<(Path, Vec<u8>)> = paths.into_iter().map(|path| (path, path.packet())).collect();
     let thread = thread::Builder::new().spawn(move || {
         // On Linux this affects only the calling thread. Failure is harmless.

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_echo_is_told_from_a_goodbye_and_from_nonsense() {
+    fn echoes_close_frames_and_garbage_are_distinguished() {
         let mut sent = Vec::new();
         send(&mut sent).unwrap();
         let mut answer = Vec::new();

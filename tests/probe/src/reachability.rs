@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::net::{AddressFamily, SocketType, ipproto, socket};
 
 use crate::client;
-use crate::clock::Since;
+use crate::clock::Stopwatch;
 
 /// Payload that identifies the reply to an ICMP echo request.
 const PAYLOAD: &[u8] = b"jaco ping";
@@ -69,7 +69,7 @@ fn exchange(to: Ipv4Addr, timeout: Duration) -> io::Result<()> {
     ping.connect((to, 0))?;
     let request = [&[8, 0, 0, 0, 0, 1, 0, 1][..], PAYLOAD].concat();
     ping.send(&with_checksum(request))?;
-    let started = Since::now();
+    let started = Stopwatch::now();
     let mut buffer = [0; 1_500];
     while let Some(left) = timeout.checked_sub(started.elapsed()).filter(|left| !left.is_zero()) {
         ping.set_read_timeout(Some(left))?;

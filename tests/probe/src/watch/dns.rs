@@ -22,7 +22,7 @@ pub(crate) fn run(server: &str, every_ms: u64, names: &[&str]) -> Result<(), Str
     let mut last: BTreeMap<&str, String> = BTreeMap::new();
     for number in 0_u16..=u16::MAX {
         for name in names {
-            let answer = ask(server, name, number).unwrap_or_else(|_| "silence".to_owned());
+            let answer = query(server, name, number).unwrap_or_else(|_| "silence".to_owned());
             if last.get(name) != Some(&answer) {
                 println!("{} {name} {answer}", clock::unix_ms());
                 last.insert(name, answer);
@@ -33,7 +33,7 @@ pub(crate) fn run(server: &str, every_ms: u64, names: &[&str]) -> Result<(), Str
     Ok(())
 }
 
-fn ask(server: SocketAddr, name: &str, id: u16) -> io::Result<String> {
+fn query(server: SocketAddr, name: &str, id: u16) -> io::Result<String> {
     // A new port for each query keeps a late answer from being mistaken for the next one.
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.connect(server)?;
